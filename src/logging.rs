@@ -14,7 +14,8 @@ pub fn init() {
 /// Also queues every line for the host's log store.
 pub fn init_for_host() -> ProcessLog {
     let (queue, process_log) = ProcessLog::channel();
-    let (stored, stderr) = (move || EscapingWriter(queue.clone()), || EscapingWriter(std::io::stderr()));
+    let stored = move || EscapingWriter(queue.clone());
+    let stderr = || EscapingWriter(std::io::stderr());
     install(BoxMakeWriter::new(stored.and(stderr)));
     process_log
 }

@@ -107,7 +107,8 @@ impl State {
     fn list(&self, prefix: &str, after: Option<&str>) -> Response<Bytes> {
         let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
         let mut matching = self.objects.iter().filter(|(key, _)| key.starts_with(prefix) && Some(key.as_str()) > after);
-        let (mut xml, mut last) = (String::new(), String::new());
+        let mut xml = String::new();
+        let mut last = String::new();
         for (key, content) in matching.by_ref().take(PAGE_SIZE) {
             last = escape(key);
             xml += &format!("<Contents><Key>{last}</Key><Size>{}</Size></Contents>", content.len());
@@ -130,7 +131,8 @@ fn etag(content: &[u8]) -> String {
 /// Joins the parts that a completion request names. Returns `None` if one is unknown or, unless last, too small.
 fn assemble(parts: &BTreeMap<String, Bytes>, request: &[u8]) -> Option<Bytes> {
     let document = roxmltree::Document::parse(std::str::from_utf8(request).ok()?).ok()?;
-    let (mut content, mut previous) = (Vec::new(), MIN_PART_BYTES);
+    let mut content = Vec::new();
+    let mut previous = MIN_PART_BYTES;
     for node in document.root_element().children() {
         let field = |name: &str| node.children().find(|child| child.has_tag_name(name))?.text();
         let part = parts.get(field("PartNumber")?)?;

@@ -69,8 +69,8 @@ impl MockS3 {
         listener.set_nonblocking(true)?;
         let (stop, stopped) = oneshot::channel();
         let mock = Self { address: listener.local_addr()?, state: Arc::default(), _stop: stop };
-        let (runtime, state) =
-            (tokio::runtime::Builder::new_current_thread().enable_all().build()?, mock.state.clone());
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let state = mock.state.clone();
         runtime.spawn(serve(listener, state));
         std::thread::spawn(move || runtime.block_on(stopped));
         Ok(mock)
@@ -110,7 +110,8 @@ impl MockS3 {
 async fn serve(listener: std::net::TcpListener, state: Arc<Mutex<State>>) -> io::Result<()> {
     let listener = TcpListener::from_std(listener)?;
     loop {
-        let (connection, state) = (TokioIo::new(listener.accept().await?.0), state.clone());
+        let connection = TokioIo::new(listener.accept().await?.0);
+        let state = state.clone();
         let service = hyper::service::service_fn(move |request| handle(state.clone(), request));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(connection, service));
     }

@@ -36,8 +36,11 @@ pub(crate) fn is_valid(request: &Parts, body: &[u8]) -> bool {
     let path: Vec<String> = decode(request.uri.path()).split('/').map(encode).collect();
     let query: Vec<String> = query(request).iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
     let headers: Vec<String> = signed.iter().map(|name| format!("{name}:{}\n", header(name))).collect();
-    let (signed, payload) = (signed.join(";"), sha256(body));
-    let (path, query, headers) = (path.join("/"), query.join("&"), headers.concat());
+    let signed = signed.join(";");
+    let payload = sha256(body);
+    let path = path.join("/");
+    let query = query.join("&");
+    let headers = headers.concat();
     let canonical = format!("{}\n{path}\n{query}\n{headers}\n{signed}\n{payload}", request.method);
     let time = header("x-amz-date");
     let scope = format!("{}/us-east-1/s3/aws4_request", time.get(..8).unwrap_or_default());

@@ -123,7 +123,8 @@ impl NodePlugin {
     }
 
     fn publish(&self, request: &csi::NodePublishVolumeRequest) -> Result<(), Status> {
-        let (volume, target) = (self.volume(&request.volume_id), self.host_path(&request.target_path));
+        let volume = self.volume(&request.volume_id);
+        let target = self.host_path(&request.target_path);
         let access = request.volume_capability.as_ref().and_then(|capability| capability.access_type.as_ref());
         let source = match access {
             Some(AccessType::Block(_)) => {

@@ -76,7 +76,8 @@ pub async fn run_schedule(
     // A run that was stopped early is not held to the schedule's expectations.
     if !stop.load(Ordering::Relaxed) {
         let mut record = context.record.lock();
-        (record.must_move, record.isolated_faults) = (schedule.must_move(), schedule.isolated_faults());
+        record.must_move = schedule.must_move();
+        record.isolated_faults = schedule.isolated_faults();
     }
     let healing = Arc::clone(&lab);
     let healed = tokio::task::spawn_blocking(move || healing.heal_everything()).await?;
@@ -113,7 +114,8 @@ pub async fn run_schedule(
 
 /// Whether every watcher has seen the latest change that any watcher has seen.
 fn caught_up(events: &[Event]) -> bool {
-    let (mut last, mut progress) = (0, BTreeMap::new());
+    let mut last = 0;
+    let mut progress = BTreeMap::new();
     for event in events {
         match &event.observation {
             Observation::Change { revision, .. } => last = last.max(*revision),
@@ -145,13 +147,17 @@ async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop
             tokio::time::sleep(Duration::from_millis(20).min(at.saturating_sub(context.now()))).await;
         }
     };
-    let (mut tasks, run_end) = (Vec::new(), Duration::from_secs(schedule.seconds));
+    let mut tasks = Vec::new();
+    let run_end = Duration::from_secs(schedule.seconds);
     for (number, step) in schedule.steps.iter().enumerate() {
         until(Duration::from_millis(step.at_ms)).await;
         if stopped() {
             break;
         }
-        let (lab, context, stop, step) = (Arc::clone(lab), context.clone(), Arc::clone(stop), step.clone());
+        let lab = Arc::clone(lab);
+        let context = context.clone();
+        let stop = Arc::clone(stop);
+        let step = step.clone();
         let work = move || run_step(&lab, number, &step, &context, &stop, run_end, log);
         tasks.push(tokio::task::spawn_blocking(work));
     }
@@ -248,15 +254,18 @@ fn run_step(
             return;
         }
     };
-    let (impact, parts) = (fault.impact(), fault.resources());
+    let impact = fault.impact();
+    let parts = fault.resources();
     let host_parts = parts.iter().filter(|(_, part)| *part != HostResource::Replacement);
     let targets: BTreeSet<String> = host_parts.map(|(host, _)| host.clone()).chain(impact.hosts.clone()).collect();
     let masters_hit = impact.hosts.iter().filter(|host| masters.contains(host)).count();
     let hits_leader =
         leader.as_ref().is_some_and(|leader| impact.hosts.contains(leader)) && masters_hit < masters.len();
-    let (kind, description) = (step.fault.kind(), fault.describe());
+    let kind = step.fault.kind();
+    let description = fault.describe();
     let started = context.now();
-    let (span_description, silences) = (description.clone(), step.fault.silences());
+    let span_description = description.clone();
+    let silences = step.fault.silences();
     let span = FaultSpan {
         kind,
         description: span_description,
@@ -277,8 +286,11 @@ fn run_step(
         log(&format!("{:6.1} s  {description}: skipped, {reason}", context.now().as_secs_f64()));
         if let Some(span) = context.record.lock().faults.get_mut(at) {
             // A skipped fault disturbs nothing.
-            (span.healed, span.impact, span.hit_leader) = (Some(span.started), FaultImpact::default(), false);
-            (span.skipped, span.error) = (Some(reason), None);
+            span.healed = Some(span.started);
+            span.impact = FaultImpact::default();
+            span.hit_leader = false;
+            span.skipped = Some(reason);
+            span.error = None;
         }
     };
     let claim = match claim {
@@ -321,7 +333,8 @@ fn run_step(
     let hosts = {
         let mut record = context.record.lock();
         let Some(span) = record.faults.get_mut(at) else { return };
-        (span.healed, span.error) = (Some(until), error);
+        span.healed = Some(until);
+        span.error = error;
         span.impact.hosts.clone()
     };
     let work = wait_until_operational(lab, context, at, &hosts, until);
@@ -379,7 +392,8 @@ fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Resul
         let healed = fault.heal(lab);
         let elapsed = context.now().saturating_sub(started);
         let Err(error) = healed else {
-            let (description, seconds) = (fault.describe(), elapsed.as_secs_f64());
+            let description = fault.describe();
+            let seconds = elapsed.as_secs_f64();
             context.note(format!("{description}: healed after {seconds:.1} s of retries; first error: {first}"));
             return Ok(());
         };
@@ -400,7 +414,9 @@ mod tests {
     fn caught_up_once_every_watcher_saw_the_last_change() {
         let event = |observation| Event { at: Duration::ZERO, observation };
         let delivered = |watcher, revision| {
-            let (key, member, value) = ("r-0".to_owned(), 0, Some(1));
+            let key = "r-0".to_owned();
+            let member = 0;
+            let value = Some(1);
             [
                 event(Observation::Change { member, revision, key: key.clone(), value }),
                 event(Observation::Watched { watcher, member, revision, key, value }),
@@ -417,7 +433,8 @@ mod tests {
     #[test]
     fn ended_fault_disturbs_briefly_and_never_itself() {
         let impact = FaultImpact { api: true, ..FaultImpact::default() };
-        let (started, healed) = (Duration::from_secs(10), Some(Duration::from_secs(20)));
+        let started = Duration::from_secs(10);
+        let healed = Some(Duration::from_secs(20));
         let record = RunRecord {
             faults: vec![FaultSpan { started, healed, impact, ..FaultSpan::default() }],
             ..RunRecord::default()

@@ -64,7 +64,8 @@ fn schedule() -> Schedule {
 
 #[test]
 fn report_aggregates_per_second() {
-    let (record, schedule) = (record(), schedule());
+    let record = record();
+    let schedule = schedule();
     let results = check_all(&record);
     let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
     let fifth = &model.seconds[&Stream::Write][5];
@@ -85,7 +86,8 @@ fn report_aggregates_per_second() {
 
 #[test]
 fn html_report_is_self_contained_and_complete() {
-    let (record, schedule) = (record(), schedule());
+    let record = record();
+    let schedule = schedule();
     let results = check_all(&record);
     let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
     let page = page(&model);
@@ -101,7 +103,8 @@ fn html_report_is_self_contained_and_complete() {
 
 #[test]
 fn invariant_without_a_case_is_not_shown_as_holding() {
-    let (record, schedule) = (record(), schedule());
+    let record = record();
+    let schedule = schedule();
     let results = check_all(&record);
     let model = ReportModel::new(&record, &schedule, &results, String::new());
     let summary = summary(&model);
@@ -112,7 +115,8 @@ fn invariant_without_a_case_is_not_shown_as_holding() {
 
 #[test]
 fn summary_table_aggregates_runs() {
-    let (record, schedule) = (record(), schedule());
+    let record = record();
+    let schedule = schedule();
     let results = check_all(&record);
     let run = SavedRun::from_model(&ReportModel::new(&record, &schedule, &results, "again".to_owned()));
     let text = serde_json::to_string(&run).unwrap();

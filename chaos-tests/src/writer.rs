@@ -44,8 +44,11 @@ impl Writer {
     /// Starts sending requests for `namespace` to these masters. `prefix` must differ from that of every earlier
     /// writer.
     pub fn start(cluster: &Cluster, namespace: &str, prefix: &str, masters: &[&str]) -> Self {
-        let (stop, completed) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (stopping, log, cluster) = (stop.clone(), completed.clone(), cluster.clone());
+        let stop = Arc::new(AtomicBool::new(false));
+        let completed = Arc::new(Mutex::new(Vec::new()));
+        let stopping = stop.clone();
+        let log = completed.clone();
+        let cluster = cluster.clone();
         let path = format!("/api/v1/namespaces/{namespace}/configmaps");
         let prefix = prefix.to_owned();
         let masters: Vec<String> = masters.iter().map(|master| (*master).to_owned()).collect();
@@ -109,7 +112,10 @@ async fn send_requests(
         for (at, master) in api.names().iter().enumerate().filter(|(_, name)| masters.contains(name)) {
             for verb in [Verb::Write, Verb::Read] {
                 number += 1;
-                let (api, log, path, master) = (api.clone(), log.clone(), path.to_owned(), master.clone());
+                let api = api.clone();
+                let log = log.clone();
+                let path = path.to_owned();
+                let master = master.clone();
                 let name = format!("{prefix}-{number}");
                 in_flight.spawn(async move {
                     let started_at = Instant::now();

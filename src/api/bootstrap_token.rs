@@ -56,7 +56,8 @@ fn entry(secret: &Value, name: &str) -> String {
 impl BootstrapToken {
     /// `None` if the Secret holds no bootstrap token, or its name does not match the token ID.
     pub fn from_secret(secret: &Value) -> Option<Self> {
-        let (id, key) = (entry(secret, "token-id"), entry(secret, "token-secret"));
+        let id = entry(secret, "token-id");
+        let key = entry(secret, "token-secret");
         let name_matches = secret.text("metadata.name").strip_prefix(SECRET_NAME_PREFIX) == Some(&id);
         if secret.text("type") != SECRET_TYPE || !name_matches || !is_token_part(&id, 6) || key.is_empty() {
             return None;

@@ -86,7 +86,9 @@ pub fn is_reserved_for(claim: &ResourceClaim, pod: &str) -> bool {
 
 /// The claim's consumers plus the given pod.
 pub fn consumers_with_pod(claim: &ResourceClaim, name: &str, uid: &str) -> Vec<ResourceClaimConsumerReference> {
-    let (resource, name, uid) = ("pods".to_owned(), name.to_owned(), uid.to_owned());
+    let resource = "pods".to_owned();
+    let name = name.to_owned();
+    let uid = uid.to_owned();
     let pod = ResourceClaimConsumerReference { api_group: None, resource, name, uid };
     consumers(claim).iter().cloned().chain([pod]).collect()
 }

@@ -101,9 +101,12 @@ impl IndexSet {
     }
 
     pub fn intersection_len(&self, other: &Self) -> usize {
-        let (mut a, mut b, mut count) = (0, 0, 0);
+        let mut a = 0;
+        let mut b = 0;
+        let mut count = 0;
         while let (Some(left), Some(right)) = (self.intervals.get(a), other.intervals.get(b)) {
-            let (first, last) = (left.0.max(right.0), left.1.min(right.1));
+            let first = left.0.max(right.0);
+            let last = left.1.min(right.1);
             if first <= last {
                 count += (last - first) as usize + 1;
             }
@@ -148,7 +151,8 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_btree_set(a in prop::collection::btree_set(0..40_u32, 0..20), b in prop::collection::btree_set(0..40_u32, 0..20)) {
-            let (left, right) = (IndexSet::from_indexes(a.iter().copied()), IndexSet::from_indexes(b.iter().copied()));
+            let left = IndexSet::from_indexes(a.iter().copied());
+            let right = IndexSet::from_indexes(b.iter().copied());
             prop_assert_eq!(left.len(), a.len());
             prop_assert!((0..40).all(|index| left.contains(index) == a.contains(&index)));
             prop_assert!(left.missing(30).eq((0..30).filter(|index| !a.contains(index))));

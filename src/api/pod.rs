@@ -49,7 +49,8 @@ pub fn container_totals(spec: &Value, field: &str) -> Resources {
         add(&mut running, &resource_list(container, field));
     }
     // Init containers run sequentially, alongside the sidecars that started before them.
-    let (mut sidecars, mut init_peak) = (Resources::new(), Resources::new());
+    let mut sidecars = Resources::new();
+    let mut init_peak = Resources::new();
     for container in spec.list("initContainers") {
         let own = resource_list(container, field);
         if is_sidecar(container) {

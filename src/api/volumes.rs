@@ -151,7 +151,8 @@ pub fn is_owned_by(claim: &PersistentVolumeClaim, pod: &Pod) -> bool {
 /// Whether a node satisfies the volume's `spec.nodeAffinity`.
 pub fn is_reachable_from(volume: &PersistentVolume, node: &Node) -> bool {
     let required = volume.spec.as_ref().and_then(|spec| spec.node_affinity.as_ref()?.required.as_ref());
-    let (name, no_labels) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());
+    let name = node.metadata.name.as_deref().unwrap_or_default();
+    let no_labels = BTreeMap::new();
     let labels = node.metadata.labels.as_ref().unwrap_or(&no_labels);
     required.is_none_or(|required| {
         required.node_selector_terms.iter().any(|term| node_affinity::term_matches(term, name, labels))

@@ -149,7 +149,8 @@ pub fn human(seconds: i64) -> String {
         return "<invalid>".to_owned();
     }
     let seconds = seconds.max(0);
-    let (minutes, hours) = (seconds / 60, seconds / 3600);
+    let minutes = seconds / 60;
+    let hours = seconds / 3600;
     let days = hours / 24;
     let pair = |big: i64, unit: &str, small: i64, sub: &str| {
         if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{sub}") }

@@ -71,7 +71,8 @@ mod tests {
 
     #[test]
     fn hash_depends_on_template_and_collision_count() {
-        let (a, b) = (json!({"spec": {"a": 1}}), json!({"spec": {"a": 2}}));
+        let a = json!({"spec": {"a": 1}});
+        let b = json!({"spec": {"a": 2}});
         assert_eq!(template_hash(&a, None), template_hash(&a.clone(), None));
         assert_ne!(template_hash(&a, None), template_hash(&b, None));
         assert_ne!(template_hash(&a, None), template_hash(&a, Some(1)));

@@ -130,7 +130,8 @@ pub async fn bootstrap(api: &Api, caller: &Caller) -> Result<(), Status> {
         if api.store().view().get(&key).is_some() {
             continue;
         }
-        let (group, plural) = (key.resource.group(), key.resource.plural());
+        let group = key.resource.group();
+        let plural = key.resource.plural();
         let target = Target::named(group, "v1", plural, key.namespace(), "")
             .ok_or_else(|| Status::internal(format!("{plural} are not served")))?;
         match api.create(caller, &target, object, &WriteOptions::default()).await {

@@ -57,7 +57,8 @@ pub fn is_oidc_token(text: &str) -> bool {
 
 /// Decodes a SPDY connection up to its end or its first error. Returns whether it opened a stream.
 pub async fn opens_spdy_stream(mut connection: &[u8]) -> bool {
-    let (mut headers, mut opened) = (HeaderDecoder::new(), false);
+    let mut headers = HeaderDecoder::new();
+    let mut opened = false;
     while let Ok(frame) = frame::read(&mut connection).await {
         if let Frame::Open { block, .. } = frame {
             if headers.read(&block).is_err() {

@@ -47,8 +47,11 @@ fn caches_agree_with_a_fresh_computation() {
     let jane = UserInfo::named("jane");
     for seed in 0..10 {
         let mut rng = StdRng::seed_from_u64(seed);
-        let (cache, served, rbac) = (RevisionCache::new(ROLES), ServedKinds::default(), Rbac::default());
-        let (mut state, mut views) = (State::default(), Vec::new());
+        let cache = RevisionCache::new(ROLES);
+        let served = ServedKinds::default();
+        let rbac = Rbac::default();
+        let mut state = State::default();
+        let mut views = Vec::new();
         for _ in 0..60 {
             state.apply(1, &Txn { ops: vec![random_op(&mut rng)], ..Txn::default() });
             views.push(state.view());

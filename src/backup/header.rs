@@ -46,7 +46,8 @@ impl Header {
             return Err(BackupError::NotABackup);
         }
         let number = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
-        let (version, length) = (number(MAGIC.len()), usize::from(number(MAGIC.len() + 2)));
+        let version = number(MAGIC.len());
+        let length = usize::from(number(MAGIC.len() + 2));
         if version > VERSION {
             return Err(BackupError::Version { found: version, supported: VERSION });
         }

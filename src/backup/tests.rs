@@ -158,7 +158,8 @@ fn write_file_is_atomic() {
 fn a_link_at_the_temporary_name_is_not_followed() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
-    let (path, other) = (dir.path().join("b"), dir.path().join("other"));
+    let path = dir.path().join("b");
+    let other = dir.path().join("other");
     std::fs::write(&other, "unrelated").unwrap();
     std::os::unix::fs::symlink(&other, dir.path().join(format!("b.{}.part", std::process::id()))).unwrap();
     write_file(&path, None, |out| write_view(out, manifest(), &state(5).view(), &[], None)).unwrap();

@@ -70,7 +70,8 @@ pub fn unescape(name: &str) -> Option<String> {
             }
             None => return None,
         }
-        (rest, changed) = (remainder, true);
+        rest = remainder;
+        changed = true;
     }
     out.push_str(rest);
     changed.then_some(out)

@@ -47,7 +47,8 @@ impl Writer<'_> {
             Value::Opaque(foreign) => self.text(&foreign.to_text())?,
             Value::Constructed(object) => {
                 if let Some(path) = path.filter(|path| **path != *object.name) {
-                    let (name, rule) = (&*object.name, "which matches field name path from root Object type");
+                    let name = &*object.name;
+                    let rule = "which matches field name path from root Object type";
                     let message = format!("type mismatch: unexpected type name {name:?}, expected {path:?}, {rule}");
                     return Err(EvalError::Failed(message.into()));
                 }

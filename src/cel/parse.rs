@@ -63,7 +63,8 @@ struct Level {
 impl Level {
     fn end_chain(&mut self) {
         self.deepest = self.deepest.max(self.links + self.inner);
-        (self.links, self.inner) = (0, 0);
+        self.links = 0;
+        self.inner = 0;
     }
 }
 

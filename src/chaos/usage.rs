@@ -192,7 +192,9 @@ fn check_growth(
     resource: Resource,
     limit: &dyn Fn(u64) -> u64,
 ) -> Result<String, String> {
-    let (mut within, mut exceeded, mut is_measured) = (Vec::new(), Vec::new(), false);
+    let mut within = Vec::new();
+    let mut exceeded = Vec::new();
+    let mut is_measured = false;
     for (host, values) in series(samples.get(WARMUP_SAMPLES..).unwrap_or_default(), resource) {
         if resource.is_freed_by_restart() && !spared.contains(&host) {
             continue;
@@ -221,7 +223,8 @@ fn check_disk_share(samples: &[UsageSample], resource: Resource, percent: u64) -
         for (host, usage) in &sample.hosts {
             let Some(amount) = usage.amounts.get(&resource).copied() else { continue };
             if amount > usage.disk_bytes / 100 * percent {
-                let (amount, disk) = (resource.format(amount), resource.format(usage.disk_bytes));
+                let amount = resource.format(amount);
+                let disk = resource.format(usage.disk_bytes);
                 return Err(format!("{host}: {amount} of {disk} in minute {}", sample.at.as_secs() / 60));
             }
             largest = largest.max(Some(amount));

@@ -40,7 +40,8 @@ const GROUPS: [(&str, &[&str]); 5] = [
 /// Makes the root command's help list its subcommands in groups.
 #[must_use]
 pub fn grouped(root: Command) -> Command {
-    let (title, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let title = *root.get_styles().get_header();
+    let literal = *root.get_styles().get_literal();
     let shown = || root.get_subcommands().filter(|command| !command.is_hide_set());
     let width = shown().map(|command| command.get_name().len()).max().unwrap_or(0);
     let line = |command: &Command| {

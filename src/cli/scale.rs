@@ -170,7 +170,8 @@ async fn build_patch(
     let mut patch = json!({"spec": {"replicas": options.replicas}});
     if options.has_precondition() {
         let scale = cluster.read(&format!("{path}/scale")).await?;
-        let (found, expected) = (scale["spec"]["replicas"].as_i64().unwrap_or(0), options.current_replicas);
+        let found = scale["spec"]["replicas"].as_i64().unwrap_or(0);
+        let expected = options.current_replicas;
         if found != expected {
             bail!("{}: expected {expected} replicas, there are {found}", resource.qualified(name));
         }

@@ -125,7 +125,8 @@ impl DnsConfig {
         }
         let cache = &self.cache;
         if cache.min_seconds > cache.max_seconds {
-            let (min, max) = (cache.min_seconds, cache.max_seconds);
+            let min = cache.min_seconds;
+            let max = cache.max_seconds;
             problems.push(format!("{prefix}cache: minSeconds {min} exceeds maxSeconds {max}"));
         }
         problems

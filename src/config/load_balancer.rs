@@ -72,7 +72,8 @@ impl AddressRange {
         match self {
             Self::Span(first, last) => (to_u128(*first), to_u128(*last)),
             Self::Block(block) => {
-                let (first, last) = (to_u128(block.network()), to_u128(block.broadcast()));
+                let first = to_u128(block.network());
+                let last = to_u128(block.broadcast());
                 // In a block of one or two addresses, all are hosts (RFC 3021, RFC 6164).
                 if last - first < 2 { (first, last) } else { (first + 1, last - u128::from(block.addr().is_ipv4())) }
             }
@@ -107,7 +108,8 @@ impl AddressRange {
     }
 
     fn overlaps(&self, other: &Self) -> bool {
-        let ((first, last), (begin, end)) = (self.bounds(), other.bounds());
+        let (first, last) = self.bounds();
+        let (begin, end) = other.bounds();
         self.is_ipv4() == other.is_ipv4() && first <= end && begin <= last
     }
 }
@@ -141,7 +143,8 @@ impl FromStr for AddressRange {
             return Ok(Self::Block(block.trunc()));
         }
         let (first, last) = text.split_once('-').unwrap_or((text, text));
-        let (first, last) = (address(first)?, address(last)?);
+        let first = address(first)?;
+        let last = address(last)?;
         if first.is_ipv4() != last.is_ipv4() {
             return Err(format!("{text:?}: both addresses must have the same IP family"));
         }

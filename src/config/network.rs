@@ -129,7 +129,9 @@ impl NetworkConfig {
             config.node_load_balancer = None;
             config.api_name = None;
             config.address_hook = None;
-            (config.backend, config.overlay, config.cloud) = (None, OverlayConfig::default(), None);
+            config.backend = None;
+            config.overlay = OverlayConfig::default();
+            config.cloud = None;
         }
         config
     }

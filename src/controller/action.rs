@@ -120,37 +120,47 @@ pub enum Action {
 impl Action {
     /// A patch that fails unless the object is still at the observed revision.
     pub fn patch(observed: &Object, patch: Value) -> Self {
-        let (key, uid, revision) = (observed.key.clone(), observed.meta.uid.clone(), Some(observed.revision));
+        let key = observed.key.clone();
+        let uid = observed.meta.uid.clone();
+        let revision = Some(observed.revision);
         Self::Patch { key, uid, revision, patch, subresource: None }
     }
 
     /// Like [`Action::patch`], for the status.
     pub fn patch_status(observed: &Object, patch: Value) -> Self {
-        let (key, uid, revision) = (observed.key.clone(), observed.meta.uid.clone(), Some(observed.revision));
+        let key = observed.key.clone();
+        let uid = observed.meta.uid.clone();
+        let revision = Some(observed.revision);
         Self::Patch { key, uid, revision, patch, subresource: Some(Subresource::Status) }
     }
 
     /// A patch that applies regardless of concurrent writes to the object.
     pub fn merge(object: &Object, patch: Value) -> Self {
-        let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+        let key = object.key.clone();
+        let uid = object.meta.uid.clone();
         Self::Patch { key, uid, revision: None, patch, subresource: None }
     }
 
     /// Like [`Action::merge`], for the status.
     pub fn merge_status(object: &Object, patch: Value) -> Self {
-        let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+        let key = object.key.clone();
+        let uid = object.meta.uid.clone();
         Self::Patch { key, uid, revision: None, patch, subresource: Some(Subresource::Status) }
     }
 
     /// Deletes the object, and its dependents in the background.
     pub fn delete(object: &Object) -> Self {
-        let (key, uid, propagation) = (object.key.clone(), object.meta.uid.clone(), Some(Propagation::Background));
+        let key = object.key.clone();
+        let uid = object.meta.uid.clone();
+        let propagation = Some(Propagation::Background);
         Self::Delete { key, uid, revision: None, grace: None, propagation }
     }
 
     /// Like [`Action::delete`], but fails unless the object is still at the observed revision.
     pub fn delete_if_unchanged(observed: &Object) -> Self {
-        let (key, uid, propagation) = (observed.key.clone(), observed.meta.uid.clone(), Some(Propagation::Background));
+        let key = observed.key.clone();
+        let uid = observed.meta.uid.clone();
+        let propagation = Some(Propagation::Background);
         Self::Delete { key, uid, revision: Some(observed.revision), grace: None, propagation }
     }
 

@@ -72,7 +72,9 @@ mod tests {
 
     #[test]
     fn waiter_overtakes_another_namespaces_backlog_and_cancellation_loses_no_permit() {
-        let (semaphore, busy, small) = (FairSemaphore::new(1), "busy", "small");
+        let semaphore = FairSemaphore::new(1);
+        let busy = "busy";
+        let small = "small";
         let held = semaphore.acquire(busy).now_or_never().unwrap();
         let mut backlog: Vec<_> = (0..100).map(|_| Box::pin(semaphore.acquire(busy))).collect();
         assert!(backlog.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));

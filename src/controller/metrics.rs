@@ -102,7 +102,8 @@ mod tests {
     use std::time::Duration;
 
     fn value(metric: &str) -> i64 {
-        let (text, prefix) = (work_queue_metrics(), format!("{metric}{{name=\"metered\"}} "));
+        let text = work_queue_metrics();
+        let prefix = format!("{metric}{{name=\"metered\"}} ");
         text.lines().find_map(|line| line.strip_prefix(prefix.as_str())).unwrap().parse().unwrap()
     }
 

@@ -68,7 +68,8 @@ pub fn claim_pods<'a>(
     is_member: impl Fn(&Object) -> bool,
     can_adopt: impl Fn(&PodSummary) -> bool,
 ) -> (Vec<SummarizedPod<'a>>, Vec<Action>) {
-    let (mut owned, mut changes) = (Vec::new(), Vec::new());
+    let mut owned = Vec::new();
+    let mut changes = Vec::new();
     let is_member = |object: &Object| selector::matches(selector, object) && is_member(object);
     for object in controlled(view, &owner.object, &PODS) {
         if is_member(object) {
@@ -142,7 +143,8 @@ mod tests {
             let metadata = json!({"name": name, "namespace": "x", "labels": {"app": name}});
             cluster.put(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata}))
         };
-        let (owner, mut reads) = (put("ReplicationController", "owner"), 0);
+        let owner = put("ReplicationController", "owner");
+        let mut reads = 0;
         for number in 0..100 {
             let is_selected = selects(&owner, &put("Pod", &number.to_string()), || {
                 reads += 1;

@@ -44,8 +44,8 @@ mod tests {
 
     #[test]
     fn removed_fields_are_null_and_equal_ones_absent() {
-        let (old, new) =
-            (json!({"a": 1, "b": {"c": 1, "d": [1]}, "e": 2}), json!({"a": 1, "b": {"c": 2, "d": [1]}, "f": 3}));
+        let old = json!({"a": 1, "b": {"c": 1, "d": [1]}, "e": 2});
+        let new = json!({"a": 1, "b": {"c": 2, "d": [1]}, "f": 3});
         assert_eq!(diff(&old, &new), Some(json!({"b": {"c": 2}, "e": null, "f": 3})));
         assert_eq!(diff(&old, &old), None);
     }

@@ -94,7 +94,8 @@ impl PlanExecutor {
                     return Outcome::Succeeded(None);
                 }
                 Err(error) => {
-                    let (failure, verb) = (error.failure(&action).map(Arc::new), action.verb());
+                    let failure = error.failure(&action).map(Arc::new);
+                    let verb = action.verb();
                     match &failure {
                         Some(_) => tracing::warn!(verb, object = %action.key(), %error, "action rejected"),
                         None => {

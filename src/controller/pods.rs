@@ -61,7 +61,8 @@ pub fn affects_counts(change: &Change) -> bool {
         let pod = PodSummary::of(object);
         (pod.is_terminal(), pod.deleting, pod.ready, pod.ready_since)
     };
-    let (old, new) = (&previous.meta, &change.object.meta);
+    let old = &previous.meta;
+    let new = &change.object.meta;
     old.labels != new.labels || old.owners != new.owners || state(previous) != state(&change.object)
 }
 

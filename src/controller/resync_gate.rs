@@ -33,7 +33,8 @@ impl ResyncGate {
 
     /// Queues for a turn. The turn's time runs whether or not the receiver is polled.
     pub fn request(&self) -> oneshot::Receiver<Turn> {
-        let (semaphore, (mut grant, granted)) = (self.0.clone(), oneshot::channel());
+        let semaphore = self.0.clone();
+        let (mut grant, granted) = oneshot::channel();
         task::spawn(async move {
             let _permit = tokio::select! {
                 permit = semaphore.acquire() => permit,
@@ -56,7 +57,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn next_turn_begins_when_one_ends_or_expires() {
-        let (gate, start) = (ResyncGate::default(), Instant::now());
+        let gate = ResyncGate::default();
+        let start = Instant::now();
         drop(gate.request().await.unwrap());
         let _stuck = gate.request().await.unwrap();
         assert!(start.elapsed() < MAX_TURN_DURATION);

@@ -21,7 +21,8 @@ fn storage(
 
 /// Why a volume's size, volume mode or access modes do not satisfy a claim.
 pub fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
-    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let volume_spec = volume.spec.as_ref()?;
+    let claim_spec = claim.spec.as_ref()?;
     let modes = volume_spec.access_modes.as_deref().unwrap_or_default();
     let requested = storage(claim_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
     if storage(volume_spec.capacity.as_ref()) < requested {
@@ -44,7 +45,8 @@ pub fn annotated_class(volume: &PersistentVolume) -> Option<&str> {
 
 /// Why an unreserved volume cannot be bound to a claim.
 pub fn mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -> Option<&'static str> {
-    let (volume_spec, claim_spec) = (volume.spec.as_ref()?, claim.spec.as_ref()?);
+    let volume_spec = volume.spec.as_ref()?;
+    let claim_spec = claim.spec.as_ref()?;
     let differ =
         |a: &Option<String>, b: &Option<String>| a.as_deref().unwrap_or_default() != b.as_deref().unwrap_or_default();
     let matches_annotation =

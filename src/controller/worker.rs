@@ -91,7 +91,8 @@ impl Worker {
 
     /// Queues the keys that the watched changes affect, and a resync if some of those changes were compacted.
     pub fn enqueue_changes(&self, changes: &[ResourceChanges], view: &View) {
-        let (mut keys, mut unknown) = (Vec::new(), false);
+        let mut keys = Vec::new();
+        let mut unknown = false;
         for (_, changes) in changes.iter().filter(|(resource, _)| self.controller.watches(resource)) {
             if changes.is_none() {
                 self.request_resync();
@@ -174,7 +175,8 @@ impl Worker {
 
     /// The plans that have something to do, each with the span in which to execute it.
     fn plan_batch(&self, origin: Origin) -> Vec<(WorkKey, Plan, Span)> {
-        let (start, mut plans) = (Instant::now(), Vec::new());
+        let start = Instant::now();
+        let mut plans = Vec::new();
         let must_list = origin == Origin::Resync && self.queue.lock().take_resync_request();
         if must_list {
             self.list_keys();
@@ -240,7 +242,8 @@ impl Worker {
             Err(error) => (error.id(), self.executor.join_error_outcome(error)),
         };
         if let Some(key) = in_flight.keys.remove(&id) {
-            let (mut queue, now) = (self.queue.lock(), self.executor.clock.mono());
+            let mut queue = self.queue.lock();
+            let now = self.executor.clock.mono();
             queue.record_write(&key, now);
             queue.done(&key, coalesce(outcome, now), now);
         }

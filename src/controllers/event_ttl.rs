@@ -68,7 +68,8 @@ struct PartialSeries {
 fn last_seen(object: &Object) -> Option<Timestamp> {
     let event: PartialEvent = serde_json::from_slice(&object.json()).ok()?;
     let series = event.series.and_then(|series| series.last_observed_time).map(|time| time.0);
-    let (last, first) = (event.last_timestamp.map(|time| time.0), event.event_time.map(|time| time.0));
+    let last = event.last_timestamp.map(|time| time.0);
+    let first = event.event_time.map(|time| time.0);
     let created = event.metadata.creation_timestamp.map(|time| time.0);
     Some([series, last, first, created].into_iter().flatten().max().unwrap_or(Timestamp::UNIX_EPOCH))
 }
@@ -122,7 +123,8 @@ impl Controller for EventTtl {
                 sweep.current.entry(block).and_modify(|oldest| *oldest = seen.min(*oldest)).or_insert(seen);
             }
             if seen.is_some_and(is_expired) {
-                let (key, uid) = (event.key.clone(), event.meta.uid.clone());
+                let key = event.key.clone();
+                let uid = event.meta.uid.clone();
                 plan.push(Action::Delete { key, uid, revision: Some(event.revision), grace: None, propagation: None });
             }
             if parsed >= MAX_PARSED_PER_PLAN || index >= MAX_VISITED_PER_PLAN {
@@ -155,7 +157,8 @@ mod tests {
 
     #[test]
     fn event_expires_ttl_after_last_seen() {
-        let (mut cluster, controller) = (Cluster::default(), EventTtl::new(Duration::from_secs(3600)));
+        let mut cluster = Cluster::default();
+        let controller = EventTtl::new(Duration::from_secs(3600));
         let mut repeated = event("e");
         repeated["lastTimestamp"] = "2026-01-02T03:14:05Z".into();
         cluster.put(repeated);
@@ -169,7 +172,8 @@ mod tests {
 
     #[test]
     fn later_sweeps_parse_only_new_and_expired_blocks() {
-        let (mut cluster, controller) = (Cluster::default(), EventTtl::new(Duration::from_secs(3600)));
+        let mut cluster = Cluster::default();
+        let controller = EventTtl::new(Duration::from_secs(3600));
         for number in 0..2200 {
             cluster.put(event(&format!("e{number}")));
             cluster.advance(1);

@@ -220,8 +220,10 @@ mod tests {
         let scheduled: Pod = serde_json::from_value(json!({"spec": {"containers": [], "nodeName": "n1"}})).unwrap();
         let unscheduled: Pod = serde_json::from_value(json!({"spec": {"containers": []}})).unwrap();
         let out = json!([{"key": OUT_OF_SERVICE, "effect": "NoExecute"}]);
-        let (alive, lost) = (node("True", json!([])), node("Unknown", json!([])));
-        let (alive_out, lost_out) = (node("True", out.clone()), node("Unknown", out));
+        let alive = node("True", json!([]));
+        let lost = node("Unknown", json!([]));
+        let alive_out = node("True", out.clone());
+        let lost_out = node("Unknown", out);
         let lease = FencingLease { renewed: secs(100), deadline: secs(30), margin: secs(5), may_be_vouched: false };
         let at = |mono| Now {
             time: "2026-01-02T03:04:05Z".parse().unwrap(),

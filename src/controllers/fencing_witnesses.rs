@@ -96,7 +96,8 @@ impl Controller for FencingWitnesses {
             let new = &change.object;
             match change.previous.as_ref().filter(|_| !change.deleted) {
                 Some(old) => {
-                    let (before, after) = (NodeSummary::of(old), NodeSummary::of(new));
+                    let before = NodeSummary::of(old);
+                    let after = NodeSummary::of(new);
                     candidate(old) != candidate(new)
                         || before.witness_sets != after.witness_sets
                         || before.witnesses_in_use != after.witnesses_in_use
@@ -128,7 +129,8 @@ impl Controller for FencingWitnesses {
         for object in view.list(&NODES, None) {
             let node = NodeSummary::of(object);
             let Some(in_use) = node.witnesses_in_use else { continue };
-            let (listed, network) = (&node.witness_sets, network_of(object));
+            let listed = &node.witness_sets;
+            let network = network_of(object);
             let rings = rings_by_network.entry(network).or_insert_with(|| {
                 let reachable = candidates.iter().filter(|(other, _)| can_dial(network, *other));
                 Rings::new(reachable.map(|(_, candidate)| candidate.clone()))
@@ -179,7 +181,8 @@ mod tests {
 
     #[test]
     fn sets_need_upgraded_masters_and_agents_and_change_only_for_live_nodes() {
-        let (mut cluster, heartbeats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
+        let mut cluster = Cluster::default();
+        let heartbeats = Arc::new(HeartbeatTable::default());
         let controller = FencingWitnesses { heartbeats: heartbeats.clone() };
         for name in ["n1", "n2", "n3", "old"] {
             let annotations = if name == "old" { json!({}) } else { json!({ WITNESSES_IN_USE_ANNOTATION: "0" }) };
@@ -218,7 +221,8 @@ mod tests {
 
     #[test]
     fn a_node_behind_nat_is_a_witness_only_behind_the_same_nat() {
-        let (mut cluster, heartbeats) = (Cluster::default(), Arc::new(HeartbeatTable::default()));
+        let mut cluster = Cluster::default();
+        let heartbeats = Arc::new(HeartbeatTable::default());
         let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
         cluster.state.apply(1, &report);
         let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
@@ -254,7 +258,8 @@ mod tests {
         let zone = |n: usize| ["a", "b", "c"][n % 3];
         let witness = |n: usize| Witness { name: n.to_string(), address: ([10, 0, 0, 1], 6445).into() };
         let rings = |count| Rings::new((0..count).map(|n| (zone(n), witness(n))));
-        let (before, after) = (rings(300), rings(301));
+        let before = rings(300);
+        let after = rings(301);
         let mut changed = 0;
         for n in 0..300 {
             let chosen = before.choose(&n.to_string(), zone(n));

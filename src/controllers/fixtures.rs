@@ -23,7 +23,8 @@ pub(crate) fn extreme_usage(rng: &mut Rng, cluster: &mut Cluster) -> Vec<(String
     let pods: Vec<String> = cluster.view().list(&PODS, None).map(|pod| pod.meta.uid.to_string()).collect();
     let time = cluster.now().time;
     let mut used = || {
-        let (cpu, memory) = (rng.choose(&[0, 1, u64::MAX]), rng.choose(&[0, 1, u64::MAX]));
+        let cpu = rng.choose(&[0, 1, u64::MAX]);
+        let memory = rng.choose(&[0, 1, u64::MAX]);
         let containers = vec![ContainerUsage { name: "c".to_owned(), cpu, memory }];
         PodUsage { time, window: Duration::from_secs(15), containers }
     };

@@ -60,7 +60,8 @@ impl RevisionSource<'_> {
 
 /// The owner's revisions, oldest first, and the patches that adopt orphans.
 pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<Revision>, Vec<Action>) {
-    let (mut owned, mut changes) = (Vec::new(), Vec::new());
+    let mut owned = Vec::new();
+    let mut changes = Vec::new();
     for object in ownership::controlled(view, &owner.object, &CONTROLLER_REVISIONS) {
         owned.extend(objects::decode(object).map(|typed| Revision { object: object.clone(), typed }));
     }

@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn an_ingress_without_an_existing_class_gets_a_warning() {
-        let (mut cluster, none) = (Cluster::default(), || json!({}));
+        let mut cluster = Cluster::default();
+        let none = || json!({});
         assert!(warning(&mut cluster, none(), none()).contains("no IngressClass is the default"));
         let metadata = json!({ "name": "ours", "annotations": { IS_DEFAULT_ANNOTATION: "true" } });
         cluster.put(json!({ "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": metadata }));

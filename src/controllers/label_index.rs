@@ -165,7 +165,8 @@ mod tests {
 
     #[test]
     fn a_namespace_is_scanned_once_per_label_and_the_narrowest_label_is_used() {
-        let (mut cluster, index) = (Cluster::default(), LabelIndex::new(&PODS));
+        let mut cluster = Cluster::default();
+        let index = LabelIndex::new(&PODS);
         for number in 0..50 {
             cluster.put(pod(number, 0, number));
             let selector = Selector::parse(&format!("app=0,tier={number}")).unwrap();
@@ -176,7 +177,8 @@ mod tests {
 
     #[test]
     fn an_older_view_does_not_hide_later_objects() {
-        let (mut cluster, index) = (Cluster::default(), LabelIndex::new(&PODS));
+        let mut cluster = Cluster::default();
+        let index = LabelIndex::new(&PODS);
         let [app, tier] = ["app=0", "tier=0"].map(|text| Selector::parse(text).unwrap());
         cluster.put(pod(0, 0, 0));
         let old = cluster.view();
@@ -190,14 +192,16 @@ mod tests {
         #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
         #[test]
         fn index_matches_a_full_scan(steps in prop::collection::vec((0..3_usize, 0..5_usize, 0..3_usize, 0..4_usize), 1..60)) {
-            let (mut cluster, index) = (Cluster::default(), LabelIndex::new(&PODS));
+            let mut cluster = Cluster::default();
+            let index = LabelIndex::new(&PODS);
             let selectors = ["app=1", "app=1,tier=1", "app in (0,2)", "app!=1"].map(|text| Selector::parse(text).unwrap());
             for (operation, number, app, form) in steps {
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
                     1 => drop(cluster.put(pod(number, app, form % 2))),
                     _ => {
-                        let (view, selector) = (cluster.view(), &selectors[form]);
+                        let view = cluster.view();
+                        let selector = &selectors[form];
                         let all: Vec<_> = view.list(&PODS, None).filter(|pod| matches(selector, pod)).collect();
                         prop_assert_eq!(index.select(&view, "x", selector), all);
                     }

@@ -127,7 +127,8 @@ impl Content {
         let mut resources: BTreeMap<String, usize> = BTreeMap::new();
         let mut finalizers: BTreeMap<String, usize> = BTreeMap::new();
         for object in &self.objects {
-            let (group, plural) = (object.key.resource.group(), object.key.resource.plural());
+            let group = object.key.resource.group();
+            let plural = object.key.resource.plural();
             let dot = if group.is_empty() { "" } else { "." };
             *resources.entry(format!("{plural}{dot}{group}")).or_default() += 1;
             if object.meta.deleting {

@@ -100,7 +100,8 @@ impl ClusterCidr {
     fn free_subnets(&self, taken: &HashSet<IpNet>) -> impl Iterator<Item = IpNet> {
         let other_sizes: Vec<&IpNet> = taken.iter().filter(|range| range.prefix_len() != self.prefix).collect();
         let fits = self.prefix >= self.cluster.prefix_len();
-        let (mut next, last) = (fits.then(|| to_u128(self.cluster.network())), to_u128(self.cluster.broadcast()));
+        let mut next = fits.then(|| to_u128(self.cluster.network()));
+        let last = to_u128(self.cluster.broadcast());
         std::iter::from_fn(move || {
             loop {
                 let start = next.filter(|start| *start <= last)?;

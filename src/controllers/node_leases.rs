@@ -88,7 +88,8 @@ impl Controller for NodeLeases {
         let mut plan = Plan::none();
         let Some(node) = view.get(key).filter(|node| !is_simulated(node)) else { return plan };
         let heartbeat_interval = self.heartbeats.interval();
-        let (lease, interval) = (Key::new(&LEASES, NAMESPACE, key.name()), renew_interval(view, heartbeat_interval));
+        let lease = Key::new(&LEASES, NAMESPACE, key.name());
+        let interval = renew_interval(view, heartbeat_interval);
         let batched = |delay| if heartbeat_interval > heartbeat::MIN_INTERVAL { aligned(delay, now) } else { delay };
         let existing = objects::get::<Lease>(view, &lease);
         // A new leader keeps its predecessor's schedule, and so does not renew all Leases at once.

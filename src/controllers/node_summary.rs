@@ -96,7 +96,8 @@ impl NodeSummary {
 
     fn new(PartialNode { metadata, spec, status }: PartialNode) -> Self {
         let PartialMetadata { creation_timestamp, labels, annotations } = metadata.unwrap_or_default();
-        let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
+        let spec = spec.unwrap_or_default();
+        let status = status.unwrap_or_default();
         let host_ports = annotations
             .as_ref()
             .and_then(|all| all.get(HOST_PORTS_ANNOTATION))
@@ -106,7 +107,8 @@ impl NodeSummary {
         let certificate_expiry: Option<Timestamp> =
             annotations.as_ref().and_then(|all| all.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok());
         let node = Node { metadata: ObjectMeta { labels, annotations, ..ObjectMeta::default() }, ..Node::default() };
-        let (conditions, taints) = (status.conditions.unwrap_or_default(), spec.taints.unwrap_or_default());
+        let conditions = status.conditions.unwrap_or_default();
+        let taints = spec.taints.unwrap_or_default();
         let is_ready = conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True");
         let internal = || status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
         let first_ip = internal().next().and_then(|address| address.address.parse::<IpAddr>().ok());

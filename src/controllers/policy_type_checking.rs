@@ -52,7 +52,8 @@ impl Controller for PolicyTypeChecker {
 }
 
 fn warnings(view: &View, policy: &Value) -> Vec<Value> {
-    let (kinds, params) = (matched_kinds(view, policy), param_kind(view, policy.at("spec.paramKind")));
+    let kinds = matched_kinds(view, policy);
+    let params = param_kind(view, policy.at("spec.paramKind"));
     let params = policy.has("spec.paramKind").then(|| params.as_deref().map_or(Type::Dyn, type_of));
     let environments = kinds.iter().map(|kind| {
         let mut environment = Environment::for_typed_admission(type_of(&**kind), params.clone(), true);
@@ -107,7 +108,8 @@ fn matched_kinds(view: &View, policy: &Value) -> Vec<Arc<dyn Strategy>> {
 }
 
 fn param_kind(view: &View, reference: &Value) -> Option<Arc<dyn Strategy>> {
-    let (version, kind) = (reference.text("apiVersion"), reference.text("kind"));
+    let version = reference.text("apiVersion");
+    let kind = reference.text("kind");
     let (group, version) = version.split_once('/').unwrap_or(("", version));
     let custom = || view.by_index(KIND_INDEX, &format!("{group}/{kind}")).find_map(|found| custom_kind(found, version));
     registry::by_kind(group, version, kind).cloned().or_else(custom)

@@ -201,10 +201,12 @@ mod tests {
         /// After any sequence of changes, the index agrees with a full scan.
         #[test]
         fn index_matches_a_full_scan(steps in prop::collection::vec((0..4_usize, 0..5_usize, 0..3_usize, 0..6_usize), 1..40)) {
-            let (mut cluster, index) = (Cluster::default(), SelectorIndex::new(&BUDGETS, selector_of));
+            let mut cluster = Cluster::default();
+            let index = SelectorIndex::new(&BUDGETS, selector_of);
             let fits = |budget: &Object, pod: &Object| selector_of(budget).is_some_and(|selector| matches(&selector, pod));
             for (operation, number, app, form) in steps {
-                let (name, labels) = (number.to_string(), json!({"app": app.to_string(), "tier": (form % 2).to_string()}));
+                let name = number.to_string();
+                let labels = json!({"app": app.to_string(), "tier": (form % 2).to_string()});
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &name)),
                     1 => cluster.remove(&Key::new(&BUDGETS, "x", &name)),

@@ -63,7 +63,8 @@ impl Controller for TokenSecretController {
         if is_legacy && !data_entry("token").is_empty() {
             return plan;
         }
-        let (name, uid) = (annotation(&secret, ACCOUNT_NAME), annotation(&secret, ACCOUNT_UID).unwrap_or(""));
+        let name = annotation(&secret, ACCOUNT_NAME);
+        let uid = annotation(&secret, ACCOUNT_UID).unwrap_or("");
         let account = view.get(&Key::new(&SERVICE_ACCOUNTS, key.namespace(), name.unwrap_or("")));
         let Some(account) = account.filter(|account| uid.is_empty() || *account.meta.uid == *uid) else {
             if !is_legacy {
@@ -157,7 +158,8 @@ mod tests {
 
     #[test]
     fn secret_is_deleted_when_its_account_is_recreated() {
-        let (mut cluster, tokens) = (Cluster::default(), controller("ca"));
+        let mut cluster = Cluster::default();
+        let tokens = controller("ca");
         let first = account(&mut cluster, "first");
         let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         cluster.settle(&[&tokens]);

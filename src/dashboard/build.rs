@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 use std::{env, fs};
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let (from, out) = (Path::new("built"), PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?));
+    let from = Path::new("built");
+    let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     println!("cargo::rerun-if-changed={}", from.display());
     let mut names = Vec::new();
     for entry in fs::read_dir(from)? {

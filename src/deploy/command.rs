@@ -73,7 +73,8 @@ pub fn run(options: &DeployOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCod
 }
 
 async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::Result<()> {
-    let (file, state) = (&session.input.file, StateDir(options.out.clone()));
+    let file = &session.input.file;
+    let state = StateDir(options.out.clone());
     let mut warned = BTreeSet::new();
     for number in 1..=MAX_PLANS {
         let local = state.read(&file.cluster)?;

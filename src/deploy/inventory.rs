@@ -43,7 +43,8 @@ pub async fn read(api: &Cluster, keys: &CaKeys) -> anyhow::Result<(Inventory, Ve
         Err(error) if error.code() == Some(404) => Value::Null,
         response => response?,
     };
-    let (mut inventory, mut unsigned) = (Inventory::new(), Vec::new());
+    let mut inventory = Inventory::new();
+    let mut unsigned = Vec::new();
     for (name, entry) in config_map["data"].as_object().into_iter().flatten() {
         let host = entry.as_str().and_then(|entry| keys.verify_inventory_entry(name, entry));
         match host.and_then(|host| serde_json::from_value(host).ok()) {

@@ -97,7 +97,8 @@ impl<'a> Session<'a> {
         let plan = plan::plan(input, &observed).map_err(problem::report)?;
         let changes = plan.steps.iter().chain(&plan.upcoming).flat_map(|step| step.changes());
         let checks = changes.filter_map(|change| {
-            let (remote, binary) = (self.remotes.get(change.name())?, observed.binaries.get(change.name())?);
+            let remote = self.remotes.get(change.name())?;
+            let binary = observed.binaries.get(change.name())?;
             Some(async move {
                 check_config(remote.as_ref(), binary, &change.config).await?;
                 check_contents(remote.as_ref(), change).await
@@ -177,7 +178,8 @@ impl<'a> Session<'a> {
 
     async fn stage_binaries(&self, observed: &mut Observed) -> anyhow::Result<()> {
         let uploads = observed.facts.iter().filter_map(|(name, facts)| {
-            let (remote, binary) = (self.remotes.get(name)?, self.input.binary_for(&facts.architecture)?);
+            let remote = self.remotes.get(name)?;
+            let binary = self.input.binary_for(&facts.architecture)?;
             Some(async move {
                 let staged = stage_binary(name, remote.as_ref(), facts, binary).await?;
                 self.progress.report(name, if staged.is_staged() { "checked; binary uploaded" } else { "checked" });
@@ -269,7 +271,8 @@ impl<'a> Session<'a> {
 
     /// Creates the API client, for all masters in the file.
     pub async fn open_api(&mut self, authority: Authority) -> anyhow::Result<()> {
-        let (file, session) = (&self.input.file, &*self);
+        let file = &self.input.file;
+        let session = &*self;
         let urls = file.masters().into_iter().map(|master| async move {
             let url = session.api_url(&master.name, master.address).await;
             (master.name, url)

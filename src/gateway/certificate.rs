@@ -31,7 +31,8 @@ mod tests {
     fn key_must_match_certificate() {
         let [first, other] =
             ["a.com", "b.com"].map(|host| rcgen::generate_simple_self_signed(vec![host.to_owned()]).unwrap());
-        let (chain, key) = (first.cert.pem(), first.signing_key.serialize_pem());
+        let chain = first.cert.pem();
+        let key = first.signing_key.serialize_pem();
         assert!(parse(chain.as_bytes(), key.as_bytes()).is_ok());
         let error = parse(chain.as_bytes(), other.signing_key.serialize_pem().as_bytes()).unwrap_err();
         assert!(error.contains("not the key"), "{error}");

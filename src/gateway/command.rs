@@ -134,7 +134,8 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
         ..Settings::default()
     };
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     match &options.objects {
         Some(file) => {
             let cluster = ClusterState::new(settings, Arc::clone(&proxy.shared));

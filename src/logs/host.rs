@@ -96,13 +96,16 @@ impl HostLogs {
 
     /// Starts the tasks that do not depend on the host's roles.
     pub fn spawn(&self, process_log: ProcessLog) -> LogTasks {
-        let (mut tasks, stop) = (JoinSet::new(), CancellationToken::new());
-        let (store, token) = (Arc::clone(&self.store), stop.clone());
+        let mut tasks = JoinSet::new();
+        let stop = CancellationToken::new();
+        let store = Arc::clone(&self.store);
+        let token = stop.clone();
         tasks.spawn_boxed(restart_on_panic("log-retention", move || maintain(Arc::clone(&store), token.clone())));
         if self.config.is_enabled() {
             tasks.spawn_boxed(process_log.run(self.clone(), stop.clone()));
         }
-        let (logs, token) = (self.clone(), stop.clone());
+        let logs = self.clone();
+        let token = stop.clone();
         tasks.spawn_boxed(restart_on_panic("log-shipping", move || logs.clone().ship(token.clone())));
         LogTasks { tasks, stop }
     }

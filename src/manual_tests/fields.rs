@@ -11,7 +11,8 @@ type Names = &'static [&'static str];
 
 /// Returns the full path of every field, such as `network.podCidr`. List indexes and map keys are not part of a path.
 pub fn field_paths<T: DeserializeOwned>() -> Vec<String> {
-    let (mut found, mut pending) = (Vec::new(), vec![Vec::new()]);
+    let mut found = Vec::new();
+    let mut pending = vec![Vec::new()];
     while let Some(path) = pending.pop() {
         for name in names_at::<T>(&path) {
             let inner = [path.clone(), vec![*name]].concat();

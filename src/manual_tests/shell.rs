@@ -2,7 +2,8 @@
 
 /// Returns the arguments of each command that runs `raftsman`.
 pub fn raftsman_commands(text: &str) -> Vec<Vec<String>> {
-    let (mut found, mut pending) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut pending = String::new();
     for line in text.replace("\\\n", " ").lines() {
         pending.push_str(line);
         match shlex::split(&pending) {

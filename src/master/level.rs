@@ -12,7 +12,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports and raises the level. Returns only if this binary is too old for the cluster, with the reason.
 pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
-    let (mut revisions, mut leadership) = (store.revisions(), store.leadership());
+    let mut revisions = store.revisions();
+    let mut leadership = store.leadership();
     loop {
         revisions.borrow_and_update();
         let leading = leadership.borrow_and_update().leading;

@@ -149,7 +149,8 @@ async fn serve(
     isolation_warnings.spawn_boxed(async { panic_guard::restart_on_panic("isolation-warnings", warn).await });
     let mut routing = JoinSet::new();
     let route = {
-        let (router, store) = (router.clone(), store.clone());
+        let router = router.clone();
+        let store = store.clone();
         async move { panic_guard::restart_on_panic("node-router", || router.follow(&*store)).await }
     };
     routing.spawn_boxed(route);
@@ -169,7 +170,8 @@ async fn serve(
         shutdown: shutdown.child_token(),
         runtime: tokio::runtime::Handle::current(),
     });
-    let (vip_clients, released) = (ConnectedClients::default(), CancellationToken::new());
+    let vip_clients = ConnectedClients::default();
+    let released = CancellationToken::new();
     let leader = LeaderService {
         memory: memory.clone(),
         store: store.clone(),
@@ -190,7 +192,8 @@ async fn serve(
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let services = crate::logs::add_services(services, &config, &logs, store.clone());
     let is_large_cluster = {
-        let (memory, api) = (memory.clone(), api.clone());
+        let memory = memory.clone();
+        let api = api.clone();
         move || memory.is_scaled(&api.store().view())
     };
     let mut peer_port = store
@@ -199,7 +202,10 @@ async fn serve(
     let ready = ReadyClient::new(&credentials)?;
     let mut keys = JoinSet::new();
     let fetch = {
-        let (pki, id, peers, members) = (config.pki.clone(), me.id, peers.clone(), store.members());
+        let pki = config.pki.clone();
+        let id = me.id;
+        let peers = peers.clone();
+        let members = store.members();
         move || fetch_keys(pki.clone(), id, peers.clone(), members.clone())
     };
     keys.spawn_boxed(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
@@ -220,7 +226,8 @@ async fn serve(
     };
     let mut leading = JoinSet::new();
     let leader_tasks = {
-        let (leader_tasks, shutdown) = (Arc::new(leader_tasks), shutdown.child_token());
+        let leader_tasks = Arc::new(leader_tasks);
+        let shutdown = shutdown.child_token();
         move || leader_tasks.clone().run(shutdown.clone())
     };
     leading.spawn_boxed(async { panic_guard::restart_on_panic("leadership", leader_tasks).await });
@@ -243,11 +250,13 @@ async fn serve(
         move || Server::new(api.clone(), &tls, nodes.clone(), operations.clone(), &*address, Some(backup.clone()))
     };
     server().map_err(|e| MasterError::Server(e.to_string()))?;
-    let (server, serving) = (Arc::new(server), CancellationToken::new());
+    let server = Arc::new(server);
+    let serving = CancellationToken::new();
     for listener in std::iter::once(api_listener).chain(loopback) {
         servers.spawn_boxed(serve_api(listener, server.clone(), serving.clone()));
     }
-    let (mut vip_holder, mut conn_sync_task) = (JoinSet::new(), JoinSet::new());
+    let mut vip_holder = JoinSet::new();
+    let mut conn_sync_task = JoinSet::new();
     if let Some((vip, vip_listener)) = vip_binding {
         let address =
             ControlPlaneVip::new(SocketAddr::new(vip, config.ports.api), config.address, raftsman_sys::send_frame)
@@ -273,7 +282,8 @@ async fn serve(
             })
         });
         let hold = {
-            let (store, released) = (store.clone(), released.clone());
+            let store = store.clone();
+            let released = released.clone();
             move || {
                 vip::hold_while_leader(
                     store.clone(),
@@ -343,7 +353,9 @@ async fn serve_api(
     let address = listener.local_addr()?;
     let mut first = Some(listener);
     let start = || {
-        let (listener, server, serving) = (first.take(), server(), serving.clone());
+        let listener = first.take();
+        let server = server();
+        let serving = serving.clone();
         async move {
             let listener = match listener {
                 Some(listener) => listener,

@@ -55,14 +55,16 @@ impl CertificateAuthority {
     }
 
     fn new(bundle: CaBundle, keys: CaKeys, service_account_key: String) -> Self {
-        let (certificate, signer) = (bundle.to_string(), bundle.signer().clone());
+        let certificate = bundle.to_string();
+        let signer = bundle.signer().clone();
         Self { bundle, certificate, keys, signer, service_account_key, issue_after: 0 }
     }
 
     /// Reads `ca.crt`, `ca.key` and `sa.key` from a directory. A CA that is about to expire, or has expired, is
     /// [extended](CaBundle::extended) in memory, as masters extend theirs on disk.
     pub fn load(dir: &Path) -> Result<Self, PkiError> {
-        let (bundle, keys) = (CaBundle::parse(&crate::files::read(&dir.join("ca.crt"))?)?, CaKeys::read(dir)?);
+        let bundle = CaBundle::parse(&crate::files::read(&dir.join("ca.crt"))?)?;
+        let keys = CaKeys::read(dir)?;
         if !keys.contains(bundle.signer()) {
             let reason = "it does not hold the key of the first certificate in ca.crt".to_owned();
             return Err(PkiError::File { path: dir.join("ca.key"), reason });
@@ -225,12 +227,14 @@ impl CertificateAuthority {
         }
         name.push(DnType::CommonName, common_name.to_owned());
         params.distinguished_name = name;
-        let (now, ca_end) = (jiff::Timestamp::now(), self.signer.info.not_after);
+        let now = jiff::Timestamp::now();
+        let ca_end = self.signer.info.not_after;
         if ca_end < now.as_second() {
             let reason = "the cluster's CA has expired, or this machine's clock is wrong".to_owned();
             return Err(PkiError::Certificate { subject: subject.to_owned(), reason });
         }
-        let (not_before, not_after) = (params.not_before.unix_timestamp(), params.not_after.unix_timestamp());
+        let not_before = params.not_before.unix_timestamp();
+        let not_after = params.not_after.unix_timestamp();
         set_period(&mut params, not_before, not_after.min(ca_end));
         let issued_at = now.as_millisecond().max(self.issue_after.saturating_add(1));
         params.serial_number.get_or_insert_with(|| serial_number(issued_at, key.der_bytes()).into());
@@ -251,7 +255,8 @@ impl CertificateAuthority {
 /// The system has no source of randomness.
 pub fn generate_ca(common_name: &str, generation: u32) -> Result<(CaBundle, CaKeys), PkiError> {
     let failed = |error: rcgen::Error| certificate_error(common_name, &error);
-    let (key, mut params) = (KeyPair::generate().map_err(failed)?, ca_params(common_name, generation));
+    let key = KeyPair::generate().map_err(failed)?;
+    let mut params = ca_params(common_name, generation);
     set_validity(&mut params, CA_VALIDITY_DAYS);
     let certificate = CaCertificate::parse(params.self_signed(&key).map_err(failed)?.pem())?;
     Ok((certificate.into(), CaKeys::parse(&key.serialize_pem())))
@@ -289,7 +294,8 @@ fn client_params() -> CertificateParams {
 pub(crate) fn set_period(params: &mut CertificateParams, not_before: i64, not_after: i64) {
     let time =
         |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
-    (params.not_before, params.not_after) = (time(not_before), time(not_after));
+    params.not_before = time(not_before);
+    params.not_after = time(not_after);
 }
 
 fn certificate_error(subject: &str, error: &rcgen::Error) -> PkiError {

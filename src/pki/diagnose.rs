@@ -25,7 +25,8 @@ pub fn diagnose(config: &HostConfig, certificate: &str, key: &str, now: i64) -> 
 }
 
 fn check_validity(certificate: &X509Certificate<'_>, now: i64) -> Option<String> {
-    let (from, until) = (certificate.validity().not_before, certificate.validity().not_after);
+    let from = certificate.validity().not_before;
+    let until = certificate.validity().not_after;
     if until.timestamp() < now {
         Some(format!("the certificate expired on {until}; other hosts refuse this one"))
     } else if now < from.timestamp() {
@@ -88,7 +89,8 @@ mod tests {
         let ca = CertificateAuthority::generate("c").unwrap();
         let own = ca.issue_host(&profile).unwrap();
         let with_vip = ca.issue_host(&HostProfile { extra_sans: vec!["192.0.2.100".to_owned()], ..profile }).unwrap();
-        let (now, day) = (jiff::Timestamp::now().as_second(), 86_400);
+        let now = jiff::Timestamp::now().as_second();
+        let day = 86_400;
         let at = |config: &HostConfig, time| diagnose(config, &own.certificate, &own.key, time);
         assert_eq!(at(&config, now), Vec::<String>::new());
         for (problems, expected) in [

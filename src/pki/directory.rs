@@ -64,7 +64,8 @@ impl PkiDirectory {
     }
 
     async fn replace_file(&self, name: &str, text: String, previous: &Pems, next: Pems) -> Result<(), PkiError> {
-        let (_locked, path) = (self.writing.lock().await, self.pki.dir.join(name));
+        let _locked = self.writing.lock().await;
+        let path = self.pki.dir.join(name);
         if Pems::read(&self.pki)? != *previous {
             let reason = "the files in this directory differ from those in use; not overwriting them".to_owned();
             return Err(PkiError::File { path, reason });

@@ -28,7 +28,8 @@ impl CaKeys {
     /// The entry's host, if any of the keys has signed it under this name.
     pub fn verify_inventory_entry(&self, name: &str, entry: &str) -> Option<Value> {
         let Entry { host, signature } = serde_json::from_str(entry).ok()?;
-        let (signed, signature) = (signed_bytes(name, &host), STANDARD.decode(signature).ok()?);
+        let signed = signed_bytes(name, &host);
+        let signature = STANDARD.decode(signature).ok()?;
         self.pems().any(|key| hmac::verify(&hmac_key(key), &signed, &signature).is_ok()).then_some(host)
     }
 }

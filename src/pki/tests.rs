@@ -126,7 +126,8 @@ fn pem_text(der: &[u8]) -> String {
 
 #[test]
 fn ca_pin_depends_on_its_key() {
-    let (one, other) = (CertificateAuthority::generate("a").unwrap(), CertificateAuthority::generate("a").unwrap());
+    let one = CertificateAuthority::generate("a").unwrap();
+    let other = CertificateAuthority::generate("a").unwrap();
     let pinned = pin(one.certificate()).unwrap();
     assert_eq!(pinned.len(), 64);
     assert_ne!(pinned, pin(other.certificate()).unwrap());
@@ -182,7 +183,8 @@ fn request_for(certificate: &str, key: &str) -> RenewalRequest {
 
 /// A node's certificate that ends at `not_after`.
 fn ending_at(ca: &CertificateAuthority, not_after: i64) -> Credentials {
-    let (host, key) = (profile(&[Role::Node]), rcgen::KeyPair::generate().unwrap());
+    let host = profile(&[Role::Node]);
+    let key = rcgen::KeyPair::generate().unwrap();
     let mut params = CertificateAuthority::host_params("m1", &host).unwrap();
     crate::ca::set_period(&mut params, now() - 1000, not_after);
     let certificate = ca.issue("m1", params, &host.common_name(), &host.organizations(), &key).unwrap();
@@ -205,8 +207,10 @@ fn a_renewal_extends_an_expired_certificate_and_keeps_its_identity() {
 
 #[test]
 fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
-    let (ca, other) = (CertificateAuthority::generate("c").unwrap(), CertificateAuthority::generate("c").unwrap());
-    let (own, foreign) = (ending_at(&ca, now()), ending_at(&other, now()));
+    let ca = CertificateAuthority::generate("c").unwrap();
+    let other = CertificateAuthority::generate("c").unwrap();
+    let own = ending_at(&ca, now());
+    let foreign = ending_at(&other, now());
     let client = ca.issue_client("system:node:m1", &[NODES_GROUP]).unwrap();
     for (certificate, key, expected) in [
         (&own.certificate, &foreign.key, "not signed with the certificate's key"),
@@ -221,8 +225,10 @@ fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
 
 #[test]
 fn a_section_with_another_label_is_not_read_as_the_certificate() {
-    let (ca, other) = (CertificateAuthority::generate("c").unwrap(), CertificateAuthority::generate("c").unwrap());
-    let (own, foreign) = (ending_at(&ca, now() + 1000), ending_at(&other, now()));
+    let ca = CertificateAuthority::generate("c").unwrap();
+    let other = CertificateAuthority::generate("c").unwrap();
+    let own = ending_at(&ca, now() + 1000);
+    let foreign = ending_at(&other, now());
     let relabeled = |pem: &str| pem.replace(" CERTIFICATE-", " OTHER-");
     let both = relabeled(&foreign.certificate) + &own.certificate;
     let error =
@@ -248,7 +254,8 @@ fn a_certificate_is_due_after_two_thirds_unless_it_ends_with_the_ca() {
 
 #[tokio::test]
 async fn replaced_files_are_used_once_they_form_a_valid_set() {
-    let (dir, ca) = (tempfile::tempdir().unwrap(), CertificateAuthority::generate("c").unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let ca = CertificateAuthority::generate("c").unwrap();
     ca.write_host(dir.path(), &profile(&[Role::Node])).unwrap();
     let directory = PkiDirectory::open(&raftsman_config::Pki { dir: dir.path().to_owned() }).unwrap();
     let derived = Derived::new(directory.credentials().clone());
@@ -283,7 +290,8 @@ async fn replaced_files_are_used_once_they_form_a_valid_set() {
 fn rotated() -> (CertificateAuthority, CaBundle, CaKeys) {
     let first = CertificateAuthority::generate("c").unwrap();
     let (second, key) = generate_ca("raftsman-ca:c", 2).unwrap();
-    let (added, keys) = (first.bundle().with(&second), first.keys().with(&key));
+    let added = first.bundle().with(&second);
+    let keys = first.keys().with(&key);
     (first, added, keys)
 }
 
@@ -327,7 +335,8 @@ fn the_first_ca_signs_whatever_the_order_of_the_keys() {
 #[test]
 fn a_ca_is_extended_shortly_before_its_end_and_after_it() {
     let ca = CertificateAuthority::generate("c").unwrap();
-    let (bundle, day) = (ca.bundle(), 86_400);
+    let bundle = ca.bundle();
+    let day = 86_400;
     let end = bundle.signer().info.not_after;
     assert_eq!(bundle.extended(ca.keys(), end - 31 * day).unwrap(), *bundle);
     assert_eq!(bundle.extended(&CaKeys::default(), end).unwrap(), *bundle);
@@ -354,7 +363,8 @@ fn a_client_keeps_other_cas_and_never_goes_back() {
 
 #[test]
 fn a_copy_follows_rotations() {
-    let (dir, (first, added, keys)) = (tempfile::tempdir().unwrap(), rotated());
+    let dir = tempfile::tempdir().unwrap();
+    let (first, added, keys) = rotated();
     first.write_host(dir.path(), &profile(&[Role::Master])).unwrap();
     let current = ca_with(&added.completed(), &keys.of(&added.completed())).unwrap();
     for source in [&current, &first] {
@@ -370,11 +380,13 @@ async fn an_open_connection_ends_when_its_ca_is_retired() {
     let (first, added, _) = rotated();
     let Credentials { certificate, key } = first.issue_host(&profile(&[Role::Master])).unwrap();
     let pems = Pems { ca: added.to_string(), certificate, key };
-    let (credentials, (near, far)) = (HostCredentials::from(pems.clone()), tokio::io::duplex(1 << 16));
+    let credentials = HostCredentials::from(pems.clone());
+    let (near, far) = tokio::io::duplex(1 << 16);
     let connector = tokio_rustls::TlsConnector::from(pems.client_config(&[]).unwrap());
     let acceptor = tokio_rustls::TlsAcceptor::from(pems.grpc_server_config().unwrap());
     let (client, server) = tokio::join!(connector.connect("m1".try_into().unwrap(), near), acceptor.accept(far));
-    let (mut client, mut server) = (client.unwrap(), RetirementGuard::new(server.unwrap(), &credentials));
+    let mut client = client.unwrap();
+    let mut server = RetirementGuard::new(server.unwrap(), &credentials);
 
     credentials.replace(Pems { ca: added.switched().to_string(), ..pems.clone() });
     client.write_u8(7).await.unwrap();

@@ -35,7 +35,8 @@ fn name_validator(info: &KindInfo) -> fn(&str) -> Vec<String> {
 pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     let mut causes = Vec::new();
     let check = name_validator(info);
-    let (name, prefix) = (object.text("metadata.name"), object.text("metadata.generateName"));
+    let name = object.text("metadata.name");
+    let prefix = object.text("metadata.generateName");
     if !prefix.is_empty() {
         causes.extend(invalid_each("metadata.generateName", prefix, check(&as_name(prefix))));
     }
@@ -214,7 +215,8 @@ fn missing_finalizer_prefix(name: &str, path: &str) -> Option<Cause> {
 pub fn validate_update(object: &Value, old: &Value) -> Vec<Cause> {
     let mut causes = Vec::new();
     for path in IMMUTABLE_PATHS {
-        let (new, previous) = (object.at(path), old.at(path));
+        let new = object.at(path);
+        let previous = old.at(path);
         if new != previous {
             causes.push(Cause::invalid(path, new.clone(), "field is immutable"));
         }

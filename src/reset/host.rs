@@ -83,7 +83,8 @@ impl Host {
     }
 
     pub fn network(&self) -> HostNetwork {
-        let (vip, dns_ip) = (self.config.vip, self.config.network.cluster_dns_ip());
+        let vip = self.config.vip;
+        let dns_ip = self.config.network.cluster_dns_ip();
         HostNetwork { is_master: self.is_master(), is_node: self.is_node(), vip, dns_ip }
     }
 

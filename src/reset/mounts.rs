@@ -86,7 +86,9 @@ struct Mount<'a> {
 impl<'a> Mount<'a> {
     fn parse(line: &'a str) -> Option<Self> {
         let mut fields = line.split(' ');
-        let (id, parent, device) = (fields.next()?, fields.next()?, fields.next()?);
+        let id = fields.next()?;
+        let parent = fields.next()?;
+        let device = fields.next()?;
         Some(Self { id, parent, device, root: Path::new(fields.next()?), point: Path::new(fields.next()?) })
     }
 

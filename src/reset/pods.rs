@@ -24,7 +24,8 @@ impl PodCgroups {
         let path = host.config.pods_cgroup().trim_matches('/');
         // Without any hierarchy, no pod has ever started.
         let Ok(parent) = Cgroups::at(path) else { return Ok(Self::default()) };
-        let (uids, owns_parent) = (host.pod_uids(), path.split('/').next() == Some("raftsman"));
+        let uids = host.pod_uids();
+        let owns_parent = path.split('/').next() == Some("raftsman");
         let names = parent.children().into_iter().filter(|name| is_own(name, &uids, owns_parent));
         let groups = names.map(|name| Cgroups::at(format!("{path}/{name}").trim_start_matches('/')));
         Ok(Self { groups: groups.collect::<Result<_, _>>()?, owns_parent })

@@ -64,7 +64,9 @@ impl RemoteMount {
         }
 
         let flags = self.flags.iter().map(|name| parse_flag(name)).fold(MsFlags::empty(), |flags, bit| flags | bit);
-        let (source, kind, data) = (self.source.as_str(), self.kind.as_str(), self.data.as_str());
+        let source = self.source.as_str();
+        let kind = self.kind.as_str();
+        let data = self.data.as_str();
         mount(Some(source), &self.target, Some(kind), flags, Some(data)).map_err(io::Error::from)
     }
 }

@@ -121,7 +121,8 @@ impl Bucket {
     /// # Errors
     /// A request fails, or there are too many objects.
     pub async fn list(&self, prefix: &str) -> Result<Vec<Object>, S3Error> {
-        let (mut objects, mut token) = (Vec::new(), None::<String>);
+        let mut objects = Vec::new();
+        let mut token = None::<String>;
         for _ in 0..MAX_LIST_PAGES {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));

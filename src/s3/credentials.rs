@@ -35,7 +35,8 @@ pub fn read_credentials(file: &Path, profile: Option<&str>) -> Result<Credential
 
 /// Fields before the first section belong to the profile `default`.
 fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
-    let (mut section, mut fields) = ("default", Vec::new());
+    let mut section = "default";
+    let mut fields = Vec::new();
     for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
         match line.strip_prefix('[').and_then(|rest| rest.split_once(']')) {
             Some((name, _)) => section = name.trim(),

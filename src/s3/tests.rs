@@ -34,7 +34,8 @@ async fn upload(bucket: &Bucket, key: &str, sizes: &[usize]) -> Result<(), S3Err
 }
 
 async fn download(bucket: &Bucket, key: &str) -> Result<Vec<u8>, S3Error> {
-    let (mut download, mut content) = (bucket.get(key).await?, Vec::new());
+    let mut download = bucket.get(key).await?;
+    let mut content = Vec::new();
     while let Some(chunk) = download.chunk().await? {
         content.extend_from_slice(&chunk);
     }

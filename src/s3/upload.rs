@@ -38,7 +38,8 @@ impl Bucket {
     ) -> Result<(), S3Error> {
         let mut etags = Vec::new();
         while !part.is_empty() {
-            let (is_last, number) = (part.len() < PART_BYTES, (etags.len() + 1).to_string());
+            let is_last = part.len() < PART_BYTES;
+            let number = (etags.len() + 1).to_string();
             let reply = self.call(Method::PUT, key, &[("partNumber", &number), ("uploadId", id)], part).await?;
             etags.push(reply.etag.ok_or_else(|| S3Error::InvalidResponse("a part has no ETag".into()))?);
             part = if is_last { Bytes::new() } else { rest.recv().await.ok_or(S3Error::Cancelled)? };

@@ -33,7 +33,8 @@ pub fn scheduled_event(object: &Object, node: &str) -> Action {
 /// If the controller chose the PVs claim by claim, pods could each get a part of a node's PVs and wait for each other.
 pub fn reserve_volumes(volumes: &VolumeRequirements, node: &NodeInfo, reserved: &mut HashSet<Key>) -> Vec<Action> {
     let assigned = assign(&volumes.supplies, node);
-    let (mut chain, mut annotations) = (Vec::new(), Vec::new());
+    let mut chain = Vec::new();
+    let mut annotations = Vec::new();
     for claim in &volumes.unselected {
         let position = volumes.supplies.iter().position(|supply| supply.claim == claim.key);
         let volume = position.and_then(|position| assigned[position]);
@@ -115,7 +116,8 @@ pub fn preempt(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: 
         last_transition_time: Some(Time(now.time)),
         ..PodCondition::default()
     };
-    let (key, uid) = (victim.key.clone(), victim.meta.uid.clone());
+    let key = victim.key.clone();
+    let uid = victim.meta.uid.clone();
     vec![
         patch_status(victim, json!({ "conditions": with_condition(pod, condition) })),
         Action::Delete { key, uid, revision: None, grace: None, propagation: None },

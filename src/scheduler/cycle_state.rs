@@ -61,7 +61,8 @@ impl<'a> CycleState<'a> {
     /// The plugin that rejects a node, and its reasons. `node` is `original` or a copy of it with different pods.
     pub fn filter(&mut self, node: &NodeInfo, original: &'a NodeInfo) -> Option<(usize, Rejection)> {
         // Filter both with and without the nominated pods: their capacity is reserved, but they may never arrive.
-        let (pod, index) = (self.pod, self.index);
+        let pod = self.pod;
+        let index = self.index;
         let outranks = |other: &&std::sync::Arc<PodInfo>| other.priority >= pod.priority && other.key != pod.key;
         let nominees = index.nominees(&original.name);
         if nominees.iter().any(|other| outranks(&other)) {

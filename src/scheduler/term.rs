@@ -50,7 +50,8 @@ pub fn with_own_labels(selector: Selector, keys: Option<&Vec<String>>, meta: &Me
 
 impl Term {
     pub fn in_namespace(namespace: &str, selector: Option<Selector>, topology_key: &str) -> Self {
-        let (namespaces, topology_key) = (vec![namespace.to_owned()], topology_key.to_owned());
+        let namespaces = vec![namespace.to_owned()];
+        let topology_key = topology_key.to_owned();
         Self { namespaces, namespace_selector: None, selector, topology_key }
     }
 

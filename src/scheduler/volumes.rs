@@ -48,7 +48,8 @@ impl VolumeRequirements {
             let key = Key::new(&objects::CLAIMS, object.key.namespace(), &name);
             let result = match objects::get::<PersistentVolumeClaim>(view, &key) {
                 Some((_, claim)) if volume.ephemeral.is_some() && !is_owned_by(&claim, pod) => {
-                    let (namespace, pod) = (object.key.namespace(), object.key.name());
+                    let namespace = object.key.namespace();
+                    let pod = object.key.name();
                     Err(format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)"))
                 }
                 Some((object, claim)) => requirements.add_claim(view, object, &claim),

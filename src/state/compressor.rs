@@ -106,7 +106,9 @@ mod tests {
 
     /// The parts of sibling `n`, with a common spec and a common status of this many words.
     fn sibling(resource: &str, n: usize, status_words: usize) -> (Key, Arc<Meta>, Body) {
-        let (uid, spec, status) = (text(n + 2, 2), text(0, 150), text(1, status_words));
+        let uid = text(n + 2, 2);
+        let spec = text(0, 150);
+        let status = text(1, status_words);
         let json = format!(r#"{{"resourceVersion":"","uid":"{uid}","spec":"{spec}","n":{n},"status":"{status}"}}"#);
         let meta = Arc::new(Meta { uid: uid.into(), ..Meta::default() });
         (Key::new(&Resource::from(resource), "default", &n.to_string()), meta, Body::spliced(json, 20).unwrap())
@@ -142,7 +144,8 @@ mod tests {
             for loaded in [object(resource, 0, 0), object(resource, 1, 0)] {
                 state.load(&loaded.key.clone(), loaded.revision, Some(loaded));
             }
-            let (view, expected) = (state.view(), object(resource, 1, 0));
+            let view = state.view();
+            let expected = object(resource, 1, 0);
             let stored = view.get(&expected.key).unwrap();
             assert_eq!(**stored, expected);
             assert_eq!(stored.json.own_bytes() < stored.json_len(), compressed, "{resource}");
@@ -165,7 +168,8 @@ mod tests {
     #[test]
     fn compressed_json_does_not_depend_on_later_metadata() {
         let mut compressor = Compressor::default();
-        let (first, mut second) = (object("pods", 0, 0), object("pods", 1, 0));
+        let first = object("pods", 0, 0);
+        let mut second = object("pods", 1, 0);
         compressor.compress(&first);
         compressor.compress(&second);
         second.meta = Arc::default();

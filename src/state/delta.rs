@@ -51,16 +51,20 @@ pub(crate) fn encode(parts: &[&[u8]], table: &WordTable, input: &[u8], limit: us
     if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_LEN || input.len() > MAX_LEN {
         return None;
     }
-    let (dictionary, first_part_len) = (&parts.concat()[..], parts.first()?.len());
+    let dictionary = &parts.concat()[..];
+    let first_part_len = parts.first()?.len();
     let mut table = table.clone();
     table.add_words(dictionary);
     let mut delta = Vec::with_capacity(limit.min(input.len()));
-    let (mut at, mut literal_start) = (0, 0);
+    let mut at = 0;
+    let mut literal_start = 0;
     // Where the last copy from the first part ended, in the input and in the dictionary.
-    let (mut input_end, mut copy_end) = (0, 0);
+    let mut input_end = 0;
+    let mut copy_end = 0;
     while let Some(word) = word_at(input, at) {
         // Values that differ often have the same length, so the dictionary continues at the same distance.
-        let (aligned, hashed) = (copy_end + (at - input_end), usize::from(table.offsets[slot(word)]));
+        let aligned = copy_end + (at - input_end);
+        let hashed = usize::from(table.offsets[slot(word)]);
         let is_match = |offset: usize| word_at(dictionary, offset) == Some(word);
         let measure = |offset: usize| (common_prefix_len(&dictionary[offset..], &input[at..]), offset);
         let (length, offset) = match (is_match(aligned), hashed != aligned && is_match(hashed)) {
@@ -81,7 +85,8 @@ pub(crate) fn encode(parts: &[&[u8]], table: &WordTable, input: &[u8], limit: us
         at += length;
         literal_start = at;
         if offset < first_part_len {
-            (input_end, copy_end) = (at, offset + length);
+            input_end = at;
+            copy_end = offset + length;
         }
     }
     if literal_start < input.len() {
@@ -155,7 +160,8 @@ mod tests {
 
     #[test]
     fn respects_its_limits() {
-        let (longest, other) = (vec![1; MAX_LEN], vec![2; MAX_LEN]);
+        let longest = vec![1; MAX_LEN];
+        let other = vec![2; MAX_LEN];
         for input in [&longest, &other] {
             let delta = encode(&[&longest], input, usize::MAX).unwrap();
             assert_eq!(decode(&[&longest], &delta, MAX_LEN), *input);

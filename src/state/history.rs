@@ -166,7 +166,9 @@ impl History {
     /// Returns the floor that satisfies `retention`, advancing by at most one step. `None` if the history is within its
     /// limits.
     pub(crate) fn compaction_floor(&self, retention: Retention) -> Option<u64> {
-        let (mut changes, mut bytes, mut floor) = (self.len, self.bytes, None);
+        let mut changes = self.len;
+        let mut bytes = self.bytes;
+        let mut floor = None;
         for change in self.all().take(retention.step) {
             if changes <= retention.changes && bytes <= retention.bytes {
                 break;

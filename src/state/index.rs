@@ -17,7 +17,8 @@ pub(crate) struct ReverseIndex(PersistentVec<(u64, Arc<Key>)>);
 impl ReverseIndex {
     /// Indexes objects that are in the order of their keys.
     pub(crate) fn from_objects<'a>(objects: impl Iterator<Item = &'a Arc<Object>>) -> Self {
-        let (mut pairs, mut hashes) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut hashes = Vec::new();
         for object in objects {
             hashes.extend(entries(&object.meta).map(hash_entry));
             hashes.sort_unstable();
@@ -45,7 +46,8 @@ impl ReverseIndex {
         {
             return;
         }
-        let (before, after) = (sorted_hashes(before), sorted_hashes(after));
+        let before = sorted_hashes(before);
+        let after = sorted_hashes(after);
         for hash in before.iter().filter(|hash| after.binary_search(hash).is_err()) {
             if let Ok(position) = self.position(*hash, key) {
                 self.0.remove(position);

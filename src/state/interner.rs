@@ -38,7 +38,8 @@ mod tests {
     fn interns_namespaces_up_to_a_limit() {
         let mut interner = NamespaceInterner::default();
         let key = |namespace: &str| Key::new(&Resource::from("pods"), namespace, "a");
-        let (one, two) = (interner.intern_key(&key("default")), interner.intern_key(&key("default")));
+        let one = interner.intern_key(&key("default"));
+        let two = interner.intern_key(&key("default"));
         assert!(Arc::ptr_eq(&one.object.namespace, &two.object.namespace));
         assert_eq!((one, two), (key("default"), key("default")));
         for n in 0..MAX_ENTRIES * 2 {

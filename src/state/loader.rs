@@ -189,7 +189,8 @@ mod tests {
     #[test]
     fn tree_edits_do_not_depend_on_the_number_of_objects() {
         let edits = |objects: u64| {
-            let (mut loader, before) = (Loader::new(restored(0, objects)), EDITS.get());
+            let mut loader = Loader::new(restored(0, objects));
+            let before = EDITS.get();
             for revision in 1..=objects + 10 {
                 let key = Key::new(&Resource::from("pods"), "default", &revision.to_string());
                 loader.add(&key, revision, Some(object(&key, revision, 0)));

@@ -113,7 +113,8 @@ impl Store for MemoryStore {
         let leadership = *self.leadership.borrow();
         let revision = self.view().revision();
         let members = vec![MemberStatus { id: 1, name: "m1".to_owned(), voter: true, ..MemberStatus::default() }];
-        let (term, leader) = (leadership.term, leadership.leader);
+        let term = leadership.term;
+        let leader = leadership.leader;
         StoreStatus { member: 1, term, leader, revision, members, ..StoreStatus::default() }
     }
 }

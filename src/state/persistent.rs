@@ -64,7 +64,8 @@ impl<T> PersistentVec<T> {
     }
 
     fn last_of_prefix(&self, predicate: impl Fn(&T) -> bool) -> Option<(usize, &T)> {
-        let (mut node, mut offset) = (&*self.root, 0);
+        let mut node = &*self.root;
+        let mut offset = 0;
         loop {
             let at = node.items.partition_point(&predicate).checked_sub(1)?;
             let Some(child) = node.children.get(at) else { return Some((offset + at, &node.items[at])) };
@@ -295,7 +296,8 @@ mod tests {
         fn every_clone_matches_its_model(
             runs in prop::collection::vec((any::<bool>(), 0..900usize, 1..900usize, 1..40usize), 1..20),
         ) {
-            let (mut tree, mut model) = (PersistentVec::<Item>::default(), Vec::<Item>::new());
+            let mut tree = PersistentVec::<Item>::default();
+            let mut model = Vec::<Item>::new();
             let mut clones = Vec::new();
             for (run, (remove, start, count, stride)) in runs.into_iter().enumerate() {
                 for key in (0..count).map(|n| (start + n * stride) % 900) {
@@ -326,7 +328,8 @@ mod tests {
                 prop_assert!(tree.iter_from(0).rev().eq(model.iter().rev()));
                 let end = tree.partition_point(|item| item.0 < key);
                 prop_assert_eq!(end, model.partition_point(|item| item.0 < key));
-                let (mut actual, mut expected) = (tree.range(end / 2..end), model[end / 2..end].iter());
+                let mut actual = tree.range(end / 2..end);
+                let mut expected = model[end / 2..end].iter();
                 for _ in 0..=end {
                     prop_assert_eq!((actual.next(), actual.next_back()), (expected.next(), expected.next_back()));
                 }
@@ -363,7 +366,8 @@ mod tests {
             assert!(comparisons.get() <= 32, "{comparisons:?}");
         }
         let references = || items.iter().map(Arc::strong_count).sum::<usize>();
-        let (before, _snapshot) = (references(), tree.clone());
+        let before = references();
+        let _snapshot = tree.clone();
         tree.replace(25_000, Arc::new(25_000));
         assert!(references() - before <= 6 * MAX_WIDTH);
     }

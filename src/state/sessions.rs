@@ -124,7 +124,9 @@ mod tests {
         #[test]
         fn outcomes_match_a_map_model(steps in prop::collection::vec((0..4u64, 0..40u64, 0..30u64), 0..80)) {
             let mut record = SessionRecord::default();
-            let (mut session, mut low, mut map) = (0, 0, BTreeMap::new());
+            let mut session = 0;
+            let mut low = 0;
+            let mut map = BTreeMap::new();
             for (n, (step_session, sequence, low_water)) in steps.into_iter().enumerate() {
                 let origin = Origin { member: 1, session: step_session, sequence, low_water };
                 let outcome = Outcome::Committed(vec![n as u64]);
@@ -140,7 +142,8 @@ mod tests {
                 record.mirror(&origin, outcome.clone());
                 if expected.is_none() {
                     if step_session > session {
-                        (session, low) = (step_session, 0);
+                        session = step_session;
+                        low = 0;
                         map.clear();
                     }
                     low = low.max(low_water);

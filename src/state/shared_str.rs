@@ -92,7 +92,8 @@ mod tests {
             let meta = Meta { labels, ..Meta::default() };
             let written = postcard::to_stdvec(&meta).unwrap();
             let read = || postcard::from_bytes::<Meta>(&written).unwrap();
-            let (one, two) = (read(), read());
+            let one = read();
+            let two = read();
             assert_eq!((&one, &two), (&meta, &meta));
             shared += usize::from(Arc::ptr_eq(&one.labels[0].0, &two.labels[0].0));
         }

@@ -140,7 +140,8 @@ mod tests {
     #[test]
     fn is_bounded_and_keeps_values_in_use() {
         let queue = Mutex::new(EvictionQueue::new());
-        let (value, json_len) = (Arc::new(7_u8), MAX_WEIGHT / 10);
+        let value = Arc::new(7_u8);
+        let json_len = MAX_WEIGHT / 10;
         let hot = TypedCache::default();
         hot.store(value.clone(), json_len, &queue);
         let others: Vec<TypedCache> = (0..50).map(|_| TypedCache::default()).collect();

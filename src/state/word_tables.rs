@@ -45,7 +45,9 @@ mod tests {
     #[test]
     fn a_table_is_built_once_while_its_dictionary_is_in_use() {
         let dictionary = || Arc::new(Bytes::from_static(b"the same content"));
-        let (busy, mut tables, mut builds) = (dictionary(), Vec::new(), 0);
+        let busy = dictionary();
+        let mut tables = Vec::new();
+        let mut builds = 0;
         for _ in 0..3 * MAX_TABLES {
             for used in [busy.clone(), dictionary()] {
                 get_or_build(&mut tables, &used, |json| {

@@ -131,7 +131,8 @@ impl PeersFile {
 /// Saves the membership whenever it changes, until the store is dropped.
 pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
     let Some(mut raft_state) = core.upgrade().map(|core| core.raft_state.subscribe()) else { return };
-    let (mut saved, mut failing) = (None, false);
+    let mut saved = None;
+    let mut failing = false;
     loop {
         let current = {
             let Some(core) = core.upgrade() else { return };
@@ -143,7 +144,8 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
         };
         let mut retry = false;
         if let Some(current) = current.filter(|current| saved.as_ref() != Some(current)) {
-            let (inner, writing) = (peers_file.clone(), current.clone());
+            let inner = peers_file.clone();
+            let writing = current.clone();
             match rt::blocking(move || inner.write(&writing)).await.and_then(|written| written) {
                 Ok(()) => (saved, failing) = (Some(current), false),
                 Err(error) => {

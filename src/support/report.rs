@@ -68,7 +68,8 @@ fn system_facts(data_dir: Option<&Path>) -> String {
     let mut text = format!("raftsman {version} on {architecture}\ntime: {}\n", jiff::Timestamp::now());
     if let Some(Ok(disk)) = data_dir.map(nix::sys::statvfs::statvfs) {
         let mebibytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size()) >> 20;
-        let (free, total) = (mebibytes(disk.blocks_available()), mebibytes(disk.blocks()));
+        let free = mebibytes(disk.blocks_available());
+        let total = mebibytes(disk.blocks());
         text += &format!("dataDir: {free} of {total} MiB and {} inodes free\n", disk.files_available());
     }
     for path in SYSTEM_FILES {

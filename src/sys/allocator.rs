@@ -124,7 +124,8 @@ mod tests {
     fn freed_pages_are_returned_without_further_allocations() {
         let _settings = SETTINGS.lock();
         // Freed first, because the thread misses a wake-up between its first scan and its first sleep.
-        let (block, deadline) = (freed_block(), Instant::now() + Duration::from_secs(60));
+        let block = freed_block();
+        let deadline = Instant::now() + Duration::from_secs(60);
         purge_heap_in_background().unwrap();
         while is_resident(block) {
             assert!(Instant::now() < deadline, "the block is still resident");
@@ -143,7 +144,8 @@ mod tests {
 
     #[test]
     fn jemalloc_reads_the_options() {
-        let (mut arenas, mut size) = (0_u32, size_of::<u32>());
+        let mut arenas = 0_u32;
+        let mut size = size_of::<u32>();
         // SAFETY: the option is an `unsigned`.
         unsafe {
             tikv_jemalloc_sys::mallctl(c"opt.narenas".as_ptr(), (&raw mut arenas).cast(), &raw mut size, null_mut(), 0)

@@ -155,7 +155,8 @@ mod tests {
     fn creates_or_restricts_private_directory() {
         let dir = tempfile::tempdir().unwrap();
         let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o7777;
-        let (old, new) = (dir.path().join("old"), dir.path().join("new/one"));
+        let old = dir.path().join("old");
+        let new = dir.path().join("new/one");
         fs::create_dir(&old).unwrap();
         fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
         for path in [&old, &new, &new] {

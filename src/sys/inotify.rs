@@ -67,14 +67,16 @@ impl Inotify {
 
     /// Takes the pending events.
     pub fn events(&self) -> Vec<InotifyEvent> {
-        let (mut events, mut buffer) = (Vec::new(), [0u8; 16 << 10]);
+        let mut events = Vec::new();
+        let mut buffer = [0u8; 16 << 10];
         for _ in 0..MAX_READS {
             let Ok(length @ 1..) = self.read(&mut buffer) else { break };
             let mut rest = &buffer[..length];
             while let Some((header, tail)) = rest.split_first_chunk::<EVENT_HEADER_BYTES>() {
                 let field =
                     |at: usize| u32::from_ne_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-                let (watch, mask) = (field(0).cast_signed(), field(4));
+                let watch = field(0).cast_signed();
+                let mask = field(4);
                 let Some((padded, tail)) = tail.split_at_checked(field(12) as usize) else { break };
                 let name = padded.split(|byte| *byte == 0).next().unwrap_or_default();
                 if mask & libc::IN_Q_OVERFLOW != 0 {

@@ -22,7 +22,8 @@ pub fn unmap_binary_pages() -> std::io::Result<()> {
 
 /// The read-only mappings of `file` that have no private pages, such as relocated constants or a debugger's breakpoints.
 fn unmodified_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
-    let (mut found, mut current) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut current = None;
     let mut has_private_pages = false;
     for line in smaps.lines() {
         let mut fields = line.split_whitespace();
@@ -55,7 +56,8 @@ mod tests {
         let is_mapped = || {
             // SAFETY: a plain integer.
             let page = unsafe { libc::sysconf(libc::_SC_PAGESIZE) } as u64;
-            let (mut entry, offset) = ([0; 8], std::ptr::from_ref(byte) as u64 / page * 8);
+            let mut entry = [0; 8];
+            let offset = std::ptr::from_ref(byte) as u64 / page * 8;
             std::fs::File::open("/proc/self/pagemap").unwrap().read_exact_at(&mut entry, offset).unwrap();
             u64::from_ne_bytes(entry) >> 63 == 1
         };

@@ -208,7 +208,8 @@ mod tests {
     #[test]
     fn detects_mount_points_also_through_symlinks() {
         let dir = tempfile::tempdir().unwrap();
-        let (mounted, link) = (dir.path().join("mounted"), dir.path().join("link"));
+        let mounted = dir.path().join("mounted");
+        let link = dir.path().join("link");
         fs::create_dir(&mounted).unwrap();
         std::os::unix::fs::symlink("mounted", &link).unwrap();
         assert!(!is_mount_point(&mounted));

@@ -111,7 +111,9 @@ pub fn state_of(pid: i32) -> Option<char> {
 pub fn has_live_thread(pid: i32, start_time: u64) -> bool {
     let fields = stat_fields(pid).unwrap_or_default();
     let field = |index: usize| fields.get(index).map(String::as_str);
-    let (state, threads, started) = (field(0), field(17), field(19));
+    let state = field(0);
+    let threads = field(17);
+    let started = field(19);
     started.and_then(|ticks| ticks.parse().ok()) == Some(start_time) && (state != Some("Z") || threads != Some("1"))
 }
 
@@ -221,7 +223,8 @@ mod tests {
         }
         let alive = has_live_thread(pid, start);
         kill_pid(pid, libc::SIGKILL);
-        let (child, flags) = (nix::unistd::Pid::from_raw(pid), WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT);
+        let child = nix::unistd::Pid::from_raw(pid);
+        let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
         waitid(Id::Pid(child), flags).unwrap();
         let zombie = has_live_thread(pid, start);
         wait_child(pid);

@@ -89,7 +89,8 @@ mod tests {
     #[test]
     fn mounted_and_linked_volumes_keep_their_files() {
         let dir = tempfile::tempdir().unwrap();
-        let (pod, volume) = (dir.path().join("pod"), dir.path().join("volume"));
+        let pod = dir.path().join("pod");
+        let volume = dir.path().join("volume");
         fs::create_dir_all(pod.join("mounted")).unwrap();
         fs::create_dir(&volume).unwrap();
         fs::write(volume.join("data"), "").unwrap();

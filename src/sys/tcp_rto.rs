@@ -13,7 +13,8 @@ const MAX_RTO_MS: libc::c_int = 1000;
 /// partition heals, and times out after about 15 seconds. Accepted sockets inherit the setting from their listener. Has
 /// no effect on older kernels.
 pub fn cap_tcp_rto(socket: BorrowedFd<'_>) {
-    let (value, size) = (MAX_RTO_MS, size_of::<libc::c_int>() as libc::socklen_t);
+    let value = MAX_RTO_MS;
+    let size = size_of::<libc::c_int>() as libc::socklen_t;
     // SAFETY: setsockopt(2) reads `size` bytes of `value`, which outlives the call.
     let result = unsafe {
         libc::setsockopt(socket.as_raw_fd(), libc::IPPROTO_TCP, TCP_RTO_MAX_MS, (&raw const value).cast(), size)
@@ -31,7 +32,8 @@ mod tests {
 
     /// `None` if the kernel does not support the option.
     fn rto_max(socket: &TcpStream) -> Option<libc::c_int> {
-        let (mut value, mut size): (libc::c_int, _) = (0, size_of::<libc::c_int>() as libc::socklen_t);
+        let mut value: libc::c_int = 0;
+        let mut size = size_of::<libc::c_int>() as libc::socklen_t;
         // SAFETY: getsockopt(2) writes at most `size` bytes to `value`; both outlive the call.
         let result = unsafe {
             libc::getsockopt(
@@ -50,7 +52,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         cap_tcp_rto(listener.as_fd());
         let connect = || TcpStream::connect(listener.local_addr().unwrap()).unwrap();
-        let (ours, other) = (connect(), connect());
+        let ours = connect();
+        let other = connect();
         let (accepted, _) = listener.accept().unwrap();
         let default = rto_max(&other);
         cap_tcp_rto(ours.as_fd());

@@ -147,7 +147,8 @@ mod tests {
 
     #[test]
     fn syncs_only_what_the_durability_requires() {
-        let (file_before_rename, directory_after_rename) = (("file", false), ("directory", true));
+        let file_before_rename = ("file", false);
+        let directory_after_rename = ("directory", true);
         for (durability, expected) in [
             (Durability::Volatile, vec![]),
             (Durability::ContentOnly, vec![file_before_rename]),
@@ -169,7 +170,8 @@ mod tests {
     #[test]
     fn temporary_file_is_private_even_if_a_readable_one_was_left() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, temp_path) = (dir.path().join("file"), dir.path().join("file.new"));
+        let path = dir.path().join("file");
+        let temp_path = dir.path().join("file.new");
         fs::write(&temp_path, "left by a crash").unwrap();
         fs::set_permissions(&temp_path, Permissions::from_mode(0o644)).unwrap();
         assert_eq!(mode_of(AtomicFile::create_via(&path, &temp_path, PRIVATE_MODE).unwrap().file()), PRIVATE_MODE);
@@ -179,7 +181,8 @@ mod tests {
     #[test]
     fn abandoned_or_failed_write_leaves_no_temporary_file() {
         let dir = tempfile::tempdir().unwrap();
-        let (path, occupied) = (dir.path().join("file"), dir.path().join("directory"));
+        let path = dir.path().join("file");
+        let occupied = dir.path().join("directory");
         fs::write(&path, "old").unwrap();
         fs::create_dir(&occupied).unwrap();
         let pending = AtomicFile::create(&path, PRIVATE_MODE).unwrap();

@@ -44,7 +44,8 @@ impl State {
         let own = self.evictable.get(&source).map_or(0, BTreeMap::len);
         let busiest = self.evictable.iter().max_by_key(|(_, connections)| connections.len());
         let (busiest, connections) = busiest.filter(|(_, connections)| connections.len() > own)?;
-        let (busiest, id) = (*busiest, *connections.last_key_value()?.0);
+        let busiest = *busiest;
+        let id = *connections.last_key_value()?.0;
         self.unlist(busiest, id)?.cancel();
         self.used -= 1;
         Some(())
@@ -73,7 +74,8 @@ impl Slots {
         }
         state.used += 1;
         state.next_id += 1;
-        let (id, evicted) = (state.next_id, CancellationToken::new());
+        let id = state.next_id;
+        let evicted = CancellationToken::new();
         state.evictable.entry(source).or_default().insert(id, evicted.clone());
         Some(Slot { slots: self.clone(), source, id, evicted })
     }

@@ -54,7 +54,8 @@ pub fn patch(data: &[u8]) -> bool {
     let Ok((patch, _)) = Limit::new(PARSE, data.len()).check("parsing", || strict::parse_json(data)) else {
         return false;
     };
-    let (old, kind) = (&*PATCH_BASE, kind_of(&PATCH_BASE).unwrap());
+    let old = &*PATCH_BASE;
+    let kind = kind_of(&PATCH_BASE).unwrap();
     let applier = ApplyOptions { manager: "applier", subresource: "", force: true, now: NOW };
     let size = data.len() + old.to_string().len();
     let limit = Limit::new(PATCH, size);

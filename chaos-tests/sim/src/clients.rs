@@ -55,7 +55,8 @@ impl Worker {
                 let returned = completed.then(sim::elapsed);
                 self.completed.fetch_add(u64::from(completed), Ordering::Relaxed);
                 let key = key(number).to_string();
-                let (client_, member) = (self.number, client.member());
+                let client_ = self.number;
+                let member = client.member();
                 let operation = Operation { client: client_, member, key, invoked, returned, action };
                 self.recorder.record(Observation::Operation(operation));
             }

@@ -110,7 +110,8 @@ async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Ope
             };
             let sync = slow(rng, 400_000, baseline.sync);
             // Any kind of operation may be slow, as on a disk that other processes keep busy.
-            let (write, read) = (slow(rng, 5_000, baseline.write), slow(rng, 5_000, baseline.read));
+            let write = slow(rng, 5_000, baseline.write);
+            let read = slow(rng, 5_000, baseline.read);
             inject_disk_faults(operator, target, DiskFaults { sync, write, read, ..baseline }, duration);
         }
         9 => {

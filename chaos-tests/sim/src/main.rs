@@ -100,7 +100,9 @@ fn run_many(seeds: Range<u64>, until: Option<Instant>) -> bool {
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
     std::thread::scope(|scope| {
         for _ in 0..threads {
-            let (next, totals, seeds) = (next.clone(), totals.clone(), seeds.clone());
+            let next = next.clone();
+            let totals = totals.clone();
+            let seeds = seeds.clone();
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);

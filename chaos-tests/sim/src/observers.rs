@@ -86,7 +86,8 @@ pub fn floor(view: &View) -> u64 {
 
 /// Records the member's contents at exactly `revision`, which must be at or above its floor.
 pub fn record_view_at(client: &Client, recorder: &Recorder, revision: u64) {
-    let (member, view) = (client.member(), client.view());
+    let member = client.member();
+    let view = client.view();
     match content_at(&view, revision) {
         Some(content) => recorder.record(Observation::View { member, revision, content }),
         // The floor may have moved since.
@@ -100,7 +101,8 @@ pub fn record_view_at(client: &Client, recorder: &Recorder, revision: u64) {
 
 /// Records the member's retained history and its current view.
 pub fn record_all(client: &Client, recorder: &Recorder) {
-    let (member, view) = (client.member(), client.view());
+    let member = client.member();
+    let view = client.view();
     let floor = floor(&view);
     for change in changes(&view, floor).unwrap_or_default() {
         let value = (!change.deleted).then(|| value(&change.object));

@@ -66,7 +66,9 @@ impl Plan {
         let weights = std::array::from_fn(|_| one_of(&[0, 1, 1, 4]));
         let fault_period = Duration::from_millis(rng.range(5_000..25_000));
         let max_fault_interval = Duration::from_millis(rng.range(100..1_500));
-        let (clients, keys, watchers) = (rng.range(2..7), rng.range(1..5), rng.range(1..4));
+        let clients = rng.range(2..7);
+        let keys = rng.range(1..5);
+        let watchers = rng.range(1..4);
         let mut one_of = |values: &[u64]| rng.pick(values).copied().unwrap_or(1);
         // A log segment is 64 KiB, so with the small values every purgeable segment is purged.
         let snapshot_bytes = one_of(&[20_000, 200_000, 64 << 20, 64 << 20]);

@@ -135,9 +135,12 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
     }
     let mut reached = Vec::new();
     for number in 0..plan.watchers {
-        let (world, recorder, at) = (world.clone(), recorder.clone(), Arc::new(AtomicU64::new(0)));
+        let world = world.clone();
+        let recorder = recorder.clone();
+        let at = Arc::new(AtomicU64::new(0));
         reached.push(at.clone());
-        let (rng, history) = (rng.fork(), plan.history as u64);
+        let rng = rng.fork();
+        let history = plan.history as u64;
         sim::spawn(Watcher { number, world, recorder, rng, history, reached: at }.watch());
     }
     faults::inject_faults(plan.clone(), world.clone(), operator.clone(), rng.fork()).await;
@@ -338,7 +341,8 @@ mod tests {
     #[test]
     fn seed_is_deterministic() {
         for seed in [3, 20] {
-            let (first, second) = (run(seed), run(seed));
+            let first = run(seed);
+            let second = run(seed);
             assert_eq!(first.failures, Vec::<String>::new());
             assert!(first.completed > 0);
             assert_eq!(first.digest(), second.digest(), "seed {seed}");
@@ -352,7 +356,8 @@ mod tests {
             let world = Arc::new(World::new(1, 3, |_| {}));
             // Messages take no time in transit, so a caller without its own backoff would never wait.
             world.set_network_faults(NetworkFaults { max_delay_ms: 1, ..NetworkFaults::default() });
-            let (recorder, all) = (Recorder::default(), world.machines());
+            let recorder = Recorder::default();
+            let all = world.machines();
             for id in &all {
                 world.start(*id).await.unwrap();
             }

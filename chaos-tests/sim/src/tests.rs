@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 async fn write(client: &Client, recorder: &Recorder) -> bool {
-    let (invoked, value) = (sim::elapsed(), recorder.next_value());
+    let invoked = sim::elapsed();
+    let value = recorder.next_value();
     let op = Op::Put { key: key(0), meta: Arc::new(Meta::default()), body: Body::plain(value.to_string()) };
     let proposal = client.propose(Txn { ops: vec![op], ..Txn::default() });
     let Some(Ok(Outcome::Committed(revisions))) = sim::timeout(Duration::from_secs(2), proposal).await else {
@@ -35,7 +36,8 @@ async fn read(client: &Client, recorder: &Recorder) {
 }
 
 fn record_operation(client: &Client, recorder: &Recorder, invoked: Duration, action: Action) {
-    let (member, returned) = (client.member(), Some(sim::elapsed()));
+    let member = client.member();
+    let returned = Some(sim::elapsed());
     recorder.record(Observation::Operation(Operation {
         client: 0,
         member,

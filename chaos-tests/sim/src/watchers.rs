@@ -68,7 +68,8 @@ impl Watcher {
     /// Checks that a 410 is justified: the cursor is below the floor and older than the history that must be retained,
     /// regardless of restarts and snapshots.
     fn check_expired(&self, after: u64, view: &raftsman_state::View, member: u64) {
-        let (floor, newest) = (floor(view), view.revision());
+        let floor = floor(view);
+        let newest = view.revision();
         if after >= floor || newest - after <= self.history {
             let number = self.number;
             self.recorder.fail(format!(

@@ -129,7 +129,8 @@ fn print_line(line: &str) {
 fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
     use tokio::signal::unix::{SignalKind, signal};
     for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-        let (mut signals, stop) = (signal(kind)?, Arc::clone(stop));
+        let mut signals = signal(kind)?;
+        let stop = Arc::clone(stop);
         tokio::spawn(async move {
             while signals.recv().await.is_some() {
                 println!("interrupted: healing all faults before exiting");
@@ -146,7 +147,8 @@ async fn start_cluster(options: &Options, disks: bool, clocks: bool) -> Result<A
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
     let lab = Arc::new(Lab::new(cluster, clocks, options.out.join(LOGS))?);
-    let (up, images) = (Arc::clone(&lab), options.images());
+    let up = Arc::clone(&lab);
+    let images = options.images();
     if let Err(error) = tokio::task::spawn_blocking(move || up.up(&images, disks)).await? {
         if let Err(error) = dispose_of_cluster(options, lab).await {
             println!("failed to remove the cluster: {error:#}");
@@ -245,7 +247,8 @@ async fn run_all_scenarios(options: &Options, stop: Arc<AtomicBool>) -> Result<b
 
 /// Loads the saved runs under these directories, recursively.
 fn load_runs(dirs: &[PathBuf]) -> Result<Vec<SavedRun>> {
-    let (mut runs, mut pending) = (Vec::new(), dirs.to_vec());
+    let mut runs = Vec::new();
+    let mut pending = dirs.to_vec();
     while let Some(dir) = pending.pop() {
         for entry in std::fs::read_dir(&dir).with_context(|| dir.display().to_string())?.flatten() {
             let path = entry.path();

@@ -40,7 +40,8 @@ fn main() -> ExitCode {
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
     let mut measurements = Measurements::default();
-    let (mut passed, mut failed) = (0, 0);
+    let mut passed = 0;
+    let mut failed = 0;
     for (step, run) in chosen {
         if !filters.is_empty() && !filters.iter().any(|filter| step.contains(filter.as_str())) {
             continue;

@@ -39,14 +39,16 @@ fn election_times(record: &RunRecord) -> Vec<Duration> {
 
 fn count_elections(record: &RunRecord) -> Result<String, String> {
     let times = election_times(record);
-    let (mut stalls, mut total) = (0, 0);
+    let mut stalls = 0;
+    let mut total = 0;
     for stall in record.faults.iter().filter(|span| is_stall(span) && is_isolated(record, span)) {
         let during = stall.started..=settled_at(stall);
         let elections = times.iter().filter(|at| during.contains(*at)).count();
         if elections > 1 {
             return Err(format!("{}, {:.1} s: {elections} elections", stall.description, stall.started.as_secs_f64()));
         }
-        (stalls, total) = (stalls + 1, total + elections);
+        stalls = stalls + 1;
+        total = total + elections;
     }
     Ok(if stalls == 0 { NOT_EXERCISED.to_owned() } else { format!("{stalls} stalls, {total} elections") })
 }
@@ -63,8 +65,10 @@ mod tests {
     use crate::record::{FaultImpact, LeaderSample};
 
     fn fault(kind: &str, from: u64, until: u64) -> FaultSpan {
-        let (started, healed) = (Duration::from_secs(from), Some(Duration::from_secs(until)));
-        let (kind, description) = (kind.to_owned(), kind.to_owned());
+        let started = Duration::from_secs(from);
+        let healed = Some(Duration::from_secs(until));
+        let description = kind.to_owned();
+        let kind = kind.to_owned();
         let impact = FaultImpact::from_hosts(&["m1"]);
         FaultSpan { kind, description, started, injected: started, healed, impact, ..FaultSpan::default() }
     }

@@ -22,7 +22,8 @@ impl Check for FaultsInjected {
         if !failed.is_empty() {
             return Err(failed.join("; "));
         }
-        let (all, skipped) = (record.faults.len(), record.faults.iter().filter(|span| span.skipped.is_some()).count());
+        let all = record.faults.len();
+        let skipped = record.faults.iter().filter(|span| span.skipped.is_some()).count();
         if skipped * 2 > all {
             return Err(format!("{skipped} of {all} faults were skipped for lack of a target: the run proves little"));
         }

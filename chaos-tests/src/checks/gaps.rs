@@ -47,13 +47,16 @@ impl Check for HostAvailability {
                     return true;
                 }
                 let through = through.to_owned();
-                let (duration, error) = (Duration::ZERO, Some(RequestError::default()));
+                let duration = Duration::ZERO;
+                let error = Some(RequestError::default());
                 let request = Request { stream, through, keep_alive_client: None, at, duration, error };
                 windows.excusing_fault(&request).is_some()
             };
             let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
             if gap > MAX_GAP {
-                let (name, from, gap) = (stream.name(), from.as_secs_f64(), gap.as_secs_f64());
+                let name = stream.name();
+                let from = from.as_secs_f64();
+                let gap = gap.as_secs_f64();
                 return Err(format!("{name} through {through}: no success for {gap:.1} s from {from:.1} s on"));
             }
             worst = worst.max(gap);
@@ -73,7 +76,8 @@ impl Check for SlowLeader {
             .faults
             .iter()
             .filter(|s| s.skipped.is_none() && s.impact.slow && s.impact.api && windows.hit_leader(s));
-        let (mut count, mut worst) = (0, Duration::ZERO);
+        let mut count = 0;
+        let mut worst = Duration::ZERO;
         for span in slow {
             let within = |at: Duration| span.started <= at && at <= span.healed.unwrap_or(Duration::MAX);
             let writes = record.requests.iter().filter(|r| r.stream == Stream::Write && r.error.is_none());
@@ -84,10 +88,12 @@ impl Check for SlowLeader {
             let excused = |windows: &FaultWindows<'_>, at| windows.quorum_loss(at, at).is_some();
             let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
             if gap > MAX_SLOW_LEADER_GAP {
-                let (from, gap) = (from.as_secs_f64(), gap.as_secs_f64());
+                let from = from.as_secs_f64();
+                let gap = gap.as_secs_f64();
                 return Err(format!("{}: no write for {gap:.1} s from {from:.1} s on", span.description));
             }
-            (count, worst) = (count + 1, worst.max(gap));
+            count = count + 1;
+            worst = worst.max(gap);
         }
         if count == 0 {
             return Ok(NOT_EXERCISED.to_owned());

@@ -26,14 +26,18 @@ impl Check for UniqueIdentities {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let (mut lines, mut count, mut moved) = (0, 0, 0);
+        let mut lines = 0;
+        let mut count = 0;
+        let mut moved = 0;
         for (name, log) in &record.pod_logs {
             let instances = instances(log);
-            (lines, count) = (lines + log.len(), count + instances.len());
+            lines = lines + log.len();
+            count = count + instances.len();
             let mut latest: Option<&(Duration, Duration, &PodLogLine)> = None;
             for instance in &instances {
                 if let Some(before) = latest.filter(|before| before.1 > instance.0) {
-                    let (node, other) = (&before.2.node, &instance.2.node);
+                    let node = &before.2.node;
+                    let other = &instance.2.node;
                     return Err(format!(
                         "{name} wrote on {node} until {:.2} s, and another {name} on {other} from {:.2} s on",
                         before.1.as_secs_f64(),

@@ -59,9 +59,11 @@ impl Check for IdentityFailover {
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let healed = record.healed.unwrap_or(Duration::MAX);
-        let (mut outages, mut failover_times) = (0, Vec::new());
+        let mut outages = 0;
+        let mut failover_times = Vec::new();
         for span in record.faults.iter().filter(|span| is_isolated_node_outage(record, span)) {
-            let (from, until) = (quiet_since(record, span), span.healed.unwrap_or(healed));
+            let from = quiet_since(record, span);
+            let until = span.healed.unwrap_or(healed);
             if until.saturating_sub(from) < FAILOVER_TIMEOUT
                 || FaultWindows::new(record).quorum_loss(from, from).is_some()
             {
@@ -76,7 +78,8 @@ impl Check for IdentityFailover {
                     match other.filter(|line| line.at <= from + FAILOVER_TIMEOUT) {
                         Some(line) => failover_times.push(line.at.saturating_sub(from)),
                         None => {
-                            let (what, from) = (&span.description, span.started.as_secs_f64());
+                            let what = &span.description;
+                            let from = span.started.as_secs_f64();
                             return Err(format!(
                                 "{name} did not write elsewhere within {} s: {what}, {from:.1} s",
                                 FAILOVER_TIMEOUT.as_secs()

@@ -63,7 +63,8 @@ fn duplicate_run(job: &JobResult, windows: &FaultWindows<'_>) -> Option<String> 
         let instances = instances(lines);
         if !job.indexed {
             // Without indexes the surplus run is unknown, so a fault on any of the nodes excuses it.
-            let (first, last) = (instances.first()?.at, instances.last()?.at);
+            let first = instances.first()?.at;
+            let last = instances.last()?.at;
             let excused = instances.iter().any(|line| is_excused(windows, &line.node, first, last));
             let has_surplus = instances.len() > job.completions as usize && !excused;
             return has_surplus.then(|| {

@@ -46,9 +46,11 @@ impl Check for KeepAliveLoss {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let (mut count, mut lost) = (0, 0);
+        let mut count = 0;
+        let mut lost = 0;
         for (_, span) in leader_losses(record) {
-            let (until, next_fault) = (isolated_until(record, span), next_fault_start(record, span));
+            let until = isolated_until(record, span);
+            let next_fault = next_fault_start(record, span);
             let mut failed: BTreeMap<(&str, u64), usize> = BTreeMap::new();
             for request in record.requests.iter().filter(|r| r.error.is_some() && r.end() <= next_fault) {
                 let overlaps = request.end() >= span.started && request.at < until;
@@ -67,7 +69,8 @@ impl Check for KeepAliveLoss {
                     span.description
                 ));
             }
-            (count, lost) = (count + 1, lost + failed.len());
+            count = count + 1;
+            lost = lost + failed.len();
         }
         Ok(if count == 0 { NOT_EXERCISED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })
     }

@@ -174,7 +174,10 @@ impl Check for LogRetention {
         if record.log_searches.is_empty() {
             return Ok(format!("{NOT_EXERCISED}: no search was recorded"));
         }
-        let (mut at_end, mut during_losses, mut node_losses, mut calm_losses) = (0, 0, 0, 0);
+        let mut at_end = 0;
+        let mut during_losses = 0;
+        let mut node_losses = 0;
+        let mut calm_losses = 0;
         for search in &record.log_searches {
             if let Some((instance, number)) = search.duplicate() {
                 let at = search.at.as_secs_f64();
@@ -223,7 +226,9 @@ mod tests {
     }
 
     fn fault(kind: &str, host: &str, started: u64, healed: u64) -> FaultSpan {
-        let (kind, targets, started) = (kind.to_owned(), [host.to_owned()].into(), s(started));
+        let kind = kind.to_owned();
+        let targets = [host.to_owned()].into();
+        let started = s(started);
         FaultSpan { kind, targets, started, injected: started, healed: Some(s(healed)), ..FaultSpan::default() }
     }
 

@@ -25,7 +25,8 @@ fn lost_with_disk(record: &RunRecord, marker: &VolumeMarker) -> bool {
 /// Counts the markers whose volumes the masters forgot in a rollback. Only these show that a node keeps unknown volumes.
 fn count_forgotten(record: &RunRecord, kept: &[&VolumeMarker]) -> Result<usize, String> {
     let done = || record.faults.iter().filter(|span| span.skipped.is_none());
-    let (mut forgotten, mut undisturbed) = (0, Duration::ZERO);
+    let mut forgotten = 0;
+    let mut undisturbed = Duration::ZERO;
     for rollback in done().filter(|span| rolls_back(span)) {
         let Some(until) = rollback.healed else { continue };
         forgotten += kept.iter().filter(|marker| (rollback.injected..until).contains(&marker.created)).count();

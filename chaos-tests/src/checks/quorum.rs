@@ -32,7 +32,9 @@ impl Check for RunsWithoutQuorum {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let (mut checked, mut disturbed, mut observed) = (0, 0, false);
+        let mut checked = 0;
+        let mut disturbed = 0;
+        let mut observed = false;
         for outage in record.faults.iter().filter(|span| span.kind == "quorum-loss" && span.skipped.is_none()) {
             let Some(until) = outage.healed else { continue };
             if nodes_disturbed(record, outage, until) {

@@ -43,7 +43,9 @@ impl RecoveryBound {
         all: impl Iterator<Item = (&'a FaultSpan, Outcome)>,
         required: Option<&IsolatedFault>,
     ) -> Result<String, String> {
-        let (mut seen, mut count, mut worst) = (false, 0, Duration::ZERO);
+        let mut seen = false;
+        let mut count = 0;
+        let mut worst = Duration::ZERO;
         for (span, outcome) in all {
             if outcome.exceeds(self.bound) {
                 let after = |time: Duration| format!("after {:.2} s", time.as_secs_f64());
@@ -62,7 +64,8 @@ impl RecoveryBound {
         match required {
             Some(loss) if count == 0 => {
                 let reason = if seen { self.missing_reason } else { "no isolated fault of this kind was recorded" };
-                let (kind, at) = (&loss.kind, loss.at.as_secs_f64());
+                let kind = &loss.kind;
+                let at = loss.at.as_secs_f64();
                 Err(format!(
                     "{kind}, {at:.1} s: scheduled as an isolated fault, but nothing was measured after it: {reason}"
                 ))

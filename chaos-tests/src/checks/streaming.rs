@@ -49,7 +49,8 @@ fn is_exit_excused(windows: &FaultWindows<'_>, command: &StreamingCommand, at: D
     }
     let on_host = |stream| {
         let error = Some(RequestError::default());
-        let (through, duration) = (command.host.clone(), Duration::ZERO);
+        let through = command.host.clone();
+        let duration = Duration::ZERO;
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
         windows.excusing_fault(&request).is_some()
     };
@@ -71,7 +72,8 @@ impl Check for StreamingCommands {
         });
         let changes: Changes<'_> = seen.collect();
         let order: BTreeSet<u64> = changes.keys().copied().collect();
-        let (mut lines, mut exits) = (0, 0);
+        let mut lines = 0;
+        let mut exits = 0;
         for command in &record.streaming_commands {
             let torn = record.faults.iter().any(|span| breaks_disk(span, &command.host));
             if let Some(reason) = find_violation(&command.output, torn, &changes, &order) {

@@ -59,7 +59,8 @@ impl Check for Undisturbed {
         let windows = FaultWindows::new(record);
         let mut now: BTreeMap<&str, &PodChange> = BTreeMap::new();
         let mut failovers: BTreeMap<&str, Failover<'_>> = BTreeMap::new();
-        let (mut excused, mut pods) = (0, 0);
+        let mut excused = 0;
+        let mut pods = 0;
         for change in record.pods.iter().filter(|pod| STEADY_APPS.contains(&pod.app.as_str())) {
             let Some(before) = now.insert(&change.name, change) else {
                 pods += 1;
@@ -79,7 +80,9 @@ impl Check for Undisturbed {
             if !is_rebalanced
                 && windows.pod_disruption_on(&before.node, change.at, |span| allowed_delay(change_kind, span)).is_none()
             {
-                let (name, node, at) = (&change.name, &before.node, change.at.as_secs_f64());
+                let name = &change.name;
+                let node = &before.node;
+                let at = change.at.as_secs_f64();
                 return Err(format!("{name} on {node} {change_kind} at {at:.1} s"));
             }
             excused += 1;

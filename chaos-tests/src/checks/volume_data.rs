@@ -16,7 +16,8 @@ impl Check for VolumeDurability {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let (mut restarts, mut excused) = (0, 0);
+        let mut restarts = 0;
+        let mut excused = 0;
         let had_disk_fault = |node: &str, last_write: Duration, at: Duration| {
             let mut faults = record.faults.iter().filter(|span| breaks_disk(span, node));
             faults.any(|span| span.started <= at && last_write <= span.recovered_at().saturating_add(REPAIR_TIME))

@@ -67,7 +67,8 @@ impl Endurance<'_> {
     /// # Errors
     /// The report cannot be written.
     pub async fn run(&self) -> Result<bool> {
-        let (rerun_command, spared) = (self.rerun_command.to_owned(), SPARED_HOSTS.to_vec());
+        let rerun_command = self.rerun_command.to_owned();
+        let spared = SPARED_HOSTS.to_vec();
         // The report is saved after each round, and must not pass before the last one.
         let error = Some("the run has not ended".to_owned());
         let required = vec![DISK_STALL_INVARIANT];
@@ -99,7 +100,8 @@ impl Endurance<'_> {
             if !should_start_round(completed, spent, available) {
                 break;
             }
-            let (number, minutes_left) = (report.rounds.len() + 1, available.saturating_sub(spent).as_secs() / 60);
+            let number = report.rounds.len() + 1;
+            let minutes_left = available.saturating_sub(spent).as_secs() / 60;
             ensure!(!self.stop.load(Ordering::Relaxed), "interrupted before round {number}");
             (self.log)(&format!("\n== round {number}; {minutes_left} min left"));
             let scratch = self.lab.cluster.dir().join(format!("podlogs-{number}"));
@@ -119,13 +121,16 @@ impl Endurance<'_> {
         let name = round_dir(number);
         let out = self.out.join(&name);
         write_schedule(&out, schedule)?;
-        let (lab, stop, churn) = (Arc::clone(self.lab), Arc::clone(self.stop), Arc::new(Churn) as Arc<dyn Workload>);
+        let lab = Arc::clone(self.lab);
+        let stop = Arc::clone(self.stop);
+        let churn = Arc::new(Churn) as Arc<dyn Workload>;
         let load = Load { extra: vec![churn], think_time_factor: THINK_TIME_FACTOR, request_pause_factor: 1 };
         let mut record = run_schedule(lab, schedule, scratch, load, stop, self.log).await?;
         // The round's namespaces are about to be deleted.
         record.dashboard = None;
         let checks = write_report(&out, schedule, &record, self.rerun_command.to_owned(), self.log)?;
-        let (faults, requests) = (record.faults.len(), record.requests.len());
+        let faults = record.faults.len();
+        let requests = record.requests.len();
         Ok(RoundResult { report: format!("{name}/{REPORT}"), faults, requests, checks })
     }
 

@@ -81,7 +81,9 @@ fn disk_usage(dir: &Path) -> Result<BTreeMap<Resource, u64>> {
 
 /// Like `du -x`, but files that disappear meanwhile are no error.
 fn allocated_bytes(root: &Path, device: u64) -> u64 {
-    let (mut bytes, mut inodes, mut pending) = (0, HashSet::new(), vec![root.to_owned()]);
+    let mut bytes = 0;
+    let mut inodes = HashSet::new();
+    let mut pending = vec![root.to_owned()];
     while let Some(path) = pending.pop() {
         let Ok(file) = fs::symlink_metadata(&path) else { continue };
         // Snapshots consist of hard links.
@@ -108,7 +110,9 @@ fn count_mounts(mountinfo: &str, dir: &Path) -> usize {
 /// Counts the lines of `nft list ruleset`, and the elements that share a line. Leaves out the cached chains, but not the
 /// elements that refer to them.
 fn count_nftables_entries(ruleset: &str) -> usize {
-    let (mut entries, mut balancers, mut is_cached) = (0, 0, false);
+    let mut entries = 0;
+    let mut balancers = 0;
+    let mut is_cached = false;
     for line in ruleset.lines().map(str::trim) {
         if line.starts_with("chain lb-") || line.starts_with("chain np-") {
             balancers += 1;

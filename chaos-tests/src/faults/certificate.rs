@@ -35,13 +35,15 @@ pub(crate) fn sign_expired_copy(cluster: &Cluster, pki: &Path) -> Result<Vec<u8>
     let [certificate, key] = ["host.crt", "host.key"].map(|name| pki.join(name).to_string_lossy().into_owned());
     let scratch = tempfile::tempdir()?;
     let path = |name: &str| scratch.path().join(name).to_string_lossy().into_owned();
-    let (request, expired_cert) = (path("request"), path("certificate"));
+    let request = path("request");
+    let expired_cert = path("certificate");
     let extensions = ["-copy_extensions", "copyall"];
     let request_args = ["x509", "-x509toreq", "-in", &certificate, "-signkey", &key, "-out", &request];
     run("openssl", &[&request_args[..], &extensions].concat())?;
     let ca_dir = cluster.dir().join("pki");
     let file = |name: &str| ca_dir.join(name).to_string_lossy().into_owned();
-    let (ca, ca_key) = (file("ca.crt"), file("ca.key"));
+    let ca = file("ca.crt");
+    let ca_key = file("ca.key");
     let sign = ["x509", "-req", "-in", &request, "-CA", &ca, "-CAkey", &ca_key, "-CAcreateserial", "-days", "0"];
     run("openssl", &[&sign[..], &["-CAserial", &path("serial"), "-out", &expired_cert], &extensions].concat())?;
     std::fs::read(&expired_cert).context("the certificate")

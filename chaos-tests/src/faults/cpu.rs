@@ -37,8 +37,8 @@ impl CpuStarvation {
     fn group(&self, lab: &Lab) -> Cgroup {
         let below = Path::new("raftsman").join(&lab.cluster.name).join(&self.host);
         if Path::new(CGROUP_V1_CPU).join("tasks").exists() {
-            let (host, starved) =
-                (Path::new(CGROUP_V1_CPU).join(&below), Path::new(CGROUP_V1_CPU).join(&below).join("starved"));
+            let host = Path::new(CGROUP_V1_CPU).join(&below);
+            let starved = Path::new(CGROUP_V1_CPU).join(&below).join("starved");
             Cgroup::V1(if self.includes_pods { host } else { starved.clone() }, starved)
         } else {
             let host = Path::new("/sys/fs/cgroup").join(below);

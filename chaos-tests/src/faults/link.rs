@@ -45,7 +45,8 @@ impl Fault for LinkFault {
             LinkFaultKind::Loss(percent) => lab.rules.drop_packets(&self.host, percent),
             LinkFaultKind::Duplicate(percent) => lab.rules.duplicate_packets(&self.host, percent),
             LinkFaultKind::Rate(kbit) => {
-                let (link, rate) = (lab.rules.link(&self.host), format!("{kbit}kbit"));
+                let link = lab.rules.link(&self.host);
+                let rate = format!("{kbit}kbit");
                 let queue = ["tbf", "rate", &rate, "burst", "16k", "latency", "2s"];
                 run("tc", &[&["qdisc", "replace", "dev", &link, "root"][..], &queue].concat()).map(drop)
             }

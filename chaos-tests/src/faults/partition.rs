@@ -37,7 +37,10 @@ fn partition_impact(from: &[String], to: &[String]) -> FaultImpact {
         let rest: Vec<String> = side.iter().filter(|host| !other.contains(host)).cloned().collect();
         if rest.is_empty() { side.to_vec() } else { rest }
     };
-    let (from, to) = (&without(from, to), &without(to, from));
+    let only_from = without(from, to);
+    let only_to = without(to, from);
+    let from = &only_from;
+    let to = &only_to;
     let weight = |side: &[String]| (masters(side), side.len());
     let minority = if !to.is_empty() && weight(to) < weight(from) { to } else { from };
     let hosts: Vec<&str> = minority.iter().map(String::as_str).collect();
@@ -125,7 +128,10 @@ impl Fault for Flap {
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         self.cut.inject(lab)?;
-        let (rules, name, stop, period) = (lab.rules.clone(), self.cut.name.clone(), self.stop.clone(), self.period);
+        let rules = lab.rules.clone();
+        let name = self.cut.name.clone();
+        let stop = self.stop.clone();
+        let period = self.period;
         let pairs = pairs(&self.cut.from, &self.cut.to, false);
         self.thread = Some(std::thread::spawn(move || flap(&rules, &name, &pairs, period, &stop)));
         Ok(())

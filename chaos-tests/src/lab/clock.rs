@@ -57,14 +57,16 @@ impl FakeClocks {
     /// # Errors
     /// The file cannot be written.
     pub fn set(&self, host: &str, seconds: i64) -> Result<()> {
-        let (temp_path, offset) = (self.dir.join(format!(".{host}")), format!("{seconds:+}\n"));
+        let temp_path = self.dir.join(format!(".{host}"));
+        let offset = format!("{seconds:+}\n");
         atomic_file::write_via(&self.file(host), &temp_path, offset.as_bytes(), DEFAULT_MODE, Durability::Volatile)
             .context("clock file")
     }
 
     /// The environment for a host's process, one variable per line.
     pub fn environment(&self, host: &str) -> String {
-        let (library, file) = (self.library.display(), self.file(host));
+        let library = self.library.display();
+        let file = self.file(host);
         format!(
             "LD_PRELOAD={library}\n{TIMESTAMP_FILE_VAR}={}\nFAKETIME_CACHE_DURATION=1\nFAKETIME_DONT_FAKE_MONOTONIC=1\n\
              FAKETIME_DONT_RESET=1\nNO_FAKE_STAT=1\n",

@@ -26,7 +26,8 @@ mod tests {
     #[test]
     fn each_machine_gets_one_file() -> io::Result<()> {
         let scratch = tempfile::tempdir()?;
-        let (log, dir) = (scratch.path().join("log"), scratch.path().join("logs"));
+        let log = scratch.path().join("log");
+        let dir = scratch.path().join("logs");
         save(&log, &dir, "m1")?;
         for content in ["first", "first, continued", "second"] {
             std::fs::write(&log, content)?;

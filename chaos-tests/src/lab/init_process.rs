@@ -27,7 +27,11 @@ mod tests {
 
     #[test]
     fn selects_init_after_pids_wrap_around() {
-        let (supervisor, init, child, exec, exited) = (32000, 32767, 300, 301, 299);
+        let supervisor = 32000;
+        let init = 32767;
+        let child = 300;
+        let exec = 301;
+        let exited = 299;
         let read_stat = |pid| {
             let processes = [(init, supervisor, 50), (child, init, 50), (exec, supervisor, 51)];
             let (_, parent, start_time) = processes.into_iter().find(|process| process.0 == pid)?;
@@ -39,7 +43,8 @@ mod tests {
 
     #[test]
     fn reads_the_parent_from_procfs() {
-        let (own, parent) = (nix::unistd::getpid().as_raw(), nix::unistd::getppid().as_raw());
+        let own = nix::unistd::getpid().as_raw();
+        let parent = nix::unistd::getppid().as_raw();
         let stat = std::fs::read_to_string(format!("/proc/{own}/stat")).unwrap();
         assert_eq!(parse_stat(&stat).unwrap().0, parent);
     }

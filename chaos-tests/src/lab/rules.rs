@@ -157,7 +157,8 @@ mod tests {
 
     #[test]
     fn link_tables_of_other_clusters_are_not_matched() {
-        let (ours, other) = (NetworkRules::new("ca"), NetworkRules::new("ca-b"));
+        let ours = NetworkRules::new("ca");
+        let other = NetworkRules::new("ca-b");
         for table in ["chaos_ca_m1_loss", "chaos_ca_n3_double"] {
             assert!(ours.owns_link_table(table) && !other.owns_link_table(table), "{table}");
         }

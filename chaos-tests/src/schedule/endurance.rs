@@ -96,7 +96,8 @@ mod tests {
         // The number of rounds and the run's minutes, if each round takes `overhead` seconds besides its faults.
         let run = |minutes: u64, overhead: u64| {
             let available = Duration::from_secs(minutes * 60 - STARTUP_SECONDS);
-            let (mut completed, mut spent) = (0, Duration::ZERO);
+            let mut completed = 0;
+            let mut spent = Duration::ZERO;
             for round in endurance_rounds(1, minutes) {
                 if !should_start_round(completed, spent, available) {
                     break;

@@ -94,7 +94,8 @@ fn expand_recipe(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<St
             single(FaultSpec::Partition { from: sides.0, to: sides.1, one_way: false })
         }
         Recipe::OneWay => {
-            let (isolated, others) = (vec![leader], all_hosts());
+            let isolated = vec![leader];
+            let others = all_hosts();
             let (from, to) = if rng.random_bool(0.5) { (isolated, others) } else { (others, isolated) };
             single(FaultSpec::Partition { from, to, one_way: true })
         }

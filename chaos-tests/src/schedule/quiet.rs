@@ -37,7 +37,8 @@ fn hits_node_or_network(fault: &FaultSpec) -> bool {
 /// Removes the node and network faults of `steps` that are near the first, third, fifth, ... quorum loss of `planned`.
 pub(super) fn clear_around_quorum_losses(steps: &mut Vec<Step>, planned: &[Step]) {
     for loss in planned.iter().filter(|step| matches!(step.fault, FaultSpec::QuorumLoss { .. })).step_by(2) {
-        let (from, until) = (loss.at_ms.saturating_sub(QUIET_BEFORE_MS), loss.at_ms + loss.for_ms + QUIET_AFTER_MS);
+        let from = loss.at_ms.saturating_sub(QUIET_BEFORE_MS);
+        let until = loss.at_ms + loss.for_ms + QUIET_AFTER_MS;
         steps
             .retain(|step| step.at_ms + step.for_ms < from || until < step.at_ms || !hits_node_or_network(&step.fault));
     }

@@ -16,7 +16,8 @@ fn schedule_is_determined_by_seed() {
 #[test]
 fn longer_run_extends_shorter_run_and_steps_end_in_time() {
     for scenario in scenarios() {
-        let (short, long) = (generate(scenario, 3, 120), generate(scenario, 3, 600));
+        let short = generate(scenario, 3, 120);
+        let long = generate(scenario, 3, 600);
         assert!(short.steps.iter().all(|step| step.at_ms >= 5_000 && step.at_ms + step.for_ms <= 120_000));
         for step in &short.steps {
             assert!(long.steps.contains(step), "{}: {step:?}", scenario.name);

@@ -38,7 +38,8 @@ fn config_map(name: &str, value: &str) -> String {
 pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let leader = c.leader()?;
     let followers: Vec<&str> = c.masters().into_iter().filter(|master| *master != leader).collect();
-    let (edited, empty) = (followers[0], followers[1]);
+    let edited = followers[0];
+    let empty = followers[1];
     let path = |master: &str| c.dir().join(master).join(FILE);
     let write = |master: &str, text: &str| -> Result<()> {
         let mut file = fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path(master))?;

@@ -18,8 +18,10 @@ const WRITTEN_OBJECTS: [&str; 2] = ["a", "s"];
 /// go backwards, and pods run again.
 pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let dir = tempfile::tempdir().context("a directory for backups")?;
-    let (plain, encrypted) = (dir.path().join("plain.backup"), dir.path().join("sealed.backup"));
-    let (passphrase, wrong) = (dir.path().join("phrase"), dir.path().join("wrong"));
+    let plain = dir.path().join("plain.backup");
+    let encrypted = dir.path().join("sealed.backup");
+    let passphrase = dir.path().join("phrase");
+    let wrong = dir.path().join("wrong");
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&wrong, "incorrect\n")?;
     deploy_workload(c)?;

@@ -50,7 +50,8 @@ fn expire_everything(c: &Cluster, hosts: &[&str]) -> Result<()> {
         std::fs::write(pki.join("host.crt"), sign_expired_copy(c, &pki)?)?;
         std::fs::write(pki.join("ca.crt"), &expired_ca)?;
     }
-    let (admin, certificate) = (tempfile::tempdir()?, kubeconfig_value(c, "users[0].user.client-certificate-data")?);
+    let admin = tempfile::tempdir()?;
+    let certificate = kubeconfig_value(c, "users[0].user.client-certificate-data")?;
     let key = kubeconfig_value(c, "users[0].user.client-key-data")?;
     std::fs::write(admin.path().join("host.crt"), STANDARD.decode(&certificate)?)?;
     std::fs::write(admin.path().join("host.key"), STANDARD.decode(key)?)?;
@@ -70,7 +71,8 @@ pub fn after_expiry(c: &Cluster, measurements: &mut Measurements) -> Result<()> 
     let hosts = [c.nodes(), c.masters()].concat();
     hosts.iter().try_for_each(|host| c.host("stop", host))?;
     expire_everything(c, &hosts)?;
-    let (expired_ca, start) = (pki_file(c, "m1", "ca.crt")?, Instant::now());
+    let expired_ca = pki_file(c, "m1", "ca.crt")?;
+    let start = Instant::now();
     hosts.iter().rev().try_for_each(|host| c.host("start", host))?;
     c.wait("the extension of the CA", TIMEOUT, || Ok(pki_file(c, "m1", "ca.crt")? != expired_ca))?;
     c.wait("kubectl to reject the expired CA", TIMEOUT, || {
@@ -133,10 +135,14 @@ fn kubectl_with(c: &Cluster, kubeconfig: &Path, line: &str) -> Command {
 pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let old_kubeconfig = tempfile::NamedTempFile::new()?;
     std::fs::copy(c.dir().join("admin.kubeconfig"), old_kubeconfig.path())?;
-    let (old_ca, old_key) = (pki_file(c, "m1", "ca.crt")?, pki_file(c, "m1", "ca.key")?);
+    let old_ca = pki_file(c, "m1", "ca.crt")?;
+    let old_key = pki_file(c, "m1", "ca.key")?;
     let as_old = |line: &str| kubectl_with(c, old_kubeconfig.path(), line);
     start_pod(c, "before")?;
-    let (for_old, for_writes, for_exec, path) = (c.clone(), c.clone(), c.clone(), old_kubeconfig.path().to_owned());
+    let for_old = c.clone();
+    let for_writes = c.clone();
+    let for_exec = c.clone();
+    let path = old_kubeconfig.path().to_owned();
     let exec_as_old =
         move |_: &str| Ok(CommandOutput::from_output(kubectl_with(&for_old, &path, "exec before -- true").output()?));
     let old_client = LoadClient::start(exec_as_old, "old");

@@ -53,7 +53,8 @@ fn issued_status(request: &Value, ca: &CertifiedIssuer<'_, KeyPair>) -> Result<V
     let mut csr = CertificateSigningRequestParams::from_der(&stub.into())?;
     let now = Timestamp::now().as_second();
     let after = |seconds: u64| UNIX_EPOCH + Duration::from_secs(now.unsigned_abs() + seconds);
-    (csr.params.not_before, csr.params.not_after) = (after(0).into(), after(3600).into());
+    csr.params.not_before = after(0).into();
+    csr.params.not_after = after(3600).into();
     let [begin, refresh, end] =
         [0, 1800, 3600].map(|seconds| Timestamp::try_from(after(seconds)).map(|at| at.to_string()));
     let begin = begin?;
@@ -66,7 +67,8 @@ fn issued_status(request: &Value, ca: &CertifiedIssuer<'_, KeyPair>) -> Result<V
 
 /// The pod waits for its signer, starts with a key and the matching certificate, and sees its trust anchors change.
 pub fn pod_certificate(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let (first, next) = (new_ca()?, new_ca()?);
+    let first = new_ca()?;
+    let next = new_ca()?;
     c.apply(&bundle(&first.pem()))?;
     c.apply(&pod())?;
     c.wait("the pod reports that it waits for its certificate", WAIT_TIMEOUT, || {
@@ -80,7 +82,8 @@ pub fn pod_certificate(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=Ready pod/certified --timeout=60s")?;
     let file = |name: &str| c.k(&format!("exec certified -- cat /tls/{name}"));
     ensure!(file("chain")? == request["status"]["certificateChain"], "unexpected certificate: {}", file("chain")?);
-    let (key, stub) = (KeyPair::from_pem(&file("key")?)?, request["spec"]["stubPKCS10Request"].as_str());
+    let key = KeyPair::from_pem(&file("key")?)?;
+    let stub = request["spec"]["stubPKCS10Request"].as_str();
     let stub = STANDARD.decode(stub.unwrap_or_default())?;
     let public = key.public_key_raw();
     ensure!(

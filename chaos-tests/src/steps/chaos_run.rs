@@ -40,8 +40,11 @@ spec:
 
 /// Runs `chaos run`, probing each node's local pod. Returns its output and its HTML report.
 fn run(c: &Cluster, host: &str, flags: &str) -> Result<(CommandOutput, String)> {
-    let (report, binary_dir) = (tempfile::NamedTempFile::new()?, c.raftsman.parent().context("no directory")?);
-    let (name, binary_dir, dir) = (&c.name, binary_dir.display(), c.dir().display().to_string());
+    let report = tempfile::NamedTempFile::new()?;
+    let binary_dir = c.raftsman.parent().context("no directory")?;
+    let name = &c.name;
+    let binary_dir = binary_dir.display();
+    let dir = c.dir().display().to_string();
     let via = format!(
         "nsenter --net=/run/netns/{name}-{host} env PATH={binary_dir} RAFTSMAN_CONFIG={dir}/{host}/config.yaml"
     );
@@ -70,7 +73,8 @@ fn restart_dead_hosts(c: &Cluster, stop: &AtomicBool) -> Result<()> {
 
 /// A local run restarts exactly the hosts of the zone, while a node outside it keeps responding.
 fn lose_zone(c: &Cluster, pids: &dyn Fn() -> Result<Vec<String>>) -> Result<()> {
-    let (report, url) = (tempfile::NamedTempFile::new()?, format!("http://{}:{PORT}/", c.address("n1")?));
+    let report = tempfile::NamedTempFile::new()?;
+    let url = format!("http://{}:{PORT}/", c.address("n1")?);
     let run = |flags: &str| {
         let report = report.path().display();
         c.raftsman(&format!("chaos run --probe {url} --for 7s --lasting 2s --answered 50 --report {report} {flags}"))
@@ -95,7 +99,8 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let pid = |host| Ok(std::fs::read_to_string(c.dir().join(host).join("pid"))?);
         c.masters().into_iter().chain(c.nodes()).map(pid).collect()
     };
-    let (before, stop) = (pids()?, AtomicBool::new(false));
+    let before = pids()?;
+    let stop = AtomicBool::new(false);
     let (output, report) = std::thread::scope(|scope| {
         let manager = scope.spawn(|| restart_dead_hosts(c, &stop));
         let output = run(c, "{name}", "--for 10s --fault leader-kill,node-loss --answered 100");

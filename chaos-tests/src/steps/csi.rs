@@ -85,7 +85,8 @@ fn attach(c: &Cluster, volume: &str, node: &str) -> Result<()> {
     let jsonpath =
         "jsonpath={range .items[*]}{.metadata.name}={.spec.source.persistentVolumeName}={.spec.nodeName};{end}";
     let list = || c.kubectl(&["get", "volumeattachments", "-o", jsonpath])?.ok();
-    let (mut name, suffix) = (String::new(), format!("={volume}={node}"));
+    let mut name = String::new();
+    let suffix = format!("={volume}={node}");
     c.wait(&format!("a VolumeAttachment exists for {volume} on {node}"), TIMEOUT, || {
         let all = list()?;
         let found = all.split(';').find_map(|item| item.strip_suffix(&suffix));

@@ -102,7 +102,8 @@ impl PluginHost {
         fs::create_dir_all(CDI_SPEC_DIR)?;
         let spec = tempfile::Builder::new().prefix("raftsman-e2e-").suffix(".json").tempfile_in(CDI_SPEC_DIR)?;
         fs::write(spec.path(), json!({ "cdiVersion": "0.6.0", "kind": RESOURCE, "devices": devices }).to_string())?;
-        let (kubelet, cdi_id) = (c.dir().join(NODE).join("kubelet"), format!("{RESOURCE}={name}"));
+        let kubelet = c.dir().join(NODE).join("kubelet");
+        let cdi_id = format!("{RESOURCE}={name}");
         Ok(Self { runtime: Runtime::new()?, kubelet, cdi_id, _cdi_spec: spec })
     }
 

@@ -93,7 +93,8 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     sh("first", "with", "echo more >> /manual")?.expect_failure("Read-only")?;
     sh("first", "without", r#"[ -z "$CARD" ] && [ ! -e /dev/cards ] && [ ! -e /manual ]"#)?.ok()?;
     let rdev = std::fs::metadata(DEVICE_NODE)?.rdev();
-    let (major, minor) = (nix::sys::stat::major(rdev), nix::sys::stat::minor(rdev));
+    let major = nix::sys::stat::major(rdev);
+    let minor = nix::sys::stat::minor(rdev);
     sh("first", "without", &format!("mknod /dev/own c {major} {minor} && true < /dev/own"))?
         .expect_failure("not permitted")?;
 

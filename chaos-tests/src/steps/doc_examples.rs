@@ -14,7 +14,8 @@ const SKIPPED_API_GROUPS: [&str; 4] =
 
 /// Every manifest passes a server-side dry run, and the marked commands succeed.
 pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let (mut manifests, mut commands) = (0, 0);
+    let mut manifests = 0;
+    let mut commands = 0;
     for entry in std::fs::read_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs")).context("docs")? {
         let path = entry?.path();
         if path.extension().is_none_or(|extension| extension != "md") {

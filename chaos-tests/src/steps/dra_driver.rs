@@ -51,7 +51,8 @@ fn cdi_spec_path(claim: &str) -> PathBuf {
 impl DraDriver {
     /// Starts the driver on `node`.
     pub fn start(c: &Cluster, node: &str) -> Result<Self> {
-        let (runtime, socket) = (Runtime::new()?, c.dir().join(node).join("kubelet/plugins_registry/cards-reg.sock"));
+        let runtime = Runtime::new()?;
+        let socket = c.dir().join(node).join("kubelet/plugins_registry/cards-reg.sock");
         let _ = fs::remove_file(&socket);
         let listener = {
             let _guard = runtime.enter();
@@ -80,8 +81,8 @@ impl Drop for DraDriver {
 
 impl Plugin {
     fn prepare(&self, claim: &Claim) -> Result<Device> {
-        let (object, path) =
-            (format!("resourceclaim/{}", claim.name), "{.status.allocation.devices.results[0].device}");
+        let object = format!("resourceclaim/{}", claim.name);
+        let path = "{.status.allocation.devices.results[0].device}";
         let card = self.cluster.k(&format!("get {object} -n {} -ojsonpath={path}", claim.namespace))?;
         let manual = self.cluster.dir().join("cards-manual");
         fs::write(&manual, "handle with care")?;
@@ -90,7 +91,8 @@ impl Plugin {
             "deviceNodes": [{ "path": "/dev/cards/0", "hostPath": DEVICE_NODE }],
             "mounts": [{ "hostPath": manual, "containerPath": "/manual", "options": ["ro", "bind"] }],
         });
-        let (kind, devices) = (format!("{DRIVER_NAME}/card"), json!([{ "name": claim.uid, "containerEdits": edits }]));
+        let kind = format!("{DRIVER_NAME}/card");
+        let devices = json!([{ "name": claim.uid, "containerEdits": edits }]);
         fs::create_dir_all(CDI_SPEC_DIR)?;
         fs::write(
             cdi_spec_path(&claim.uid),
@@ -138,8 +140,9 @@ impl DraPlugin for Plugin {
 #[tonic::async_trait]
 impl Registration for Plugin {
     async fn get_info(&self, _: Request<InfoRequest>) -> Result<Response<PluginInfo>, Status> {
-        let (r#type, name, supported_versions) =
-            ("DRAPlugin".to_owned(), DRIVER_NAME.to_owned(), vec!["v1.DRAPlugin".to_owned()]);
+        let r#type = "DRAPlugin".to_owned();
+        let name = DRIVER_NAME.to_owned();
+        let supported_versions = vec!["v1.DRAPlugin".to_owned()];
         Ok(Response::new(PluginInfo { r#type, name, endpoint: String::new(), supported_versions }))
     }
 

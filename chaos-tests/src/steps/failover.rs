@@ -187,7 +187,8 @@ fn start_during_kill(c: &Cluster, host: &str) -> Result<()> {
     let line = format!("host start --name {} {host}", c.name);
     let timer = Instant::now();
     c.raftsman(&line)?.ok()?;
-    let (mut before, mut after) = (Duration::ZERO, timer.elapsed());
+    let mut before = Duration::ZERO;
+    let mut after = timer.elapsed();
     for _ in 0..RACING_STARTS {
         let kill_delay = (before + after) / 2;
         let start = c.raftsman_command(&line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;

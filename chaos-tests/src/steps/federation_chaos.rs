@@ -47,7 +47,8 @@ fn pids(federation: &Federation) -> Result<Vec<String>> {
 
 /// Keeps one fault active until the dashboard shows it. Then interrupts the run, which must revert the fault.
 fn disrupt(federation: &Federation, browser: &Browser, flags: &str) -> Result<()> {
-    let (hub, report) = (federation.hub(), tempfile::NamedTempFile::new()?);
+    let hub = federation.hub();
+    let report = tempfile::NamedTempFile::new()?;
     let url = format!("http://{}:{PORT}/", hub.address("n1")?);
     let mut command = hub.raftsman_command(&format!("chaos run --probe {url} --for 10m --lasting 9m {flags}"));
     let mut child = command.arg("--report").arg(report.path()).stdout(Stdio::piped()).spawn()?;

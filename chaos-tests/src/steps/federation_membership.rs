@@ -83,7 +83,8 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
     }
     wait_for_replicas("deployment/web", &[hub, second, third], 2)?;
     let conditions = format!("-n raftsman-federation get clusterprofile {} -o jsonpath={{.status}}", second.name);
-    let (before, leader) = (hub.k(&conditions)?, hub.leader()?);
+    let before = hub.k(&conditions)?;
+    let leader = hub.leader()?;
     let lost = format!("//{}:", hub.address(&leader)?);
     third.host("kill", "m1")?;
     hub.host("kill", &leader)?;
@@ -136,7 +137,8 @@ fn leave_and_join(federation: &Federation) -> Result<()> {
     ensure!(third.raftsman("federation status")?.stdout.contains("not in a federation"));
 
     let create_token = || hub.raftsman(&format!("federation token {} --zone zone-9", third.name))?.ok();
-    let (replaced, token) = (create_token()?, create_token()?);
+    let replaced = create_token()?;
+    let token = create_token()?;
     join(third, "fed1.wrong")?.expect_failure("not a complete federation token")?;
     join(third, &replaced)?.expect_failure("the token is not valid")?;
     join(second, &token)?.expect_failure("already in a federation")?;

@@ -86,7 +86,8 @@ fn check_placement(hub: &Cluster, east: &Cluster, west: &Cluster, measurements: 
     check_author_permissions(hub)?;
     place_custom_objects(hub, west)?;
 
-    let (east_name, west_name) = (&east.name, &west.name);
+    let east_name = &east.name;
+    let west_name = &west.name;
     place_stateful_set(hub, east_name, west_name)?;
     wait_for_replicas("statefulset/db", &[east], 1)?;
     hub.raftsman(&format!("federation remove {east_name}"))?.expect_failure("would then run twice")?;

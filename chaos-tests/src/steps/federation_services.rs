@@ -109,7 +109,8 @@ pub fn services(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 }
 
 fn export_and_import(first: &Cluster, second: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let (east, west) = (Site::deploy(first)?, Site::deploy(second)?);
+    let east = Site::deploy(first)?;
+    let west = Site::deploy(second)?;
     ensure!(west.k("get serviceimports -o name")?.trim().is_empty(), "a Service is imported without an export");
 
     east.follow_manual("kind: ServiceExport")?;

@@ -95,7 +95,8 @@ impl<'a> Client<'a> {
         measurements: &mut Measurements,
         fault: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let (start, earlier) = (Instant::now(), self.responses.lines().len());
+        let start = Instant::now();
+        let earlier = self.responses.lines().len();
         fault()?;
         let injected = self.responses.lines().len();
         self.cluster.wait(&format!("{name}: requests avoid {}", lost.name), TIMEOUT, || {

@@ -156,11 +156,13 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     for name in ["keeper", "free"] {
         wait_for_heartbeat(c, &log, name)?;
     }
-    let (first, free) = (log.last("keeper")?, log.last("free")?);
+    let first = log.last("keeper")?;
+    let free = log.last("free")?;
     ensure!(first.node == cut_node && free.node == cut_node, "the pods are not on the node to be partitioned");
     let uid = c.field("pod free-0", ".metadata.uid")?;
     wait_for_witnesses(c)?;
-    let (cut, start) = (uptime()?, Instant::now());
+    let cut = uptime()?;
+    let start = Instant::now();
     c.host("cut", &cut_node)?;
     let wait_moved_from = |node: &str| {
         c.wait("the replacement writes heartbeats", Duration::from_secs(120), || Ok(log.last("keeper")?.node != node))
@@ -197,7 +199,8 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     ensure!(last_old < first_new, "two instances of the unfenced pod ran at once");
 
     wait_for_witnesses(c)?;
-    let (killed, start) = (uptime()?, Instant::now());
+    let killed = uptime()?;
+    let start = Instant::now();
     c.host("kill", &other.node)?;
     wait_moved_from(&other.node)?;
     measurements.add("node killed to StatefulSet pod running elsewhere", start.elapsed());
@@ -454,7 +457,9 @@ pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
 fn flood(c: &Cluster) -> Result<()> {
     let filler = "x".repeat(20_000);
     let start = Instant::now();
-    let (mut round, mut succeeded, mut last) = (0, 0u32, None);
+    let mut round = 0;
+    let mut succeeded = 0u32;
+    let mut last = None;
     while start.elapsed() < Duration::from_secs(15) {
         let service = |n: u32| {
             format!(

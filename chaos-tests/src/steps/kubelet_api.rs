@@ -32,12 +32,14 @@ pub fn access(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(SCRAPER)?;
     let token = c.k("create token node-scraper")?;
     let foreign = c.k("create token node-scraper --audience=elsewhere")?;
-    let (token, foreign) = (Some(token.trim()), Some(foreign.trim()));
+    let token = Some(token.trim());
+    let foreign = Some(foreign.trim());
     for master in c.masters() {
         catch_up(c, master)?;
     }
     let advertised = c.field(&format!("node {NODE}"), ".status.daemonEndpoints.kubeletEndpoint.Port")?;
-    let (node, other) = (c.address(NODE)?, c.address(OTHER_NODE)?);
+    let node = c.address(NODE)?;
+    let other = c.address(OTHER_NODE)?;
     for (token, url, expected) in [
         (token, format!("https://{node}:10250/metrics/cadvisor"), "200"),
         (token, format!("https://{node}:{advertised}/metrics/resource"), "200"),

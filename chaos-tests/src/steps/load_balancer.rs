@@ -77,7 +77,8 @@ pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     // The kill command is slow, so time the outage from the client's side.
     let mut last = Instant::now();
     let kill = {
-        let (c, victim) = (c.clone(), victim.to_owned());
+        let c = c.clone();
+        let victim = victim.to_owned();
         std::thread::spawn(move || c.host("kill", &victim))
     };
     c.wait("the address stops responding", WAIT_TIMEOUT, || {

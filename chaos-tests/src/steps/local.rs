@@ -80,7 +80,8 @@ fn check_cli_failover(c: &Cluster, measurements: &mut Measurements) -> Result<()
         let path = format!("-ojsonpath={{.clusters[?(@.name=='{cluster}')].cluster.server}}");
         c.kubectl(&["config", "view", &path])?.ok()
     };
-    let (address, first) = (server(&c.name)?, server(&c.context("m1"))?);
+    let address = server(&c.name)?;
+    let first = server(&c.context("m1"))?;
     ensure!(text.contains(&address) && !first.is_empty() && address != first, "no virtual IP in {address:?}");
     // The kubeconfig as `raftsman pki init` writes it for a cluster without a virtual IP.
     let mut file = tempfile::NamedTempFile::new()?;
@@ -106,7 +107,8 @@ pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
     std::fs::create_dir_all(dir.join("target/debug"))?;
     std::fs::copy(binary_path(c)?, &binary)?;
     let up = copy_scripts(dir)?;
-    let (binary, up) = (binary.as_os_str(), up.as_os_str());
+    let binary = binary.as_os_str();
+    let up = up.as_os_str();
 
     let as_nobody = |binary: &OsStr| {
         let mut command = Command::new("setpriv");
@@ -138,7 +140,8 @@ pub fn preflight_errors(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
 /// A host fails to start if another process holds its port.
 fn port_in_use(c: &Cluster) -> Result<()> {
-    let (host, name) = ("m3", &c.name);
+    let host = "m3";
+    let name = &c.name;
     c.host("stop", host)?;
     let namespace = PathBuf::from(format!("/run/netns/{name}-{host}"));
     // Use a separate thread, because it never leaves the network namespace.
@@ -174,7 +177,8 @@ fn check_script_flags(c: &Cluster, up: &OsStr) -> Result<()> {
 /// Checks that the command fails with a single line on stderr that contains `expected`.
 fn expect_one_line_error(command: &mut Command, expected: &str) -> Result<()> {
     let output = command.stdin(Stdio::null()).output().with_context(|| format!("{command:?}"))?;
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     ensure!(!output.status.success(), "expected the command to fail: {command:?}");
     ensure!(
         out.is_empty() && err.lines().count() == 1 && err.contains(expected),

@@ -84,7 +84,8 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
 /// `raftsman logs` finds them there after the hosts have removed them.
 pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let sink = json!({ "name": "search", "type": "opensearch", "url": OpenSearch::url(c, "n2")?, "gzip": true });
-    let (hosts, logs) = (["m1", "m2", "m3", "n1"], json!({ "sinks": [sink] }));
+    let hosts = ["m1", "m2", "m3", "n1"];
+    let logs = json!({ "sinks": [sink] });
     with_logs(c, &hosts, &logs, || {
         // A first line that looks like a date must not decide the type of `message`. Lines that are older than two
         // seconds have been copied.

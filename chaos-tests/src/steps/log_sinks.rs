@@ -106,7 +106,8 @@ chown -R {NOBODY}:{NOBODY} .
 export OPENSEARCH_JAVA_HOME="$0/lib/jvm" OPENSEARCH_JAVA_OPTS='-Xms512m -Xmx512m' OPENSEARCH_TMPDIR="$PWD/tmp"
 exec setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups home/bin/opensearch"#
         );
-        let (prefix, address) = (std::path::absolute(prefix)?, c.address(host)?);
+        let prefix = std::path::absolute(prefix)?;
+        let address = c.address(host)?;
         let arguments =
             [OsStr::new("sh"), OsStr::new("-c"), OsStr::new(&script), prefix.as_os_str(), OsStr::new(&address)];
         let this = Self { _server: Server::start(c, host, &arguments, dir.path())?, dir, url: Self::url(c, host)? };

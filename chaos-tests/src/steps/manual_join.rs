@@ -16,7 +16,8 @@ const WRONG_PORT: u16 = 6440;
 /// # Errors
 /// A command is rejected, or a wait times out.
 pub fn add_master(c: &Cluster, host: &str) -> Result<()> {
-    let (dir, address) = (c.dir().join(host), c.address(host)?);
+    let dir = c.dir().join(host);
+    let address = c.address(host)?;
     c.raftsman(&format!("members remove {host}"))?.ok()?;
     c.host("stop", host)?;
     for subdir in ["store", "pki"] {
@@ -58,7 +59,8 @@ fn members(c: &Cluster) -> Result<Vec<Value>> {
 /// Runs `raftsman pki issue` for a member, from a cluster file that lists all members, and installs the resulting
 /// files.
 fn issue(c: &Cluster, host: &str) -> Result<()> {
-    let (dir, work) = (c.dir().join(host), tempfile::tempdir()?);
+    let dir = c.dir().join(host);
+    let work = tempfile::tempdir()?;
     let first: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("m1/config.yaml"))?)?;
     let entry = |row: &Value| {
         let address = row["address"].as_str().and_then(|text| Some(text.rsplit_once(':')?.0));

@@ -103,7 +103,8 @@ pub fn verb_matrix(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 /// Tests one kind: apply, get in several formats, watch, the three patch types, label, edit and delete. `first` is the
 /// index of the master that gets the first call.
 fn check_verbs(c: &Cluster, first: usize, kind: &str, extra_fields: &Value) -> Result<()> {
-    let (masters, calls) = (c.masters(), Cell::new(first));
+    let masters = c.masters();
+    let calls = Cell::new(first);
     let next_master = || masters[calls.replace(calls.get() + 1) % masters.len()];
     let name = "tried";
     let resource = kind.to_lowercase();
@@ -138,7 +139,8 @@ fn check_verbs(c: &Cluster, first: usize, kind: &str, extra_fields: &Value) -> R
     let mut args = vec!["--context", &context];
     args.extend(&scope);
     args.extend(["get", &resource, name, "-w", "--output-watch-events", template]);
-    let (from, watch) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&args))?);
+    let from = Instant::now();
+    let watch = OutputWatcher::start(c.kubectl_command(&args))?;
     watch.wait(c, "the watch has started", TIMEOUT, from, |line| line.starts_with("ADDED "))?;
     let object = scope.iter().copied().chain([resource.as_str(), name]).collect::<Vec<_>>().join(" ");
     let by = |expected: &str| -> Result<()> {
@@ -185,7 +187,8 @@ pub fn changes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let context = c.context("m2");
     let template = "-ojsonpath={.type}:{.object.data.k}{\"\\n\"}";
     let args = ["--context", &context, "get", "configmap", "c", "-w", "--output-watch-events", template];
-    let (from, watch) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&args))?);
+    let from = Instant::now();
+    let watch = OutputWatcher::start(c.kubectl_command(&args))?;
     watch.wait(c, "the watch has started", TIMEOUT, from, |line| line == "ADDED:one")?;
     c.apply(&manifest("two"))?;
     ensure!(c.field("configmap c", ".data.k")? == "two", "apply did not change the object");

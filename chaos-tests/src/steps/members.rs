@@ -43,8 +43,11 @@ struct WriteLoad {
 
 impl WriteLoad {
     fn start(c: &Cluster) -> Self {
-        let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-        let (c, stopped, count) = (c.clone(), stop.clone(), written.clone());
+        let stop = Arc::new(AtomicBool::new(false));
+        let written = Arc::new(AtomicU64::new(0));
+        let c = c.clone();
+        let stopped = stop.clone();
+        let count = written.clone();
         let writer = std::thread::spawn(move || {
             let mut failed = Vec::new();
             let mut n = 0;

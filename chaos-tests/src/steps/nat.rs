@@ -80,7 +80,8 @@ pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let counted = c.kubectl_with(&["exec", "-i", "hidden", "--", "wc", "-c"], &bulk)?.ok()?;
     ensure!(counted.trim() == BULK_BYTES.to_string(), "the pod received {counted} bytes");
 
-    let (from, context) = (Instant::now(), c.context(others[0]));
+    let from = Instant::now();
+    let context = c.context(others[0]);
     let follow = OutputWatcher::start(c.kubectl_command(&["--context", &context, "logs", "-f", "hidden"]))?;
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "started")?;
     c.kill_process(holder)?;
@@ -128,7 +129,8 @@ fn requests(c: &Cluster, master: &str, phase: &str, measurements: &mut Measureme
     ensure!(kubectl(c, master, "exec hidden -- hostname")?.trim() == "hidden", "exec at {master}");
     let top = kubectl(c, master, &format!("top node {NODE} --no-headers"))?;
     ensure!(top.starts_with(NODE) && top.contains("Mi"), "top at {master}: {top}");
-    let (from, context) = (Instant::now(), c.context(master));
+    let from = Instant::now();
+    let context = c.context(master);
     let forward = OutputWatcher::start(c.kubectl_command(&["--context", &context, "port-forward", "hidden", ":8080"]))?;
     forward.wait(c, "port-forward listens", TIMEOUT, from, |line| line.starts_with("Forwarding from"))?;
     let lines = forward.lines();

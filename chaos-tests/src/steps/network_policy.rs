@@ -76,7 +76,8 @@ spec:
         Ok(output.ok().is_ok())
     };
     // Each client tries two targets: the Service, which maps to the port named `http`, and another port of the pod.
-    let (service, other_port) = (c.field("service polweb", ".spec.clusterIP")?, format!("{ip}:8081"));
+    let service = c.field("service polweb", ".spec.clusterIP")?;
+    let other_port = format!("{ip}:8081");
     let expect = |description: &str, expected: [(&str, bool, bool); 3]| {
         c.wait(description, TIMEOUT, || {
             let probes = expected.into_iter().flat_map(|(client, via_service, via_other_port)| {

@@ -102,8 +102,8 @@ pub fn policies(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.wait(description, TIMEOUT, || {
             let seen = probe_matrix(c, &addresses)?;
             reached.extend(seen.intersection(&expected));
-            let (unexpected, missing): (Vec<_>, Vec<_>) =
-                (seen.difference(&expected).collect(), expected.difference(&reached).collect());
+            let unexpected: Vec<_> = seen.difference(&expected).collect();
+            let missing: Vec<_> = expected.difference(&reached).collect();
             ensure!(
                 unexpected.is_empty() && missing.is_empty(),
                 "connected although denied: {unexpected:?}; not connected although allowed: {missing:?}"
@@ -153,7 +153,8 @@ spec:
     // a1 is now in the back tier, both as a source and as a destination.
     let with_new_label = |pod: &Pod| if pod.0 == "a1" { (pod.0, pod.1, pod.2, "back") } else { *pod };
     let relabelled = |from: &Pod, to: &Pod, protocol: &str| {
-        let (from, to) = (with_new_label(from), with_new_label(to));
+        let from = with_new_label(from);
+        let to = with_new_label(to);
         let isolated = to.1 == "mxa" && to.3 == "back";
         (!isolated || to_back(&from, protocol)) && egress(&from, &to, protocol)
     };

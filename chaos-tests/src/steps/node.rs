@@ -81,7 +81,8 @@ fn logs(c: &Cluster) -> Result<()> {
         .replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#);
     c.apply(&manifest)?;
     c.wait("the first line", TIMEOUT, || Ok(c.k("logs logger")?.starts_with("early\n")))?;
-    let (from, mut follow) = (Instant::now(), OutputWatcher::start(c.kubectl_command(&["logs", "-f", "logger"]))?);
+    let from = Instant::now();
+    let mut follow = OutputWatcher::start(c.kubectl_command(&["logs", "-f", "logger"]))?;
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "early")?;
     c.k("exec logger -- touch /kept/followed")?;
     follow.wait(c, "logs -f prints a new line", TIMEOUT, from, |line| line == "late")?;

@@ -70,7 +70,8 @@ fn config_sections(dir: &Path, server: &HttpsServer, url: &str) -> Result<String
 pub fn sign_in_and_audit(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let leader = c.leader()?;
     let master = *c.masters().iter().find(|master| **master != leader).context("no other master")?;
-    let (dir, server) = (c.dir().join(master), HttpsServer::start(c, &[], issuer_handler)?);
+    let dir = c.dir().join(master);
+    let server = HttpsServer::start(c, &[], issuer_handler)?;
     let url = format!("https://{}:{}", server.ip, server.port);
     let config = dir.join("config.yaml");
     let before = std::fs::read_to_string(&config)?;
@@ -79,7 +80,8 @@ pub fn sign_in_and_audit(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
     let ca_file = tempfile::NamedTempFile::new()?;
     std::fs::write(ca_file.path(), c.k("get cm kube-root-ca.crt -ojsonpath={.data.ca\\.crt}")?)?;
-    let (token, address) = (token(&url)?, c.address(master)?);
+    let token = token(&url)?;
+    let address = c.address(master)?;
     let jane = |line: &str| -> Result<CommandOutput> {
         let mut kubectl = Command::new(&c.kubectl);
         kubectl.args(["--kubeconfig", "/dev/null", "--token", &token, "--request-timeout=30s"]);

@@ -25,8 +25,11 @@ pub struct PairedWriter {
 impl PairedWriter {
     /// Starts patching an existing ConfigMap and an existing Secret, in that order.
     pub fn start(c: &Cluster, namespace: &str, names: [&str; 2]) -> Self {
-        let (stop, completed) = (Arc::<AtomicBool>::default(), Arc::<AtomicU64>::default());
-        let (c, stopped, count) = (c.clone(), Arc::clone(&stop), Arc::clone(&completed));
+        let stop = Arc::<AtomicBool>::default();
+        let completed = Arc::<AtomicU64>::default();
+        let c = c.clone();
+        let stopped = Arc::clone(&stop);
+        let count = Arc::clone(&completed);
         let paths = [0, 1].map(|index| format!("/api/v1/namespaces/{namespace}/{}/{}", RESOURCES[index], names[index]));
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -77,7 +80,8 @@ pub fn stored_round(c: &Cluster, namespace: &str, names: [&str; 2]) -> Result<u6
         let object = format!("{} {} -n {namespace}", RESOURCES[index], names[index]);
         c.field(&object, &format!(".metadata.annotations.{ROUND_ANNOTATION}"))?.parse().context("no round")
     };
-    let (first, second) = (round(0)?, round(1)?);
+    let first = round(0)?;
+    let second = round(1)?;
     ensure!(
         second == first || second + 1 == first,
         "inconsistent snapshot: the first object is at round {first}, the second at round {second}"

@@ -27,10 +27,14 @@ pub struct Poller {
 impl Poller {
     /// Starts one thread per list. Each cycles through the URLs of its list.
     pub fn start(c: &Cluster, lists: Vec<Vec<String>>) -> Self {
-        let (stop, requests, failed) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default(), Arc::default());
+        let stop = Arc::<AtomicBool>::default();
+        let requests = Arc::<AtomicUsize>::default();
+        let failed = Arc::default();
         let started_at = Instant::now();
         let threads = lists.into_iter().map(|urls| {
-            let (c, stop, requests) = (c.clone(), Arc::clone(&stop), Arc::clone(&requests));
+            let c = c.clone();
+            let stop = Arc::clone(&stop);
+            let requests = Arc::clone(&requests);
             let failed: Arc<Mutex<Vec<Failure>>> = Arc::clone(&failed);
             std::thread::spawn(move || {
                 for url in urls.iter().cycle() {

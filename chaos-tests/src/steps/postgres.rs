@@ -90,7 +90,8 @@ impl Client {
     }
 
     fn query(&self, c: &Cluster, sql: &str) -> Result<Vec<String>> {
-        let (address, mut rows) = (*self.addresses.first().context("no nodes")?, Vec::new());
+        let address = *self.addresses.first().context("no nodes")?;
+        let mut rows = Vec::new();
         c.wait("PostgreSQL answers", TIMEOUT, || {
             rows = Connection::open(address)?.query(sql)?;
             Ok(true)

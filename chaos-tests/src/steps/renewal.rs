@@ -51,7 +51,10 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=Ready pod/renewal --timeout=60s")?;
     c.masters().into_iter().try_for_each(|master| catch_up(c, master))?;
     let old_token = new_token(c, "m1")?;
-    let (for_old, for_new, for_logs, token) = (c.clone(), c.clone(), c.clone(), old_token.clone());
+    let for_old = c.clone();
+    let for_new = c.clone();
+    let for_logs = c.clone();
+    let token = old_token.clone();
     let clients = [
         LoadClient::start(move |_| use_everywhere(&for_old, &token), "old-token"),
         LoadClient::start(move |_| use_everywhere(&for_new, &new_token(&for_new, "m2")?), "new-token"),

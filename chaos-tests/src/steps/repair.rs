@@ -52,7 +52,8 @@ pub fn removed_state(c: &Cluster, measurements: &mut Measurements) -> Result<()>
     let leader = c.leader()?;
     let tables = "nft list tables | sed 's/policies-[ab]/policies/' | sort";
     // Virtual IPs are the addresses with a lifetime.
-    let (virtual_ips, flush) = ("ip -brief -4 address show dynamic", "ip -4 address flush dynamic");
+    let virtual_ips = "ip -brief -4 address show dynamic";
+    let flush = "ip -4 address flush dynamic";
     for (what, host, list, remove) in [
         ("nftables tables", NODE, tables, "nft flush ruleset"),
         ("routes", NODE, "ip route show proto 82", "ip route flush proto 82"),

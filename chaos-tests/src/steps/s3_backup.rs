@@ -39,7 +39,9 @@ fn restore_all_masters(
 ) -> Result<()> {
     let dir = tempfile::tempdir()?;
     let path = |name: &str| dir.path().join(name).display().to_string();
-    let (passphrase, credentials, wrong) = (path("passphrase"), path("credentials"), path("wrong"));
+    let passphrase = path("passphrase");
+    let credentials = path("credentials");
+    let wrong = path("wrong");
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&credentials, raftsman_s3_mock::credentials())?;
     std::fs::write(&wrong, raftsman_s3_mock::credentials().replace(raftsman_s3_mock::SECRET_KEY, "wrong"))?;

@@ -29,7 +29,8 @@ impl SeaweedFs {
     /// Starts a server with the same bucket and credentials as the mock.
     pub fn start(c: &Cluster) -> Result<Self> {
         let weed = std::env::var_os(WEED_ENV).with_context(|| format!("set {WEED_ENV} to the path of `weed`"))?;
-        let (dir, address) = (tempfile::tempdir()?, c.address(HOST)?);
+        let dir = tempfile::tempdir()?;
+        let address = c.address(HOST)?;
         let issued = rcgen::generate_simple_self_signed([address.clone()])?;
         std::fs::write(dir.path().join("tls.crt"), issued.cert.pem())?;
         std::fs::write(dir.path().join("tls.key"), issued.signing_key.serialize_pem())?;

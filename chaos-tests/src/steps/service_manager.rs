@@ -56,7 +56,8 @@ impl Service {
         let namespace = PathBuf::from(format!("/run/netns/{}-{host}", c.name));
         let spec = LaunchSpec { namespace, binary: binary.to_owned(), config: dir.join("config.yaml"), dir };
         let stop = Arc::<AtomicBool>::default();
-        let (thread_spec, stopped) = (spec.clone(), Arc::clone(&stop));
+        let thread_spec = spec.clone();
+        let stopped = Arc::clone(&stop);
         let restart_thread = std::thread::spawn(move || {
             while !stopped.load(Ordering::Relaxed) {
                 let child = thread_spec.command_with_log().and_then(|mut command| command.spawn());

@@ -108,7 +108,8 @@ pub fn lost_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest("podManagementPolicy: Parallel", "blue"))?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     let pod = "member-0";
-    let (before, node) = (uid(c, pod)?, c.field(&format!("pod {pod}"), ".spec.nodeName")?);
+    let before = uid(c, pod)?;
+    let node = c.field(&format!("pod {pod}"), ".spec.nodeName")?;
     let cut = Instant::now();
     c.host("cut", &node)?;
     c.wait("the lost node's pod is terminating", BEFORE_FREEZE_PERIOD, || {

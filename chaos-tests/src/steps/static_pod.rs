@@ -13,7 +13,8 @@ const MIRROR_POD: &str = "pod own-n2";
 
 /// A static pod is created, updated and removed with its manifest file. Deleting its mirror pod does not affect it.
 pub fn follows_its_file(c: &Cluster, _: &mut Measurements) -> Result<()> {
-    let (manifests, config) = (c.dir().join(NODE).join("manifests"), c.dir().join(NODE).join("config.yaml"));
+    let manifests = c.dir().join(NODE).join("manifests");
+    let config = c.dir().join(NODE).join("config.yaml");
     std::fs::create_dir_all(&manifests)?;
     let manifest = manifests.join("own.json");
     let write = |message: &str| std::fs::write(&manifest, pod("own", &format!("echo {message}; exec sleep 3600")));

@@ -102,7 +102,8 @@ fn plant_secrets(c: &Cluster) -> Result<()> {
     ] });
     c.apply(&objects.to_string())?;
 
-    let (config, log) = (c.dir().join(NODE).join("config.yaml"), c.dir().join(NODE).join("log"));
+    let config = c.dir().join(NODE).join("config.yaml");
+    let log = c.dir().join(NODE).join("log");
     fs::File::options().append(true).open(log)?.write_all(PLANTED_LOG.as_bytes())?;
     let before = fs::read_to_string(&config)?;
     fs::write(&config, format!("{before}{PLANTED_CONFIG}"))?;

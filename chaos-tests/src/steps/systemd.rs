@@ -43,7 +43,8 @@ fn check_startup(systemd: &Systemd) -> Result<()> {
     let final_status = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
     let final_status: i32 = final_status.context("the unit has no RestartPreventExitStatus")?.parse()?;
     // A master records its peers next to its keys.
-    let (data, pki) = (systemd.dir.join("data"), systemd.dir.join("pki-copy"));
+    let data = systemd.dir.join("data");
+    let pki = systemd.dir.join("pki-copy");
     let original = systemd.config["pki"]["dir"].as_str().context("pki.dir")?;
     ensure!(Command::new("cp").args(["-a", original]).arg(&pki).status()?.success(), "failed to copy {original}");
     let missing = systemd.dir.join("none");
@@ -179,7 +180,8 @@ impl Systemd {
     /// Stops the local cluster's hosts, and prepares a new cluster whose only host replaces [`HOST`].
     fn take_over(c: &Cluster) -> Result<Self> {
         [HOST, "m1"].into_iter().try_for_each(|host| c.host("stop", host))?;
-        let (host_dir, dir) = (c.dir().join(HOST), c.dir().join("systemd"));
+        let host_dir = c.dir().join(HOST);
+        let dir = c.dir().join("systemd");
         fs::create_dir(&dir)?;
         let read = |path: PathBuf| -> Result<Value> { Ok(serde_yaml::from_str(&fs::read_to_string(path)?)?) };
         let local = read(host_dir.join("config.yaml"))?;
@@ -209,7 +211,8 @@ impl Systemd {
 
     /// Starts the service with these top-level fields of its configuration replaced.
     fn start(&self, changes: &Value) -> Result<Service> {
-        let (mut config, path) = (self.config.clone(), self.dir.join("config.yaml"));
+        let mut config = self.config.clone();
+        let path = self.dir.join("config.yaml");
         for (field, value) in changes.as_object().into_iter().flatten() {
             config[field] = value.clone();
         }

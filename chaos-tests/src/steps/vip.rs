@@ -39,8 +39,10 @@ pub(super) struct LoadClient {
 
 impl LoadClient {
     pub(super) fn start(create: impl Fn(&str) -> Result<CommandOutput> + Send + 'static, prefix: &'static str) -> Self {
-        let (stop, attempts) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Vec::new())));
-        let (stopped, all) = (Arc::clone(&stop), Arc::clone(&attempts));
+        let stop = Arc::new(AtomicBool::new(false));
+        let attempts = Arc::new(Mutex::new(Vec::new()));
+        let stopped = Arc::clone(&stop);
+        let all = Arc::clone(&attempts);
         let thread = std::thread::spawn(move || {
             let mut number = 0;
             while !stopped.load(Ordering::Relaxed) {

@@ -92,7 +92,8 @@ async fn use_crd(c: &Context, master: usize, name: &str) -> Result<()> {
     }
     let watch = c.api.watch(master, &format!("{path}?watch=true")).await;
     let mut lines = watch.map_err(|(code, message)| anyhow::anyhow!("watch {path}: {code} {message}"))?;
-    let (api_version, kind) = (format!("{GROUP}/v1"), name.to_uppercase());
+    let api_version = format!("{GROUP}/v1");
+    let kind = name.to_uppercase();
     let object = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "size": 1});
     send(c, master, Method::POST, &path, Some(&object)).await?;
     let line = lines.next().await.transpose()?.unwrap_or_default();
@@ -137,7 +138,9 @@ impl Workload for Churn {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        let (mut started, mut completed, mut last_error) = (0_usize, 0, String::new());
+        let mut started = 0_usize;
+        let mut completed = 0;
+        let mut last_error = String::new();
         while !c.is_stopped() {
             // The uptime distinguishes the rounds.
             let name = format!("churn{}x{started}", c.uptime().as_secs());

@@ -55,8 +55,10 @@ impl Workload for CronJob {
     }
 
     async fn finish(&self, c: &Context) -> Result<()> {
-        let (now, at) = (unix_time()?, c.now());
-        let (first, last) = (self.created.lock().as_secs() / 60 + 1, now.as_secs() / 60);
+        let now = unix_time()?;
+        let at = c.now();
+        let first = self.created.lock().as_secs() / 60 + 1;
+        let last = now.as_secs() / 60;
         let path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs?labelSelector=app%3Dcron");
         let created = loop {
             let mut created = c.get_from_any_master(&path).await?["items"].as_array().cloned().unwrap_or_default();

@@ -153,7 +153,8 @@ impl Workload for Deployment {
             master = (master + 1) % c.api.names().len().max(1);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        let (name, mut last_error) = (format!("deployment {NAME} ends with exactly {replicas} pods"), String::new());
+        let name = format!("deployment {NAME} ends with exactly {replicas} pods");
+        let mut last_error = String::new();
         let mut after = None;
         while after.is_none() && c.now() < start + SETTLE_TIMEOUT {
             match ensure_exact_replicas(c, replicas).await {

@@ -111,7 +111,8 @@ fn request_error(error: &anyhow::Error) -> RequestError {
 pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'static str, address: &str) {
     let mut tasks = tokio::task::JoinSet::new();
     while !c.is_stopped() {
-        let (context, address) = (c.clone(), address.to_owned());
+        let context = c.clone();
+        let address = address.to_owned();
         tasks.spawn(async move {
             let at = context.now();
             let error = fetch_page(&address).await.err().map(|error| request_error(&error));
@@ -199,7 +200,8 @@ mod tests {
 
     #[test]
     fn parses_client_pod_lines() {
-        let (at, offset) = (Duration::from_millis(1500), Duration::from_secs(10));
+        let at = Duration::from_millis(1500);
+        let offset = Duration::from_secs(10);
         let good = parse_request("n1", at, "ip 11.75 ok", offset);
         let duration = Duration::from_millis(250);
         let through = "n1".to_owned();

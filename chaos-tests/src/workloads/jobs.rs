@@ -106,7 +106,9 @@ impl Workload for Jobs {
     }
 
     async fn run(&self, c: &Context) -> Result<()> {
-        let (mut pending, mut created, mut master) = (Vec::new(), 0, 0);
+        let mut pending = Vec::new();
+        let mut created = 0;
+        let mut master = 0;
         while !c.is_stopped() {
             master = (master + 1) % c.api.names().len().max(1);
             self.collect_completed(c, &mut pending, master).await;

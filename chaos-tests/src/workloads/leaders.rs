@@ -21,7 +21,8 @@ async fn observe(c: &Context, master: usize) {
                 let found = all.into_iter().find(|member| member["id"].as_u64() == id)?;
                 found["name"].as_str().map(str::to_owned)
             };
-            let (term, leader) = (status["term"].as_u64().unwrap_or(0), status["leader"].as_u64());
+            let term = status["term"].as_u64().unwrap_or(0);
+            let leader = status["leader"].as_u64();
             let member = status["member"].as_u64();
             let current = (term, leader);
             if known != Some(current) {

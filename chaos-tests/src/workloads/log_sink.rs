@@ -107,7 +107,9 @@ impl Workload for LogSink {
     async fn prepare(&self, c: &Context) -> Result<()> {
         let plan = cluster_dir::read(&c.cluster.dir())?.context("the cluster has no plan")?;
         let listener = TcpListener::bind((plan.gateway(), 0)).await.context("failed to listen on the bridge")?;
-        let (cluster, opensearch, address) = (c.cluster.clone(), self.opensearch, listener.local_addr()?);
+        let cluster = c.cluster.clone();
+        let opensearch = self.opensearch;
+        let address = listener.local_addr()?;
         tokio::spawn(relay(listener, opensearch, self.is_up.subscribe()));
         let prepare = move || cluster.http(&format!("http://{opensearch}/")).and_then(|_| configure(&cluster, address));
         tokio::task::spawn_blocking(prepare).await?
@@ -126,7 +128,9 @@ impl Workload for LogSink {
     async fn finish(&self, c: &Context) -> Result<()> {
         let deadline = c.now() + DELIVERY_TIMEOUT;
         loop {
-            let (cluster, opensearch, at) = (c.cluster.clone(), self.opensearch, c.now());
+            let cluster = c.cluster.clone();
+            let opensearch = self.opensearch;
+            let at = c.now();
             let result = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await?;
             let error = result.as_ref().err().map(|error| format!("{error:#}"));
             let shipped = LogSearch { at, ended: c.now(), fault: None, found: result.unwrap_or_default(), error };
@@ -146,8 +150,10 @@ mod tests {
 
     #[tokio::test]
     async fn the_relay_closes_connections_while_it_is_down() -> Result<()> {
-        let (front, back) = (TcpListener::bind("127.0.0.1:0").await?, TcpListener::bind("127.0.0.1:0").await?);
-        let (address, (is_up, receiver)) = (front.local_addr()?, watch::channel(true));
+        let front = TcpListener::bind("127.0.0.1:0").await?;
+        let back = TcpListener::bind("127.0.0.1:0").await?;
+        let address = front.local_addr()?;
+        let (is_up, receiver) = watch::channel(true);
         let task = tokio::spawn(relay(front, back.local_addr()?, receiver));
         for _ in 0..2 {
             is_up.send_replace(true);

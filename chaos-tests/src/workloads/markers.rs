@@ -58,7 +58,8 @@ async fn send(c: &Context, method: Method, path: &str, body: Option<&Value>) -> 
 
 /// The node that has this marker in one of its local volumes.
 async fn find(cluster: &Cluster, name: &str) -> Result<Option<&'static str>> {
-    let (cluster, name) = (cluster.clone(), name.to_owned());
+    let cluster = cluster.clone();
+    let name = name.to_owned();
     let search = move || {
         cluster.nodes().into_iter().find(|node| {
             let volumes = std::fs::read_dir(cluster.dir().join(node).join("node/local-path"));
@@ -81,7 +82,8 @@ async fn write_marker(c: &Context, name: &str) -> Result<Option<VolumeMarker>> {
 
     while !c.is_stopped() && c.now() < created + WRITE_TIMEOUT {
         if let Some(node) = find(&c.cluster, name).await? {
-            let (name, node) = (name.to_owned(), node.to_owned());
+            let name = name.to_owned();
+            let node = node.to_owned();
             return Ok(Some(VolumeMarker { name, node, created, released: false, present: false }));
         }
         c.pause(POLL_INTERVAL).await;

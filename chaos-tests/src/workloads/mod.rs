@@ -268,7 +268,8 @@ impl Context {
 
     /// Runs kubectl against the virtual IP on a blocking thread. `line` is split at spaces.
     pub async fn kubectl(&self, line: &str) -> Result<String> {
-        let (cluster, line) = (self.cluster.clone(), format!("-n {NAMESPACE} --request-timeout=10s {line}"));
+        let cluster = self.cluster.clone();
+        let line = format!("-n {NAMESPACE} --request-timeout=10s {line}");
         tokio::task::spawn_blocking(move || cluster.k(&line)).await?
     }
 

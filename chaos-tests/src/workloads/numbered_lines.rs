@@ -23,7 +23,8 @@ pub(super) struct NumberedLines;
 
 /// A pod records a line in the shared directory only after it has printed it.
 fn manifest(c: &Context) -> String {
-    let (dir, nodes) = (c.log_dir.dir().display(), c.cluster.nodes().join(", "));
+    let dir = c.log_dir.dir().display();
+    let nodes = c.cluster.nodes().join(", ");
     let run = c.log_dir.name();
     format!(
         r#"

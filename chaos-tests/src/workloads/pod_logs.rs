@@ -43,7 +43,8 @@ fn parse(line: &str, offset: Duration) -> Option<PodLogLine> {
     let mut fields = line.splitn(4, ' ');
     let at: f64 = fields.next()?.parse().ok()?;
     let at = Duration::try_from_secs_f64(at).ok()?.saturating_sub(offset);
-    let (node, instance) = (fields.next()?.to_owned(), fields.next()?.to_owned());
+    let node = fields.next()?.to_owned();
+    let instance = fields.next()?.to_owned();
     Some(PodLogLine { at, node, instance, message: fields.next().unwrap_or_default().to_owned() })
 }
 

@@ -212,7 +212,8 @@ mod tests {
     #[test]
     fn interprets_responses_conservatively() {
         let response_with = |code| ApiResult::Response(code, object("r-0", 5, Some(9)));
-        let (put, swap) = (RegisterOp::Put(5), RegisterOp::Swap(Some(4), 5));
+        let put = RegisterOp::Put(5);
+        let swap = RegisterOp::Swap(Some(4), 5);
         let revision = MaybeKnown::Known(9);
         assert_eq!(interpret(&put, &response_with(200)).0, Some(Action::Put { value: 5, revision }));
         let lost = Action::Swap { expected: Some(4), value: Some(5), revision: MaybeKnown::Known(None) };

@@ -42,7 +42,8 @@ fn silences_leader(span: &FaultSpan) -> bool {
 }
 
 async fn probe(c: &Context, fault: usize, masters: Vec<usize>) {
-    let (name, at) = (format!("beat-{fault}"), c.now());
+    let name = format!("beat-{fault}");
+    let at = c.now();
     let mut probe = SchedulingProbe { fault, at, acknowledged: None, bound: None };
     let mut rotation = masters.iter().copied().cycle();
     let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3D{name}");
@@ -60,7 +61,8 @@ async fn probe(c: &Context, fault: usize, masters: Vec<usize>) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     c.record.lock().scheduling_probes.push(probe);
-    let (path, options) = (format!("{}/{name}", replica_sets_path()), json!({"propagationPolicy": "Background"}));
+    let path = format!("{}/{name}", replica_sets_path());
+    let options = json!({"propagationPolicy": "Background"});
     for master in masters {
         if let ApiResult::Response(200..=404, _) = c.api.request(master, Method::DELETE, &path, Some(&options)).await {
             return;
@@ -94,7 +96,8 @@ impl Workload for SchedulingProbes {
             for (fault, hosts) in hits {
                 probed.insert(fault);
                 let others = c.api.names().iter().enumerate().filter(|(_, name)| !hosts.contains(*name));
-                let (context, masters) = (c.clone(), others.map(|(at, _)| at).collect());
+                let context = c.clone();
+                let masters = others.map(|(at, _)| at).collect();
                 tasks.spawn(async move { probe(&context, fault, masters).await });
             }
             tokio::time::sleep(POLL_INTERVAL).await;

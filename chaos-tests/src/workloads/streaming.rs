@@ -60,7 +60,8 @@ async fn follow(c: &Context, host: &str, args: &[&str], parse: fn(&str) -> Optio
         let mut command = tokio::process::Command::from(c.cluster.raftsman_command(""));
         command.args(args).args(["-n", NAMESPACE]).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().context("raftsman")?;
-        let (stdout, stderr) = (child.stdout.take(), child.stderr.take());
+        let stdout = child.stdout.take();
+        let stderr = child.stderr.take();
         let mut lines = BufReader::new(stdout.context("no stdout")?).lines();
         let mut entry =
             StreamingCommand { command: command_line.clone(), host: host.to_owned(), ..StreamingCommand::default() };

@@ -52,7 +52,8 @@ async fn write_on_new_connections(c: &Context) -> Result<()> {
         if c.is_stopped() {
             break;
         }
-        let (context, client) = (c.clone(), c.api.vip_client()?);
+        let context = c.clone();
+        let client = c.api.vip_client()?;
         tasks.spawn(async move {
             let at = context.now();
             let error = failure(&write(&context, &client, object).await).map(RequestError::from_message);

@@ -63,7 +63,8 @@ async fn watcher(c: &Context, number: usize) {
                         } else {
                             value_and_revision(&event["object"]).map(|(v, _)| v)
                         };
-                        let (member, key) = (master as u64, key.to_owned());
+                        let member = master as u64;
+                        let key = key.to_owned();
                         c.record_event(Observation::Change { member, revision, key: key.clone(), value });
                         c.record_event(Observation::Watched { watcher, member, revision, key, value });
                     }

@@ -121,7 +121,8 @@ impl Schedule {
         let next = |after| self.next(since, after).filter(|time| *time <= until);
         let mut last = next(since)?;
         // Invariant: no scheduled time lies between `high` and `until`.
-        let (mut low, mut high) = (last, until);
+        let mut low = last;
+        let mut high = until;
         while high.duration_since(low) > SignedDuration::from_secs(1) {
             let middle = low.checked_add(high.duration_since(low) / 2).ok()?;
             match next(middle) {
@@ -172,7 +173,8 @@ impl Schedule {
 
     fn day_matches(&self, date: Date) -> bool {
         let Spec::At { day, month, weekday, .. } = &self.spec else { return true };
-        let (by_day, by_weekday) = (day.contains(date.day()), weekday.contains(date.weekday().to_sunday_zero_offset()));
+        let by_day = day.contains(date.day());
+        let by_weekday = weekday.contains(date.weekday().to_sunday_zero_offset());
         let day_matches = if day.star || weekday.star { by_day && by_weekday } else { by_day || by_weekday };
         day_matches && month.contains(date.month())
     }

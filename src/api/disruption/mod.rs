@@ -62,7 +62,8 @@ pub fn check_eviction(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestam
     let current = budget.status.clone().unwrap_or_default();
     if !is_ready(pod) {
         let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
-        let (healthy, desired) = (current.current_healthy.unwrap_or(0), current.desired_healthy.unwrap_or(0));
+        let healthy = current.current_healthy.unwrap_or(0);
+        let desired = current.desired_healthy.unwrap_or(0);
         if policy == Some("AlwaysAllow") || healthy >= desired && desired > 0 {
             return EvictionDecision::AllowedAtRevision;
         }
@@ -108,7 +109,8 @@ fn check_and_decrement(
 fn exhausted_message(name: &str, status: &PodDisruptionBudgetStatus) -> String {
     let condition = status.conditions.iter().flatten().find(|condition| condition.type_ == DISRUPTION_ALLOWED);
     let condition = condition.filter(|condition| condition.status == "False" && !condition.message.is_empty());
-    let (desired, healthy) = (status.desired_healthy.unwrap_or(0), status.current_healthy.unwrap_or(0));
+    let desired = status.desired_healthy.unwrap_or(0);
+    let healthy = status.current_healthy.unwrap_or(0);
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
     match condition {
         Some(failed) if failed.reason == SYNC_FAILED => {

@@ -155,7 +155,8 @@ fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathE
 
 /// The offset of the first `}` outside of quotes.
 fn find_closing_brace(action: &str) -> Option<usize> {
-    let (mut quote, mut escaped) = (None, false);
+    let mut quote = None;
+    let mut escaped = false;
     for (at, ch) in action.char_indices() {
         match (quote, ch) {
             _ if escaped => escaped = false,
@@ -215,7 +216,9 @@ fn parse_steps(text: &str) -> Result<Vec<Step>, JsonPathError> {
             continue;
         }
         let field = rest.strip_prefix('.').unwrap_or(rest);
-        let (mut name, mut length, mut escaped) = (String::new(), 0, false);
+        let mut name = String::new();
+        let mut length = 0;
+        let mut escaped = false;
         for ch in field.chars() {
             if !escaped && matches!(ch, '.' | '[') {
                 break;

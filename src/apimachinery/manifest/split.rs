@@ -24,7 +24,9 @@ pub(super) fn raw_documents(text: &str) -> Vec<RawDocument<'_>> {
 /// Splits at `---` markers (YAML 1.2, 9.1.2).
 fn split_yaml(text: &str) -> Vec<RawDocument<'_>> {
     let mut documents = Vec::new();
-    let (mut begin, mut first_line, mut offset) = (0, 1, 0);
+    let mut begin = 0;
+    let mut first_line = 1;
+    let mut offset = 0;
     for (number, line) in text.split_inclusive('\n').enumerate() {
         let marker =
             line.strip_prefix("---").is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']));

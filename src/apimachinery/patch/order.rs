@@ -16,9 +16,11 @@ pub(super) fn positions<'a>(list: &'a [Value], key: &str) -> HashMap<&'a Value, 
 /// Orders a merged list. Items in `order` follow that order; the others keep the server's. A server-only item goes
 /// before the first listed item that it preceded on the server.
 pub(super) fn interleave(merged: Vec<Value>, order: &[Value], server: &[Value], key: &str) -> Vec<Value> {
-    let (order, server) = (positions(order, key), positions(server, key));
+    let order = positions(order, key);
+    let server = positions(server, key);
     let mut out = Vec::with_capacity(merged.len());
-    let (mut listed, mut others) = (Vec::new(), Vec::new());
+    let mut listed = Vec::new();
+    let mut others = Vec::new();
     for item in merged {
         let [in_order, on_server] = [&order, &server].map(|list| list.get(id(&item, key)?).copied());
         match in_order {

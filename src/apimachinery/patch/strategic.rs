@@ -205,7 +205,8 @@ impl<'a> Merger<'a> {
             return Ok(patch.iter().filter(|item| !is_replace(item)).map(strip_directives).collect());
         }
         // Deletions are applied before merges.
-        let (mut merges, mut deleted) = (Vec::new(), HashSet::new());
+        let mut merges = Vec::new();
+        let mut deleted = HashSet::new();
         for item in patch {
             let Some(map) = item.as_object() else {
                 return Err(PatchError::malformed(format!("a list merged by {key} must hold objects only")));
@@ -271,7 +272,8 @@ impl<'a> Merger<'a> {
         }
         let kept: Vec<Value> = patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).cloned().collect();
         if !order.is_empty() && !is_subsequence(&kept, order, rule.key) {
-            let (patch, order) = (Value::from(kept), Value::from(order.clone()));
+            let patch = Value::from(kept);
+            let order = Value::from(order.clone());
             let message =
                 format!("the order in the patch's list {name}, {patch}, does not match {ORDER}{name}, {order}");
             return Err(PatchError::malformed(message));

@@ -225,14 +225,16 @@ impl fmt::Display for Quantity {
         }
         let whole = self.nanos % NANO == 0;
         if self.format == Format::BinarySi && whole && self.nanos.abs() >= 1024 * NANO {
-            let (mut mantissa, mut power) = (self.nanos / NANO, 0);
+            let mut mantissa = self.nanos / NANO;
+            let mut power = 0;
             while mantissa % 1024 == 0 && power + 1 < BINARY_SUFFIXES.len() {
                 mantissa /= 1024;
                 power += 1;
             }
             return write!(f, "{mantissa}{}", BINARY_SUFFIXES.get(power).copied().unwrap_or(""));
         }
-        let (mut mantissa, mut exponent) = (self.nanos, -9);
+        let mut mantissa = self.nanos;
+        let mut exponent = -9;
         while mantissa % 1000 == 0 && exponent < 18 {
             mantissa /= 1000;
             exponent += 3;

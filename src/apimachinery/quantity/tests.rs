@@ -87,7 +87,8 @@ proptest! {
 
     #[test]
     fn ordering_and_addition_match_integers(a in -1_000_000_i64..1_000_000, b in -1_000_000_i64..1_000_000) {
-        let (left, right) = (Quantity::from_millis(a), Quantity::from_millis(b));
+        let left = Quantity::from_millis(a);
+        let right = Quantity::from_millis(b);
         prop_assert_eq!(left.cmp(&right), a.cmp(&b));
         prop_assert_eq!((left + right).milli_value(), a + b);
     }

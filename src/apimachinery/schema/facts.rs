@@ -67,7 +67,10 @@ impl TypeFacts {
     pub fn fields(&self) -> impl Iterator<Item = FieldFacts> {
         self.fields.lines().filter_map(|line| {
             let mut parts = line.trim_start().splitn(5, ' ');
-            let (name, shape, number, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
+            let name = parts.next()?;
+            let shape = parts.next()?;
+            let number = parts.next()?;
+            let flags = parts.next()?;
             Some(FieldFacts { name, shape, number, flags, attributes: parts.next().unwrap_or("") })
         })
     }
@@ -142,7 +145,9 @@ pub fn reference(package: &str, type_name: &str) -> Option<String> {
 }
 
 fn parse(text: &'static str) -> Vec<TypeFacts> {
-    let (mut all, mut package, mut rest) = (Vec::new(), "", text);
+    let mut all = Vec::new();
+    let mut package = "";
+    let mut rest = text;
     while let Some((line, after)) = rest.split_once('\n') {
         rest = after;
         let Some(head) = line.strip_prefix(' ') else {

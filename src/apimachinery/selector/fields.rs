@@ -122,7 +122,8 @@ fn unescape(text: &str) -> String {
 impl fmt::Display for FieldSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (index, (field, equal, value)) in self.terms.iter().enumerate() {
-            let (comma, operator) = (if index > 0 { "," } else { "" }, if *equal { "=" } else { "!=" });
+            let comma = if index > 0 { "," } else { "" };
+            let operator = if *equal { "=" } else { "!=" };
             let value = value.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
             write!(f, "{comma}{field}{operator}{value}")?;
         }

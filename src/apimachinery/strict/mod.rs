@@ -54,7 +54,8 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
             return vec![Document { number: 1, line, parsed: Err(cause) }];
         }
     };
-    let (mut documents, mut budget) = (Vec::new(), AliasBudget::for_input(text.len()));
+    let mut documents = Vec::new();
+    let mut budget = AliasBudget::for_input(text.len());
     for (line, text) in split_documents(text) {
         let parsed = parse_yaml(&text, line, &mut budget);
         if matches!(&parsed, Ok((Value::Null, _))) {

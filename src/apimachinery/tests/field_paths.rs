@@ -86,7 +86,8 @@ const IGNORED_TEXT: &str = r"(?ms)^#\[cfg\(test\)\]\n[a-z() ]*mod \w+ \{$.*?^\}$
 
 /// Patterns that capture a `path`, each with the fewest matches that show that it still fits the code.
 fn patterns() -> [(String, usize); 4] {
-    let (function, argument) = (r"(?:[^.:\w]|value::)", r#"(?:[^,"();]|\([^()]*\))+,\s*"#);
+    let function = r"(?:[^.:\w]|value::)";
+    let argument = r#"(?:[^,"();]|\([^()]*\))+,\s*"#;
     let path = r#""(?P<path>[^"]*)""#;
     [
         (format!(r"(?P<receiver>\w*)\s*\.(?:at|text|int|flag|list|map|has)\(\s*{path}\s*\)"), 700),
@@ -146,7 +147,8 @@ fn field_paths_in_production_code_are_in_the_schema() {
 
     let mut uses = BTreeSet::new();
     for (pattern, minimum) in patterns() {
-        let (regex, mut count) = (Regex::new(&pattern).unwrap(), 0);
+        let regex = Regex::new(&pattern).unwrap();
+        let mut count = 0;
         for (file, text) in &sources {
             for captures in regex.captures_iter(text) {
                 // `Params` reads query parameters with methods of the same names.

@@ -94,7 +94,8 @@ pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Ve
     let mut reader = Reader::default();
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| {
-            let (line, column) = (error.marker().line(), error.marker().col() + 1);
+            let line = error.marker().line();
+            let column = error.marker().col() + 1;
             // A no-break space makes the parser fail on the same line or the next.
             let mut near = text.lines().enumerate().take(line).skip(line.saturating_sub(2));
             let nbsp_error = near.find_map(|(index, text)| no_break_space_in_line(text, index + 1));

@@ -20,7 +20,8 @@ impl<'a> CelAuthorizer<'a> {
 
     /// The initial check for `authorizer.requestResource`.
     pub fn request_resource(review: &AdmissionContext<'_>) -> Check {
-        let (target, info) = (review.target, review.target.info());
+        let target = review.target;
+        let info = review.target.info();
         Check {
             group: info.group.to_owned(),
             resource: info.plural.to_owned(),

@@ -64,7 +64,8 @@ mod tests {
     #[tokio::test]
     async fn claim_expands_only_if_class_allows_it() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
         let classes = Target::named("storage.k8s.io", "v1", "storageclasses", "", "").unwrap();
         let claims = Target::named("", "v1", "persistentvolumeclaims", "default", "").unwrap();

@@ -59,10 +59,12 @@ mod tests {
     #[tokio::test]
     async fn only_the_controller_and_administrators_write_derived_services() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (admin, user) = (Caller { term: None, ..Caller::leader(0) }, Caller::system("alice", "test"));
+        let admin = Caller { term: None, ..Caller::leader(0) };
+        let user = Caller::system("alice", "test");
         let controller = Caller::system(format!("system:serviceaccount:kube-system:{IMPORT_CONTROLLER}"), "test");
         crate::bootstrap(&api, &admin).await.unwrap();
-        let (services, name) = (Target::named("", "v1", "services", "default", "").unwrap(), derived_name("web"));
+        let services = Target::named("", "v1", "services", "default", "").unwrap();
+        let name = derived_name("web");
         let create = async |caller: &Caller, name: &str| {
             let service =
                 json!({"metadata": {"name": name}, "spec": {"clusterIP": "None", "ipFamilyPolicy": "SingleStack"}});

@@ -110,7 +110,8 @@ mod tests {
     #[tokio::test]
     async fn admin_access_requires_namespace_label() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (caller, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
+        let caller = Caller { term: None, ..Caller::leader(0) };
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let admins = json!({"metadata": {"name": "admins", "labels": {ADMIN_ACCESS_LABEL: "true"}}});

@@ -27,7 +27,8 @@ impl AdmissionPlugin for Escalation {
         if info.group != GROUP || review.operation == Operation::Delete || review.user.is_in_group(MASTERS) {
             return Ok(());
         }
-        let (name, namespace) = (review.object.text("metadata.name"), review.target.namespace.as_str());
+        let name = review.object.text("metadata.name");
+        let namespace = review.target.namespace.as_str();
         let is_binding = info.plural.ends_with("bindings");
         // Labels count because they aggregate a role into other roles.
         let granting_fields: &[&str] =

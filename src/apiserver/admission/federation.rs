@@ -64,7 +64,8 @@ fn check_report(review: &AdmissionContext<'_>) -> Result<(), String> {
     if review.old.is_some_and(|old| size <= old.to_string().len()) {
         return Ok(());
     }
-    let (resource, name) = (review.target.resource(), meta::name(review.object));
+    let resource = review.target.resource();
+    let name = meta::name(review.object);
     let reports = review.context.view.list(&resource, Some(&review.target.namespace));
     let others = reports.filter(|report| report.key.name() != name);
     let (count, bytes) = others.fold((1, size), |(count, bytes), report| (count + 1, bytes + report.json_len()));
@@ -89,7 +90,8 @@ mod tests {
     #[tokio::test]
     async fn only_an_administrator_creates_a_reserved_namespace() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (admin, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
+        let admin = Caller { term: None, ..Caller::leader(0) };
+        let options = WriteOptions::default();
         let jane = Caller::client(UserInfo::named("jane"), "test");
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         for name in ["raftsman-federation", "raftsman-federation-shared", "raftsman-member-east"] {

@@ -43,7 +43,8 @@ impl AdmissionPlugin for LimitRanger {
 
 /// Whether the write sets resource requests. For an existing pod, only a resize does.
 fn applies_to(review: &AdmissionContext<'_>) -> bool {
-    let (pod, claim) = (review.target.is_core("pods"), review.target.is_core("persistentvolumeclaims"));
+    let pod = review.target.is_core("pods");
+    let claim = review.target.is_core("persistentvolumeclaims");
     let sets_resources = match (review.operation, review.target.subresource.map(Subresource::path)) {
         (Operation::Create, None) => pod || claim,
         (Operation::Update, None) => claim,

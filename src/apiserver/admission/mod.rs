@@ -200,7 +200,8 @@ impl Api {
         old: Option<&'a Value>,
     ) -> AdmissionContext<'a> {
         let Requester { caller, dry_run, warnings } = requester;
-        let (config, access) = (&self.config, &self.access);
+        let config = &self.config;
+        let access = &self.access;
         AdmissionContext {
             context,
             config,

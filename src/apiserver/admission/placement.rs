@@ -117,7 +117,8 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
         let is_same =
             |selected: &Value| ["group", "resource"].iter().all(|field| selected.text(field) == rule.text(field));
         if !spec.list("resources").iter().any(is_same) {
-            let (group, resource) = (rule.text("group"), rule.text("resource"));
+            let group = rule.text("group");
+            let resource = rule.text("resource");
             let reason = format!("spec.overrides names {resource:?} in group {group:?}; add it to spec.resources");
             return Err(forbidden(review, &reason));
         }
@@ -148,7 +149,8 @@ fn warn_of_unknown_clusters(review: &AdmissionContext<'_>, spec: &Value) {
 }
 
 fn check_selection(review: &AdmissionContext<'_>, selected: &Value) -> Result<(), Status> {
-    let (group, resource) = (selected.text("group"), selected.text("resource"));
+    let group = selected.text("group");
+    let resource = selected.text("resource");
     if !is_placeable(group, resource) {
         return Err(forbidden(
             review,
@@ -282,7 +284,8 @@ mod tests {
     async fn template_namespace_needs_a_hub_and_an_administrator_is_immutable_and_runs_no_pods() {
         let store = Arc::new(MemoryStore::default());
         let api = Api::new(store.clone(), ApiConfig::default());
-        let (admin, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
+        let admin = Caller { term: None, ..Caller::leader(0) };
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &admin).await.unwrap();
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let templates = json!({"metadata": {"name": "templates", "labels": {TEMPLATE_LABEL: "shop"}}});
@@ -298,8 +301,8 @@ mod tests {
         api.create(&admin, &namespaces, templates, &options).await.unwrap();
 
         for (name, value) in [("templates", Value::Null), ("templates", json!("other")), ("default", json!(""))] {
-            let (target, patch) =
-                (namespaces.with_name(name), json!({"metadata": {"labels": {TEMPLATE_LABEL: value}}}));
+            let target = namespaces.with_name(name);
+            let patch = json!({"metadata": {"labels": {TEMPLATE_LABEL: value}}});
             let error = api.patch(&admin, &target, PatchKind::Merge, &patch, &options).await.err().unwrap();
             assert!(error.message.contains("only be set when a namespace is created"), "{error}");
         }

@@ -15,7 +15,8 @@ pub(super) struct PodResize;
 
 /// Describes the requests that grow beyond the node's allocatable resources. A pod that is too large may still shrink.
 fn excess_requests(pod: &Value, old: &Value, node: &Value) -> Vec<String> {
-    let (new, old) = (requests(pod.at("spec")), requests(old.at("spec")));
+    let new = requests(pod.at("spec"));
+    let old = requests(old.at("spec"));
     let excess = |name: &str, number: fn(Quantity) -> i64| {
         let requested = *new.get(name)?;
         let allocatable: Quantity = node.at("status.allocatable").get(name)?.as_str()?.parse().ok()?;
@@ -79,7 +80,8 @@ mod tests {
     #[tokio::test]
     async fn pod_cannot_grow_beyond_its_node() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
         let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
         api.create(&caller, &nodes, json!({ "metadata": { "name": "n1" } }), &options).await.unwrap();

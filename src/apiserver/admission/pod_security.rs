@@ -26,7 +26,8 @@ impl AdmissionPlugin for PodSecurity {
         if !matches!(review.operation, Operation::Create | Operation::Update) {
             return Ok(());
         }
-        let (target, subresource) = (review.target, review.target.subresource.map(Subresource::path));
+        let target = review.target;
+        let subresource = review.target.subresource.map(Subresource::path);
         let is_pod = target.is_core("pods");
         if subresource.is_some() && !(is_pod && matches!(subresource, Some("ephemeralcontainers" | "resize"))) {
             return Ok(());
@@ -45,7 +46,8 @@ fn namespace_policy<'a>(label: impl Fn(&str) -> Option<&'a str>) -> (Policy, Vec
 
 /// Enforces the policy on a pod. Objects with a pod template only get warnings.
 fn check_pod(review: &AdmissionContext<'_>, is_pod: bool) -> Result<(), PlanError> {
-    let (view, target) = (review.context.view, review.target);
+    let view = review.context.view;
+    let target = review.target;
     let info = target.info();
     let Some(pod) = extract_pod(info.group, info.plural, review.object) else {
         return Ok(());

@@ -40,7 +40,9 @@ impl AdmissionPlugin for ResourceQuota {
     }
 
     fn validate(&self, review: &AdmissionContext<'_>, effects: &mut Effects) -> Result<(), PlanError> {
-        let (view, target, object) = (review.context.view, review.target, &*review.object);
+        let view = review.context.view;
+        let target = review.target;
+        let object = &*review.object;
         let info = target.info();
         if target.is_core("namespaces") {
             let key = marker_key(&target.name);
@@ -115,12 +117,14 @@ fn matching_quotas(
     let all = view.list(&Resource::from("resourcequotas"), Some(namespace));
     let read = all.filter_map(|object| {
         let typed = object.typed(decoded::<core::ResourceQuota>).ok()?;
-        let (spec, status) = (typed.spec.as_ref()?, typed.status.clone().unwrap_or_default());
+        let spec = typed.spec.as_ref()?;
+        let status = typed.status.clone().unwrap_or_default();
         let rules = Rules::from_spec(spec);
         if !rules.tracks_kind(measure) {
             return None;
         }
-        let (hard, mut used) = (quota::parse_resources(&spec.hard), quota::parse_resources(&status.used));
+        let hard = quota::parse_resources(&spec.hard);
+        let mut used = quota::parse_resources(&status.used);
         let same_resources = quota::parse_resources(&status.hard).keys().eq(hard.keys());
         if !same_resources || rules.zero_usage().keys().any(|name| !used.contains_key(name)) {
             // The quota controller has not computed the usage yet.

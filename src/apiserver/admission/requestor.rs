@@ -14,7 +14,8 @@ impl AdmissionPlugin for Requestor {
     }
 
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
-        let (info, target) = (review.target.info(), review.target);
+        let info = review.target.info();
+        let target = review.target;
         let is_csr = (info.group, info.plural) == ("certificates.k8s.io", "certificatesigningrequests");
         if review.operation != Operation::Create || !is_csr || target.subresource.is_some() {
             return Ok(());

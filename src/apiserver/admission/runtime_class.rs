@@ -53,7 +53,8 @@ fn find_class(view: &View, name: &str) -> Option<Value> {
 /// Applies a class to a pod. Fails if the pod conflicts with the class.
 fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     let overhead = class.at("overhead.podFixed");
-    let (class_overhead, pod_overhead) = (parse_quantities(overhead), parse_quantities(pod.at("spec.overhead")));
+    let class_overhead = parse_quantities(overhead);
+    let pod_overhead = parse_quantities(pod.at("spec.overhead"));
     if class_overhead.is_some() && class_overhead != pod_overhead {
         if pod_overhead.is_some() {
             return Err("pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead".to_owned());
@@ -64,7 +65,8 @@ fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     for (key, value) in class.at("scheduling.nodeSelector").as_object().into_iter().flatten() {
         match selector.get(key) {
             Some(pod_value) if pod_value != value => {
-                let (class, pod_value) = (value.as_str().unwrap_or(""), pod_value.as_str().unwrap_or(""));
+                let class = value.as_str().unwrap_or("");
+                let pod_value = pod_value.as_str().unwrap_or("");
                 return Err(format!(
                     "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {class}; pod.spec.nodeSelector[{key}] = {pod_value}"
                 ));

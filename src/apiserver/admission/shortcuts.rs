@@ -59,7 +59,8 @@ impl Rule {
     }
 
     fn may_match(&self, target: &Target) -> bool {
-        let (info, subresource) = (target.info(), target.subresource.map_or("", Subresource::path));
+        let info = target.info();
+        let subresource = target.subresource.map_or("", Subresource::path);
         // Events are served in two groups.
         let is_group = |group: &String| {
             group == "*" || group == info.group || (group == "events.k8s.io" && info.plural == "events")

@@ -44,10 +44,12 @@ impl AdmissionPlugin for Signers {
             return Ok(());
         }
         let Some(verb) = required_verb(review) else { return Ok(()) };
-        let (name, signer) = (review.object.text("metadata.name"), review.object.text("spec.signerName"));
+        let name = review.object.text("metadata.name");
+        let signer = review.object.text("spec.signerName");
         let domain = signer.split('/').next().unwrap_or_default();
         let allowed = [signer.to_owned(), format!("{domain}/*")].into_iter().any(|name| {
-            let (group, resource) = (info.group.to_owned(), "signers".to_owned());
+            let group = info.group.to_owned();
+            let resource = "signers".to_owned();
             let attributes = Attributes { verb: verb.to_owned(), group, resource, name, ..Attributes::default() };
             review.access.authorize(review.context.view, review.user, &attributes).is_ok()
         });

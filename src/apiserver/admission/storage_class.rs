@@ -45,7 +45,8 @@ mod tests {
     #[tokio::test]
     async fn only_claims_without_a_class_get_the_default() {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
-        let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
         let claims = Target::named("", "v1", "persistentvolumeclaims", "default", "").unwrap();
         for (name, class, expected) in

@@ -187,8 +187,10 @@ mod tests {
     #[tokio::test]
     async fn purges_only_terminating_namespace_and_names_unreachable_server() {
         let store = std::sync::Arc::new(raftsman_state::memory::MemoryStore::default());
-        let (api, nodes) = (Api::new(store, crate::ApiConfig::default()), NodeClients::plain());
-        let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+        let api = Api::new(store, crate::ApiConfig::default());
+        let nodes = NodeClients::plain();
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let namespace = api.create(&caller, &namespaces, json!({"metadata": {"name": "x"}}), &options).await.unwrap();
         let services = Target::named("apiregistration.k8s.io", "v1", "apiservices", "", "").unwrap();

@@ -86,7 +86,9 @@ fn candidates<'a>(view: &'a View, range: &IpNet) -> Vec<&'a Arc<Object>> {
 
 /// The text of every address in `range` but the first starts with one of these.
 fn text_prefixes(range: &IpNet) -> Vec<String> {
-    let (mut prefixes, mut fixed, bits) = (Vec::new(), String::new(), usize::from(range.prefix_len()));
+    let mut prefixes = Vec::new();
+    let mut fixed = String::new();
+    let bits = usize::from(range.prefix_len());
     match range.network() {
         IpAddr::V4(address) => {
             for octet in address.octets().into_iter().take(bits / 8) {

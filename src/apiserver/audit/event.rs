@@ -113,7 +113,8 @@ impl Entry {
         if let (Some(reference), Some(request_body), false) = (&mut object_ref, &request_body, is_patch) {
             reference.fill_from(request_body);
         }
-        let (mut status, mut response_object) = (None, None);
+        let mut status = None;
+        let mut response_object = None;
         if let Some(response) = &collected.response {
             let body =
                 response.body.as_ref().and_then(|body| objects::decode(body, &response.content_type, response.gzipped));

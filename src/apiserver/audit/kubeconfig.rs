@@ -27,7 +27,8 @@ fn find_named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a
 
 /// Reads `FIELD-data`, or else the file that `FIELD` names, relative to the kubeconfig.
 fn inline_or_file(section: &Value, field: &str, base_dir: &Path) -> Result<Option<Vec<u8>>, String> {
-    let (inline, file) = (section.text(&format!("{field}-data")), section.text(field));
+    let inline = section.text(&format!("{field}-data"));
+    let file = section.text(field);
     match (inline, file) {
         ("", "") => Ok(None),
         ("", file) => std::fs::read(base_dir.join(file)).map(Some).map_err(|error| format!("{field} {file}: {error}")),

@@ -80,7 +80,8 @@ impl LogFile {
     /// # Errors
     /// The write failed. The file is reopened for the next line.
     pub(super) fn write(&mut self, line: &str) -> io::Result<()> {
-        let (max_bytes, line_bytes) = (u64::from(self.config.max_size) << 20, line.len() as u64 + 1);
+        let max_bytes = u64::from(self.config.max_size) << 20;
+        let line_bytes = line.len() as u64 + 1;
         let (_, size) = self.file()?;
         if max_bytes > 0 && *size > 0 && size.saturating_add(line_bytes) > max_bytes {
             self.rotate(time::from_system(SystemTime::now()))?;

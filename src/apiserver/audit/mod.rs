@@ -78,7 +78,8 @@ impl Auditor {
             .log
             .as_ref()
             .map(|log| LogFile::open(log).map_err(|error| format!("audit.log.path {}: {error}", log.path.display())));
-        let (metrics, mut webhook_task) = (Arc::<AuditMetrics>::default(), JoinSet::new());
+        let metrics = Arc::<AuditMetrics>::default();
+        let mut webhook_task = JoinSet::new();
         let webhook = match &config.webhook {
             None => None,
             Some(webhook) => {
@@ -91,7 +92,9 @@ impl Auditor {
             }
         };
         let (entries, receiver) = queue();
-        let (log, webhook_queue, thread_metrics) = (log.transpose()?, webhook.clone(), metrics.clone());
+        let log = log.transpose()?;
+        let webhook_queue = webhook.clone();
+        let thread_metrics = metrics.clone();
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || write_events(receiver, log, webhook_queue.as_deref(), &thread_metrics))
@@ -135,7 +138,10 @@ fn write_events(
 ) {
     let mut failing = false;
     while let Some(first) = entries.blocking_recv() {
-        let (mut next, mut lines, mut flush_waiters, mut failure) = (Some(first), 0, Vec::new(), None);
+        let mut next = Some(first);
+        let mut lines = 0;
+        let mut flush_waiters = Vec::new();
+        let mut failure = None;
         while let Some(message) = next {
             match message {
                 Message::Flush(done) => flush_waiters.push(done),

@@ -178,7 +178,8 @@ impl Rule {
         if !allows(&self.namespaces, &object.namespace) {
             return false;
         }
-        let (resource, subresource) = (object.resource.as_str(), object.subresource.as_str());
+        let resource = object.resource.as_str();
+        let subresource = object.subresource.as_str();
         let resource_matches = |patterns: &String| match (patterns.as_str(), patterns.split_once('/')) {
             ("*", _) => true,
             (_, Some(("*", pattern))) => pattern == subresource && !subresource.is_empty(),

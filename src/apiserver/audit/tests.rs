@@ -86,7 +86,8 @@ async fn webhook_receives_events_in_batches() {
 #[tokio::test]
 async fn open_errors_name_the_config_field() {
     let dir = tempfile::tempdir().unwrap();
-    let (policy, server) = (dir.path().join("policy"), dir.path().join("server"));
+    let policy = dir.path().join("policy");
+    let server = dir.path().join("server");
     let webhook =
         AuditWebhookConfig { config_file: server.clone(), batch_max_size: 1, batch_max_wait: Interval(Duration::ZERO) };
     let config = AuditConfig { policy_file: policy.clone(), log: None, webhook: Some(webhook) };

@@ -57,7 +57,9 @@ pub(super) async fn send(
 
 /// Waits for a first event, then up to `batch_max_wait` for more.
 async fn next_batch(config: &AuditWebhookConfig, events: &mut QueueReceiver<String>) -> Batch {
-    let (max_size, mut batch, mut deadline) = (config.batch_max_size as usize, Batch::default(), None);
+    let max_size = config.batch_max_size as usize;
+    let mut batch = Batch::default();
+    let mut deadline = None;
     while batch.events.len() < max_size {
         let next = match deadline {
             None => events.recv().await,

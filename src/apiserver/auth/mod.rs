@@ -80,7 +80,8 @@ impl Access {
     /// Sets up the built-in and configured methods. Without a signing key, service account tokens are rejected.
     pub fn new(config: &ApiConfig) -> Self {
         let tokens = Arc::new(KeyFile::new(config.token_key.clone(), config.issuer.clone()));
-        let (rbac, bearers) = (Arc::<Rbac>::default(), Arc::new(BearerAuthenticator::new(config, tokens.clone())));
+        let rbac = Arc::<Rbac>::default();
+        let bearers = Arc::new(BearerAuthenticator::new(config, tokens.clone()));
         Self {
             authenticators: vec![
                 Box::new(front_proxy::FrontProxy),

@@ -124,7 +124,8 @@ impl NodeAuthorizer {
         let reads = matches!(request, ("get" | "list" | "watch", ""));
         let writes_status = matches!(request, ("update" | "patch", "status"));
         let accesses_one = matches!(request, ("get" | "update" | "patch" | "delete", ""));
-        let (gets, creates) = (request == ("get", ""), request == ("create", ""));
+        let gets = request == ("get", "");
+        let creates = request == ("create", "");
         let referenced = || is_referenced(view, node, resource, attributes);
         let assigned = || is_assigned(view, node, resource, attributes);
         let own_name = attributes.name == node;

@@ -40,7 +40,8 @@ fn evaluate(
     user: &UserInfo,
     body: &Value,
 ) -> Result<Value, Status> {
-    let (mut response, version) = (body.clone(), format!("{group}/v1"));
+    let mut response = body.clone();
+    let version = format!("{group}/v1");
     if !response.is_object() {
         return Err(Status::bad_request(format!("the body must be a {kind} as a JSON object")));
     }
@@ -133,7 +134,8 @@ fn subject(body: &Value) -> Result<UserInfo, Cause> {
 }
 
 fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
-    let (resource, path) = (body.at("spec.resourceAttributes"), body.at("spec.nonResourceAttributes"));
+    let resource = body.at("spec.resourceAttributes");
+    let path = body.at("spec.nonResourceAttributes");
     match (resource.is_null(), path.is_null()) {
         (true, true) => {
             let reason = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
@@ -152,7 +154,10 @@ fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
             let subresource = field("subresource");
             let resource =
                 if subresource.is_empty() { field("resource") } else { format!("{}/{subresource}", field("resource")) };
-            let (verb, group, namespace, name) = (field("verb"), field("group"), field("namespace"), field("name"));
+            let verb = field("verb");
+            let group = field("group");
+            let namespace = field("namespace");
+            let name = field("name");
             Ok(Attributes { verb, group, resource, namespace, name, path: String::new() })
         }
     }
@@ -166,7 +171,8 @@ mod tests {
     fn run_review(plural: &str, namespace: &str, spec: Value) -> Result<Value, Status> {
         let admin = UserInfo::new("admin", [MASTERS.to_owned()]);
         let group = if plural == "tokenreviews" { GROUPS[0] } else { GROUPS[1] };
-        let (access, view) = (Access::new(&crate::config::ApiConfig::default()), View::default());
+        let access = Access::new(&crate::config::ApiConfig::default());
+        let view = View::default();
         let context = ReviewContext { access: &access, view: &view, now: 0 };
         review(&context, group, plural, namespace, &admin, &json!({ "spec": spec })).unwrap()
     }

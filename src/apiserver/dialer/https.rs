@@ -42,7 +42,8 @@ pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Resu
 
 /// The body of a successful response.
 pub(super) fn success(response: Response<Bytes>) -> Result<Bytes, String> {
-    let (code, body) = (response.status(), response.into_body());
+    let code = response.status();
+    let body = response.into_body();
     if !code.is_success() {
         return Err(format!("the server answered {code}: {}", String::from_utf8_lossy(&body).trim()));
     }

@@ -113,7 +113,8 @@ impl DialTarget {
                 (Endpoint::Pod(pod), port) => (get_object(view, "pods", target.namespace, &pod)?, Some(port)),
                 (Endpoint::External(ip), port) => {
                     let address = SocketAddr::new(ip, port);
-                    let (route, host) = (Route::External(address), address.to_string());
+                    let route = Route::External(address);
+                    let host = address.to_string();
                     return Ok(Self { route, host, https: name.https, pod_ip_only: true });
                 }
             },

@@ -53,7 +53,10 @@ impl Demand {
                 envelope.max(SMOOTHING_COEFFICIENT * self.smoothed + (1.0 - SMOOTHING_COEFFICIENT) * envelope);
         }
         let stats = DemandStats { peak: self.peak, smoothed: self.smoothed };
-        (self.time, self.sum, self.squares, self.peak) = (0.0, 0.0, 0.0, self.current);
+        self.time = 0.0;
+        self.sum = 0.0;
+        self.squares = 0.0;
+        self.peak = self.current;
         stats
     }
 }

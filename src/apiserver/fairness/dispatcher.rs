@@ -129,7 +129,8 @@ impl<L: Default> Dispatcher<L> {
     /// Changes the configuration. Waiting requests stay in their queues.
     pub(super) fn configure(&mut self, now: Duration, config: QueuingConfig, seats: u32) {
         self.advance(now);
-        (self.config, self.seats) = (config, seats);
+        self.config = config;
+        self.seats = seats;
         self.dispatch();
     }
 
@@ -218,7 +219,8 @@ impl<L: Default> Dispatcher<L> {
             return Arrival::QueueFull;
         }
         let ticket = self.allocate(Some(index), work);
-        let (virtual_time, starts_now) = (self.virtual_time, self.waiting == 0 && self.fits(work));
+        let virtual_time = self.virtual_time;
+        let starts_now = self.waiting == 0 && self.fits(work);
         let queue = self.queues.entry(index).or_default();
         if queue_len == 0 {
             // An idle queue earns no credit: a request cannot start before it arrived.
@@ -249,7 +251,9 @@ impl<L: Default> Dispatcher<L> {
     pub(super) fn leave(&mut self, now: Duration, ticket: Ticket) {
         self.advance(now);
         let Some(request) = self.requests.get(ticket.0 as usize) else { return };
-        let (work, queue_index, started) = (request.work, request.queue, request.started);
+        let work = request.work;
+        let queue_index = request.queue;
+        let started = request.started;
         self.free.push(ticket);
         self.started.retain(|other| *other != ticket);
         let mut queue = queue_index.and_then(|index| self.queues.get_mut(&index));
@@ -296,7 +300,8 @@ impl<L: Default> Dispatcher<L> {
     }
 
     fn allocate(&mut self, queue: Option<u32>, work: WorkEstimate) -> Ticket {
-        let (arrived, virtual_time) = (self.now, self.virtual_time);
+        let arrived = self.now;
+        let virtual_time = self.virtual_time;
         if let Some(ticket) = self.free.pop()
             && let Some(request) = self.requests.get_mut(ticket.0 as usize)
         {

@@ -111,7 +111,8 @@ impl Level {
         let mut state = self.state.lock();
         let seats = state.dispatcher.seats();
         state.dispatcher.configure(self.now(), config, seats);
-        (state.limits, state.hand_size) = (limits, config.hand_size);
+        state.limits = limits;
+        state.hand_size = config.hand_size;
         self.wake_dispatched(&mut state);
     }
 
@@ -157,7 +158,8 @@ impl Level {
             label.flow.push_str(flow);
             if waits {
                 let (notify, receiver) = oneshot::channel();
-                (label.notify, dispatched) = (Some(notify), Some(receiver));
+                label.notify = Some(notify);
+                dispatched = Some(receiver);
             }
         }
         self.wake_dispatched(&mut state);
@@ -184,7 +186,8 @@ impl Level {
             && let Ok(runtime) = Handle::try_current()
         {
             state.timer_set = true;
-            let (level, wait) = (self.clone(), due.saturating_sub(self.now()));
+            let level = self.clone();
+            let wait = due.saturating_sub(self.now());
             runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
                 let mut state = level.state.lock();

@@ -75,9 +75,12 @@ fn collect_levels(plan: &Plan, registry: &mut Registry) -> InFlightBySchema {
 
 fn collect_schemas(plan: &Plan, mut in_flight: InFlightBySchema, registry: &mut Registry) {
     let mut gauges: Vec<([String; 2], [i64; 4])> = Vec::new();
-    let (mut dispatched, mut rejected, mut waits) = (Vec::new(), Vec::new(), Vec::new());
+    let mut dispatched = Vec::new();
+    let mut rejected = Vec::new();
+    let mut waits = Vec::new();
     for class in &plan.classes {
-        let (level, schema) = (&class.level_name, &class.name);
+        let level = &class.level_name;
+        let schema = &class.name;
         let key = [level.to_string(), schema.to_string()];
         let InFlight { waiting, mut executing } = in_flight.remove(&key).unwrap_or_default();
         if class.level.is_none() {

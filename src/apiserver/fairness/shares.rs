@@ -55,7 +55,8 @@ pub(super) fn distribute(sum: f64, targets: &[SeatTarget]) -> Vec<f64> {
         // A level without demand still gets a little of what is left over.
         targets.iter().map(move |level| (proportion * level.target.max(0.001)).min(level.upper).max(level.lower))
     };
-    let (mut low, mut high) = (0.0, 1.0);
+    let mut low = 0.0;
+    let mut high = 1.0;
     while allocate(high).sum::<f64>() < sum && high < 1e12 {
         high *= 2.0;
     }

@@ -118,7 +118,8 @@ fn seats_add_up() {
     for seed in 0..200 {
         let mut rng = StdRng::seed_from_u64(seed);
         let mut dispatcher = Dispatcher::<()>::default();
-        let (mut now, mut tickets) = (Duration::ZERO, Vec::new());
+        let mut now = Duration::ZERO;
+        let mut tickets = Vec::new();
         let config = |rng: &mut StdRng| QueuingConfig { queues: rng.random_range(0..9), hand_size: 3, length_limit: 3 };
         dispatcher.configure(now, config(&mut rng), 5);
         for _ in 0..300 {

@@ -68,7 +68,11 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
     let mut levels: Vec<(&str, Option<&Arc<Level>>, bool)> = current.chain(quiescing).collect();
     levels.sort_unstable_by_key(|(name, ..)| *name);
     for (name, level, quiescing) in levels {
-        let (mut dispatched, mut rejected, mut timed_out, mut cancelled, mut exempt) = (0, 0, 0, 0, 0);
+        let mut dispatched = 0;
+        let mut rejected = 0;
+        let mut timed_out = 0;
+        let mut cancelled = 0;
+        let mut exempt = 0;
         for class in plan.classes.iter().filter(|class| *class.level_name == *name) {
             dispatched += class.counts.dispatched.load(Relaxed);
             exempt += class.counts.exempt.load(Relaxed);
@@ -78,7 +82,9 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
                 cancelled += if reason == "cancelled" { count } else { 0 };
             }
         }
-        let (mut waiting, mut executing, mut active) = (0, exempt, 0);
+        let mut waiting = 0;
+        let mut executing = exempt;
+        let mut active = 0;
         if let Some(level) = level {
             let guard = level.inspect();
             waiting = guard.waiting();
@@ -157,7 +163,8 @@ fn requests(plan: &Plan) -> Vec<Row> {
     ]);
     for level in limited(plan) {
         let guard = level.inspect();
-        let (now, clock) = (level.now(), SystemTime::now());
+        let now = level.now();
+        let clock = SystemTime::now();
         let format_time = |then| {
             let then = clock.checked_sub(now.saturating_sub(then)).unwrap_or(clock);
             time::from_system(then).to_string()

@@ -34,7 +34,8 @@ fn limit(fairness: &FlowController, view: &View, kind: &str, level: &str) -> u32
 
 #[test]
 fn levels_lend_what_they_do_not_need_and_get_it_back() {
-    let (state, fairness) = (entry(), FlowController::new(600));
+    let state = entry();
+    let fairness = FlowController::new(600);
     let view = state.view();
     assert_eq!(limit(&fairness, &view, "nominal", "workload-low"), 245);
     assert_eq!(limit(&fairness, &view, "lower", "workload-low"), 24);
@@ -60,7 +61,8 @@ fn levels_lend_what_they_do_not_need_and_get_it_back() {
 
 #[test]
 fn configuration_changes_take_effect() {
-    let (mut state, fairness) = (entry(), FlowController::new(600));
+    let mut state = entry();
+    let fairness = FlowController::new(600);
     let user = UserInfo::new("jane", []);
     let request = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
     let class = |state: &State| fairness.classify(&state.view(), &request).name.to_string();
@@ -79,7 +81,8 @@ fn configuration_changes_take_effect() {
 #[test]
 #[ignore = "a measurement"]
 fn measure_request_overhead() {
-    let (state, fairness) = (entry(), FlowController::new(600));
+    let state = entry();
+    let fairness = FlowController::new(600);
     let view = state.view();
     for groups in [vec!["system:masters".to_owned()], Vec::new()] {
         let user = UserInfo::new("jane", groups);

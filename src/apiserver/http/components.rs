@@ -64,10 +64,12 @@ fn render(selected: &[Component], is_single: bool, format: Format) -> Value {
             "kind": "Table", "apiVersion": format.meta_api_version(), "metadata": {}, "columnDefinitions": columns, "rows": rows,
         });
     }
-    let (mut version, mut kind) = ("v1", "ComponentStatusList");
+    let mut version = "v1";
+    let mut kind = "ComponentStatusList";
     if format.shape == Shape::Metadata {
         objects = objects.iter().map(|object| table::metadata(object, format)).collect();
-        (version, kind) = (format.meta_api_version(), "PartialObjectMetadataList");
+        version = format.meta_api_version();
+        kind = "PartialObjectMetadataList";
     }
     match objects.pop() {
         Some(object) if is_single => object,

@@ -136,7 +136,8 @@ impl Handler {
         let is_authenticated = authn.as_ref().is_ok_and(|user| !user.is_anonymous());
         let binary = preferred_binary(&parts.headers);
         let (request_body, drainer) = drain_on_drop(&parts.headers, body);
-        let (method, uri) = (parts.method.clone(), parts.uri.clone());
+        let method = parts.method.clone();
+        let uri = parts.uri.clone();
         let routing = self.route(Request::from_parts(parts, request_body), authn);
         let routing = panic_guard::try_catch_async(audit::with_record(record.as_ref(), routing));
         let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &panic));

@@ -61,7 +61,8 @@ pub(super) async fn list(
     now: String,
 ) -> HttpResponse {
     let ListPage { items, revision, token, remaining } = listing;
-    let (info, format) = (target.info(), options.format);
+    let info = target.info();
+    let format = options.format;
     let mut metadata = json!({ "resourceVersion": revision.to_string() });
     // As upstream, the last page of custom resources has an empty token.
     let always_has_token = format.shape == Shape::Object && matches!(target.kind.schema(), Schema::Custom(_));
@@ -86,7 +87,8 @@ pub(super) async fn list(
             return streaming_response(chunks, protobuf::CONTENT_TYPE, format.gzip && size >= GZIP_MIN_BYTES);
         }
     }
-    let (count, size) = (items.len(), items.iter().map(|object| object.json_len()).sum::<usize>());
+    let count = items.len();
+    let size = items.iter().map(|object| object.json_len()).sum::<usize>();
     let gzip = format.gzip && size >= GZIP_MIN_BYTES;
     let mut items = json_items(target.kind.clone(), items, options, now);
     if format.shape == Shape::Object && ItemTypes::for_request(&*target.kind, headers) == ItemTypes::Omitted {
@@ -186,7 +188,8 @@ impl ProtobufEncoder {
 
     /// Returns the first items, up to `max_retained` bytes, and the size of all items.
     async fn measure(&self, objects: &[Arc<Object>], max_retained: usize) -> Option<(Vec<Bytes>, usize)> {
-        let (mut retained, mut size) = (Vec::new(), 0);
+        let mut retained = Vec::new();
+        let mut size = 0;
         let mut throttle = Throttle::new();
         for batch in objects.chunks(PROTOBUF_BATCH_SIZE) {
             throttle.ready().await;

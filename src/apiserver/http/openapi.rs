@@ -130,7 +130,8 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
         .collect();
     let custom = openapi::crd_documents(&kinds, &version());
     let (texts, index) = built_in();
-    let (mut by_path, mut index) = (texts.clone(), index.clone());
+    let mut by_path = texts.clone();
+    let mut index = index.clone();
     by_path.extend(custom.iter().map(|document| (document.path.clone(), document.into())));
     if let (Some(paths), Value::Object(more)) =
         (index["paths"].as_object_mut(), openapi::index(&custom)["paths"].take())

@@ -137,11 +137,13 @@ where
     let open = front.operations.is_open(&segments);
     let user = if open { None } else { Some(front.effective_user(&request, authn)?) };
     let (head, body) = request.into_parts();
-    let (mut permit, mut seat) = (None, None);
+    let mut permit = None;
+    let mut seat = None;
     let bounds = match &user {
         Some(user) => {
             seat = Some(front.acquire_seat(user, &head).await.1?);
-            let (verb, path) = (head.method.as_str().to_lowercase(), head.uri.path().to_owned());
+            let verb = head.method.as_str().to_lowercase();
+            let path = head.uri.path().to_owned();
             front.authorize(user, &Attributes { verb, path, ..Attributes::default() })?;
             BodyLimits::USER
         }

@@ -142,7 +142,9 @@ where
     };
     let _in_flight = (!is_long_running).then(|| front.metrics.track_request());
     let queued = (!is_stream).then(|| {
-        let (group, plural, subresource) = (&path.group, &path.plural, &path.subresource);
+        let group = &path.group;
+        let plural = &path.plural;
+        let subresource = &path.subresource;
         let target = RequestTarget::Resource { group, plural, subresource, namespace: namespace(&path) };
         let digest = RequestDigest { user: &user, verb: verb.as_str(), target };
         let class = front.fairness.classify(&view, &digest);

@@ -87,7 +87,8 @@ impl Subscribers {
 
     /// Wakes the watches that the view's new changes may concern.
     pub(super) fn route(&mut self, view: &View, resource: &Resource) {
-        let (since, until) = (self.routed, view.revision());
+        let since = self.routed;
+        let until = view.revision();
         self.routed = since.max(until);
         if until <= since || view.table(resource).is_some_and(|table| table.newest_revision() <= since) {
             return;
@@ -134,7 +135,8 @@ mod tests {
 
     #[test]
     fn change_wakes_one_of_many_node_watches() {
-        let (mut state, mut subscribers) = (State::default(), Subscribers::new(0));
+        let mut state = State::default();
+        let mut subscribers = Subscribers::new(0);
         let wakes: Vec<Arc<Notify>> = (0..1000).map(|_| Arc::default()).collect();
         for (node, wake) in wakes.iter().enumerate() {
             subscribers.insert(&Scope::new(Dimension::Node, &node.to_string()), wake.clone());
@@ -154,10 +156,12 @@ mod tests {
             Dimension::Node => object.meta.field("spec.nodeName") == Some(scope.value.as_str()),
         };
         let mut random = StdRng::seed_from_u64(1);
-        let (mut state, mut subscribers) = (State::default(), Subscribers::new(0));
+        let mut state = State::default();
+        let mut subscribers = Subscribers::new(0);
         let scopes = [(Dimension::All, ""), (Dimension::Namespace, "a"), (Dimension::Name, "b"), (Dimension::Node, "")];
         let mut watches = scopes.map(|(dimension, value)| {
-            let (scope, wake) = (Scope::new(dimension, value), Arc::new(Notify::new()));
+            let scope = Scope::new(dimension, value);
+            let wake = Arc::new(Notify::new());
             let (id, since) = subscribers.insert(&scope, wake.clone());
             (scope, wake, id, since)
         });

@@ -127,7 +127,8 @@ async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
         }
     }
     keep_most_notable(&mut unhealthy, limit.min(MAX_ROWS));
-    let (now, mut rows) = (Api::request_time().now, Vec::new());
+    let now = Api::request_time().now;
+    let mut rows = Vec::new();
     for batch in unhealthy.chunks(DECODE_BATCH_SIZE) {
         throttle.ready().await;
         for pod in batch {

@@ -67,7 +67,8 @@ pub(crate) fn metadata(object: &Value, format: Format) -> Value {
 
 /// Returns a table's JSON up to its rows: `{"kind":"Table",…,"rows":[`.
 pub(crate) fn head(kind: &dyn Strategy, format: Format, list_metadata: &Value, with_columns: bool) -> String {
-    let (columns, version) = (if with_columns { columns(kind) } else { Value::Null }, format.meta_api_version());
+    let columns = if with_columns { columns(kind) } else { Value::Null };
+    let version = format.meta_api_version();
     format!(
         "{{\"kind\":\"Table\",\"apiVersion\":\"{version}\",\"metadata\":{list_metadata},\"columnDefinitions\":{columns},\"rows\":["
     )

@@ -50,7 +50,8 @@ impl TestCa {
 
     /// Issues an administrator's certificate that expires `not_after` after the Unix epoch.
     pub(super) fn sign_admin_until(&self, not_after: std::time::Duration) -> (String, String) {
-        let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "admin");
         params.distinguished_name.push(DnType::OrganizationName, "system:masters");
         params.not_after = rcgen::date_time_ymd(1970, 1, 1) + not_after;

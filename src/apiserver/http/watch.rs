@@ -94,7 +94,8 @@ pub(super) async fn watch(
     seat: Option<Seat>,
     socket: Option<EventSocket>,
 ) -> Result<HttpResponse, Status> {
-    let (api, params) = (front.api.clone(), &ctx.params);
+    let api = front.api.clone();
+    let params = &ctx.params;
     let store = api.store.clone();
     let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
     let initial_events = params.flag("sendInitialEvents")?;
@@ -193,7 +194,9 @@ impl Watch {
     /// delay the end.
     async fn run(mut self, start: Start) {
         let end = tokio::time::sleep_until(Instant::now() + self.options.timeout);
-        let (shutdown, mut health, sender) = (self.shutdown.clone(), self.health.clone(), self.sender.clone());
+        let shutdown = self.shutdown.clone();
+        let mut health = self.health.clone();
+        let sender = self.sender.clone();
         tokio::select! {
             _ = self.follow(start) => {}
             () = end => self.last_bookmark(),
@@ -357,7 +360,8 @@ impl Watch {
     fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, is_initial: bool) -> Bytes {
         // With per-client tracking, another watch's event of the same type may carry another state of the object.
         let cache = self.subscription.shared_events().filter(|_| !is_initial && self.sent_objects.is_none());
-        let (mut lines, mut size) = (Vec::new(), 0);
+        let mut lines = Vec::new();
+        let mut size = 0;
         while size < self.options.chunk_size
             && let Some(event) = events.next()
         {

@@ -29,7 +29,8 @@ impl Scope {
 
     /// The scopes that contain the object before or after a change. One may appear twice.
     pub(crate) fn affected_by(change: &Change) -> [(Dimension, &str); 5] {
-        let (after, before) = (&change.object, change.previous.as_ref().unwrap_or(&change.object));
+        let after = &change.object;
+        let before = change.previous.as_ref().unwrap_or(&change.object);
         [
             (Dimension::All, ""),
             (Dimension::Namespace, change.key().namespace()),

@@ -84,7 +84,8 @@ impl ChannelProtocol {
 
     /// Splits a client's message into channel and data; `None` if it is malformed.
     pub(super) fn split(self, message: &Bytes) -> Option<(u8, Bytes)> {
-        let (channel, data) = (*message.first()?, message.slice(1..));
+        let channel = *message.first()?;
+        let data = message.slice(1..);
         match self.encoding {
             DataEncoding::Plain => Some((channel, data)),
             DataEncoding::Base64 => Some((channel.checked_sub(b'0')?, self.encoding.decode(&data)?)),

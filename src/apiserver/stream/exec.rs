@@ -45,10 +45,8 @@ pub(crate) async fn connect(
         .await?
         .ok_or_else(|| Status::bad_request(format!("pod {} does not have a host assigned", target.name)))?;
     let start = start_message(target, ctx, &location)?;
-    let (subresource, caller) = (
-        target.subresource.map_or("", Subresource::path),
-        Caller::client(ctx.user.clone(), ctx.default_field_manager()),
-    );
+    let subresource = target.subresource.map_or("", Subresource::path);
+    let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
     let options = json!({
         "kind": if subresource == "attach" { "PodAttachOptions" } else { "PodExecOptions" }, "apiVersion": "v1",
         "stdin": start.stdin, "stdout": start.stdout, "stderr": start.stderr, "tty": start.tty,

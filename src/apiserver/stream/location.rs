@@ -27,7 +27,8 @@ impl ContainerLocation {
     /// Converts a gRPC error from the node, or from connecting to it, to an API error.
     pub(super) fn node_error(&self, status: &tonic::Status) -> Status {
         use tonic::Code;
-        let (node, address) = (&self.address.name, &self.address);
+        let node = &self.address.name;
+        let address = &self.address;
         let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
         if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
         {
@@ -95,8 +96,9 @@ fn waiting_reason<'a>(pod: &'a Value, container: &str) -> &'a str {
 fn select_container(pod: &Value, requested: &str) -> Result<String, Status> {
     let name = pod.text("metadata.name");
     let names = |list: &str| -> Vec<&str> { pod.list(list).iter().map(|container| container.text("name")).collect() };
-    let (main, init, ephemeral) =
-        (names("spec.containers"), names("spec.initContainers"), names("spec.ephemeralContainers"));
+    let main = names("spec.containers");
+    let init = names("spec.initContainers");
+    let ephemeral = names("spec.ephemeralContainers");
     if !requested.is_empty() {
         let known = main.iter().chain(&init).chain(&ephemeral).any(|container| *container == requested);
         if !known {

@@ -35,9 +35,11 @@ pub(crate) async fn logs(
         .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
     let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
-    let (previous, follow) = (request.previous, request.follow);
+    let previous = request.previous;
+    let follow = request.follow;
     let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
-    let (shutdown, after_log) = (front.shutdown.clone(), front.shutdown.clone());
+    let shutdown = front.shutdown.clone();
+    let after_log = front.shutdown.clone();
     // The status line has been sent: only an aborted response tells the client that the log is incomplete.
     let bytes = chunks.map(|chunk| chunk.map(|chunk| chunk.data).map_err(|_| BodyAborted));
     let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })
@@ -67,7 +69,8 @@ fn log_error(location: &ContainerLocation, previous: bool, status: &tonic::Statu
     if status.code() != tonic::Code::NotFound {
         return location.node_error(status);
     }
-    let (container, pod) = (&location.container, &location.pod.name);
+    let container = &location.container;
+    let pod = &location.pod.name;
     let state = match location.waiting_reason.as_str() {
         _ if previous => {
             return Status::bad_request(format!(

@@ -105,7 +105,8 @@ impl Service<Uri> for Dialer {
     }
 
     fn call(&mut self, _: Uri) -> Self::Future {
-        let (connector, shared) = (self.connector.clone(), self.shared.clone());
+        let connector = self.connector.clone();
+        let shared = self.shared.clone();
         Box::pin(async move {
             let (connection, path) = connector.connect().await?;
             if path == Path::Tunnel {
@@ -176,10 +177,13 @@ mod tests {
     async fn node(listener: TcpListener, boot: Arc<AtomicUsize>, connections: Arc<AtomicUsize>) {
         while let Ok((stream, _)) = listener.accept().await {
             connections.fetch_add(1, SeqCst);
-            let (boot, opened_in, reset) = (boot.clone(), boot.load(SeqCst), CancellationToken::new());
+            let opened_in = boot.load(SeqCst);
+            let boot = boot.clone();
+            let reset = CancellationToken::new();
             let broken = reset.clone();
             let service = hyper::service::service_fn(move |_: Request<hyper::body::Incoming>| {
-                let (is_stale, reset) = (boot.load(SeqCst) != opened_in, reset.clone());
+                let is_stale = boot.load(SeqCst) != opened_in;
+                let reset = reset.clone();
                 async move {
                     if is_stale {
                         reset.cancel();
@@ -206,7 +210,8 @@ mod tests {
     #[async_trait::async_trait]
     impl NodeTunnels for StreamingTunnels {
         async fn open(&self, _: &str, _: bool) -> Result<Box<dyn Io>, String> {
-            let ((near, far), open) = (tokio::io::duplex(1 << 16), self.0.clone());
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let open = self.0.clone();
             let service = hyper::service::service_fn(|_: Request<hyper::body::Incoming>| async {
                 let frames = futures::stream::pending::<io::Result<hyper::body::Frame<bytes::Bytes>>>();
                 Response::builder().body(http_body_util::StreamBody::new(frames))
@@ -219,7 +224,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_retired_tunnel_closes_with_its_last_request() {
-        let (socket, tunnels) = (TcpSocket::new_v4().unwrap(), Arc::new(StreamingTunnels(Arc::default())));
+        let socket = TcpSocket::new_v4().unwrap();
+        let tunnels = Arc::new(StreamingTunnels(Arc::default()));
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let clients = NodeClients::plain().with_tunnels(tunnels.clone());
         let channel = clients.channel(&NodeAddress::new("n1", socket.local_addr().unwrap())).unwrap();
@@ -235,13 +241,15 @@ mod tests {
     async fn the_first_request_after_a_node_returns_reaches_it() {
         let socket = TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let (address, clients) = (NodeAddress::new("n1", socket.local_addr().unwrap()), NodeClients::plain());
+        let address = NodeAddress::new("n1", socket.local_addr().unwrap());
+        let clients = NodeClients::plain();
         let request = async || clients.agent(&address).unwrap().metrics(MetricsRequest {}).await.unwrap_err();
         let down = request().await;
         assert!(down.code() == Code::Unavailable && down.message().contains("refused"), "{down}");
         assert!(down.source().is_some());
 
-        let (boot, connections) = (Arc::new(AtomicUsize::new(0)), Arc::new(AtomicUsize::new(0)));
+        let boot = Arc::new(AtomicUsize::new(0));
+        let connections = Arc::new(AtomicUsize::new(0));
         tokio::spawn(node(socket.listen(8).unwrap(), boot.clone(), connections.clone()));
         assert_eq!(request().await.code(), Code::NotFound);
         idle().await;

@@ -84,7 +84,8 @@ impl NodeConnector {
     /// Returns the connection that is ready first. The direct path is always tried, and has a head start unless the
     /// node needed a tunnel last time. The error's kind is `Unsupported` if the agent rejects the ALPN protocol.
     pub async fn connect(&self) -> io::Result<(Box<dyn Io>, Path)> {
-        let (expects_tunnel, accepted) = (self.expects_tunnel.load(Relaxed), AtomicBool::new(false));
+        let expects_tunnel = self.expects_tunnel.load(Relaxed);
+        let accepted = AtomicBool::new(false);
         let mut direct = pin!(self.connect_directly(&accepted));
         let Some(tunnels) = &self.tunnels else { return Ok((direct.await?, Path::Direct)) };
         let mut tunneled = pin!(async {

@@ -55,8 +55,8 @@ pub(super) async fn forward(
         if handshake.protocol == TUNNEL_PROTOCOL {
             return Ok(handshake.accept(move |socket| forwarder.serve(spdy::open(websocket_tunnel(socket)))));
         }
-        let (protocol, ports) =
-            (ChannelProtocol::from_subprotocol(handshake.protocol), portforward_websocket::parse_ports(&ctx.params)?);
+        let protocol = ChannelProtocol::from_subprotocol(handshake.protocol);
+        let ports = portforward_websocket::parse_ports(&ctx.params)?;
         let reservation = shares::reserve(ports.len() * STREAM_BYTES)?;
 
         return Ok(handshake.accept(move |socket| async move {

@@ -47,7 +47,8 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     let stats = scrape::scrape_stats(&front.nodes, addresses.collect(), past_of).await;
     let mut measured =
         selected.iter().filter_map(|object| metrics::object_metrics(object, stats.get(node_name(object)?)?));
-    let (version, kind) = (format!("{GROUP}/{VERSION}"), format!("{}Metrics", info.kind));
+    let version = format!("{GROUP}/{VERSION}");
+    let kind = format!("{}Metrics", info.kind);
     if target.name.is_empty() {
         let items: Vec<Value> = measured.collect();
         return Ok(json!({ "kind": format!("{kind}List"), "apiVersion": version, "metadata": {}, "items": items }));

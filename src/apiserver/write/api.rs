@@ -128,10 +128,12 @@ impl Api {
         dry_run: bool,
         mut plan: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
     ) -> Result<WriteResult, Status> {
-        let (request_time, request_uid) = (Self::request_time(), uuid::Uuid::new_v4().to_string());
+        let request_time = Self::request_time();
+        let request_uid = uuid::Uuid::new_v4().to_string();
         let mut responses = WebhookResponses::default();
         let mut view = self.store.view();
-        let (mut is_linearizable, mut attempts) = (false, 0);
+        let mut is_linearizable = false;
+        let mut attempts = 0;
         // The lock on a contended key, held while this write retries.
         let mut key_lock = None;
         while attempts < MAX_ATTEMPTS {

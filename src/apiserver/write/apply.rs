@@ -72,7 +72,8 @@ impl Api {
 
 /// A configuration with a UID refers to an existing object, so it must not create a new one.
 fn reject_uid_on_create(target: &Target, object: &Value) -> Result<(), Status> {
-    let (info, uid) = (target.info(), object.text("metadata.uid"));
+    let info = target.info();
+    let uid = object.text("metadata.uid");
     if uid.is_empty() {
         return Ok(());
     }

@@ -176,7 +176,8 @@ mod tests {
         let store = Arc::new(MemoryStore::default());
         let api =
             Arc::new(Api::with_admission(store, ApiConfig::default(), Arc::new(NoopWebhookClient), |_| admission));
-        let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+        let caller = Caller::system("system:test", "test");
+        let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
         api.create(&caller, &target("pods", ""), pod("p"), &options).await.unwrap();
         let bound = api.bind(&caller, "default", "p", &Binding::to("n1"), &options).await.unwrap();
@@ -193,7 +194,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_binding_sets_no_annotation_that_an_update_could_not() {
-        let (f, options) = (fixture().await, WriteOptions::default());
+        let f = fixture().await;
+        let options = WriteOptions::default();
         f.create("pods", pod("p")).await.unwrap();
         for (key, expected) in [
             ("container.apparmor.security.beta.kubernetes.io/c", Some(422)),

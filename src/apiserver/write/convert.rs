@@ -183,7 +183,8 @@ impl Api {
             return Ok(objects);
         }
         let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json()).unwrap_or_default();
-        let (values, version) = (objects.iter().map(read).collect::<Vec<Value>>(), kind.info().api_version());
+        let values = objects.iter().map(read).collect::<Vec<Value>>();
+        let version = kind.info().api_version();
         let all: Vec<&Value> = values.iter().collect();
         let request_uid = uuid::Uuid::new_v4().to_string();
         let Some(review) = conversion_request(kind, &all, &version, &request_uid) else {

@@ -76,7 +76,9 @@ impl Api {
         options: &WriteOptions,
         ownership: Ownership,
     ) -> Result<Plan, PlanError> {
-        let (view, request_time, info) = (ctx.view, ctx.request_time, target.info());
+        let view = ctx.view;
+        let request_time = ctx.request_time;
+        let info = target.info();
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
         let mut object = sent.clone();
         drop_duplicate_owners(&mut object, options);

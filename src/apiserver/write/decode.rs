@@ -19,7 +19,8 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
     if !json.is_object() {
         return Err(Status::bad_request(format!("the body must be a {} as a JSON object", info.kind)));
     }
-    let (kind, version) = (json.text("kind"), json.text("apiVersion"));
+    let kind = json.text("kind");
+    let version = json.text("apiVersion");
     if !version.is_empty() && version != info.api_version() {
         return Err(Status::bad_request(format!(
             "the API version in the data ({version}) does not match the expected API version ({})",
@@ -33,7 +34,8 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
         )));
     }
     decode_fields(target, json, options).map_err(|message| {
-        let (kind, version) = (info.kind, info.version);
+        let kind = info.kind;
+        let version = info.version;
         Status::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {message}"))
     })
 }

@@ -207,7 +207,8 @@ pub(super) fn removal_ops(view: &View, target: &Target, old: &Value) -> Vec<Op> 
     ops.extend(allocator::release(view, target, old));
     if target.resource() == Resource::from(CRDS) {
         // Drop the history of a deleted CRD's resource; it can no longer be read.
-        let (plural, group) = (old.text("spec.names.plural"), old.text("spec.group"));
+        let plural = old.text("spec.names.plural");
+        let group = old.text("spec.group");
         ops.push(Op::Compact { resource: Resource::from(format!("{group}/{plural}").as_str()), floor: u64::MAX });
     }
     ops

@@ -91,7 +91,8 @@ pub(super) fn validate_apply<'a>(
         [error] => error.clone(),
         errors => format!("errors:\n  {}", errors.join("\n  ")),
     };
-    let (namespace, name) = (config.text("metadata.namespace"), config.text("metadata.name"));
+    let namespace = config.text("metadata.namespace");
+    let name = config.text("metadata.name");
     let kind = format_gvk(&info.api_version(), info.kind);
     let message = format!("failed to create typed patch object ({namespace}/{name}; {kind}): {listed}");
     Err(Status::new(500, "", message))

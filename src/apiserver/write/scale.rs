@@ -107,7 +107,8 @@ pub(super) fn patched(
 ///
 /// Those of [`decode`].
 pub(super) fn apply_configuration(target: &Target, config: &Value, options: &WriteOptions) -> Result<Value, Status> {
-    let (info, scale) = (target.info(), decode(target, config.clone(), options)?);
+    let info = target.info();
+    let scale = decode(target, config.clone(), options)?;
     let mut translated =
         json!({ "apiVersion": info.api_version(), "kind": info.kind, "metadata": { "name": target.name } });
     // Not from the decoded form, which leaves out zero.

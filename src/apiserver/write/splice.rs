@@ -15,7 +15,9 @@ pub(super) fn splice(body: &Body, mut parts: Vec<(Range<usize>, &str)>) -> Optio
     parts.sort_unstable_by_key(|(range, _)| range.start);
     let size =
         parts.iter().try_fold(body.json.len(), |size, (range, text)| (size + text.len()).checked_sub(range.len()))?;
-    let (mut out, mut copied, mut at) = (Vec::with_capacity(size), 0, body.at);
+    let mut out = Vec::with_capacity(size);
+    let mut copied = 0;
+    let mut at = body.at;
     for (range, text) in parts {
         out.extend_from_slice(body.json.get(copied..range.start)?);
         out.extend_from_slice(text.as_bytes());

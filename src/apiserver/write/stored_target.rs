@@ -22,7 +22,8 @@ impl Api {
         if let Some(target) = Target::from_key(&kinds, key) {
             return Ok(target);
         }
-        let (group, plural) = (key.resource.group(), key.resource.plural());
+        let group = key.resource.group();
+        let plural = key.resource.plural();
         let served = kinds.all().iter().find(|kind| kind.info().group == group && kind.info().plural == plural);
         let kind = match served {
             Some(kind) => kind.clone(),

@@ -71,7 +71,8 @@ impl Population {
     /// Creates the claim and its volume, which makes the pods schedulable.
     pub(crate) async fn release(&self, profile: PodProfile) -> anyhow::Result<()> {
         let name = claim_name(profile);
-        let (modes, size) = (json!(["ReadWriteMany"]), json!({ "storage": "1Gi" }));
+        let modes = json!(["ReadWriteMany"]);
+        let size = json!({ "storage": "1Gi" });
         let claim = json!({
             "apiVersion": "v1",
             "kind": "PersistentVolumeClaim",

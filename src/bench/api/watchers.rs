@@ -51,10 +51,13 @@ pub(crate) async fn watchers(
         // Move the client into the task to keep its connection open.
         running.push(task::spawn(receive(client, watch, writes, epoch)));
     }
-    let (before, client_before, started) = (servers.usage().cpu, own_usage().cpu, Instant::now());
+    let before = servers.usage().cpu;
+    let client_before = own_usage().cpu;
+    let started = Instant::now();
     write(&writer, writes, interval, epoch).await?;
     let deadline = Instant::now() + DELIVERY_TIMEOUT;
-    let (mut latencies, mut failures) = (Vec::new(), 0);
+    let mut latencies = Vec::new();
+    let mut failures = 0;
     for watcher in running {
         let received = tokio::time::timeout_at(deadline, watcher).await.unwrap_or_else(|_| Ok(Vec::new()))?;
         failures += writes - received.len() as u64;
@@ -87,7 +90,8 @@ async fn write(client: &ApiClient, writes: u64, interval: Duration, epoch: Insta
 
 /// Collects event latencies in order, until all events have arrived or the watch ends.
 async fn receive(_client: ApiClient, mut watch: Incoming, writes: u64, epoch: Instant) -> Vec<u32> {
-    let (mut latencies, mut rest) = (Vec::new(), BytesMut::new());
+    let mut latencies = Vec::new();
+    let mut rest = BytesMut::new();
     while (latencies.len() as u64) < writes {
         let Some(Ok(frame)) = watch.frame().await else { break };
         let Ok(data) = frame.into_data() else { continue };

@@ -42,7 +42,8 @@ impl LocalHosts {
         ensure!(rustix::process::geteuid().is_root(), "this benchmark runs containers: run it as root");
         // Otherwise `down` would remove the user's cluster of that name.
         ensure!(!Path::new(&format!("/run/netns/{NAME}-m1")).exists(), "a local cluster named {NAME} already exists");
-        let (image, binary) = (options.image()?, options.program.clone().map_or_else(std::env::current_exe, Ok)?);
+        let image = options.image()?;
+        let binary = options.program.clone().map_or_else(std::env::current_exe, Ok)?;
         let hosts = Self { program: binary, dir: dir.to_owned() };
         let up = hosts.command("up").args(["--no-sample", "--image"]).arg(image).output()?;
         ensure!(up.status.success(), "raftsman up: {}", String::from_utf8_lossy(&up.stderr).trim());

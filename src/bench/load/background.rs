@@ -37,7 +37,8 @@ impl BackgroundWriters {
     /// Starts `count` writers on one member.
     pub(crate) async fn start(cluster: &Cluster, member: usize, count: usize, size: usize) -> anyhow::Result<Self> {
         let clients = try_join_all((0..count).map(|_| cluster.connect(member))).await?;
-        let (samples, stop) = (Arc::new(Mutex::new(Samples::new())), Arc::<AtomicBool>::default());
+        let samples = Arc::new(Mutex::new(Samples::new()));
+        let stop = Arc::<AtomicBool>::default();
         let mut writers = JoinSet::new();
         for (number, client) in clients.into_iter().enumerate() {
             writers.spawn(write(client, number, size, samples.clone(), stop.clone()));

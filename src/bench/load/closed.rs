@@ -49,7 +49,9 @@ pub(crate) async fn closed_loop<W: Worker>(
         tokio::time::sleep_until(end).await;
         after = Some((server_usage(), own_usage()));
     }
-    let (mut latencies, mut failures, mut clients) = (Vec::new(), 0, Vec::new());
+    let mut latencies = Vec::new();
+    let mut failures = 0;
+    let mut clients = Vec::new();
     for client in running {
         let (client_latencies, failed, client) = client.await?;
         latencies.extend(client_latencies);
@@ -74,7 +76,8 @@ fn usage_delta(before: &Usage, after: &Usage) -> (Duration, BTreeMap<String, Dur
 
 /// Runs one client. Returns the latencies in microseconds and the failures within the window.
 async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Instant, Instant)>) -> (Vec<u32>, u64, W) {
-    let (mut latencies, mut failures) = (Vec::new(), 0);
+    let mut latencies = Vec::new();
+    let mut failures = 0;
     for n in 0u64.. {
         match (until, window) {
             (Until::Operations(count), _) if n >= count => break,

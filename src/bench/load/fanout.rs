@@ -55,7 +55,8 @@ pub(crate) async fn fan_out(
     let before = (cluster.usage(), own_usage());
     let started = Instant::now();
     write(&writer, load, epoch).await?;
-    let (mut latencies, mut failures) = (Vec::new(), 0);
+    let mut latencies = Vec::new();
+    let mut failures = 0;
     let deadline = Instant::now() + DELIVERY_TIMEOUT;
     for watcher in watchers {
         let received = tokio::time::timeout_at(deadline, watcher).await;
@@ -75,7 +76,8 @@ async fn write(writer: &Arc<dyn Client>, load: FanOut, epoch: Instant) -> anyhow
     let mut writes = tokio::task::JoinSet::new();
     for n in 0..load.writes {
         ticks.tick().await;
-        let (writer, content) = (writer.clone(), content.clone());
+        let writer = writer.clone();
+        let content = content.clone();
         writes.spawn(async move { writer.put(&key(0, n), with_timestamp(epoch, &content)).await });
     }
     while let Some(result) = writes.join_next().await {

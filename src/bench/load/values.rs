@@ -29,7 +29,8 @@ pub(crate) fn value(size: usize, seed: u64) -> Bytes {
 pub(crate) async fn fill(client: &Arc<dyn Client>, count: u64, size: usize) -> Result<(), tonic::Status> {
     let pattern = value(size, 0);
     let writes = (0..count).map(|n| {
-        let (client, mut content) = (client.clone(), pattern.to_vec());
+        let client = client.clone();
+        let mut content = pattern.to_vec();
         for (byte, digit) in content.iter_mut().zip(format!("{n:016x}").bytes()) {
             *byte = digit;
         }

@@ -75,10 +75,12 @@ impl Kv for KvService {
     }
 
     async fn watch(&self, request: Request<WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let (store, resource) = (self.store.clone(), self.resource.clone());
+        let store = self.store.clone();
+        let resource = self.resource.clone();
         let cursor = Some((request.into_inner().after, store.revisions()));
         let stream = futures::stream::unfold(cursor, move |cursor| {
-            let (store, resource) = (store.clone(), resource.clone());
+            let store = store.clone();
+            let resource = resource.clone();
             async move {
                 let (after, mut revisions) = cursor?;
                 loop {
@@ -176,7 +178,8 @@ mod tests {
         }
 
         fn metrics(&self) -> String {
-            let (store, (sender, changed)) = (self.0.clone(), mpsc::channel());
+            let store = self.0.clone();
+            let (sender, changed) = mpsc::channel();
             std::thread::spawn(move || {
                 store.set_leadership(Leadership::default());
                 store.set_health(Health { ready: false, reason: String::new() });

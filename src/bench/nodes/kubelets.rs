@@ -89,7 +89,8 @@ impl Kubelets {
     async fn watch(&mut self, client: &ApiClient) -> anyhow::Result<()> {
         let path =
             format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%21%3D&resourceVersion={}", self.revision);
-        let (mut body, mut buffer) = (client.get_stream(&path).await?, BytesMut::new());
+        let mut body = client.get_stream(&path).await?;
+        let mut buffer = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
             buffer.extend_from_slice(&data);
@@ -120,7 +121,8 @@ impl Kubelets {
         });
         if local.stage != stage {
             local.stage = stage;
-            let (writer, local) = (self.writer.clone(), local.clone());
+            let writer = self.writer.clone();
+            let local = local.clone();
             task::spawn(async move {
                 if let Err(error) = writer.report(local).await {
                     eprintln!("cannot report on a pod: {error:#}");

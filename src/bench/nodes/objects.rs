@@ -30,7 +30,9 @@ fn now() -> String {
 
 /// A ready Node with the fields that an agent reports.
 pub(super) fn node(number: u32, port: u16) -> Value {
-    let (name, now, id) = (name(number), now(), format!("{number:032x}"));
+    let name = name(number);
+    let now = now();
+    let id = format!("{number:032x}");
     let resources = json!({ "cpu": "16", "memory": "64Gi", "ephemeral-storage": "200Gi", "pods": "110" });
     let conditions = [
         ("MemoryPressure", "False", "KubeletHasSufficientMemory", "the node has sufficient memory available"),
@@ -126,7 +128,8 @@ impl LocalPod {
     }
 
     pub(super) fn status(&self) -> Value {
-        let (since, is_ready) = (&self.since, self.stage == Stage::Running);
+        let since = &self.since;
+        let is_ready = self.stage == Stage::Running;
         let (phase, state) = match self.stage {
             Stage::Creating => ("Pending", json!({ "waiting": { "reason": "ContainerCreating" } })),
             Stage::Running => ("Running", json!({ "running": { "startedAt": since } })),

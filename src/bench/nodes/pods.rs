@@ -43,7 +43,8 @@ impl Pods {
     }
 
     pub(super) fn put(&mut self, pod: Pod) {
-        let (uid, is_deleting) = (pod.metadata.uid.clone(), pod.metadata.deletion_timestamp.is_some());
+        let uid = pod.metadata.uid.clone();
+        let is_deleting = pod.metadata.deletion_timestamp.is_some();
         let stage = self.entries.get(&uid).map(|entry| entry.local.stage);
         if stage.is_none() {
             self.serial += 1;

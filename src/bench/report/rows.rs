@@ -157,7 +157,8 @@ pub(crate) fn ratios(medians: &[Row]) -> Vec<Ratios> {
     let ours = medians.iter().filter(|row| row.system == "raftsman");
     ours.filter_map(|ours| {
         let other = medians.iter().find(|row| row.system != "raftsman" && row.work == ours.work)?;
-        let (a, b) = (&ours.measured, &other.measured);
+        let a = &ours.measured;
+        let b = &other.measured;
         Some(Ratios {
             work: ours.work.clone(),
             per_second: ratio(a.per_second, b.per_second),

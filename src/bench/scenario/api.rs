@@ -90,7 +90,8 @@ pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
     let mut systems = vec![ApiSystem::Raftsman];
     systems.extend(options.kubernetes.clone().map(ApiSystem::Kubernetes));
-    let (mut rows, mut memory) = (Vec::new(), Vec::new());
+    let mut rows = Vec::new();
+    let mut memory = Vec::new();
     for round in 1..=options.rounds.max(1) {
         // Measure one system at a time, because each saturates the CPUs, and alternate the order.
         for system in &systems {

@@ -91,7 +91,9 @@ async fn wait_until_authorized(client: &ApiClient) -> anyhow::Result<()> {
 }
 
 async fn measure_reads(client: &ApiClient, time: Duration) -> Measurement {
-    let (start, mut latencies, mut failures) = (Instant::now(), Vec::new(), 0);
+    let start = Instant::now();
+    let mut latencies = Vec::new();
+    let mut failures = 0;
     while start.elapsed() < time {
         let sent_at = Instant::now();
         match client.get(&format!("{PODS}/c0-0")).await {
@@ -113,15 +115,18 @@ struct ListFlood {
 
 impl ListFlood {
     fn start(servers: Arc<Servers>, connections: usize) -> anyhow::Result<Self> {
-        let (stop, lists) = (Arc::<AtomicBool>::default(), Arc::<[AtomicU64; 2]>::default());
+        let stop = Arc::<AtomicBool>::default();
+        let lists = Arc::<[AtomicU64; 2]>::default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let (stopped, counters) = (stop.clone(), lists.clone());
+        let stopped = stop.clone();
+        let counters = lists.clone();
         let work = move || {
             let _ = rustix::process::nice(19);
             let connect = (0..connections).map(|_| servers.connect(0));
             let Ok(clients) = runtime.block_on(try_join_all(connect)) else { return };
             let loops = clients.into_iter().map(|client| {
-                let (stopped, counters) = (stopped.clone(), counters.clone());
+                let stopped = stopped.clone();
+                let counters = counters.clone();
                 async move {
                     let client = client.impersonating("greedy");
                     while !stopped.load(Relaxed) {
@@ -170,7 +175,8 @@ mod tests {
     #[test]
     fn the_table_compares_both() {
         let measured = |ms: u32| Measurement::from_latencies(vec![ms * 1000], 0, Duration::from_secs(1));
-        let (idle, busy) = (measured(2), measured(3));
+        let idle = measured(2);
+        let busy = measured(3);
         let machine = Machine::current();
         let report = FairnessReport { machine, connections: 64, pods: 10, lists: 5, refused: 0, idle, busy };
         assert!(table(&report).contains("p99: 1.5 times as long; 5 lists, 0 refused"));

@@ -158,7 +158,8 @@ impl Watch {
 
 async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurement> {
     let (_servers, hub) = start_hub(options, "", "configmaps").await?;
-    let (mut members, mut watches) = (Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut watches = Vec::new();
     for number in 1..=options.members {
         let servers = Servers::start_member(number, &options.dir).await?;
         let member = servers.connect(0).await?;
@@ -179,7 +180,8 @@ async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurem
     }
     post(&hub, CONFIG_MAPS, json!({"metadata": {"name": "timed"}, "data": {"version": "0"}})).await?;
     wait_until_applied(&mut watches, "0").await?;
-    let (start, mut latencies) = (Instant::now(), Vec::new());
+    let start = Instant::now();
+    let mut latencies = Vec::new();
     for version in (1..=options.changes).map(|version| version.to_string()) {
         let sent_at = Instant::now();
         patch(&hub, &format!("{CONFIG_MAPS}/timed"), json!({"data": {"version": version}})).await?;

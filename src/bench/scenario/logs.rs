@@ -99,7 +99,8 @@ impl Stopwatch {
 /// Runs the benchmark and prints the report.
 pub(crate) async fn logs(options: &LogsOptions) -> anyhow::Result<()> {
     let temporary = tempfile::Builder::new().prefix("bench-logs-").tempdir_in(&options.dir)?;
-    let (directory, lines) = (std::path::absolute(temporary.path())?, options.lines);
+    let directory = std::path::absolute(temporary.path())?;
+    let lines = options.lines;
     let file = directory.join(format!("pods/shop_web-0_{POD_UID}/web/0.log"));
     write_log(&file, lines).with_context(|| format!("write {}", file.display()))?;
     let machine = Machine::current();
@@ -156,12 +157,14 @@ fn describe(instance: &ContainerInstance) -> Option<ContainerSource> {
 
 /// Polls `progress` until it reaches `lines`.
 async fn wait_for(lines: u64, progress: &mut dyn FnMut() -> anyhow::Result<u64>) -> anyhow::Result<()> {
-    let (mut done, mut changed) = (0, Instant::now());
+    let mut done = 0;
+    let mut changed = Instant::now();
     while done < lines {
         tokio::time::sleep(Duration::from_millis(10)).await;
         let now_done = progress()?;
         if now_done != done {
-            (done, changed) = (now_done, Instant::now());
+            done = now_done;
+            changed = Instant::now();
         }
         ensure!(changed.elapsed() < STALL_TIMEOUT, "no progress after {done} of {lines} lines");
     }
@@ -174,7 +177,8 @@ struct CopyReceiver(Arc<Ingest>);
 #[async_trait::async_trait]
 impl LogCopies for CopyReceiver {
     async fn append(&self, request: Request<AppendLogsRequest>) -> Result<Response<AppendLogsResponse>, Status> {
-        let (ingest, request) = (self.0.clone(), request.into_inner());
+        let ingest = self.0.clone();
+        let request = request.into_inner();
         blocking(move || ingest.append(HOST, &request, &Ok)).await.map(Response::new)
     }
 }
@@ -275,7 +279,8 @@ fn count_lines(bytes: &[u8]) -> usize {
 
 async fn search(store: Arc<Store>) -> anyhow::Result<LogsRow> {
     let stream = store.streams().pop().context("nothing was collected")?;
-    let (host, key) = (stream.info.id.host.to_string(), stream.info.id.key.to_string());
+    let host = stream.info.id.host.to_string();
+    let key = stream.info.id.key.to_string();
     let ranges = vec![LogReadRange { host, key, start: 0, end: stream.extent.end_offset }];
     let request = ReadLogLinesRequest { query: format!("text={RARE_WORD}"), ranges, ..Default::default() };
     let stopwatch = Stopwatch::start();
@@ -288,7 +293,9 @@ async fn search(store: Arc<Store>) -> anyhow::Result<LogsRow> {
 /// rsyslog neither parses the lines nor adds metadata.
 async fn forward_with_rsyslog(binary: &Path, directory: &Path, file: &Path, lines: u64) -> anyhow::Result<LogsRow> {
     let listener = TcpListener::bind("127.0.0.1:0").await?;
-    let (dir, file, port) = (directory.display(), file.display(), listener.local_addr()?.port());
+    let dir = directory.display();
+    let file = file.display();
+    let port = listener.local_addr()?.port();
     let config = format!(
         "global(workDirectory=\"{dir}\")\nmodule(load=\"imfile\")\n\
          input(type=\"imfile\" file=\"{file}\" tag=\"web\")\n\
@@ -303,7 +310,8 @@ async fn forward_with_rsyslog(binary: &Path, directory: &Path, file: &Path, line
     let mut process = Process::spawn(binary, &arguments, &directory.join("rsyslog.log"))?;
     let mut forwarded = || process.check_running().map(|()| received.load(Ordering::Relaxed));
     wait_for(lines, &mut forwarded).await.context("rsyslog")?;
-    let (seconds, cpu_seconds) = (start.elapsed().as_secs_f64(), process.usage().cpu.as_secs_f64());
+    let seconds = start.elapsed().as_secs_f64();
+    let cpu_seconds = process.usage().cpu.as_secs_f64();
     Ok(LogsRow { work: "rsyslog: imfile to TCP", seconds, cpu_seconds })
 }
 

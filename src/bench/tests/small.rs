@@ -81,7 +81,8 @@ fn scheduler_binds_pods_to_simulated_nodes() {
 fn scale_runs_every_phase_on_simulated_nodes() {
     let directory = std::env::temp_dir().join(format!("bench-scale-{}", std::process::id()));
     std::fs::create_dir(&directory).unwrap();
-    let (json, chart) = (directory.join("figures.json"), directory.join("chart.svg"));
+    let json = directory.join("figures.json");
+    let chart = directory.join("chart.svg");
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
     command.args(["bench", "scale", "--nodes", "6", "--pods", "30", "--backlog", "40", "--rest-seconds", "1"]);
     command.args(["--kills", "2", "--timeout-seconds", "120", "--dir"]).arg(&directory);

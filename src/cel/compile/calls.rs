@@ -101,7 +101,8 @@ impl<'s> Compiler<'_, 's> {
         let receiver = call.target.as_deref().filter(|_| namespaced.is_none());
         let mixed = self.allow_mixed_items;
         self.allow_mixed_items |= name == "format";
-        let (mut arguments, mut kinds) = (Vec::new(), Vec::new());
+        let mut arguments = Vec::new();
+        let mut kinds = Vec::new();
         for expr in receiver.into_iter().chain(&call.args) {
             let (node, kind) = self.node(expr, depth);
             arguments.push(node);
@@ -117,7 +118,8 @@ impl<'s> Compiler<'_, 's> {
         if matches!(function.name, "or" | "orValue")
             && let (Some(other), Some(optional)) = (arguments.pop(), arguments.pop())
         {
-            let (optional, other) = (Box::new(optional), Box::new(other));
+            let optional = Box::new(optional);
+            let other = Box::new(other);
             return (Node::OptionalOr { optional, other, unwrap: function.name == "orValue" }, kind);
         }
 

@@ -262,7 +262,9 @@ impl<'s> Compiler<'_, 's> {
     }
 
     fn list(&mut self, list: &ListExpr, depth: usize) -> Typed<'s> {
-        let (mut items, mut kinds, mut kind) = (Vec::new(), Vec::new(), Type::Unresolved);
+        let mut items = Vec::new();
+        let mut kinds = Vec::new();
+        let mut kind = Type::Unresolved;
         let optional_indices: BTreeSet<usize> = list.optional_indices.iter().copied().collect();
         for (at, item) in list.elements.iter().enumerate() {
             let optional = optional_indices.contains(&at);
@@ -277,7 +279,9 @@ impl<'s> Compiler<'_, 's> {
     }
 
     fn map(&mut self, map: &MapExpr, depth: usize) -> Typed<'s> {
-        let (mut entries, mut keys, mut values) = (Vec::new(), Type::Unresolved, Type::Unresolved);
+        let mut entries = Vec::new();
+        let mut keys = Type::Unresolved;
+        let mut values = Type::Unresolved;
         for entry in &map.entries {
             let EntryExpr::MapEntry(entry) = &entry.expr else { continue };
             let (key, next) = self.node(&entry.key, depth);

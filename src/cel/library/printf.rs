@@ -111,7 +111,8 @@ fn parse_format(
     count: usize,
     mut visit: impl FnMut(Part<'_>) -> Result<(), EvalError>,
 ) -> Result<usize, EvalError> {
-    let (mut rest, mut at) = (text, 0);
+    let mut rest = text;
+    let mut at = 0;
     while let Some((before, after)) = rest.split_once('%') {
         visit(Part::Text(before))?;
         if let Some(after) = after.strip_prefix('%') {

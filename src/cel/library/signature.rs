@@ -51,7 +51,9 @@ fn from_parts(head: &'static str, arguments: &str, result: &str) -> Option<Signa
 
 /// Splits at commas outside of parentheses.
 fn split_arguments(text: &str) -> Vec<&str> {
-    let (mut out, mut from, mut depth) = (Vec::new(), 0, 0);
+    let mut out = Vec::new();
+    let mut from = 0;
+    let mut depth = 0;
     for (at, byte) in text.bytes().enumerate() {
         match byte {
             b'(' => depth += 1,

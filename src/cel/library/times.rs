@@ -70,7 +70,8 @@ fn parse_zone(text: &str) -> Option<TimeZone> {
     let Some((hours, minutes)) = text.split_once(':') else {
         return if matches!(text, "" | "UTC") { Some(TimeZone::UTC) } else { TimeZone::get(text).ok() };
     };
-    let (hours, minutes): (i32, i32) = (hours.parse().ok()?, minutes.parse().ok()?);
+    let hours: i32 = hours.parse().ok()?;
+    let minutes: i32 = minutes.parse().ok()?;
     let minutes = if text.starts_with('-') { minutes.checked_neg()? } else { minutes };
     let seconds = hours.checked_mul(60)?.checked_add(minutes)?.checked_mul(60)?;
     Some(Offset::from_seconds(seconds).ok()?.to_time_zone())

@@ -90,6 +90,7 @@ fn rejects_invalid_and_oversized_patterns() {
         assert!(Pattern::new(invalid).is_err(), "{invalid}");
     }
     assert!(Pattern::new("(").unwrap_err().to_string().starts_with("error parsing regexp: "));
-    let (small, large) = (Pattern::new("aaaaaaaaa").unwrap(), Pattern::new("(a{1000})").unwrap());
+    let small = Pattern::new("aaaaaaaaa").unwrap();
+    let large = Pattern::new("(a{1000})").unwrap();
     assert!(large.cost(100) > small.cost(100));
 }

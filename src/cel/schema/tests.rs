@@ -87,17 +87,15 @@ fn schema() -> Node {
 
 fn run(text: &str) -> Result<Json, String> {
     let schema = schema();
-    let (new, old) = (
-        json!({
-            "count": 1.0, "ratio": 1, "either": "50%", "at": "2023-01-01T00:00:00Z", "day": "2023-01-01", "every": "1h",
-            "data": "aGk=", "foo-bar": "x", "namespace": "n", "labels": { "a-b": "1m" }, "set": ["a", "b"],
-            "ports": [{ "name": "a", "port": 1 }, { "name": "b", "port": 2 }], "list": [1, 2],
-        }),
-        json!({
-            "set": ["b", "a"], "ports": [{ "name": "b", "port": 2 }, { "name": "a", "port": 1 }], "list": [2, 1],
-            "ratio": null, "labels": { "a": null },
-        }),
-    );
+    let new = json!({
+        "count": 1.0, "ratio": 1, "either": "50%", "at": "2023-01-01T00:00:00Z", "day": "2023-01-01", "every": "1h",
+        "data": "aGk=", "foo-bar": "x", "namespace": "n", "labels": { "a-b": "1m" }, "set": ["a", "b"],
+        "ports": [{ "name": "a", "port": 1 }, { "name": "b", "port": 2 }], "list": [1, 2],
+    });
+    let old = json!({
+        "set": ["b", "a"], "ports": [{ "name": "b", "port": 2 }, { "name": "a", "port": 1 }], "list": [2, 1],
+        "ratio": null, "labels": { "a": null },
+    });
     let kind = Type::from_schema(&schema);
     let environment = Environment::new().with_variable("self", kind.clone()).with_variable("oldSelf", kind.clone());
     let expression = environment.with_variable("before", Type::optional(kind)).compile(text)?;

@@ -58,7 +58,10 @@ mod tests {
                 "status": { "disruptionsAllowed": allowed, "currentHealthy": 3, "desiredHealthy": 2, "expectedPods": 3 },
             }))
         };
-        let (one, two, elsewhere, other) = (pod("a", "web"), pod("a", "web"), pod("b", "web"), pod("a", "db"));
+        let one = pod("a", "web");
+        let two = pod("a", "web");
+        let elsewhere = pod("b", "web");
+        let other = pod("a", "db");
         assert_eq!(violation(&[&one, &elsewhere, &other], &[budget(1)]), None);
         assert!(violation(&[&one, &two], &[budget(1)]).unwrap().contains("\"web\" allows 1"));
         assert_eq!(violation(&[&elsewhere, &other], &[budget(0)]), None);

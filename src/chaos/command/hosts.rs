@@ -120,7 +120,8 @@ impl HostAccess {
             Self::Via(via) => return via.wait_until_ready(api, RECOVERY_TIMEOUT).await,
             Self::ApiOnly => return Ok(()),
         };
-        let (namespaces, progress) = (Namespaces::default(), Progress::new());
+        let namespaces = Namespaces::default();
+        let progress = Progress::new();
         wait::masters(cluster, api, &namespaces, RECOVERY_TIMEOUT, &progress).await?;
         wait::nodes(cluster, api, &namespaces, RECOVERY_TIMEOUT, &progress).await
     }
@@ -164,7 +165,8 @@ async fn set_link(cluster: &LocalCluster, host: &str, connected: bool) -> anyhow
 }
 
 async fn start(cluster: &LocalCluster, host: &str) -> anyhow::Result<()> {
-    let (host, namespaces) = (cluster_dir::host(cluster, host)?, Namespaces::default());
+    let host = cluster_dir::host(cluster, host)?;
+    let namespaces = Namespaces::default();
     heal::ensure_network(cluster, [host], &namespaces, &Links::new()?).await?;
     heal::ensure_process(cluster, host, &namespaces).map(drop)
 }

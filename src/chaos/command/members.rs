@@ -33,7 +33,8 @@ pub async fn open_local(
     };
     let mut members = Vec::new();
     for cluster in clusters {
-        let (name, cluster) = (cluster.name.clone(), cluster.without_pending());
+        let name = cluster.name.clone();
+        let cluster = cluster.without_pending();
         let api = wait::client(&cluster).await.with_context(|| format!("cluster {name}"))?;
         // Reverting a fault would start a cluster that was stopped on purpose.
         api.read("/version").await.with_context(|| format!("cluster {name} does not respond; start it first"))?;

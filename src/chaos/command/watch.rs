@@ -74,7 +74,8 @@ pub async fn record_leaders(
         };
         let statuses = futures::future::join_all((0..api.masters().count()).map(poll)).await;
         for status in statuses.iter().filter(|status| status.is_object()) {
-            let (reporter, leader) = (name(&status["member"]).unwrap_or_default(), name(&status["leader"]));
+            let reporter = name(&status["member"]).unwrap_or_default();
+            let leader = name(&status["leader"]);
             let term = status["term"].as_u64().unwrap_or_default();
             if changes.iter().all(|previous| previous.term < term || previous.leader.is_none()) && leader.is_some() {
                 current_leader.send_replace(leader.clone());

@@ -63,7 +63,8 @@ impl<'a> FaultWindows<'a> {
 
     /// The fault that excuses a failed request.
     pub fn excusing_fault(&self, request: &Request) -> Option<&'a FaultSpan> {
-        let (at, until) = (request.at, request.end());
+        let at = request.at;
+        let until = request.end();
         if request.stream.is_api() {
             return self.api_fault(request.stream, &request.through, at, until);
         }
@@ -256,10 +257,12 @@ mod tests {
     }
 
     fn span(host: &str, injected: u64, until: u64) -> FaultSpan {
-        let (api, pods) = (host.starts_with('m'), host.starts_with('n'));
+        let api = host.starts_with('m');
+        let pods = host.starts_with('n');
         let targets: BTreeSet<String> = [host.to_owned()].into();
         let impact = FaultImpact { hosts: targets.clone(), api, pods, ..FaultImpact::default() };
-        let (started, injected) = (seconds(injected), seconds(injected));
+        let started = seconds(injected);
+        let injected = seconds(injected);
         FaultSpan {
             started,
             injected,
@@ -281,7 +284,9 @@ mod tests {
         let leader_samples = vec![sample(0, "m1", 1), sample(200, "m2", 2)];
         let record = RunRecord { faults, masters: 3, leader_samples, ..RunRecord::default() };
         let error = Some(RequestError::from_message("no"));
-        let (through, at, duration) = (through.to_owned(), seconds(at), seconds(1));
+        let through = through.to_owned();
+        let at = seconds(at);
+        let duration = seconds(1);
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
         FaultWindows::new(&record).excusing_fault(&request).map(|span| span.description.clone())
     }
@@ -386,13 +391,15 @@ mod tests {
         let is_excused = |stream, at, kind, count| {
             let restart = FaultSpan { kind: "rolling-restart".to_owned(), ..span("m1", 100, 140) };
             let error = Some(RequestError { io_kind: Some(kind), ..RequestError::default() });
-            let (at, duration) = (seconds(at), seconds(1));
+            let at = seconds(at);
+            let duration = seconds(1);
             let request = Request { stream, through: String::new(), keep_alive_client: None, at, duration, error };
             let requests = vec![request; count];
             let record = RunRecord { faults: vec![restart], requests, masters: 3, ..RunRecord::default() };
             FaultWindows::new(&record).excusing_fault(&record.requests[0]).is_some()
         };
-        let (reset, refused) = (io::ErrorKind::ConnectionReset, io::ErrorKind::ConnectionRefused);
+        let reset = io::ErrorKind::ConnectionReset;
+        let refused = io::ErrorKind::ConnectionRefused;
         assert!(is_excused(Stream::Ingress, 120, reset, 3));
         assert!(!is_excused(Stream::Ingress, 120, reset, 4));
         assert!(!is_excused(Stream::Ingress, 120, refused, 1));

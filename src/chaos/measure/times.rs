@@ -121,7 +121,8 @@ pub fn write_outage(record: &RunRecord, span: &FaultSpan) -> Outcome {
         .filter(|at| *at >= span.started)
         .collect();
     acknowledged.sort_unstable();
-    let (mut last, mut longest) = (span.started, None);
+    let mut last = span.started;
+    let mut longest = None;
     for at in acknowledged {
         if last > span.injected + LEADER_LOSS_PERIOD {
             break;
@@ -207,7 +208,8 @@ pub fn unexcused_gap(
     for ended in ends {
         // Shorter gaps cannot be the longest, so skip the fault lookup.
         if ended.saturating_sub(last) > longest.1 {
-            let (mut at, mut from) = (last, last);
+            let mut at = last;
+            let mut from = last;
             while at < ended {
                 at = (at + SAMPLE_INTERVAL).min(ended);
                 if excused(windows, at) {

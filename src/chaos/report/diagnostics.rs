@@ -22,7 +22,9 @@ fn list_failed_requests(record: &RunRecord, limit: usize) -> String {
     let mut failed: Vec<&Request> = record.requests.iter().filter(|request| request.error.is_some()).collect();
     failed.sort_by_key(|request| request.at);
     let mut lines = vec!["time\tduration\tstream\tthrough\texcused by\terror".to_owned()];
-    let (mut excused, mut unexplained, mut omitted) = (0_usize, 0_usize, 0_usize);
+    let mut excused = 0_usize;
+    let mut unexplained = 0_usize;
+    let mut omitted = 0_usize;
     for request in failed {
         let fault = windows.excusing_fault(request);
         let count = if fault.is_some() { &mut excused } else { &mut unexplained };
@@ -113,7 +115,9 @@ mod tests {
     #[test]
     fn unchanged_pod_state_is_logged_once() {
         let state = |at, ready| {
-            let (name, uid, node) = ("web".to_owned(), "u".to_owned(), "n1".to_owned());
+            let name = "web".to_owned();
+            let uid = "u".to_owned();
+            let node = "n1".to_owned();
             let change = PodChange { at: Duration::from_secs(at), name, uid, node, ready, ..PodChange::default() };
             PodState { namespace: "shop".to_owned(), change, status: "Running".to_owned() }
         };

@@ -51,7 +51,8 @@ impl EnduranceReport {
 
     /// An invariant's result over all rounds.
     fn merge(&self, name: &str) -> Result<String, String> {
-        let (mut exercised, mut violations) = (0, Vec::new());
+        let mut exercised = 0;
+        let mut violations = Vec::new();
         for (index, round) in self.rounds.iter().enumerate() {
             let Some(check) = round.checks.iter().find(|check| check.name == name) else { continue };
             match &check.outcome {
@@ -76,7 +77,9 @@ impl EnduranceReport {
     fn headline(&self, checks: &[CheckResult]) -> String {
         let faults: usize = self.rounds.iter().map(|round| round.faults).sum();
         let requests: usize = self.rounds.iter().map(|round| round.requests).sum();
-        let (result, rounds, minutes) = (describe_checks(checks), self.rounds.len(), self.end() as u64 / 60);
+        let result = describe_checks(checks);
+        let rounds = self.rounds.len();
+        let minutes = self.end() as u64 / 60;
         format!("{result}; {rounds} rounds, {faults} faults, {requests} requests, {minutes} min")
     }
 
@@ -88,7 +91,8 @@ impl EnduranceReport {
     /// The summary for a terminal.
     pub fn summary(&self) -> String {
         let checks = self.checks();
-        let (lines, headline) = (check_lines(&checks).join("\n"), self.headline(&checks));
+        let lines = check_lines(&checks).join("\n");
+        let headline = self.headline(&checks);
         format!("{lines}\n\nendurance: {headline}\nrerun:  {}", self.rerun_command)
     }
 
@@ -113,12 +117,14 @@ impl EnduranceReport {
         let y = |amount: u64| BOTTOM - (BOTTOM - TOP) * amount as f64 / largest as f64;
         let mut body = format!(r#"<text x="{LEFT}" y="14" font-weight="600">{}</text>"#, resource.name());
         for amount in [0, largest / 2, largest] {
-            let (at, label) = (y(amount), resource.format(amount));
+            let at = y(amount);
+            let label = resource.format(amount);
             body += &format!(r#"<line class="grid" x1="{LEFT}" x2="{RIGHT}" y1="{at:.1}" y2="{at:.1}"/>"#);
             body += &format!(r#"<text class="label" x="{}" y="{:.1}">{label}</text>"#, LEFT - 8.0, at + 4.0);
         }
         for seconds in [0.0, 0.25, 0.5, 0.75, 1.0].map(|share| share * self.end()) {
-            let (at, minutes) = (x(seconds), seconds / 60.0);
+            let at = x(seconds);
+            let minutes = seconds / 60.0;
             body += &format!(r#"<text class="tick" x="{at:.1}" y="{}">{minutes:.0} min</text>"#, BOTTOM + 16.0);
         }
         for (host, values) in &series {

@@ -27,7 +27,8 @@ pub(super) fn format_duration(time: Duration) -> String {
 /// How many invariants hold.
 pub(super) fn describe_checks(checks: &[CheckResult]) -> String {
     let failed = checks.iter().filter(|check| check.outcome.is_err()).count();
-    let (all, unjudged) = (checks.len(), checks.iter().filter(|check| check.is_not_exercised()).count());
+    let all = checks.len();
+    let unjudged = checks.iter().filter(|check| check.is_not_exercised()).count();
     match (failed, unjudged) {
         (0, 0) => format!("all {all} invariants hold"),
         (0, _) => format!("{} of {all} invariants hold, {unjudged} not exercised", all - unjudged),
@@ -112,7 +113,8 @@ fn reasons(model: &ReportModel<'_>) -> String {
     let mut all: Vec<_> = counts.into_iter().collect();
     all.sort_by_key(|(_, (count, _))| std::cmp::Reverse(*count));
     let row = |((stream, reason), (count, at)): &((Stream, String), (usize, Duration))| {
-        let (name, at) = (stream.name(), at.as_secs_f64());
+        let name = stream.name();
+        let at = at.as_secs_f64();
         format!("<tr><td class=n>{count}</td><td>{name}</td><td>{}</td><td class=n>{at:.1}</td></tr>\n", escape(reason))
     };
     all.iter().take(25).map(row).collect()

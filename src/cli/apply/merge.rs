@@ -24,7 +24,8 @@ fn diff_objects(last: &Value, live: &Value, desired: &Value, shape: Option<&Shap
     let mut patch = Map::new();
     for (name, value) in desired.as_object().into_iter().flatten() {
         let (inner, rule) = field_schema(shape, name);
-        let (last, live) = (&last[name], &live[name]);
+        let last = &last[name];
+        let live = &live[name];
         let patched = match value {
             Value::Object(_) if rule.is_some_and(|rule| rule.strategy == PatchStrategy::RetainKeys) => {
                 Value::Object(diff_retain_keys(last, live, value, inner))
@@ -81,7 +82,8 @@ fn diff_list(last: &Value, live: &Value, desired: &[Value], rule: &FieldRule, sh
         |all: &Value, item: &Value| list_items(all).find(|other| other[key] == item[key]).cloned().unwrap_or_default();
     let mut patch: Vec<Value> = Vec::new();
     for item in desired {
-        let (last, live) = (matching_item(last, item), matching_item(live, item));
+        let last = matching_item(last, item);
+        let live = matching_item(live, item);
         let retains = rule.strategy == PatchStrategy::MergeRetainKeys;
         let merged =
             if retains { diff_retain_keys(&last, &live, item, shape) } else { diff_objects(&last, &live, item, shape) };

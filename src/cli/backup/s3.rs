@@ -78,7 +78,8 @@ impl Location {
     ) -> anyhow::Result<Option<Self>> {
         let Some(rest) = strip_scheme(argument) else { return Ok(None) };
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
-        let (options, defaults) = (options.clone(), defaults.cloned().unwrap_or_default());
+        let options = options.clone();
+        let defaults = defaults.cloned().unwrap_or_default();
         let config = S3Config {
             bucket: bucket.to_owned(),
             endpoint: options.s3_endpoint.or(defaults.endpoint),
@@ -110,7 +111,8 @@ impl Location {
         let prefix = if key.is_empty() || key.ends_with(['/', '-']) { key.clone() } else { format!("{key}/") };
         let entry = |object: Object| {
             let backup = UploadedBackup::parse(&object.key).filter(|_| object.key.starts_with(&prefix))?;
-            let (time, cluster_prefix) = (backup.time, backup.cluster_prefix.to_owned());
+            let time = backup.time;
+            let cluster_prefix = backup.cluster_prefix.to_owned();
             Some(Entry { object, time, cluster_prefix })
         };
         let mut entries: Vec<Entry> = objects.into_iter().filter_map(entry).collect();

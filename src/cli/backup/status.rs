@@ -6,7 +6,9 @@ use raftsman_client::member::{BackupAge, MemberRow};
 /// The age of each master's last good backup and of the last in S3, and a warning for each that is overdue. Empty if
 /// no master reports on backups.
 pub(crate) fn status_text<'a>(rows: impl Iterator<Item = &'a MemberRow>) -> String {
-    let (mut masters, mut s3, mut warnings) = (Vec::new(), Vec::new(), String::new());
+    let mut masters = Vec::new();
+    let mut s3 = Vec::new();
+    let mut warnings = String::new();
     for row in rows {
         let (name, Some(backups)) = (&row.name, &row.backups) else { continue };
         if backups.is_empty() {

@@ -72,7 +72,8 @@ async fn a_passphrase_file_implies_encryption() {
 #[test]
 fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, path) = (dir.path().join("p"), dir.path().join("b"));
+    let file = dir.path().join("p");
+    let path = dir.path().join("b");
     std::fs::write(&file, "first\nsecond\n").unwrap();
     let line =
         <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
@@ -87,7 +88,8 @@ fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
 #[test]
 fn every_key_of_a_masters_key_file_is_tried() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, path) = (dir.path().join("backup.key"), dir.path().join("b"));
+    let file = dir.path().join("backup.key");
+    let path = dir.path().join("b");
     let mut keyring = raftsman_backup::Keyring::default();
     std::fs::write(&path, content(1, Some(&keyring.current().unwrap()))).unwrap();
     keyring.follow("rotated");
@@ -100,7 +102,8 @@ fn every_key_of_a_masters_key_file_is_tried() {
 #[test]
 fn every_key_of_a_disk_key_file_is_tried() {
     let dir = tempfile::tempdir().unwrap();
-    let (file, path) = (dir.path().join("disk.key"), dir.path().join("b"));
+    let file = dir.path().join("disk.key");
+    let path = dir.path().join("b");
     let [new, old, other] = ["A", "B", "C"].map(|letter| format!("{}=", letter.repeat(43)));
     std::fs::write(&file, format!("# comment\n{new}\n{old}\n")).unwrap();
     let line =

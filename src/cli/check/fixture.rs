@@ -26,7 +26,8 @@ const RETRY_DELAY: Duration = Duration::from_millis(250);
 
 /// An untyped client for a kind. With [`decode`], it avoids compiling the kind's generated code again in this crate.
 fn api<K: kube::Resource<DynamicType = ()>>(cluster: &Cluster, namespace: Option<&str>) -> Api<DynamicObject> {
-    let (client, resource) = (cluster.client().clone(), ApiResource::erase::<K>(&()));
+    let client = cluster.client().clone();
+    let resource = ApiResource::erase::<K>(&());
     match namespace {
         Some(namespace) => Api::namespaced_with(client, namespace, &resource),
         None => Api::all_with(client, &resource),

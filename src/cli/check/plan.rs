@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn plans_every_topic_for_every_node() {
-        let (vip, egress) = (Some("10.0.0.9:6443".parse().unwrap()), Egress::To("example.org".to_owned(), 80));
+        let vip = Some("10.0.0.9:6443".parse().unwrap());
+        let egress = Egress::To("example.org".to_owned(), 80);
         let probes = plan(&endpoints(&["a", "b", "c"]), &ExtraTargets { vip, egress });
         assert_eq!(pairs(&probes, Topic::SameNode), [("a", "server-a"), ("b", "server-b"), ("c", "server-c")]);
         for topic in [Topic::CrossNode, Topic::CrossNodeLarge] {

@@ -52,7 +52,8 @@ impl CommandLine {
     /// Extracts the flags of `T` typed so far. `None` if they are invalid.
     pub fn flags<T: Args>(&self) -> Option<T> {
         let command = T::augment_args(Command::new("flags").no_binary_name(true));
-        let (mut given, mut position) = (Vec::new(), 0);
+        let mut given = Vec::new();
+        let mut position = 0;
         while let Some(word) = self.args.get(position).filter(|word| *word != "--") {
             let flag_len = flag_len(&command, word).filter(|_| word.starts_with('-') && word.len() > 1);
             let next = (position + flag_len.unwrap_or(1)).min(self.args.len());

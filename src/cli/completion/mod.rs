@@ -50,7 +50,8 @@ pub fn script(shell: &str, name: &str) -> std::io::Result<String> {
 
 fn attach_completers(command: Command, line: &Arc<CommandLine>, provider: CandidateProvider) -> Command {
     let with_completer = |arg: Arg| {
-        let (line, definition) = (Arc::clone(line), arg.clone());
+        let line = Arc::clone(line);
+        let definition = arg.clone();
         if arg.get_value_parser().possible_values().is_some() || !arg.get_action().takes_values() {
             return arg;
         }

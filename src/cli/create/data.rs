@@ -111,7 +111,8 @@ pub(super) struct ConfigMap {
 
 impl ConfigMap {
     pub(super) fn object(&self) -> anyhow::Result<Value> {
-        let (mut texts, mut binaries) = (Map::new(), Map::new());
+        let mut texts = Map::new();
+        let mut binaries = Map::new();
         for (key, value) in self.data.read()? {
             match String::from_utf8(value) {
                 Ok(text) => drop(texts.insert(key, text.into())),

@@ -63,7 +63,8 @@ impl Editor {
                         bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep_file(file));
                     }
                     eprintln!("error: {}", raftsman_client::output::escape(&error.to_string()));
-                    (text, last_error) = (rest, Some(error.to_string()));
+                    text = rest;
+                    last_error = Some(error.to_string());
                 }
             }
         }

@@ -59,7 +59,8 @@ pub(super) async fn find_candidates(
         let list = cluster.read(&format!("{}{query}", selection.resource.collection_path(scope))).await?;
         for item in list["items"].as_array().into_iter().flatten() {
             let text = |field: &str| item["metadata"][field].as_str().unwrap_or_default().to_owned();
-            let (name, namespace) = (text("name"), text("namespace"));
+            let name = text("name");
+            let namespace = text("namespace");
             all.push(Candidate { resource: selection.resource.clone(), namespace, name, uid: Some(text("uid")) });
         }
     }

@@ -5,7 +5,8 @@ use crate::describe::pod::template;
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, object: &Value) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     page.field("Selector", crate::pods::selector_of(object).unwrap_or_default());
     page.optional_field("Parallelism", &spec["parallelism"]);
     page.optional_field("Completions", &spec["completions"]);

@@ -6,7 +6,8 @@ use raftsman_apimachinery::quantity::Quantity;
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
-    let (spec, status) = (&node["spec"], &node["status"]);
+    let spec = &node["spec"];
+    let status = &node["status"];
     let taints = items(&spec["taints"]).map(|taint| {
         let value = taint["value"].as_str().map(|value| format!("={value}")).unwrap_or_default();
         format!("{}{value}:{}", value_text(&taint["key"]), value_text(&taint["effect"]))
@@ -63,7 +64,8 @@ fn allocated(page: &mut Page, allocatable: &Value, pods: &Value) {
         }
         all
     };
-    let (requests, limits) = (sum(requests), sum(limits));
+    let requests = sum(requests);
+    let limits = sum(limits);
     let mut rows = vec![["Resource", "Requests", "Limits"].map(str::to_owned).to_vec()];
     for (name, total) in allocatable.as_object().into_iter().flatten().filter(|(name, _)| *name != "pods") {
         let total = value_text(total).parse::<Quantity>().unwrap_or_default();

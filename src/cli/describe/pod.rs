@@ -4,7 +4,8 @@ use crate::describe::page::{Page, items, value_text};
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, pod: &Value) {
-    let (spec, status) = (&pod["spec"], &pod["status"]);
+    let spec = &pod["spec"];
+    let status = &pod["status"];
     let host = value_text(&status["hostIP"]);
     let node = value_text(&spec["nodeName"]);
     page.field("Node", if host.is_empty() { node } else { format!("{node}/{host}") });

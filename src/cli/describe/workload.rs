@@ -5,11 +5,14 @@ use crate::describe::pod::template;
 use serde_json::Value;
 
 pub(super) fn describe(page: &mut Page, object: &Value) {
-    let (spec, status) = (&object["spec"], &object["status"]);
+    let spec = &object["spec"];
+    let status = &object["status"];
     page.field("Selector", crate::pods::selector_of(object).unwrap_or_default());
     let number = |value: &Value| value.as_u64().unwrap_or(0);
-    let (desired, current) = (number(&spec["replicas"]), number(&status["replicas"]));
-    let (ready, available) = (number(&status["readyReplicas"]), number(&status["availableReplicas"]));
+    let desired = number(&spec["replicas"]);
+    let current = number(&status["replicas"]);
+    let ready = number(&status["readyReplicas"]);
+    let available = number(&status["availableReplicas"]);
     match status["updatedReplicas"].as_u64() {
         Some(updated) => page.field(
             "Replicas",
@@ -49,7 +52,8 @@ pub(super) fn revisions(page: &mut Page, deployment: &Value, sets: &Value) {
     let mut rows = vec![["Name", "Revision", "Desired", "Ready"].map(str::to_owned).to_vec()];
     for set in sets {
         let number = |value: &Value| value.as_u64().unwrap_or(0).to_string();
-        let (desired, ready) = (number(&set["spec"]["replicas"]), number(&set["status"]["readyReplicas"]));
+        let desired = number(&set["spec"]["replicas"]);
+        let ready = number(&set["status"]["readyReplicas"]);
         rows.push(vec![value_text(&set["metadata"]["name"]), revision(set).to_string(), desired, ready]);
     }
     page.section("ReplicaSets", |page| page.table(&rows));

@@ -159,7 +159,8 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
             }
         });
     }
-    let (stdout, stderr) = (process.stdout(), process.stderr());
+    let stdout = process.stdout();
+    let stderr = process.stderr();
     let out = async {
         if let Some(mut stream) = stdout {
             let mut local = tokio::io::stdout();

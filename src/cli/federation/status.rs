@@ -101,7 +101,8 @@ impl Summary {
 
 fn member_row(member: &MemberStatus) -> [String; 5] {
     let or_dash = |text: Option<&String>| text.map_or("-", String::as_str).to_owned();
-    let (since, zone) = (or_dash(member.since.as_ref()), or_dash(member.labels.get(ZONE_LABEL)));
+    let since = or_dash(member.since.as_ref());
+    let zone = or_dash(member.labels.get(ZONE_LABEL));
     [member.name.clone(), yes_no(member.healthy), since, zone, member.pod_cidrs.join(",")]
 }
 

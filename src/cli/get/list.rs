@@ -76,7 +76,8 @@ pub(super) async fn fetch_pages(
             Ok(page) => page,
             Err(error) if token.is_some() && error.code() == Some(410) => {
                 pages.clear();
-                (limit, token) = (None, None);
+                limit = None;
+                token = None;
                 continue;
             }
             Err(error) => return Err(error),

@@ -28,7 +28,8 @@ mod tests {
     #[test]
     fn several_names_are_accepted_only_for_one_image() {
         let [web_id, db_id] = ["sha256:1", "sha256:2"].map(str::to_owned);
-        let (web, db) = (["web:1", "web:latest"].map(str::to_owned), ["db:1".to_owned()]);
+        let web = ["web:1", "web:latest"].map(str::to_owned);
+        let db = ["db:1".to_owned()];
         let stored = [(&web_id, &web[..]), (&db_id, &db[..])];
         let choose = |names: &[&str]| {
             let loaded = names.iter().map(|name| (*name).to_owned()).collect();

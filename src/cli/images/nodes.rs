@@ -155,7 +155,8 @@ impl NodeImageClients {
 
     /// Lists the images on all nodes. Also returns the errors, by node.
     pub async fn list(&self) -> (Vec<NodeImage>, Vec<(String, String)>) {
-        let (mut images, mut errors) = (Vec::new(), Vec::new());
+        let mut images = Vec::new();
+        let mut errors = Vec::new();
         for (node, result) in self.call_all(|mut client| async move { client.list(ListImagesRequest {}).await }).await {
             match result {
                 Err(error) => errors.push((node, error)),

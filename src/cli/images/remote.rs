@@ -55,7 +55,8 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
         Some(name) => nodes.only(name)?,
         None => nodes,
     };
-    let (mut loaded, mut failed) = (BTreeSet::new(), BTreeSet::new());
+    let mut loaded = BTreeSet::new();
+    let mut failed = BTreeSet::new();
     for file in &options.files {
         let results = if load_input::is_stdin(file) {
             let copy = load_input::spool(load_input::stdin(&options.files)?).await?;

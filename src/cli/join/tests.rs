@@ -55,7 +55,8 @@ fn joined() -> JoinResponse {
 #[tokio::test]
 async fn a_host_joins_once_with_its_own_key() {
     let fake = FakeCluster::new();
-    let (ca_pem, pin) = (fake.ca_pem(), fake.pin());
+    let ca_pem = fake.ca_pem();
+    let pin = fake.pin();
     let response = serde_json::to_string(&joined()).unwrap();
     let server = fake
         .server(move |line| match line {
@@ -96,7 +97,8 @@ async fn does_not_send_token_on_ca_mismatch() {
 #[tokio::test]
 async fn rejection_is_one_line_and_leaves_only_the_key() {
     let fake = FakeCluster::new();
-    let (ca_pem, pin) = (fake.ca_pem(), fake.pin());
+    let ca_pem = fake.ca_pem();
+    let pin = fake.pin();
     let server = fake
         .server(move |line| match line {
             "GET /raftsman/v1/ca" => FakeResponse::Json(200, serde_json::json!({ "certificate": ca_pem }).to_string()),
@@ -126,7 +128,8 @@ async fn retries_only_transient_errors() {
 
 #[tokio::test]
 async fn a_ca_that_the_token_does_not_cover_is_not_trusted() {
-    let (fake, other) = (FakeCluster::new(), FakeCluster::new());
+    let fake = FakeCluster::new();
+    let other = FakeCluster::new();
     let response = serde_json::json!({ "certificate": format!("{}{}", other.ca_pem(), fake.ca_pem()) }).to_string();
     let server = fake.server(move |_| FakeResponse::Json(200, response.clone())).await;
     let dir = tempfile::tempdir().unwrap();

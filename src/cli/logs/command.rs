@@ -210,7 +210,8 @@ fn containers(pod: &Value, options: &LogsOptions) -> anyhow::Result<Vec<String>>
         let list = pod["spec"][field].as_array().into_iter().flatten();
         list.filter_map(|container| container["name"].as_str().map(str::to_owned)).collect::<Vec<_>>()
     };
-    let (main, init) = (names("containers"), names("initContainers"));
+    let main = names("containers");
+    let init = names("initContainers");
     if options.all_containers {
         return Ok(init.into_iter().chain(main).chain(names("ephemeralContainers")).collect());
     }

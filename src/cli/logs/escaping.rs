@@ -38,7 +38,8 @@ impl Escaping {
 
 fn escape_except_colors(line: &str) -> String {
     let mut parts = line.split(CSI);
-    let (mut result, mut has_color) = (escape(parts.next().unwrap_or_default()).into_owned(), false);
+    let mut result = escape(parts.next().unwrap_or_default()).into_owned();
+    let mut has_color = false;
     for part in parts {
         let is_color = part.trim_start_matches(|next: char| next.is_ascii_digit() || next == ';').starts_with('m');
         result += &if is_color { CSI.into() } else { escape(CSI) };

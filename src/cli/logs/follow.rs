@@ -79,7 +79,8 @@ impl<'a> Follower<'a> {
 
     /// Prints the log until it ends.
     pub(super) async fn run(&mut self) -> anyhow::Result<()> {
-        let (mut failures, mut has_streamed) = (0, false);
+        let mut failures = 0;
+        let mut has_streamed = false;
         loop {
             let before = self.resume.clone();
             match self.stream_once().await {

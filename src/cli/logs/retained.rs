@@ -117,7 +117,8 @@ impl Search<'_> {
         if self.is_live {
             // Only the first master knew the time that `sinceSeconds` stood for.
             if self.query.since_seconds.is_some() && self.query.since.or(self.oldest).is_some() {
-                (self.query.since, self.query.since_seconds) = (self.query.since.or(self.oldest), None);
+                self.query.since = self.query.since.or(self.oldest);
+                self.query.since_seconds = None;
             }
             self.query.since = self.query.since.max(self.newest.map(|newest| newest.saturating_sub(RESUME_OVERLAP)));
         }
@@ -180,7 +181,8 @@ impl Search<'_> {
         let last = self.printed.entry(key).or_default();
         *last = line.offset.max(*last);
         let time = parse_time(&line.time);
-        (self.oldest, self.newest) = (self.oldest.or(time), self.newest.max(time));
+        self.oldest = self.oldest.or(time);
+        self.newest = self.newest.max(time);
         self.progress += 1;
         self.printer.print(line).unwrap_or_else(|error| exit_on_write_error(&error));
     }
@@ -195,7 +197,8 @@ impl Search<'_> {
             self.printer.print_counts(counts).unwrap_or_else(|error| exit_on_write_error(&error));
         }
 
-        let (tail, limit) = (self.query.tail.take(), self.query.limit.take());
+        let tail = self.query.tail.take();
+        let limit = self.query.limit.take();
         if truncated && limit.is_none() {
             self.flush();
             self.errors.report(&anyhow!(

@@ -65,7 +65,8 @@ pub(super) async fn find(
         emit(found);
         found.clear();
     };
-    let (mut found, mut errors) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut errors = Vec::new();
     loop {
         tokio::select! {
             next = nodes.next() => {
@@ -96,10 +97,12 @@ struct Search<'a> {
 impl Search<'_> {
     /// Reads the logs of one node, and gives up on all of them once the node turns out to be unreachable.
     async fn read_node(&self, node: &str, sources: Vec<(&Value, String)>) -> (Vec<MatchedLine>, Vec<anyhow::Error>) {
-        let (total, mut unread) = (sources.len(), sources.len());
+        let total = sources.len();
+        let mut unread = sources.len();
         let logs = stream::iter(sources).map(|(pod, container)| read_with_retries(self, pod, container));
         let mut logs = logs.buffer_unordered(CONCURRENT_LOGS_PER_NODE);
-        let (mut found, mut errors) = (Vec::new(), Vec::new());
+        let mut found = Vec::new();
+        let mut errors = Vec::new();
         while let Some(log) = logs.next().await {
             match log {
                 Ok(lines) => found.extend(lines),
@@ -143,7 +146,8 @@ fn print(lines: &[MatchedLine], escaping: Escaping) {
 
 fn containers_with_logs(pod: &Value, options: &LogsOptions) -> Vec<String> {
     let has_log = |status: &&Value| {
-        let (now, before) = (&status["state"], &status["lastState"]["terminated"]);
+        let now = &status["state"];
+        let before = &status["lastState"]["terminated"];
         if options.previous {
             return before.is_object();
         }
@@ -163,7 +167,8 @@ pub(super) fn statuses(pod: &Value) -> impl Iterator<Item = &Value> {
 
 /// Reads the matching lines of one container.
 async fn read_with_retries(search: &Search<'_>, pod: &Value, container: String) -> anyhow::Result<Vec<MatchedLine>> {
-    let (cluster, options) = (search.cluster, search.options);
+    let cluster = search.cluster;
+    let options = search.options;
     let label = label(pod, options, &container);
     let path = Follower::new(cluster, options, pod, container).path();
     let mut attempt = 1;
@@ -191,7 +196,8 @@ enum ReadError {
 }
 
 async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<MatchedLine>, ReadError> {
-    let (cluster, options) = (search.cluster, search.options);
+    let cluster = search.cluster;
+    let options = search.options;
     let mut lines = match cluster.lines(path, "*/*").await {
         Ok(lines) => lines,
         // The pod was deleted after it was listed.
@@ -199,7 +205,9 @@ async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Matche
         Err(error) => return Err(ReadError::RequestFailed(error.into())),
     };
     search.last_progress.set(Instant::now());
-    let (mut found, mut time, mut remaining) = (Vec::new(), Timestamp::MIN, options.byte_limit());
+    let mut found = Vec::new();
+    let mut time = Timestamp::MIN;
+    let mut remaining = options.byte_limit();
     while let Some(line) = lines.next().await.map_err(|reason| ReadError::Disconnected(anyhow::Error::msg(reason)))? {
         search.last_progress.set(Instant::now());
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
@@ -255,7 +263,8 @@ struct FollowSet<'a> {
 impl FollowSet<'_> {
     /// Follows the pod's running containers that are not followed yet. With `is_new`, from their first line.
     fn add(&mut self, pod: &Value, is_new: bool) -> anyhow::Result<()> {
-        let (cluster, options) = (self.cluster, self.options);
+        let cluster = self.cluster;
+        let options = self.options;
         for name in
             statuses(pod).filter_map(|status| status["name"].as_str()).filter(|name| options.includes_container(name))
         {

@@ -145,7 +145,8 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
     });
     let changed = request_change(&cluster, &change).await?;
     if !options.common.print_if_json(&changed)? {
-        let (id, name) = (changed["member"].as_u64().unwrap_or_default(), &options.name);
+        let id = changed["member"].as_u64().unwrap_or_default();
+        let name = &options.name;
         raftsman_client::outln!("master {name} is a member with id {id}");
         raftsman_client::outln!(
             "Start it with {{ name: {name}, id: {id}, address: {} }} among `masters` and `joined: true` in its configuration.",

@@ -123,7 +123,8 @@ pub(super) async fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
 /// Fails if the server rejects it, or the kubeconfig has no CA to pin.
 pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) -> anyhow::Result<Token> {
     let pin = ca_pin(cluster, target).await?;
-    let (id, secret) = (random_string(6), random_string(32));
+    let id = random_string(6);
+    let secret = random_string(32);
     let hash: String = Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     let end = Timestamp::now().checked_add(new.ttl).context("time to live is out of range")?;
     let expiration = format!("{:.0}", end);

@@ -115,8 +115,8 @@ pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
         outcome.with_context(|| format!("the deletion of {subject} stays pending as volume {name}"))?
     {
         // Withdraw the request, so that the directory is not deleted unexpectedly later.
-        let (path, retain) =
-            (format!("{VOLUMES_PATH}/{name}"), json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } }));
+        let path = format!("{VOLUMES_PATH}/{name}");
+        let retain = json!({ "spec": { "persistentVolumeReclaimPolicy": "Retain" } });
         cluster.write(Method::PATCH, &path, MERGE_PATCH, &retain).await?;
         cluster.write(Method::DELETE, &path, JSON, &json!({})).await?;
         bail!("{subject} is not deleted: {}", rejection.escape_debug());
@@ -127,7 +127,8 @@ pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
 
 /// Watches the volume until it is gone (`None`) or its node has refused, with this message.
 async fn await_outcome(cluster: &Cluster, volume: &Value) -> anyhow::Result<Option<String>> {
-    let (name, version) = (volume.text("metadata.name"), volume.text("metadata.resourceVersion"));
+    let name = volume.text("metadata.name");
+    let version = volume.text("metadata.resourceVersion");
     let path = format!("{VOLUMES_PATH}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}");
     let mut events = cluster.lines(&path, JSON).await?;
     while let Some(line) = events.next().await.map_err(anyhow::Error::msg)? {

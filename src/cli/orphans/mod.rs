@@ -91,7 +91,8 @@ fn table(nodes: &[Value]) -> String {
     let mut rows = vec![["NODE", "KIND", "NAME", "USED BY"].map(str::to_owned)];
     let mut unlisted = String::new();
     for node in nodes {
-        let (node, orphans) = (node.text("metadata.name"), reported_by(node));
+        let orphans = reported_by(node);
+        let node = node.text("metadata.name");
         // Nodes write these names, so control characters must not reach the terminal.
         let row =
             |kind: &str, name: &str, user: &str| [node, kind, name, user].map(|text| text.escape_debug().to_string());
@@ -121,7 +122,8 @@ async fn list(options: &CommonFlags) -> anyhow::Result<()> {
 
 async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     let PodOptions { node: name, pod, target } = options;
-    let (cluster, path) = (Cluster::open(target).await?, format!("{NODES_PATH}/{name}"));
+    let cluster = Cluster::open(target).await?;
+    let path = format!("{NODES_PATH}/{name}");
     let node: Node =
         decoded(cluster.read(&path).await?.to_string().as_bytes()).with_context(|| format!("node {name}"))?;
     let orphans = Orphans::from_node(&node);

@@ -42,7 +42,8 @@ pub(super) async fn run(options: &RenewAdminOptions) -> anyhow::Result<ExitCode>
 }
 
 pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Result<()> {
-    let (files, access) = (KubeconfigFiles::find(target.kubeconfig.as_deref())?, Access::find(target).await?);
+    let files = KubeconfigFiles::find(target.kubeconfig.as_deref())?;
+    let access = Access::find(target).await?;
     let user = &access.config.auth_info;
     let (Some(old_certificate), Some(old_key), Some(pem)) =
         (&user.client_certificate_data, &user.client_key_data, client_certificate(user))
@@ -88,7 +89,8 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
             "the certificate has expired, so the cluster rejects it; add --ca-dir with raftsman-pki/ca or a master's pki.dir"
         ),
         None => {
-            let (cluster, body) = (Cluster::from_access(&access)?, json!({ "request": new.request }));
+            let cluster = Cluster::from_access(&access)?;
+            let body = json!({ "request": new.request });
             let response = post(&cluster, "/raftsman/v1/certificates/admin", &body).await?;
             let bundle = match cluster.read(BUNDLE_PATH).await {
                 // An older master, whose CA never changes.

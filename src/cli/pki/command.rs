@@ -133,7 +133,8 @@ fn trusted_by(kubeconfig: &Path) -> Option<CaBundle> {
 }
 
 fn next_steps(out: &Path, config_dir: &Path) -> String {
-    let (out, config_dir) = (out.display(), config_dir.display());
+    let out = out.display();
+    let config_dir = config_dir.display();
     format!(
         "Next, for each host:\n  \
          1. Copy the contents of {out}/hosts/NAME into {config_dir} on its machine.\n  \

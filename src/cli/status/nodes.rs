@@ -233,7 +233,8 @@ mod tests {
     fn local_nodes_show_process_and_pods() {
         let mut nodes = Nodes { lines: nodes().lines.drain(..1).collect() };
         assert!(nodes.all_ready());
-        (nodes.line("n1").process, nodes.line("n1").pods) = (Some("pid 7".to_owned()), Some(3));
+        nodes.line("n1").process = Some("pid 7".to_owned());
+        nodes.line("n1").pods = Some(3);
         nodes.line("n9").process = Some("down".to_owned());
         let golden = "\
 NODE   ADDRESS    PROCESS   READY            PODS   VERSION   CERTIFICATE

@@ -139,13 +139,16 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(
             (index, list.map(|list| (master, list, ready.is_ok())))
         })
         .collect();
-    let (mut fallback, mut tried, mut wait_until) = (None, Vec::new(), deadline + QUORUM_RESPONSE_TIMEOUT);
+    let mut fallback = None;
+    let mut tried = Vec::new();
+    let mut wait_until = deadline + QUORUM_RESPONSE_TIMEOUT;
     let mut is_denied = false;
     while let Ok(Some((index, result))) = timeout_at(wait_until, pending.next()).await {
         let reason = match result {
             Ok(chosen @ (_, _, true)) => return Ok(chosen),
             Ok(without_quorum) => {
-                (fallback, wait_until) = (Some(without_quorum), Instant::now() + QUORUM_RESPONSE_TIMEOUT);
+                fallback = Some(without_quorum);
+                wait_until = Instant::now() + QUORUM_RESPONSE_TIMEOUT;
                 continue;
             }
             Err(RequestError::Status { code: 404, .. }) => {

@@ -18,7 +18,8 @@ pub struct NodesOptions {
 }
 
 pub(super) async fn run(options: &NodesOptions) -> anyhow::Result<ExitCode> {
-    let (common, cluster) = (&options.common, Cluster::open(&options.common.target).await?);
+    let common = &options.common;
+    let cluster = Cluster::open(&options.common.target).await?;
     let metrics = common.items(&cluster, &format!("{METRICS_API}/nodes"), None).await?;
     let nodes = common.items(&cluster, "/api/v1/nodes", None).await?;
     if nodes.is_empty() {
@@ -38,7 +39,8 @@ pub(super) fn table(options: &NodesOptions, mut metrics: Vec<Value>, nodes: &[Va
     let head = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"].map(str::to_owned);
     let mut rows: Vec<[String; 5]> = if common.no_headers { Vec::new() } else { vec![head] };
     for item in &metrics {
-        let (name, used) = (name(item), Usage::from_resource_list(&item["usage"]));
+        let name = name(item);
+        let used = Usage::from_resource_list(&item["usage"]);
         let node = nodes.iter().find(|node| node["metadata"]["name"] == *name);
         let total = node.map(|node| Usage::from_resource_list(&node["status"][basis])).unwrap_or_default();
         rows.push([

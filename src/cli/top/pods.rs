@@ -52,7 +52,8 @@ pub(super) fn table(options: &PodsOptions, mut pods: Vec<Value>) -> String {
         rows.push(name_columns.iter().chain(&["CPU(cores)", "MEMORY(bytes)"]).map(|head| (*head).to_owned()).collect());
     }
     for pod in &pods {
-        let (namespace, name) = (text(&pod["metadata"]["namespace"]), text(&pod["metadata"]["name"]));
+        let namespace = text(&pod["metadata"]["namespace"]);
+        let name = text(&pod["metadata"]["name"]);
         let namespace = options.all_namespaces.then_some(namespace);
         let row = |names: Vec<String>, used: Usage| {
             namespace.iter().cloned().chain(names).chain([used.cpu(), used.memory()]).collect()

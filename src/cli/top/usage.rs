@@ -44,7 +44,8 @@ impl Usage {
 
     /// This amount as a percentage of `total`.
     pub(super) fn percent_of(self, total: Self, by: SortBy) -> String {
-        let (used, total) = (i128::from(self.amount(by).milli_value()), i128::from(total.amount(by).milli_value()));
+        let used = i128::from(self.amount(by).milli_value());
+        let total = i128::from(total.amount(by).milli_value());
         format!("{}%", if total > 0 { used * 100 / total } else { 0 })
     }
 }

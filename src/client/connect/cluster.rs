@@ -140,7 +140,8 @@ impl Cluster {
     async fn fetch_json(&self, operation: &str, request: Request<Vec<u8>>) -> Result<Value, ClientError> {
         // The body can break off after successful headers. Retry once if the request is a GET.
         let retry = (request.method() == Method::GET).then(|| request.clone());
-        let (method, path) = (request.method().to_string(), request.uri().path().to_owned());
+        let method = request.method().to_string();
+        let path = request.uri().path().to_owned();
         let response = self.send(request).await?;
         let served = response.extensions().get::<ServedBy>().map_or(0, |served| served.0);
         let bytes = match (response.into_body().collect_bytes().await, retry) {
@@ -150,7 +151,8 @@ impl Cluster {
                 body.collect_bytes().await.map_err(|error| connect_failure(operation, error))?
             }
             (Err(error), None) => {
-                let (server, reason) = (self.masters.name(served), error_chain_text(&error));
+                let server = self.masters.name(served);
+                let reason = error_chain_text(&error);
                 return Err(ConnectError::OutcomeUnknown { server, method, path, reason }.into());
             }
         };

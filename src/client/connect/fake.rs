@@ -104,9 +104,10 @@ impl FakeCluster {
             let mut connections = tokio::task::JoinSet::new();
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (acceptor, handler) = (acceptor.clone(), Arc::clone(&handler));
-                let (recorded_requests, recorded_bodies) =
-                    (Arc::clone(&recorded_requests), Arc::clone(&recorded_bodies));
+                let acceptor = acceptor.clone();
+                let handler = Arc::clone(&handler);
+                let recorded_requests = Arc::clone(&recorded_requests);
+                let recorded_bodies = Arc::clone(&recorded_bodies);
                 connections.spawn(async move {
                     if let Ok(mut stream) = acceptor.accept(stream).await {
                         while let Some((line, body)) = read_request(&mut stream).await {

@@ -214,7 +214,8 @@ impl Masters {
 
     async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let Some(request_timeout) = self.request_timeout else {
-            let (method, headers) = (request.method(), request.headers());
+            let method = request.method();
+            let headers = request.headers();
             let is_read = matches!(*method, Method::GET | Method::HEAD) && is_idempotent(method, headers);
             let masters = Arc::clone(&self);
             return tokio::select! {

@@ -69,7 +69,8 @@ impl Masters {
         if let Some(running) = current.as_ref().filter(|round| !is_finished(round)) {
             return running.clone();
         }
-        let ((sender, round), masters) = (watch::channel(None), Arc::clone(self));
+        let (sender, round) = watch::channel(None);
+        let masters = Arc::clone(self);
         tokio::spawn(async move {
             let masters = &masters;
             let check = |index| async move {

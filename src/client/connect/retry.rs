@@ -19,7 +19,8 @@ use tower::BoxError;
 impl Masters {
     /// Builds the error for a write that was sent but got no response.
     pub(super) fn outcome_unknown(&self, parts: &Parts, index: usize, reason: String) -> BoxError {
-        let (method, path) = (parts.method.to_string(), parts.uri.path().to_owned());
+        let method = parts.method.to_string();
+        let path = parts.uri.path().to_owned();
         Box::new(ConnectError::OutcomeUnknown { server: self.name(index), method, path, reason })
     }
 
@@ -92,7 +93,8 @@ fn success() -> Value {
 
 /// Whether `found` is a different object than the UID precondition in the DeleteOptions names.
 fn is_different_uid(options: &Value, found: &Value) -> bool {
-    let (expected, actual) = (options["preconditions"]["uid"].as_str(), found["metadata"]["uid"].as_str());
+    let expected = options["preconditions"]["uid"].as_str();
+    let actual = found["metadata"]["uid"].as_str();
     expected.is_some() && actual.is_some() && expected != actual
 }
 

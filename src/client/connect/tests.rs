@@ -53,7 +53,8 @@ async fn fails_over_on_503_but_not_on_404() {
     let status = |code: u16, reason: &str| {
         json!({"kind": "Status", "code": code, "reason": reason, "message": "no"}).to_string()
     };
-    let (unready, not_found) = (status(503, "ServiceUnavailable"), status(404, "NotFound"));
+    let unready = status(503, "ServiceUnavailable");
+    let not_found = status(404, "NotFound");
     let first = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
     let second = fake.server(move |_| FakeResponse::Json(404, not_found.clone())).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
@@ -65,7 +66,8 @@ async fn fails_over_on_503_but_not_on_404() {
 #[tokio::test]
 async fn unreachable_error_lists_every_master() {
     let fake = FakeCluster::new();
-    let (a, b) = (closed_address().await, closed_address().await);
+    let a = closed_address().await;
+    let b = closed_address().await;
     let error = fake.cluster(&[a, b]).await.read("/version").await.unwrap_err().to_string();
     assert!(error.contains(&a.to_string()) && error.contains(&b.to_string()), "{error}");
     assert!(error.contains("refused") && error.contains("raftsman up"), "{error}");

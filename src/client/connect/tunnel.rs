@@ -60,9 +60,11 @@ where
 {
     let tls = with_tls(config, tunnel)?;
     let server = with_port(&config.cluster_url, server_port(&config.cluster_url))?;
-    let (proxy, limit) = (proxy.uri().clone(), config.connect_timeout.unwrap_or(Duration::MAX));
+    let proxy = proxy.uri().clone();
+    let limit = config.connect_timeout.unwrap_or(Duration::MAX);
     let connector = tower::service_fn(move |_: Uri| {
-        let (connecting, proxy) = (tls.clone().oneshot(server.clone()), proxy.clone());
+        let connecting = tls.clone().oneshot(server.clone());
+        let proxy = proxy.clone();
         async move {
             let reason = match tokio::time::timeout(limit, connecting).await {
                 Ok(Ok(stream)) => return Ok(stream),
@@ -162,7 +164,8 @@ mod tests {
 
     #[tokio::test]
     async fn rejection_names_the_proxy_and_is_not_bypassed() {
-        let (fake, proxy) = (FakeCluster::new(), proxy(false).await);
+        let fake = FakeCluster::new();
+        let proxy = proxy(false).await;
         let server = fake.server(|_| FakeResponse::Json(200, "{}".to_owned())).await;
         let cluster = cluster(&fake, &[server.address], &format!("http://user:wrong@{proxy}")).await;
         let error = cluster.read("/version").await.unwrap_err().to_string();

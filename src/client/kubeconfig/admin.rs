@@ -24,7 +24,8 @@ pub fn admin_kubeconfig(
 
     let mut all = entry(cluster, virtual_server.or(urls.first().copied()).unwrap_or_default());
     all["cluster"]["extensions"] = json!([{"name": MASTERS_EXTENSION, "extension": {"servers": urls}}]);
-    let (mut clusters, mut contexts) = (vec![all], vec![context(cluster)]);
+    let mut clusters = vec![all];
+    let mut contexts = vec![context(cluster)];
     for (name, url) in masters {
         let name = format!("{cluster}-{name}");
         clusters.push(entry(&name, url));

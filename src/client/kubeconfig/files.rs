@@ -131,7 +131,8 @@ mod tests {
     #[test]
     fn merges_files_with_first_taking_precedence() {
         let dir = tempfile::tempdir().unwrap();
-        let (a, b) = (write(dir.path(), "a", "''", "one"), write(dir.path(), "b", "two", "one"));
+        let a = write(dir.path(), "a", "''", "one");
+        let b = write(dir.path(), "b", "two", "one");
         let listed = format!("/nosuch:{}:{}", a.display(), b.display());
         let files = KubeconfigFiles::resolve(None, listed.as_ref(), None).unwrap();
         assert_eq!(files, KubeconfigFiles { paths: vec![a, b], is_explicit: true });

@@ -127,7 +127,8 @@ impl Overrides {
                 *user = AuthInfo { token: Some(token.clone().into()), ..AuthInfo::default() };
             }
             if let (Some(name), Some(password)) = (&self.username, &self.password) {
-                let (username, password) = (Some(name.clone()), Some(password.clone().into()));
+                let username = Some(name.clone());
+                let password = Some(password.clone().into());
                 *user = AuthInfo { username, password, ..AuthInfo::default() };
             }
             if self.client_certificate.is_some() {

@@ -49,7 +49,8 @@ impl AuthenticationConfig {
             errors.add("jwt", format_args!("{} issuers exceed the maximum of {MAX_ISSUERS}", self.jwt.len()));
             return errors.0;
         }
-        let (mut urls, mut discovery_urls) = (BTreeSet::new(), BTreeSet::new());
+        let mut urls = BTreeSet::new();
+        let mut discovery_urls = BTreeSet::new();
         for (at, jwt) in self.jwt.iter().enumerate() {
             let field = format!("jwt[{at}]");
             validate_issuer(&mut errors, &format!("{field}.issuer"), &jwt.issuer, service_account_issuer);
@@ -139,7 +140,8 @@ fn validate_issuer(errors: &mut FieldErrors, field: &str, issuer: &TokenIssuer, 
 fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator) {
     let claims = Environment::for_claims();
     let mut checks_email_verified = false;
-    let (mut names, mut expressions) = (BTreeSet::new(), BTreeSet::new());
+    let mut names = BTreeSet::new();
+    let mut expressions = BTreeSet::new();
     for (at, rule) in jwt.claim_validation_rules.iter().enumerate() {
         let field = format!("{field}.claimValidationRules[{at}]");
         match (rule.claim.is_empty(), rule.expression.is_empty()) {
@@ -168,7 +170,8 @@ fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator)
         }
     }
     validate_mappings(errors, &format!("{field}.claimMappings"), &jwt.claim_mappings, checks_email_verified);
-    let (user, mut expressions) = (Environment::for_user(), BTreeSet::new());
+    let user = Environment::for_user();
+    let mut expressions = BTreeSet::new();
     for (at, rule) in jwt.user_validation_rules.iter().enumerate() {
         let field = format!("{field}.userValidationRules[{at}].expression");
         if rule.expression.is_empty() {

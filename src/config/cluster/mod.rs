@@ -233,7 +233,8 @@ impl ClusterFile {
     /// Warns about an even number of masters, which works but is rarely intended.
     pub fn advice(&self) -> Option<String> {
         let masters = self.masters().len();
-        let (fewer, more) = (masters.checked_sub(1)?, masters + 1);
+        let fewer = masters.checked_sub(1)?;
+        let more = masters + 1;
         masters.is_multiple_of(2).then(|| {
             format!(
                 "{masters} masters tolerate the same number of failures ({}) as {fewer}: use {fewer} or {more} masters",
@@ -268,7 +269,8 @@ impl ClusterFile {
 
     /// `kubelet`, with the defaults of a new host for what it leaves unset.
     fn node_kubelet(&self) -> KubeletConfig {
-        let (set, defaults) = (self.kubelet.clone(), KubeletConfig::for_new_host());
+        let set = self.kubelet.clone();
+        let defaults = KubeletConfig::for_new_host();
         KubeletConfig {
             eviction_hard: set.eviction_hard.or(defaults.eviction_hard),
             allowed_unsafe_sysctls: set.allowed_unsafe_sysctls.or(defaults.allowed_unsafe_sysctls),

@@ -176,7 +176,8 @@ fn gateway_is_one_line_that_hosts_do_not_receive() {
         let text = format!("cluster: prod\nhosts: [{{ name: a, address: 192.0.2.1, roles: [master] }}]\n{line}");
         serde_yaml::from_str::<ClusterFile>(&text)
     };
-    let (without, with) = (parse("").unwrap(), parse("gateway: nginx").unwrap());
+    let without = parse("").unwrap();
+    let with = parse("gateway: nginx").unwrap();
     assert_eq!((without.gateway, with.gateway), (None, Some(GatewayClasses::Nginx)));
     assert_eq!(with.host_config(&with.hosts[0], "c-1"), without.host_config(&without.hosts[0], "c-1"));
     assert!(with.manifests_advice().unwrap().contains("--manifest --nginx-class"));

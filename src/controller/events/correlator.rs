@@ -139,7 +139,8 @@ mod tests {
         for message in 0..9 {
             assert_eq!(admit(message, SECOND), Some(CorrelatedEvent::unaggregated(&event("a", message), tests())));
         }
-        let (tenth, eleventh) = (admit(9, SECOND), admit(10, SECOND * 2));
+        let tenth = admit(9, SECOND);
+        let eleventh = admit(10, SECOND * 2);
         let text =
             |correlated: &Option<CorrelatedEvent>| correlated.as_ref().map(|correlated| correlated.message.clone());
         assert_eq!(text(&tenth).as_deref(), Some("(combined from similar events): 9"));

@@ -70,7 +70,8 @@ impl EventRecorder {
         let Some(correlated) = self.correlator.lock().admit(event, source, self.clock.mono()) else {
             return;
         };
-        let (component, host) = (source.component.to_owned(), source.host.map(str::to_owned));
+        let component = source.component.to_owned();
+        let host = source.host.map(str::to_owned);
         let time = self.clock.time();
         let occurrences = Occurrences { first: time, last: time, count: 1 };
         let queued = QueuedEvent { event: event.clone(), component, host, correlated, occurrences };
@@ -122,7 +123,8 @@ impl EventRecorder {
 
 /// Merges the Events that are counted on one object, which keeps the last one's message.
 fn merge_repeats(events: Vec<QueuedEvent>) -> Vec<QueuedEvent> {
-    let (mut indexes, mut merged) = (HashMap::new(), Vec::<QueuedEvent>::new());
+    let mut indexes = HashMap::new();
+    let mut merged = Vec::<QueuedEvent>::new();
     for queued in events {
         let identity = (queued.correlated.dedup_key, queued.event.regarding.key.clone());
         let index = *indexes.entry(identity).or_insert(merged.len());

@@ -162,8 +162,9 @@ struct PodIp<'a> {
 
 pub(super) fn summarize(json: &[u8]) -> Result<PodSummary, serde_json::Error> {
     let pod: Pod<'_> = serde_json::from_slice(json)?;
-    let (metadata, spec, status) =
-        (pod.metadata.unwrap_or_default(), pod.spec.unwrap_or_default(), pod.status.unwrap_or_default());
+    let metadata = pod.metadata.unwrap_or_default();
+    let spec = pod.spec.unwrap_or_default();
+    let status = pod.status.unwrap_or_default();
     let annotations = metadata.annotations.unwrap_or_default();
     let ready = true_condition(&status, "Ready");
     let disrupted = true_condition(&status, DISRUPTION_TARGET)
@@ -233,7 +234,8 @@ fn network(spec: &Spec<'_>, status: &Status<'_>) -> Option<PodNetwork> {
             number: port.container_port.unwrap_or(0),
         })
     });
-    let (hostname, subdomain) = (text(&spec.hostname), text(&spec.subdomain));
+    let hostname = text(&spec.hostname);
+    let subdomain = text(&spec.subdomain);
     let has_hostname = !hostname.is_empty() && !subdomain.is_empty();
     Some(PodNetwork {
         ips: ips.join(" ").into_boxed_str(),

@@ -72,14 +72,16 @@ proptest! {
         conditions in prop::collection::vec(any::<(bool, bool, bool)>(), 0..4),
     ) {
         let conditions: Vec<Value> = conditions.into_iter().map(|(is_ready, is_true, has_time)| {
-            let (kind, status) = (if is_ready { "Ready" } else { "Initialized" }, if is_true { "True" } else { "False" });
+            let kind = if is_ready { "Ready" } else { "Initialized" };
+            let status = if is_true { "True" } else { "False" };
             json!({"type": kind, "status": status, "lastTransitionTime": has_time.then_some(TIME)})
         }).collect();
         let json = json!({
             "apiVersion": "v1", "kind": "Pod", "metadata": {"deletionTimestamp": deleting.then_some(TIME)},
             "spec": {"containers": [], "nodeName": node}, "status": {"phase": phase, "conditions": conditions},
         });
-        let (pod, typed) = (summary(&json), decoded::<Pod>(json.to_string().as_bytes()).unwrap());
+        let pod = summary(&json);
+        let typed = decoded::<Pod>(json.to_string().as_bytes()).unwrap();
         prop_assert_eq!((pod.ready, pod.ready_since), (pods::is_ready(&typed), pods::ready_since(&typed)));
         prop_assert_eq!((pod.is_active(), pod.is_terminal()), (pods::is_active(&typed), pods::is_terminal(&typed)));
         prop_assert_eq!(pod.bound, pods::node_name(&typed).is_some());

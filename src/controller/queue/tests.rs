@@ -134,7 +134,9 @@ fn resync_keys_get_no_entry_until_they_are_popped() {
 #[test]
 fn a_key_that_is_repeatedly_expensive_takes_a_tenth_of_the_time() {
     let plans_in_two_seconds = |cost: fn(usize) -> u64| {
-        let (mut queue, mut now, mut plans) = (WorkQueue::default(), ms(0), 0);
+        let mut queue = WorkQueue::default();
+        let mut now = ms(0);
+        let mut plans = 0;
         while now < ms(2000) {
             queue.add(key("a"));
             queue.promote(now);
@@ -175,7 +177,9 @@ proptest! {
     #[test]
     fn keys_are_never_lost_or_run_concurrently(steps in prop::collection::vec(step(), 0..200)) {
         let mut queue = WorkQueue::default();
-        let (mut now, mut running, mut pending) = (ms(0), Vec::<WorkKey>::new(), BTreeSet::new());
+        let mut now = ms(0);
+        let mut running = Vec::<WorkKey>::new();
+        let mut pending = BTreeSet::new();
         for step in steps {
             match step {
                 Step::Add(n) => {

@@ -62,7 +62,10 @@ impl Runner {
         let recorder = Arc::new(EventRecorder::new(views.clone(), executor.clone(), clock.clone()));
         let shared_gate = ResyncGate::closed();
         let worker = |controller: Arc<dyn Controller>| {
-            let (views, executor, clock, recorder) = (views.clone(), executor.clone(), clock.clone(), recorder.clone());
+            let views = views.clone();
+            let executor = executor.clone();
+            let clock = clock.clone();
+            let recorder = recorder.clone();
             let plan_executor = PlanExecutor::new(controller.name(), views, executor, clock, recorder, limits.actions);
             let gate = if controller.is_urgent() { ResyncGate::default() } else { shared_gate.clone() };
             Arc::new(Worker::new(controller, plan_executor, gate, limits.plans))
@@ -91,7 +94,9 @@ impl Runner {
             });
         }
         let dispatcher = Arc::new(Dispatcher::new(shared, self.views.clone(), start_revision));
-        let (replayer, gate, delay) = (dispatcher.clone(), self.shared_gate, first_resync_delay(&self.views.view()));
+        let replayer = dispatcher.clone();
+        let gate = self.shared_gate;
+        let delay = first_resync_delay(&self.views.view());
         dispatchers.spawn_boxed(async move {
             panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
         });

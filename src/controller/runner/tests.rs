@@ -27,7 +27,8 @@ impl FakeApi {
     }
 
     fn run(self: &Arc<Self>, controllers: Vec<Arc<dyn Controller>>) -> DropGuard {
-        let (cancel, clock) = (CancellationToken::new(), Arc::new(SystemClock::new()));
+        let cancel = CancellationToken::new();
+        let clock = Arc::new(SystemClock::new());
         let runner = Runner::new(controllers, self.clone(), self.clone(), clock, Limits::default());
         tokio::spawn(runner.run(cancel.clone()));
         cancel.drop_guard()
@@ -117,7 +118,8 @@ async fn changes_bypass_a_blocked_controller_and_only_watched_ones_are_delivered
     let api = FakeApi::new();
     api.put("ConfigMap", "first");
     let (release, blocked) = std::sync::mpsc::channel();
-    let ((slow, _slow_planned), (controller, mut planned)) = (recording(Some(blocked), true), recording(None, false));
+    let (slow, _slow_planned) = recording(Some(blocked), true);
+    let (controller, mut planned) = recording(None, false);
     let _running = api.run(vec![slow, controller]);
     assert_eq!(planned.recv().await.unwrap(), "first");
     api.put("Secret", "foreign");

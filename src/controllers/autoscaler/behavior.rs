@@ -85,8 +85,8 @@ impl ScaleHistory {
         now: Duration,
     ) -> Normalized {
         let rules = spec.behavior.as_ref();
-        let (up, down) =
-            (rules.and_then(|rules| rules.scale_up.as_ref()), rules.and_then(|rules| rules.scale_down.as_ref()));
+        let up = rules.and_then(|rules| rules.scale_up.as_ref());
+        let down = rules.and_then(|rules| rules.scale_down.as_ref());
         let window =
             |rules: Option<&HPAScalingRules>| rules.and_then(|rules| seconds(rules.stabilization_window_seconds));
         let lowest = self.recent_recommendations(window(up).unwrap_or_default(), now).fold(desired, i32::min);
@@ -145,7 +145,8 @@ impl ScaleHistory {
             return current;
         }
         let size = |policy: &HPAScalingPolicy| {
-            let (start, value) = (self.replicas_at_period_start(policy.period_seconds, current, now), policy.value);
+            let start = self.replicas_at_period_start(policy.period_seconds, current, now);
+            let value = policy.value;
             match (policy.type_ == "Pods", up) {
                 (true, true) => start.saturating_add(value),
                 (true, false) => start.saturating_sub(value),

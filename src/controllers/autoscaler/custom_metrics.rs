@@ -70,7 +70,8 @@ fn propose_for_object(
     values: Values<'_>,
 ) -> Result<Proposal, String> {
     let ObjectMetricSource { described_object: object, metric, target } = source;
-    let (name, kind) = (&metric.name, &object.kind);
+    let name = &metric.name;
+    let kind = &object.kind;
     let usage = values.and_then(|values| match values[..] {
         [(_, usage)] => Ok(usage),
         _ => Err(format!(
@@ -106,7 +107,8 @@ fn propose_for_external(
     values: Values<'_>,
 ) -> Result<Proposal, String> {
     let ExternalMetricSource { metric, target } = source;
-    let (name, selector) = (&metric.name, format_selector(metric));
+    let name = &metric.name;
+    let selector = format_selector(metric);
     let values = values.map_err(|error| {
         format!("unable to get external metric {}/{name}/{selector}: {error}", inputs.scope.namespace)
     })?;

@@ -70,7 +70,8 @@ pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Result<Pr
                         message,
                     }
                 })?;
-            let (name, container) = (source.name.clone(), source.container.clone());
+            let name = source.name.clone();
+            let container = source.container.clone();
             let current = value_status(&source.name, result);
             let container_resource = Some(ContainerResourceMetricStatus { container, current, name });
             let status = MetricStatus { type_: kind.to_owned(), container_resource, ..MetricStatus::default() };

@@ -59,7 +59,8 @@ pub struct HpaController {
 
 impl HpaController {
     pub fn new(usage: Arc<dyn UsageSource>, adapter_metrics: Arc<AdapterMetrics>) -> Self {
-        let (pods, targets) = (LabelIndex::new(&PODS), TargetIndex::default());
+        let pods = LabelIndex::new(&PODS);
+        let targets = TargetIndex::default();
         Self { pods, targets, usage, adapter_metrics, histories: Mutex::default() }
     }
 }
@@ -133,7 +134,9 @@ impl Controller for HpaController {
         let subject = Subject { object, type_meta: ("autoscaling/v2", "HorizontalPodAutoscaler") };
         let status = hpa.status.clone().unwrap_or_default();
         let plan = Plan { requeue_after: Some(SYNC_INTERVAL), ..Plan::none() };
-        let (usage, adapter_metrics, pending_queries) = (&*self.usage, &*self.adapter_metrics, Vec::new());
+        let usage = &*self.usage;
+        let adapter_metrics = &*self.adapter_metrics;
+        let pending_queries = Vec::new();
         let mut ctx = SyncContext {
             view,
             now,
@@ -179,7 +182,8 @@ fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Actio
     };
     let able = (true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
     ctx.set_condition("AbleToScale", able);
-    let (current, min_replicas) = (target.replicas, spec.min_replicas.unwrap_or(1));
+    let current = target.replicas;
+    let min_replicas = spec.min_replicas.unwrap_or(1);
     history.observe(current, ctx.now.mono);
     ctx.status.current_replicas = Some(current);
     let (desired, reason) = if current == 0 {
@@ -260,8 +264,11 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         ctx.pending_queries = queries;
         return None;
     };
-    let (usage, current, status_replicas) = (ctx.usage, target.replicas, target.status_replicas);
-    let (tolerance, now) = (tolerance(ctx.hpa), ctx.now.time);
+    let usage = ctx.usage;
+    let current = target.replicas;
+    let status_replicas = target.status_replicas;
+    let tolerance = tolerance(ctx.hpa);
+    let now = ctx.now.time;
     let inputs = MetricInputs {
         pods: &pods,
         usage,
@@ -272,7 +279,9 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         tolerance,
         now,
     };
-    let (mut statuses, mut best, mut errors) = (Vec::new(), None::<(i32, String)>, Vec::<MetricError>::new());
+    let mut statuses = Vec::new();
+    let mut best = None::<(i32, String)>;
+    let mut errors = Vec::<MetricError>::new();
     for spec in specs {
         match metrics::propose(&inputs, spec) {
             Ok(Proposal { replicas, metric, status }) => {
@@ -290,7 +299,8 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
     ctx.status.current_metrics = (!statuses.is_empty()).then_some(statuses);
     // A failed metric might have proposed more replicas, so never scale down without it.
     let best = best.filter(|(highest, _)| errors.is_empty() || *highest >= current);
-    let (count, total) = (errors.len(), specs.len());
+    let count = errors.len();
+    let total = specs.len();
     let first = errors.first().map(|first| (first.reason, first.message.clone(), first.summary.clone()));
     for error in errors {
         ctx.warn(error.reason, error.message);
@@ -328,7 +338,8 @@ fn check_selector(
     if controllers.len() < 2 {
         return Ok(());
     }
-    let (selector, controllers) = (target.selector(), controllers.join(" "));
+    let selector = target.selector();
+    let controllers = controllers.join(" ");
     Err(("AmbiguousSelector", format!("pods by selector {selector} are controlled by multiple HPAs: [{controllers}]")))
 }
 

@@ -41,7 +41,8 @@ impl QueryScope<'_> {
         metric: &MetricIdentifier,
     ) -> Result<MetricQuery, String> {
         let version = object.api_version.as_deref().unwrap_or("");
-        let (group, kind) = (version.split_once('/').map_or("", |(group, _)| group), &object.kind);
+        let group = version.split_once('/').map_or("", |(group, _)| group);
+        let kind = &object.kind;
         // The object's name is ignored: an HPA must not read metrics of another namespace.
         if group.is_empty() && kind == "Namespace" {
             return self.custom(&["metrics"], metric, "");

@@ -100,7 +100,9 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
     if request.pods.is_empty() {
         return Err(NO_PODS.to_owned());
     }
-    let (mut measured, mut unready, mut missing) = (PodValues::new(), Vec::new(), Vec::new());
+    let mut measured = PodValues::new();
+    let mut unready = Vec::new();
+    let mut missing = Vec::new();
     for entry in request.pods {
         let (object, pod) = entry;
         if object.meta.deleting || pods::phase(pod) == "Failed" {

@@ -8,7 +8,8 @@ use raftsman_controller::{Action, pods};
 /// Creates and deletes pods on all nodes. Returns true if it planned anything; a rolling update must then wait.
 pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool {
     let before = ctx.plan.all_chains().count();
-    let (surge_enabled, limit) = (update::is_surge_enabled(ctx), pods::burst_limit(&ctx.subject));
+    let surge_enabled = update::is_surge_enabled(ctx);
+    let limit = pods::burst_limit(&ctx.subject);
     for (salt, (node, state)) in nodes.iter().enumerate() {
         if ctx.plan.all_chains().count() - before >= limit {
             // These writes trigger the next plan.
@@ -29,8 +30,10 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
 
 /// Deletes the terminated and excess pods of an eligible node, and creates a missing one.
 fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge_enabled: bool, salt: u64) {
-    let (mut running, mut actions): (Vec<SummarizedPod<'_>>, Vec<Action>) = (Vec::new(), Vec::new());
-    let (mut failures, mut backing_off) = (0, false);
+    let mut running: Vec<SummarizedPod<'_>> = Vec::new();
+    let mut actions: Vec<Action> = Vec::new();
+    let mut failures = 0;
+    let mut backing_off = false;
     for entry in state.pods.iter().filter(|(object, _)| !object.meta.deleting) {
         let (object, pod) = entry;
         if !pod.is_terminal() {

@@ -9,7 +9,12 @@ use std::time::Duration;
 
 /// Updates the status, and requeues for when the next pod becomes available.
 pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
-    let (mut desired, mut scheduled, mut misscheduled, mut ready, mut updated, mut available) = (0, 0, 0, 0, 0, 0);
+    let mut desired = 0;
+    let mut scheduled = 0;
+    let mut misscheduled = 0;
+    let mut ready = 0;
+    let mut updated = 0;
+    let mut available = 0;
     for state in nodes.values().filter(|state| state.exists) {
         let Some((object, pod)) = state.pods.first() else {
             desired += i64::from(state.fit.should_run);

@@ -115,7 +115,8 @@ impl Fixture {
     /// Runs the controller and the nodes until they converge. Returns the peak numbers of unavailable and surge pods.
     fn run(&mut self) -> (usize, usize) {
         let nodes = self.cluster.names(&NODES).len();
-        let (mut max_unavailable, mut max_surge) = (0, 0);
+        let mut max_unavailable = 0;
+        let mut max_surge = 0;
         for _ in 0..50 {
             self.settle();
             let before = self.cluster.view().revision();
@@ -361,7 +362,8 @@ fn nodes_are_matched_without_decoding_them() {
     let mut fixture = Fixture::rolling(&[], 1, 0);
     fixture.edit("spec.template.spec.nodeSelector", json!({"disk": "fast"}));
     let object = fixture.cluster.put(node("a"));
-    let (now, view) = (fixture.cluster.now(), fixture.cluster.view());
+    let now = fixture.cluster.now();
+    let view = fixture.cluster.view();
     let change = view.changes_after(&NODES, 0).unwrap().last().unwrap();
     assert_eq!(DaemonSetController.affected_keys(change, &view), [fixture.key.clone()]);
     assert!(!DaemonSetController.plan(&view, &fixture.key, &now).is_empty());

@@ -53,7 +53,9 @@ fn delete_pods<'a>(ctx: &mut SyncContext<'_>, pods: impl Iterator<Item = Summari
 /// Deletes old pods while at most `max_unavailable` nodes lack an available pod. Replacements are created once they are
 /// gone.
 fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_unavailable: i64) {
-    let (mut unavailable, mut unhealthy, mut healthy) = (0, Vec::new(), Vec::new());
+    let mut unavailable = 0;
+    let mut unhealthy = Vec::new();
+    let mut healthy = Vec::new();
     for state in nodes.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
         match new_and_old_pod(ctx, state) {
             Some((None, Some(old))) if node_pods::is_available(ctx, old.1) => healthy.push(old),
@@ -72,9 +74,12 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
 
 /// Creates at most `max_surge` new pods next to old ones, and deletes old pods whose replacements are available.
 fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired: i64, max_surge: i64) {
-    let (mut surging, mut available) = (0, 0);
-    let (mut to_delete, mut misscheduled, mut unhealthy, mut healthy) =
-        (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+    let mut surging = 0;
+    let mut available = 0;
+    let mut to_delete = Vec::new();
+    let mut misscheduled = Vec::new();
+    let mut unhealthy = Vec::new();
+    let mut healthy = Vec::new();
     for (node, state) in nodes.iter().filter(|(_, state)| state.fit.should_run || !state.pods.is_empty()) {
         let Some((new, old)) = new_and_old_pod(ctx, state) else {
             surging += 1;

@@ -87,7 +87,8 @@ pub(super) fn claim(
     selector: &Selector,
     index: &LabelIndex,
 ) -> (OwnedReplicaSets, Vec<Action>) {
-    let (view, owner) = (ctx.view, ctx.subject.object.clone());
+    let view = ctx.view;
+    let owner = ctx.subject.object.clone();
     let mut claims = Vec::new();
     let mut found: Vec<OwnedReplicaSet> = Vec::new();
     for object in ownership::controlled(view, &owner, &REPLICA_SETS) {
@@ -143,7 +144,8 @@ fn without_hash(template: &PodTemplateSpec) -> PodTemplateSpec {
 /// Scales a ReplicaSet and records an Event; does nothing if its size and annotations are current. Returns true if the
 /// size changes.
 pub(super) fn scale(ctx: &mut SyncContext<'_>, set: &mut OwnedReplicaSet, to: i64) -> bool {
-    let (desired, max) = (ctx.replicas(), limits::max_replicas(ctx.spec));
+    let desired = ctx.replicas();
+    let max = limits::max_replicas(ctx.spec);
     let to = to.clamp(0, i32::MAX.into());
     let annotated =
         set.int_annotation(DESIRED_REPLICAS) == Some(desired) && set.int_annotation(MAX_REPLICAS) == Some(max);

@@ -100,7 +100,8 @@ fn create_replica_set(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, next_re
         return;
     };
     let hash = names::template_hash(&json, collisions.map(i64::from));
-    let (name, namespace) = (ctx.subject.object.key.name(), ctx.subject.object.key.namespace());
+    let name = ctx.subject.object.key.name();
+    let namespace = ctx.subject.object.key.namespace();
     let key = Key::new(&REPLICA_SETS, namespace, &format!("{name}-{hash}"));
     if ctx.view.get(&key).is_some() {
         // Hash collision, or an unrelated object has this name.
@@ -141,7 +142,8 @@ fn build_replica_set(ctx: &SyncContext<'_>, key: &Key, hash: &str, next_revision
     let labels = labels.clone();
     let mut selector = ctx.spec.selector.clone();
     selector.match_labels.get_or_insert_default().insert(replica_sets::HASH_LABEL.to_owned(), hash.to_owned());
-    let (desired, max_replicas) = (ctx.replicas(), limits::max_replicas(ctx.spec));
+    let desired = ctx.replicas();
+    let max_replicas = limits::max_replicas(ctx.spec);
     let mut annotations: BTreeMap<String, String> =
         inherited(ctx, None).into_iter().filter_map(|(key, value)| Some((key, value.as_str()?.to_owned()))).collect();
     annotations.insert(REVISION.to_owned(), next_revision.to_string());

@@ -19,7 +19,8 @@ pub(super) fn replicas(view: &View, object: &Object) -> Option<i64> {
 ///
 /// A controller is missing or has no scale subresource.
 pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64, bool), String> {
-    let (mut scales, mut unmanaged) = (BTreeMap::new(), false);
+    let mut scales = BTreeMap::new();
+    let mut unmanaged = false;
     for pod in pods {
         let Some(reference) = pod.meta.controller() else {
             unmanaged = true;

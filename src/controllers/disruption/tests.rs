@@ -172,7 +172,8 @@ fn an_owner_in_another_namespace_gives_a_budget_no_scale() {
     let foreign = fixture.cluster.put(json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": "r", "namespace": "y"}, "spec": {"replicas": 50},
     }));
-    let (pod, owners) = (fixture.pods()[0].clone(), owner("ReplicaSet", "r", &json!(&*foreign.meta.uid)));
+    let pod = fixture.pods()[0].clone();
+    let owners = owner("ReplicaSet", "r", &json!(&*foreign.meta.uid));
     fixture.cluster.edit(&pod, |pod| set(pod, "metadata.ownerReferences", owners));
     fixture.cluster.settle(&[&DisruptionController::default()]);
     assert_eq!((fixture.counts()[0], fixture.condition().text("reason")), (4, "SyncFailed"));
@@ -190,7 +191,8 @@ fn only_changes_of_the_expected_scale_queue_the_budget() {
         let change = view.changes_after(&key.resource, 0).unwrap().last().unwrap().clone();
         DisruptionController::default().affected_keys(&change, &view).len()
     };
-    let (deployment, replica_set) = (Key::new(&DEPLOYMENTS, "x", "web"), Key::new(&REPLICA_SETS, "x", "web-b"));
+    let deployment = Key::new(&DEPLOYMENTS, "x", "web");
+    let replica_set = Key::new(&REPLICA_SETS, "x", "web-b");
     cluster.edit(&deployment, |web| set(web, "status.replicas", 4));
     assert_eq!(queued(&cluster, &deployment), 0);
     cluster.edit(&deployment, |web| set(web, "spec.replicas", 9));
@@ -231,14 +233,16 @@ proptest! {
             "spec": {"clusterIP": "10.96.0.7", "selector": {"app": "web"}, "ports": [{"port": 80, "protocol": "TCP"}]},
         }));
         let (endpoints, slices) = crate::endpoints::controllers();
-        let (replicas, budgets) = (ReplicasController::replica_sets(), DisruptionController::default());
+        let replicas = ReplicasController::replica_sets();
+        let budgets = DisruptionController::default();
         let controllers: [&dyn Controller; 4] = [&replicas, &budgets, &endpoints, &slices];
         for (operation, number) in steps {
             cluster.settle(&controllers);
             let before = cluster.view();
             let live: Vec<_> = before.list(&PODS, None).filter(|pod| !pods::is_terminated(pod)).collect();
             change_pod(&mut cluster, &live[number % live.len()].key, operation, number);
-            let (view, now) = (cluster.view(), cluster.now());
+            let view = cluster.view();
+            let now = cluster.now();
             for controller in controllers {
                 let changes = view.changes_after(&PODS, before.revision()).unwrap();
                 let queued: Vec<Key> = changes.flat_map(|change| controller.affected_keys(change, &view)).collect();

@@ -121,7 +121,8 @@ impl Controller for EndpointsController {
                     body["subsets"] = subsets;
                 }
                 if body != json!({}) {
-                    let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
+                    let uid = object.meta.uid.clone();
+                    let revision = Some(object.revision);
                     plan.push(Action::Patch { key: endpoints_key, uid, revision, patch: body, subresource: None });
                 }
             }

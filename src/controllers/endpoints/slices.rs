@@ -110,7 +110,8 @@ impl Controller for EndpointSliceController {
                 salt += 1;
                 let mut slice = EndpointSlice { address_type: family.clone(), ..EndpointSlice::default() };
                 slice.metadata.labels = Some(labels.clone());
-                (slice.endpoints, slice.ports) = (Some(rest), Some(ports.clone()));
+                slice.endpoints = Some(rest);
+                slice.ports = Some(ports.clone());
                 set_trigger_time(&mut slice, triggered);
                 managed_slices::create(view, now, ("Service", &object), slice, salt)
             });
@@ -140,7 +141,8 @@ fn node_is_deleted(view: &View, member: &Member<'_>) -> bool {
 fn published(slices: &[Slice]) -> impl Iterator<Item = batching::Published<'_>> {
     let endpoints = slices.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
     endpoints.filter_map(|endpoint| {
-        let (address, conditions) = (endpoint.addresses.first()?, endpoint.conditions.as_ref()?);
+        let address = endpoint.addresses.first()?;
+        let conditions = endpoint.conditions.as_ref()?;
         let is_ready = conditions.ready == Some(true);
         (is_ready || conditions.serving == Some(true)).then_some((address.as_str(), is_ready))
     })
@@ -333,7 +335,8 @@ fn reconcile(
             continue;
         }
         let mut desired = (*slice.1).clone();
-        (desired.metadata.labels, desired.endpoints) = (Some(labels.clone()), Some(endpoints));
+        desired.metadata.labels = Some(labels.clone());
+        desired.endpoints = Some(endpoints);
         set_trigger_time(&mut desired, triggered);
         managed_slices::update(&slice, &desired).into_iter().for_each(|change| plan.push(change));
     }

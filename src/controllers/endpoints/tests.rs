@@ -17,7 +17,8 @@ fn service(change: impl FnOnce(&mut Value)) -> Value {
 }
 
 fn pod(number: usize, ready: bool) -> Value {
-    let (a, b) = (number / 250, number % 250);
+    let a = number / 250;
+    let b = number % 250;
     json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": format!("p{number:03}"), "namespace": "x", "labels": {"app": "web"}},
         "spec": {
@@ -216,7 +217,8 @@ fn a_pod_without_an_ip_queues_no_service() {
     cluster.remove(&key);
     cluster.put(pod(1, false));
     cluster.remove(&key);
-    let (view, controller) = (cluster.view(), controllers().1);
+    let view = cluster.view();
+    let controller = controllers().1;
     let changes = view.changes_after(&PODS, 0).unwrap();
     let queued: Vec<usize> = changes.map(|change| controller.affected_keys(change, &view).len()).collect();
     assert_eq!(queued, [0, 0, 1, 1]);
@@ -235,12 +237,14 @@ fn only_additions_during_a_scale_up_are_batched() {
         cluster.put(pod(number, ready));
         let mut now = cluster.now();
         now.since_last_write = Some(Duration::from_millis(100));
-        let (view, (endpoints, slices)) = (cluster.view(), controllers());
+        let view = cluster.view();
+        let (endpoints, slices) = controllers();
         let plans = [endpoints.plan(&view, &key, &now), slices.plan(&view, &key, &now)];
         settle(&mut cluster);
         plans.map(|plan| (plan.actions().count(), plan.requeue_after))
     };
-    let (written, deferred) = ([(1, None); 2], [(0, Some(Duration::from_millis(400))); 2]);
+    let written = [(1, None); 2];
+    let deferred = [(0, Some(Duration::from_millis(400))); 2];
     assert_eq!(set_ready(1, true), written, "the first ready endpoint");
     assert_eq!(set_ready(2, true), deferred);
     assert_eq!(set_ready(3, true), written, "the last one");
@@ -340,7 +344,8 @@ fn hints(cluster: &Cluster) -> Vec<String> {
         .iter()
         .flat_map(|slice| slice.list("endpoints").to_vec())
         .map(|item| {
-            let (zones, nodes) = (names(&item, "hints.forZones"), names(&item, "hints.forNodes"));
+            let zones = names(&item, "hints.forZones");
+            let nodes = names(&item, "hints.forNodes");
             format!("{} {zones}/{nodes}", item["addresses"][0].as_str().unwrap())
         })
         .collect();
@@ -394,7 +399,8 @@ fn pods_of_a_service_are_found_through_the_index() {
     let key = cluster.put(service(|_| {})).key.clone();
     cluster.put(pod(1, true));
     // Each controller gets an index of its own, so that both are checked.
-    let (endpoints, slices) = (controllers().0, controllers().1);
+    let endpoints = controllers().0;
+    let slices = controllers().1;
     for _ in 0..3 {
         cluster.step(&endpoints, &key);
         cluster.step(&slices, &key);

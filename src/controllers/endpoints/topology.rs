@@ -171,9 +171,11 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
         }
     }
     let assigned = count_by_zone(&own);
-    let (mut surplus, mut deficit) = (BTreeMap::new(), BTreeMap::new());
+    let mut surplus = BTreeMap::new();
+    let mut deficit = BTreeMap::new();
     for (zone, share) in shares {
-        let (zone, assigned) = (zone.as_str(), assigned.get(zone.as_str()).copied().unwrap_or_default());
+        let assigned = assigned.get(zone.as_str()).copied().unwrap_or_default();
+        let zone = zone.as_str();
         let desired = (share * total).max(minimum.get(zone).copied().unwrap_or_default());
         if assigned > desired {
             surplus.insert(zone, assigned - desired);
@@ -242,7 +244,8 @@ mod tests {
 
     #[test]
     fn hints_stay_while_every_zone_has_enough() {
-        let (half, zones) = (shares(&[("a", 0.5), ("b", 0.5)]), [Some("a"); 4]);
+        let half = shares(&[("a", 0.5), ("b", 0.5)]);
+        let zones = [Some("a"); 4];
         let before = [Some("a"), Some("b"), Some("a"), Some("b")];
         assert_eq!(allocate(&half, &zones, &before).unwrap().concat(), "abab");
         let before = [Some("a"), Some("a"), Some("a"), Some("b")];

@@ -114,7 +114,8 @@ fn without_owners(object: &Object, gone: impl Fn(&str) -> bool) -> Action {
 }
 
 fn delete(object: &Object, propagation: Propagation) -> Action {
-    let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+    let key = object.key.clone();
+    let uid = object.meta.uid.clone();
     // Require the revision at which the owners were checked: the object may have gained an owner since.
     Action::Delete { key, uid, revision: Some(object.revision), grace: None, propagation: Some(propagation) }
 }
@@ -157,7 +158,9 @@ fn collect_dependent(view: &View, object: &Object) -> Plan {
         plan.push(invalid_owner_event(object, owner));
         return plan;
     }
-    let (mut solid, mut waiting, mut lost) = (0, 0, Vec::new());
+    let mut solid = 0;
+    let mut waiting = 0;
+    let mut lost = Vec::new();
     for owner in &owners {
         match classify(view, object, owner) {
             OwnerState::Solid => {

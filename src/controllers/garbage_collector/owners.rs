@@ -25,7 +25,8 @@ pub(super) fn is_deleting_dependents(object: &Object) -> bool {
 /// Whether all owners exist, are valid and are not being deleted, judging by metadata alone. If so, there is nothing to
 /// collect until one of them changes.
 pub(super) fn has_only_live_owners(view: &View, dependent: &Object) -> bool {
-    let (owners, namespace) = (&dependent.meta.owners, dependent.key.namespace());
+    let owners = &dependent.meta.owners;
+    let namespace = dependent.key.namespace();
     let is_live = |owner: &Arc<Object>| !owner.meta.deleting && can_own(owner, namespace);
     // The references of a cluster-scoped object are also checked by kind, which only its JSON has.
     owners.iter().all(|owner| !namespace.is_empty() && view.by_uid(&owner.uid).is_some_and(is_live))

@@ -118,7 +118,8 @@ fn untrack(object: &Object, pod: &Pod, mut metadata: Value) -> Action {
 
 /// The Job's pods, and the adoptions and releases to execute. Adoption adds the tracking finalizer; release removes it.
 pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<JobPod>, Vec<Action>) {
-    let (mut members, mut changes) = (Vec::new(), Vec::new());
+    let mut members = Vec::new();
+    let mut changes = Vec::new();
     let uid = ctx.subject.uid();
     for object in ownership::controlled(ctx.view, &ctx.subject.object, &PODS) {
         if selector::matches(selector, object) || ctx.subject.is_deleting() {

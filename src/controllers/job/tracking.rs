@@ -89,11 +89,13 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
     let (listed_succeeded, listed_failed) = uncounted(&ctx.status);
     let tracked: BTreeSet<&str> = summary.members.iter().filter(|member| member.tracked).map(JobPod::uid).collect();
     let settled = |listed: &BTreeSet<String>| listed.iter().filter(|uid| !tracked.contains(uid.as_str())).count();
-    let (newly_succeeded, newly_failed) = (settled(&listed_succeeded), settled(&listed_failed));
+    let newly_succeeded = settled(&listed_succeeded);
+    let newly_failed = settled(&listed_failed);
     let kept = |listed: &BTreeSet<String>| -> Vec<String> {
         listed.iter().filter(|uid| tracked.contains(uid.as_str())).cloned().collect()
     };
-    let (mut uncounted_succeeded, mut uncounted_failed) = (kept(&listed_succeeded), kept(&listed_failed));
+    let mut uncounted_succeeded = kept(&listed_succeeded);
+    let mut uncounted_failed = kept(&listed_failed);
     let counted =
         IndexSet::parse_lenient(ctx.status.completed_indexes.as_deref().unwrap_or(""), ctx.completions().unwrap_or(0));
     let pending = pending_replacements(ctx, summary);
@@ -106,7 +108,8 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
         if uncounted_succeeded.len() + uncounted_failed.len() + new_completed.len() >= MAX_UNCOUNTED_PODS {
             break;
         }
-        let (uid, deleting) = (member.uid(), ctx.subject.is_deleting());
+        let uid = member.uid();
+        let deleting = ctx.subject.is_deleting();
         if listed_succeeded.contains(uid) || listed_failed.contains(uid) {
             to_untrack.push(member);
         } else if member.has_succeeded() {

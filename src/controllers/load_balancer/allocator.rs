@@ -70,7 +70,8 @@ impl Allocator<'_> {
             .map_or_else(|| vec![true], |all| all.iter().map(|family| family != "IPv6").collect());
         let both_needed = spec.and_then(|spec| spec.ip_family_policy.as_deref()) != Some("PreferDualStack");
         let current_ips: Vec<IpAddr> = current_ips.iter().filter_map(|ip| ip.parse().ok()).collect();
-        let (mut assigned, mut reasons) = (Vec::new(), Vec::new());
+        let mut assigned = Vec::new();
+        let mut reasons = Vec::new();
         let request = match IpRequest::from_service(service) {
             Ok(request) => request,
             Err(error) => return Allocation { assigned: self.retained(service, &current_ips), missing: Some(error) },

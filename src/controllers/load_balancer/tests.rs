@@ -93,7 +93,8 @@ fn node_addresses_are_used_only_where_they_take_nothing_away() {
 
 #[test]
 fn each_service_has_its_own_address_and_keeps_it() {
-    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1-192.0.2.3"]"#));
+    let mut cluster = Cluster::default();
+    let pool = controller(r#"["192.0.2.1-192.0.2.3"]"#);
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"},
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}));
     let keys = ["a", "b", "c"].map(|name| service(&mut cluster, name, json!({}), json!({})));
@@ -141,7 +142,8 @@ fn requested_ips_and_pools_are_honoured_or_rejected() {
 
 #[test]
 fn dual_stack_service_gets_an_ip_per_family() {
-    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1", "fd00::1"]"#));
+    let mut cluster = Cluster::default();
+    let pool = controller(r#"["192.0.2.1", "fd00::1"]"#);
     let both = json!({"ipFamilies": ["IPv6", "IPv4"], "ipFamilyPolicy": "PreferDualStack"});
     let key = service(&mut cluster, "a", json!({}), both.clone());
     assert_eq!(step(&mut cluster, &pool, &key).0, ["fd00::1", "192.0.2.1"]);
@@ -153,7 +155,8 @@ fn dual_stack_service_gets_an_ip_per_family() {
 
 #[test]
 fn missing_pools_are_reported_and_other_classes_are_ignored() {
-    let (mut cluster, none) = (Cluster::default(), controller("[]"));
+    let mut cluster = Cluster::default();
+    let none = controller("[]");
     let key = service(&mut cluster, "a", json!({}), json!({}));
     let (ips, plan_text) = step(&mut cluster, &none, &key);
     assert!(
@@ -176,7 +179,8 @@ fn port(protocol: &str, port: u16) -> Value {
 
 #[test]
 fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
-    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1"]"#));
+    let mut cluster = Cluster::default();
+    let pool = controller(r#"["192.0.2.1"]"#);
     let tcp = service(&mut cluster, "tcp", sharing("dns"), port("TCP", 53));
     let udp = service(&mut cluster, "udp", json!({ "metallb.io/allow-shared-ip": "dns" }), port("UDP", 53));
     let waiting = service(&mut cluster, "waiting", json!({}), json!({}));
@@ -202,7 +206,8 @@ fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
 
 #[test]
 fn an_address_is_shared_only_by_consent_and_without_conflicts() {
-    let (mut cluster, pool) = (Cluster::default(), controller(r#"["192.0.2.1"]"#));
+    let mut cluster = Cluster::default();
+    let pool = controller(r#"["192.0.2.1"]"#);
     let tcp = service(&mut cluster, "tcp", sharing("dns"), port("TCP", 53));
     let udp = service(&mut cluster, "udp", sharing("dns"), port("UDP", 53));
     for key in [&tcp, &udp] {
@@ -217,7 +222,8 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
         ("x", sharing("dns"), port("UDP", 53), "x/udp, and both Services use UDP port 53"),
         ("x", sharing("dns"), local, "externalTrafficPolicy"),
     ] {
-        (spec["type"], spec["loadBalancerIP"]) = (json!("LoadBalancer"), json!("192.0.2.1"));
+        spec["type"] = json!("LoadBalancer");
+        spec["loadBalancerIP"] = json!("192.0.2.1");
         let metadata = json!({ "name": "new", "namespace": namespace, "annotations": annotations });
         let key = cluster
             .put(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }))

@@ -50,7 +50,8 @@ impl ZoneNode {
         // the first lost node is not mistaken for the only one.
         let threshold = lifecycle.grace_period() / 2;
         if NodeSummary::of(object).is_settled {
-            let (object, healthy) = (object.clone(), left > threshold);
+            let object = object.clone();
+            let healthy = left > threshold;
             return Some(Self {
                 object,
                 is_ready: true,

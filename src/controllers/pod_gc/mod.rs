@@ -246,7 +246,8 @@ impl PodGc {
 }
 
 fn delete(pod: &Object, revision: Option<u64>) -> Action {
-    let (key, uid) = (pod.key.clone(), pod.meta.uid.clone());
+    let key = pod.key.clone();
+    let uid = pod.meta.uid.clone();
     Action::Delete { key, uid, revision, grace: Some(0), propagation: None }
 }
 

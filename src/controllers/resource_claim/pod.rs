@@ -19,7 +19,8 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
     }
     let old_statuses =
         pod.status.as_ref().and_then(|status| status.resource_claim_statuses.clone()).unwrap_or_default();
-    let (mut statuses, mut chain) = (old_statuses.clone(), Vec::new());
+    let mut statuses = old_statuses.clone();
+    let mut chain = Vec::new();
     for (salt, (entry, source)) in (0..).zip(devices::pod_claims(&pod)) {
         let claim = source.claim().and_then(|name| view.get(&Key::new(&DEVICE_CLAIMS, key.namespace(), name)));
         let is_own =
@@ -87,14 +88,17 @@ fn create_claim(
     let (_, found) = found.ok_or_else(|| {
         format!("resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found")
     })?;
-    let (template_meta, prefix) = (found.spec.metadata.clone().unwrap_or_default(), prefix(pod.key.name(), entry));
+    let template_meta = found.spec.metadata.clone().unwrap_or_default();
+    let prefix = prefix(pod.key.name(), entry);
     let key = Key::new(&DEVICE_CLAIMS, namespace, &generate(&prefix));
     let owner = objects::controller_reference("v1", "Pod", pod.key.name(), &pod.meta.uid);
     let mut claim = ResourceClaim { spec: found.spec.spec.clone(), ..ResourceClaim::default() };
     let metadata = &mut claim.metadata;
-    (metadata.name, metadata.generate_name) = (Some(key.name().to_owned()), Some(prefix));
-    (metadata.namespace, metadata.labels, metadata.annotations) =
-        (Some(namespace.to_owned()), template_meta.labels, template_meta.annotations);
+    metadata.name = Some(key.name().to_owned());
+    metadata.generate_name = Some(prefix);
+    metadata.namespace = Some(namespace.to_owned());
+    metadata.labels = template_meta.labels;
+    metadata.annotations = template_meta.annotations;
     metadata.annotations.get_or_insert_default().insert(POD_CLAIM_NAME_ANNOTATION.to_owned(), entry.to_owned());
     metadata.owner_references = Some(vec![OwnerReference { block_owner_deletion: None, ..owner }]);
     Ok(Action::Create { key, object: serde_json::to_value(&claim).map_err(|error| error.to_string())? })

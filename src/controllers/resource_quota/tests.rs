@@ -30,7 +30,8 @@ fn settle(cluster: &mut Cluster, quotas: &ResourceQuotaController, key: &Key) ->
 
 #[test]
 fn status_tracks_usage() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
+    let mut cluster = Cluster::default();
+    let quotas = ResourceQuotaController::default();
     let a = cluster.put(pod("a", "1")).key.clone();
     let b = cluster.put(pod("b", "500m")).key.clone();
     cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "other"}}));
@@ -56,7 +57,8 @@ fn status_tracks_usage() {
 
 #[test]
 fn pod_past_its_deletion_grace_period_no_longer_counts() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
+    let mut cluster = Cluster::default();
+    let quotas = ResourceQuotaController::default();
     let key = cluster.put(quota("q", json!({"pods": "1"}))).key.clone();
     let lost = cluster.put(pod("lost", "1")).key.clone();
     let mut object = cluster.json(&lost);
@@ -73,7 +75,8 @@ fn pod_past_its_deletion_grace_period_no_longer_counts() {
 
 #[test]
 fn saturated_sums_are_recounted() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
+    let mut cluster = Cluster::default();
+    let quotas = ResourceQuotaController::default();
     let key = cluster.put(quota("q", json!({"cpu": "1"}))).key.clone();
     settle(&mut cluster, &quotas, &key);
     let max = i64::MAX.to_string();
@@ -86,7 +89,8 @@ fn saturated_sums_are_recounted() {
 
 #[test]
 fn only_changes_that_affect_usage_queue_quotas() {
-    let (mut cluster, quotas) = (Cluster::default(), ResourceQuotaController::default());
+    let mut cluster = Cluster::default();
+    let quotas = ResourceQuotaController::default();
     let affected = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.revision() - 1;

@@ -27,7 +27,8 @@ struct ExpiringUsage {
 impl QuotaUsage {
     /// Counts all tracked objects of a namespace.
     pub fn from_view(view: &View, namespace: &str, rules: &Rules) -> Self {
-        let (permanent, expiring) = (rules.zero_usage(), BTreeMap::new());
+        let permanent = rules.zero_usage();
+        let expiring = BTreeMap::new();
         let mut usage = Self { rules: rules.clone(), permanent, expiring, saturated: false };
         for (resource, _) in view.tables() {
             let evaluator = Evaluator::for_resource(resource.group(), resource.plural());

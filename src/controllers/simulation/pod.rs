@@ -83,7 +83,8 @@ fn container_statuses(pod: &Pod, state: &Value, ready: bool) -> Vec<Value> {
 /// Advances a pod's status. Without `starts_pods`, only deletions are completed.
 pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut Plan) {
     if pods::is_deleting(pod) {
-        let (key, uid) = (object.key.clone(), object.meta.uid.clone());
+        let key = object.key.clone();
+        let uid = object.meta.uid.clone();
         return plan.push(Action::Delete { key, uid, revision: None, grace: Some(0), propagation: None });
     }
     if pods::is_terminal(pod) || !starts_pods {

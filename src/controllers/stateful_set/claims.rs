@@ -57,7 +57,8 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
         let Ok(object) = serde_json::to_value(&claim) else {
             continue;
         };
-        let (claim, pod) = (key.name().to_owned(), identity::pod_name(ctx, ordinal));
+        let claim = key.name().to_owned();
+        let pod = identity::pod_name(ctx, ordinal);
         let message = format!("create Claim {claim} Pod {pod} in StatefulSet {} success", ctx.subject.name());
         actions.push(Action::Create { key, object });
         actions.push(ctx.subject.event(true, "SuccessfulCreate", message));
@@ -67,7 +68,8 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
 
 /// Brings the owners of a pod's claims in line with the retention policy.
 pub(super) fn update_owners(ctx: &SyncContext<'_>, ordinal: i64, pod: &Object) -> Vec<Action> {
-    let (set, name) = (&ctx.subject.object.meta.uid, pod.key.name());
+    let set = &ctx.subject.object.meta.uid;
+    let name = pod.key.name();
     let is_stale = |owner: &OwnerReference| {
         is_stale_owner(owner, "Pod", name, &pod.meta.uid)
             || is_stale_owner(owner, "StatefulSet", ctx.subject.name(), set)

@@ -89,7 +89,8 @@ impl Controller for StatefulSetController {
             keys = ownership::affected_owners(change, view, &STATEFUL_SETS, selects);
             if change.deleted && *resource == *PODS {
                 // A StatefulSet may be waiting for the name of a pod that it does not own.
-                let (name, namespace) = (change.key().name(), change.key().namespace());
+                let name = change.key().name();
+                let namespace = change.key().namespace();
                 let parent = identity::split(name).map(|(parent, _)| Key::new(&STATEFUL_SETS, namespace, parent));
                 keys.extend(parent.filter(|parent| view.get(parent).is_some()));
             }

@@ -8,7 +8,8 @@ use raftsman_controller::{Action, patch};
 
 /// Updates the status. Once all pods are updated and ready, the update revision becomes the current one.
 pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members: impl Iterator<Item = &'a Member>) {
-    let (current, update) = (revisions.current().name(), revisions.update().name());
+    let current = revisions.current().name();
+    let update = revisions.update().name();
     let old = ctx.set.status.clone().unwrap_or_default();
     let mut status = StatefulSetStatus {
         observed_generation: ctx.set.metadata.generation,
@@ -18,7 +19,10 @@ pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members
         conditions: old.conditions,
         ..StatefulSetStatus::default()
     };
-    let (mut ready, mut available, mut current_replicas, mut updated_replicas) = (0, 0, 0, 0);
+    let mut ready = 0;
+    let mut available = 0;
+    let mut current_replicas = 0;
+    let mut updated_replicas = 0;
     for member in members {
         status.replicas += 1;
         ready += i32::from(member.is_ready());

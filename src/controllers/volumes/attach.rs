@@ -121,7 +121,8 @@ fn mount_state(view: &View, node: &str, unique_name: &str, now: &Now) -> MountSt
 /// handle is recovered from the node's `volumesInUse`, through the attachment's name.
 fn mount_state_without_volume(view: &View, object: &Object, now: &Now) -> MountState {
     let Some(attachment) = objects::decode::<VolumeAttachment>(object) else { return MountState::Released };
-    let (driver, node_name) = (&attachment.spec.attacher, &attachment.spec.node_name);
+    let driver = &attachment.spec.attacher;
+    let node_name = &attachment.spec.node_name;
     let Some((_, node)) = objects::get::<Node>(view, &Key::new(&NODES, "", node_name)) else {
         return MountState::Released;
     };
@@ -169,7 +170,8 @@ fn volumes_of(view: &View, pod: &Object) -> Vec<WorkKey> {
 fn has_unmounted(change: &Change) -> bool {
     let before = change.previous.as_ref().and_then(|before| objects::decode::<Node>(before));
     let (Some(before), Some(after)) = (before, objects::decode::<Node>(&change.object)) else { return false };
-    let (before, after) = (VolumeFencingReport::of(&before), VolumeFencingReport::of(&after));
+    let before = VolumeFencingReport::of(&before);
+    let after = VolumeFencingReport::of(&after);
     before.may_be_shut_down().any(|name| after.may_be_shut_down().all(|other| other != name))
 }
 
@@ -190,7 +192,8 @@ impl AttachDetachController {
         waiting: &BTreeMap<String, Vec<Arc<Object>>>,
         now: &Now,
     ) {
-        let (node, driver) = (attachment.spec.node_name.as_str(), attachment.spec.attacher.as_str());
+        let node = attachment.spec.node_name.as_str();
+        let driver = attachment.spec.attacher.as_str();
         let heartbeats = self.heartbeats.as_ref();
         match fenced_detach::decide(view, (node, driver, unique_name), heartbeats, self.fencing_deadline, now) {
             FencedDetach::Now => plan.push(Action::delete_if_unchanged(object)),

@@ -49,7 +49,8 @@ pub(super) fn decide(
         return FencedDetach::NotFenced("the node's report predates the restore of the cluster".to_owned());
     }
     // Read after the View, so that the report in the View is no newer than the lease.
-    let (last_seen, confirmed) = (heartbeats.last_seen(node_name), heartbeats.silence_confirmed(node_name));
+    let last_seen = heartbeats.last_seen(node_name);
+    let confirmed = heartbeats.silence_confirmed(node_name);
     match fencing::node_lease(&node, last_seen, confirmed, min_deadline).decision(now) {
         ReleaseDecision::Now => FencedDetach::Now,
         ReleaseDecision::After(left) => FencedDetach::After(left),

@@ -57,7 +57,8 @@ impl Controller for OrphanedPodController {
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((object, node)) = objects::get::<Node>(view, key) else { return plan };
-        let (orphans, ordered) = (Orphans::from_node(&node), ordered_removals(&node));
+        let orphans = Orphans::from_node(&node);
+        let ordered = ordered_removals(&node);
         let is_due = |pod: &OrphanedPod| !ordered.contains(pod.uid.as_str()) && namespace_was_deleted(view, pod);
         if orphans.pods.iter().any(is_due) {
             let annotations = json!({ REMOVE_PODS_ANNOTATION: orphans.removal_order(&ordered, is_due) });

@@ -28,7 +28,8 @@ pub(super) fn is_directory(volume: &PersistentVolume) -> bool {
 /// The claim's request, if it exceeds its directory's recorded capacity. A directory is limited only by the disk.
 pub(super) fn expanded_capacity(claim: &PersistentVolumeClaim, volume: &PersistentVolume) -> Option<String> {
     let requests = claim.spec.as_ref()?.resources.as_ref()?.requests.as_ref();
-    let (requested, capacity) = (requests?.get("storage")?, volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?);
+    let requested = requests?.get("storage")?;
+    let capacity = volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?;
     let is_larger = requested.0.parse::<Quantity>().ok()? > capacity.0.parse().ok()?;
     (is_larger && is_directory(volume)).then(|| requested.0.clone())
 }

@@ -90,7 +90,8 @@ impl<'a> Executor<'a> {
     }
 
     async fn copy_manifests(&self, change: &ManifestChange) -> Result<()> {
-        let (master, script) = (&change.master, scripts::copy_manifests(self.session.input, change));
+        let master = &change.master;
+        let script = scripts::copy_manifests(self.session.input, change);
         self.session.remote(master)?.run(&script).await.with_context(|| format!("{master}: manifests"))?;
         self.report(master, "manifests updated");
         Ok(())
@@ -98,7 +99,8 @@ impl<'a> Executor<'a> {
 
     /// A new host's certificate is dated after `revoked_until` (Unix milliseconds).
     async fn apply(&self, change: &HostChange, revoked_until: i64) -> Result<()> {
-        let (name, file) = (change.name(), &self.session.input.file);
+        let name = change.name();
+        let file = &self.session.input.file;
         let mut keys = if change.is_new || change.gains_node_role {
             self.admin.authority.host_files(&HostProfile::for_host(file, self.entry(name)?), revoked_until)?
         } else {

@@ -12,9 +12,11 @@ use std::collections::BTreeMap;
 pub async fn try_drain(api: &Cluster, node: &str) -> anyhow::Result<()> {
     patch_node(api, node, &json!({ "spec": { "unschedulable": true } })).await?;
     let pods = pods_on(api, node).await?;
-    let (mut terminating, mut refused) = (Vec::new(), Vec::new());
+    let mut terminating = Vec::new();
+    let mut refused = Vec::new();
     for pod in pods.iter().filter(|pod| must_be_evicted(pod)) {
-        let (namespace, name) = (text(pod, "namespace"), text(pod, "name"));
+        let namespace = text(pod, "namespace");
+        let name = text(pod, "name");
         terminating.push(format!("{namespace}/{name}"));
         if !pod["metadata"]["deletionTimestamp"].is_null() {
             continue;
@@ -44,7 +46,9 @@ pub async fn check_budgets(api: &Cluster, nodes: &[&str]) -> anyhow::Result<()> 
     for node in nodes {
         let pods = pods_on(api, node).await?;
         if let Some(budget) = used_up.iter().find(|budget| pods.iter().any(|pod| covers(budget, pod))) {
-            let (namespace, name, status) = (text(budget, "namespace"), text(budget, "name"), &budget["status"]);
+            let namespace = text(budget, "namespace");
+            let name = text(budget, "name");
+            let status = &budget["status"];
             bail!(
                 "PodDisruptionBudget {namespace}/{name} has pods on {node} and is used up: {} of {} pods are healthy",
                 status["currentHealthy"],

@@ -62,7 +62,8 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
 
 /// Writes before it deletes, so that an object that moves to another file is never missing and pruned.
 pub fn copy_manifests(input: &Input, change: &ManifestChange) -> Script {
-    let (dir, mut script) = (input.file.manifests_dir(), Script::default());
+    let dir = input.file.manifests_dir();
+    let mut script = Script::default();
     for (path, content) in input.manifests.iter().filter(|(path, _)| change.write.contains(path)) {
         script.put(&dir.join(path), 0o600, content);
     }
@@ -78,7 +79,8 @@ pub fn stop_service() -> Script {
 
 /// Resets the host with the binary at `binary`, then removes what deployments installed.
 pub fn reset(file: &ClusterFile, binary: &str) -> Script {
-    let (config_dir, mut script) = (&file.config_dir, Script::default());
+    let config_dir = &file.config_dir;
+    let mut script = Script::default();
     script
         .set("reset", binary)
         .set_path("config", &config_dir.join(paths::CONFIG))

@@ -27,11 +27,13 @@ impl<'a> Wait<'a> {
 
     /// Pauses after an attempt that failed for `reason`, or returns that reason once the time is up.
     pub async fn retry(&mut self, reason: anyhow::Error) -> anyhow::Result<()> {
-        let (reason, elapsed) = (without_cli_advice(reason), self.started.elapsed());
+        let reason = without_cli_advice(reason);
+        let elapsed = self.started.elapsed();
         if elapsed > self.timeout {
             return Err(reason.context(format!("timed out after {} s", self.timeout.as_secs())));
         }
-        let (text, (reported_at, reported)) = (format_error(&reason), &self.last_report);
+        let text = format_error(&reason);
+        let (reported_at, reported) = &self.last_report;
         if text != *reported && reported_at.elapsed() > REPORT_INTERVAL {
             self.progress.report(self.subject, &format!("waiting: {text}"));
             self.last_report = (Instant::now(), text);

@@ -43,7 +43,8 @@ impl Binary {
             Some([0xb7, 0]) => "aarch64",
             _ => bail!("built for neither x86_64 nor aarch64"),
         };
-        let (sha256, size) = (super::sha256(&content), content.len() as u64);
+        let sha256 = super::sha256(&content);
+        let size = content.len() as u64;
         Ok(Self { path: path.to_owned(), architecture, sha256, size, is_explicit })
     }
 }

@@ -90,7 +90,8 @@ impl HostCheck<'_> {
     }
 
     fn network(&mut self) {
-        let (host, facts) = (self.host, self.facts);
+        let host = self.host;
+        let facts = self.facts;
         for address in std::iter::once(host.address).chain(host.second_address) {
             if !facts.addresses.contains(&address) {
                 let own = facts.addresses.iter().filter(|own| !own.is_loopback());
@@ -103,7 +104,8 @@ impl HostCheck<'_> {
     }
 
     fn disk_and_binary(&mut self) {
-        let (input, facts) = (self.input, self.facts);
+        let input = self.input;
+        let facts = self.facts;
         if facts.config.is_none() && facts.data_free < MIN_DATA_FREE {
             let cause = format!("{} has {} MiB free", input.file.data_dir.display(), facts.data_free >> 20);
             self.fail(cause, format!("Free {} MiB, or choose another dataDir.", MIN_DATA_FREE >> 20));
@@ -153,7 +155,8 @@ impl HostCheck<'_> {
     }
 
     fn unconfigured(&mut self, known_cas: &[&String]) {
-        let (file, facts) = (&self.input.file, self.facts);
+        let file = &self.input.file;
+        let facts = self.facts;
         if let Some(entry) = &facts.foreign_data {
             let cause = format!("dataDir also holds {entry}, which other users could no longer reach");
             self.fail(cause, format!("Choose a directory of its own, such as {}/raftsman.", file.data_dir.display()));

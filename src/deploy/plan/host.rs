@@ -15,7 +15,8 @@ use x509_parser::extensions::GeneralName;
 impl Planner<'_> {
     /// The difference between a host and the file. `masters` replaces its list of masters, if it is known.
     pub(super) fn host_change(&mut self, host: &HostEntry, masters: Option<&[MasterAddress]>) -> Option<HostChange> {
-        let (facts, binary) = (self.observed.facts.get(&host.name)?, self.observed.binaries.get(&host.name)?);
+        let facts = self.observed.facts.get(&host.name)?;
+        let binary = self.observed.binaries.get(&host.name)?;
         self.try_host_change(host, facts, binary, masters)
             .map_err(|error| self.fail(&host.name, error.to_string(), "Correct the cluster file."))
             .ok()
@@ -140,7 +141,8 @@ impl Planner<'_> {
     }
 
     fn warn_about_settings(&mut self, host: &HostEntry, facts: &HostFacts, merged: &settings::Merged) {
-        let (name, warnings) = (&host.name, &mut self.plan.warnings);
+        let name = &host.name;
+        let warnings = &mut self.plan.warnings;
         if !merged.kept.is_empty() {
             warnings.push(format!("{name} keeps settings that the cluster file lacks: {}", merged.kept.join(", ")));
         }

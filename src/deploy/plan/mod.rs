@@ -165,7 +165,8 @@ impl<'a> Planner<'a> {
         // These have all that the file asks for. If the last run stopped at one of them, so does this one.
         let (unready_masters, unready_nodes): (Vec<_>, Vec<_>) =
             changes.iter().filter(|change| !is_ready(change)).partition(|change| is_master(change));
-        let (unready_masters, unready_nodes) = (names(unready_masters), names(unready_nodes));
+        let unready_masters = names(unready_masters);
+        let unready_nodes = names(unready_nodes);
         let voters = || view.members.iter().filter(|member| member.voter);
         let has_ready_majority = 2 * voters().filter(|member| member.ready == Some(true)).count() > voters().count();
         let down_masters = take(&mut masters, |change| {
@@ -283,10 +284,12 @@ impl<'a> Planner<'a> {
     }
 
     fn check_membership(&mut self, view: &ClusterView) {
-        let (file, facts) = (&self.input.file, &self.observed.facts);
+        let file = &self.input.file;
+        let facts = &self.observed.facts;
         let masters = master_addresses(&view.members);
         for host in &file.hosts {
-            let (name, is_master) = (&host.name, host.roles.contains(&Role::Master));
+            let name = &host.name;
+            let is_master = host.roles.contains(&Role::Master);
             let member = masters.iter().find(|master| master.name == *name);
             let config = facts.get(name).and_then(|facts| facts.config.as_ref());
             let own_id = config.and_then(|config| config.own_master()).filter(|_| is_master).map(|own| own.id);

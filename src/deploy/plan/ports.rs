@@ -33,7 +33,8 @@ pub(super) fn warnings(
     facts: &HostFacts,
     kubelet: &KubeletConfig,
 ) -> Vec<String> {
-    let (name, mut warnings) = (&host.name, Vec::new());
+    let name = &host.name;
+    let mut warnings = Vec::new();
     if !host.roles.contains(&Role::Node) {
         return warnings;
     }

@@ -60,7 +60,9 @@ pub fn merge(
     deployed: Option<&str>,
 ) -> serde_json::Result<Merged> {
     let deployed: Fields = deployed.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
-    let (wanted, defaults, before) = (wanted(file, host)?, new_host_defaults()?, flatten(current)?);
+    let wanted = wanted(file, host)?;
+    let defaults = new_host_defaults()?;
+    let before = flatten(current)?;
     let mut after = before.clone();
     for (field, value) in deployed.iter().filter(|(field, _)| !wanted.contains_key(*field)) {
         if before.get(field) == Some(value) {
@@ -74,7 +76,8 @@ pub fn merge(
     let mut merged =
         Merged { config, changed: Vec::new(), edited: Vec::new(), kept: Vec::new(), forbidden: Vec::new() };
     for field in before.keys().chain(after.keys()).collect::<BTreeSet<_>>() {
-        let (old, new) = (before.get(field), after.get(field));
+        let old = before.get(field);
+        let new = after.get(field);
         let is_hosts_own = old.is_some() && old != deployed.get(field) && old != defaults.get(field);
         let is_cluster_wide = FIXED_FOR_CLUSTER.contains(&field.as_str());
         // Only masters have this setting, so it comes and goes with the role.

@@ -59,7 +59,8 @@ impl Fixture {
     fn running(hosts: &str, settings: &str) -> Self {
         let mut fixture = Self::empty(hosts);
         fixture.edit(hosts, settings);
-        let (file, mut view) = (fixture.input.file.clone(), ClusterView::default());
+        let file = fixture.input.file.clone();
+        let mut view = ClusterView::default();
         for host in &file.hosts {
             *fixture.facts(&host.name) = HostFacts {
                 config: Some(file.host_config(host, "c-1")),
@@ -107,7 +108,8 @@ impl Fixture {
     fn upgrade(&mut self, hosts: &str) {
         for name in hosts.split(' ') {
             let binary = self.binary(name);
-            (binary.path, binary.sha256) = (paths::STAGED_BINARY.to_owned(), "two".to_owned());
+            binary.path = paths::STAGED_BINARY.to_owned();
+            binary.sha256 = "two".to_owned();
         }
     }
 
@@ -178,10 +180,15 @@ fn matching_cluster_needs_nothing_even_if_the_file_is_reordered() {
 fn every_unsuitable_host_is_reported() {
     let mut fixture = Fixture::empty("m1 m2 m3 n1 n2 n3");
     let m1 = fixture.facts("m1");
-    (m1.kernel, m1.has_systemd, m1.missing_features) = ("5.4.0".to_owned(), false, vec!["veth".to_owned()]);
+    m1.kernel = "5.4.0".to_owned();
+    m1.has_systemd = false;
+    m1.missing_features = vec!["veth".to_owned()];
     let m2 = fixture.facts("m2");
-    (m2.clock_skew, m2.listening_ports, m2.data_free) = (-31, vec![6444, 6445], 5 << 20);
-    (fixture.facts("m3").architecture, fixture.facts("m3").has_data) = ("aarch64".to_owned(), true);
+    m2.clock_skew = -31;
+    m2.listening_ports = vec![6444, 6445];
+    m2.data_free = 5 << 20;
+    fixture.facts("m3").architecture = "aarch64".to_owned();
+    fixture.facts("m3").has_data = true;
     fixture.facts("n1").missing_features = vec!["veth".to_owned()];
     fixture.facts("n1").ca_certificate = Some("other".to_owned());
     fixture.facts("n1").installed = Some(InstalledBinary { version: "raftsman 99.0.0".into(), ..Default::default() });
@@ -292,7 +299,8 @@ fn interrupted_creation_keeps_the_founders_ids() {
     assert_eq!(fixture.lines(), ["wait for a quorum, then plan the rest"], "a formed cluster gets no new founder");
     fixture.observed.facts.values_mut().for_each(|facts| facts.has_formed = false);
     fixture.edit("m3 m1 m2", "");
-    let (plan, m3) = (fixture.try_plan().unwrap(), fixture.change("m3").config);
+    let plan = fixture.try_plan().unwrap();
+    let m3 = fixture.change("m3").config;
     assert!(plan.is_partial && plan.new_cluster.is_none());
     assert_eq!((m3.own_master().unwrap().id, m3.joined), (3, false));
 }
@@ -398,7 +406,8 @@ fn packaged_host_is_adopted_without_a_restart() {
     fixture.binary("m1").path = paths::PACKAGED_BINARY.to_owned();
     fixture.config("m1").kubelet = Default::default();
     fixture.config("m1").pki.dir = "/var/lib/raftsman/pki".into();
-    (fixture.facts("m1").unit, fixture.facts("m1").deployed_settings) = (None, None);
+    fixture.facts("m1").unit = None;
+    fixture.facts("m1").deployed_settings = None;
     assert_eq!(fixture.lines(), ["m1: record as managed", "m1: update without a restart (record its settings)"]);
     assert!(!fixture.change("m1").write_config);
     fixture.upgrade("m1");
@@ -448,7 +457,8 @@ fn half_installed_master_does_not_become_a_node_with_the_ca_key() {
     let mut fixture = Fixture::empty("m1 n1");
     fixture.local.ca_certificate = Some("ca".to_owned());
     for facts in fixture.observed.facts.values_mut() {
-        (facts.ca_certificate, facts.has_ca_key) = (Some("ca".to_owned()), true);
+        facts.ca_certificate = Some("ca".to_owned());
+        facts.has_ca_key = true;
     }
     assert_eq!(fixture.problems(), ["n1: has the CA's key, which only masters may have"]);
 }

@@ -167,7 +167,8 @@ impl Ssh {
 impl Remote for Ssh {
     async fn run(&self, script: &Script) -> Result<String, RemoteError> {
         let mut child = self.root_shell("-s").spawn().map_err(no_client)?;
-        let (stdin, text) = (child.stdin.take(), script.text());
+        let stdin = child.stdin.take();
+        let text = script.text();
         let write = async move {
             if let Some(mut stdin) = stdin {
                 // If the shell has exited, its status tells why.
@@ -192,7 +193,8 @@ impl Remote for Ssh {
     }
 
     async fn lock(&self) -> Result<(), RemoteError> {
-        let (lock, staged) = (paths::LOCK, paths::STAGED_BINARY);
+        let lock = paths::LOCK;
+        let staged = paths::STAGED_BINARY;
         // The short wait covers a run that has just been killed.
         let script = format!(
             "umask 077; exec 9>{lock}; echo; if flock -w 2 9; then echo {READY_MARKER}held; cat >/dev/null; rm -f {staged}; \

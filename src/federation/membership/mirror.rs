@@ -200,7 +200,8 @@ mod tests {
 
     #[test]
     fn withdrawn_report_is_deleted_once_the_hub_has_the_withdrawal() {
-        let (live, withdrawn) = (object(1, false), object(1, true));
+        let live = object(1, false);
+        let withdrawn = object(1, true);
         let plan = |local, hub| plan_cluster_report("east", local, hub);
         assert_eq!(plan(Some(&withdrawn), Some(&live)), [Step::PutHub(withdrawn.clone())]);
         assert_eq!(plan(Some(&withdrawn), Some(&withdrawn)), [Step::DeleteLocal(withdrawn.clone())]);

@@ -230,7 +230,8 @@ mod tests {
 
     #[test]
     fn a_name_belongs_to_one_cluster() {
-        let (pods, services) = ("10.244.0.0/16", "10.96.0.0/16");
+        let pods = "10.244.0.0/16";
+        let services = "10.96.0.0/16";
         assert_eq!(check("east", "e", pods, services), Ok(()));
         assert_eq!(check("east", "w", pods, services), Err(RegistrationError::NameTaken("east".to_owned())));
         assert_eq!(check("west", "e", pods, services), Err(RegistrationError::AlreadyMember("east".to_owned())));

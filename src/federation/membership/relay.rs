@@ -214,7 +214,8 @@ mod tests {
 
     #[test]
     fn objects_that_the_hub_loses_withdraw_nothing() {
-        let (profile, namespace) = (profile_key("east"), namespace_key("raftsman-member-east"));
+        let profile = profile_key("east");
+        let namespace = namespace_key("raftsman-member-east");
         let binding = binding_key("east");
         for lost in [vec![], vec![&profile, &namespace], vec![&profile, &binding], vec![&namespace, &binding]] {
             let mut hub = Cluster::default();

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn deleting_the_profile_deletes_the_account() {
-        let (mut hub, key) = (Cluster::default(), profile_key("east"));
+        let mut hub = Cluster::default();
+        let key = profile_key("east");
         let east = NewCluster { name: "east".to_owned(), ..NewCluster::default() };
         hub.put(registration::profile(&east, &Registration::default()));
         for object in registration::member_objects("east") {

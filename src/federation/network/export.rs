@@ -40,7 +40,8 @@ impl Controller for NetworkExportController {
         // One invalid node must not make the hub reject the whole report.
         let peers = view.list(&NETWORKS, None).filter_map(|peer| ClusterNetwork::from_object(&peer.json()).ok());
         let taken_keys = peers.flat_map(|peer| peer.nodes).map(|node| node.public_key).collect();
-        let (mut validator, mut nodes) = (NodeValidator::new(&cluster.pod_cidrs, taken_keys), Vec::new());
+        let mut validator = NodeValidator::new(&cluster.pod_cidrs, taken_keys);
+        let mut nodes = Vec::new();
         for object in view.list(&NODES, None) {
             let Some(node) = tunnel_node(object) else { continue };
             let added = match nodes.len() {

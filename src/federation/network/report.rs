@@ -113,7 +113,8 @@ impl<'a> NodeValidator<'a> {
         if !(1..=MAX_NODE_NAME_LEN).contains(&candidate.name.len()) || !candidate.name.bytes().all(is_name_byte) {
             return Err(InvalidNetwork::NodeName);
         }
-        let (node, address) = (candidate.name.clone(), candidate.address);
+        let node = candidate.name.clone();
+        let address = candidate.address;
         if !is_routable(address) || self.cluster_cidrs.iter().any(|cidr| cidr.contains(&address)) {
             return Err(InvalidNetwork::Address { node, address });
         }

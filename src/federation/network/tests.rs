@@ -125,7 +125,8 @@ fn report_omits_a_node_with_the_key_of_a_remote_one() {
 
 #[test]
 fn report_lists_valid_nodes_and_warns_about_the_others() {
-    let (mut cluster, report) = (joined("east"), report_key(NETWORK_REPORT));
+    let mut cluster = joined("east");
+    let report = report_key(NETWORK_REPORT);
     cluster.settle(&[&NetworkExportController]);
     assert_eq!(cluster.json(&report)["spec"]["content"], network(&[]), "peers need it before any key exists");
     for object in [node(1, &key(1)), node(2, ""), node(3, &key(1)), node(4, &key(4))] {
@@ -150,7 +151,8 @@ fn only_changes_of_a_nodes_tunnel_update_the_report() {
 
 #[test]
 fn cluster_networks_follow_the_reports_of_other_members() {
-    let (mut cluster, east) = (joined("west"), Key::new(&NETWORKS, "", "east"));
+    let mut cluster = joined("west");
+    let east = Key::new(&NETWORKS, "", "east");
     cluster.put(peer_report("west", &network(&[9]), false));
     for nodes in [&[1, 2][..], &[2][..]] {
         cluster.put(peer_report("east", &network(nodes), false));

@@ -117,7 +117,8 @@ impl Controller for WorkController {
         let mut plan = Plan::none();
         let Some(stored) = view.get(key) else { return plan };
         let Some(work) = Work::parse(stored) else { return plan };
-        let (source, target) = (work.spec.source.key(), work.spec.target_namespace.as_str());
+        let source = work.spec.source.key();
+        let target = work.spec.target_namespace.as_str();
         let object_key =
             Key::new(&source.resource, if source.namespace().is_empty() { "" } else { target }, source.name());
         let existing = view.get(&object_key);

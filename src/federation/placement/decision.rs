@@ -239,7 +239,8 @@ fn keep_unverified(request: &Request, candidates: &[Candidate], shares: &mut [Sh
 
 /// Reserves the replicas of revoked clusters, and those of a deleted template that a member has not deleted yet.
 fn reserve_unconfirmed(view: &View, fleet: &Fleet, key: &Key, request: &mut Request, problems: &mut Vec<String>) {
-    let (name, moved) = (work_name(key), request.ordered_move.map(|(from, _)| from));
+    let name = work_name(key);
+    let moved = request.ordered_move.map(|(from, _)| from);
     let mut reserve = |cluster: &str, replicas: u32, command: &str| {
         if replicas > 0 {
             request.reserved = request.reserved.saturating_add(replicas);

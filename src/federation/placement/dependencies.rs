@@ -18,7 +18,8 @@ pub(super) fn dependents(view: &View, object: &Object) -> Vec<Key> {
     if !DEPENDENCIES.contains(&key.resource.as_str()) || !is_portable(object) {
         return workloads;
     }
-    let (reference, quoted_name) = (format!("{}/{}", key.resource, key.name()), format!("\"{}\"", key.name()));
+    let reference = format!("{}/{}", key.resource, key.name());
+    let quoted_name = format!("\"{}\"", key.name());
     for (resource, _) in WORKLOADS {
         for workload in view.list(&Resource::from(resource), Some(key.namespace())) {
             // The text search avoids decoding most workloads.

@@ -31,7 +31,8 @@ impl<'a> Origins<'a> {
     }
 
     pub fn of(&self, stored: &Object, work: &Work) -> Origin {
-        let (view, spec) = (self.view, &work.spec);
+        let view = self.view;
+        let spec = &work.spec;
         if view.get(self.key).is_some_and(|found| !found.meta.deleting && *found.meta.uid == *spec.template_uid) {
             Origin::Present
         } else if spec.withdrawn {
@@ -48,7 +49,8 @@ impl<'a> Origins<'a> {
 
     /// The garbage collector removes the finalizer at once, so only the history shows it reliably.
     fn find_orphaned(&self) -> Vec<&'a str> {
-        let (view, key) = (self.view, self.key);
+        let view = self.view;
+        let key = self.key;
         let floor = view.table(&key.resource).map_or(0, |table| table.floor());
         let changes = view.changes_after(&key.resource, floor).into_iter().flatten();
         let versions = changes.map(|change| &change.object).filter(|object| object.meta.deleting && object.key == *key);

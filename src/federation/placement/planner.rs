@@ -54,7 +54,9 @@ impl Controller for PlacementController {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        let (fleet, name, origins) = (Fleet::read(view, now), work_name(key), Origins::new(view, key));
+        let fleet = Fleet::read(view, now);
+        let name = work_name(key);
+        let origins = Origins::new(view, key);
         let read = |member: &Member| Existing::read(view, &work_key(&member.name, &name), &origins);
         let works: Vec<Option<Existing<'_>>> = fleet.members.iter().map(read).collect();
         let stored = view.get(key).filter(|object| !object.meta.deleting && !is_being_replaced(&fleet, &works));
@@ -289,7 +291,8 @@ impl Template {
             return None;
         }
         let namespace = policy.as_ref().map_or(key.namespace(), |policy| policy.metadata.namespace.as_str());
-        let (target, json) = (target_namespace(view, namespace)?, json_of(object));
+        let target = target_namespace(view, namespace)?;
+        let json = json_of(object);
         let spec = WorkSpec {
             source: Source::of(key),
             template_uid: object.meta.uid.to_string(),

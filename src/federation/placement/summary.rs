@@ -168,8 +168,10 @@ impl Summary {
     }
 
     fn add(&mut self, view: &View, fleet: &Fleet, policy: &Policy, object: &Object, now: &Now) {
-        let (key, json) = (&object.key, json_of(object));
-        let (name, overrides) = (work_name(key), policy.overrides(key));
+        let key = &object.key;
+        let json = json_of(object);
+        let name = work_name(key);
+        let overrides = policy.overrides(key);
         let target = target_namespace(view, &policy.metadata.namespace).unwrap_or_default();
         let manifest = template::manifest(key, &json, target);
         let decision = decide(view, fleet, policy, key, &json, now);
@@ -252,7 +254,8 @@ fn policy_status(view: &View, object: &Object, now: &Now) -> Option<Value> {
         Ok(policy) => Summary::of(view, &fleet, &policy, now),
         Err(error) => Summary { problems: [format!("invalid policy: {error}")].into(), ..Summary::default() },
     };
-    let (json, (reason, message)) = (json_of(object), summary.readiness(&fleet));
+    let json = json_of(object);
+    let (reason, message) = summary.readiness(&fleet);
     let ready = json!({
         "type": "Ready",
         "status": if reason == "Ready" { "True" } else { "False" },

@@ -99,7 +99,9 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
     if ["Complete", "Failed"].iter().any(|kind| meta::condition_is_true(&template, kind)) {
         return None;
     }
-    let (fleet, name, policy) = (Fleet::read(view, now), work_name(&object.key), Policy::of(view, object)?);
+    let fleet = Fleet::read(view, now);
+    let name = work_name(&object.key);
+    let policy = Policy::of(view, object)?;
     let shares = decide(view, &fleet, &policy, &object.key, &template, now).shares;
     let placed = fleet.members.iter().zip(shares).filter(|(_, share)| *share != Share::Absent);
     let is_own = |work: &Arc<Work>| *work.spec.template_uid == *object.meta.uid && !work.spec.withdrawn;
@@ -119,7 +121,8 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
         (succeeded, total(succeeded)),
         (failed, total(failed)),
     ];
-    let (mut patch, timestamp) = (changed_counts(&template, values), time::format_seconds(now.time));
+    let mut patch = changed_counts(&template, values);
+    let timestamp = time::format_seconds(now.time);
     if !template.has("status.startTime") && (is_finished || !patch.is_empty()) {
         patch.insert("startTime".to_owned(), timestamp.as_str().into());
     }
@@ -140,7 +143,8 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
 
 /// Only fields that the copies have, so that they fit the CRD's schema.
 fn custom_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
-    let (template, works) = (json_of(object), healthy_works(view, object));
+    let template = json_of(object);
+    let works = healthy_works(view, object);
     let current = meta::condition(&template, "Ready");
     // A controller on the hub has written the status.
     if current.is_some_and(|ready| ![READY_REASON, NOT_READY_REASON, ""].contains(&ready.text("reason"))) {

@@ -90,7 +90,8 @@ impl LocalEndpoints {
 
     fn divide(&self, count: usize) -> (Vec<Vec<EndpointGroup>>, usize) {
         let mut shards: Vec<Vec<EndpointGroup>> = vec![Vec::new(); count];
-        let (mut sizes, mut omitted) = (vec![0_usize; count], 0);
+        let mut sizes = vec![0_usize; count];
+        let mut omitted = 0;
         for ((family, ports), endpoints) in &self.groups {
             let mut parts: BTreeMap<usize, Vec<Endpoint>> = BTreeMap::new();
             for (address, endpoint) in endpoints {

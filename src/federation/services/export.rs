@@ -87,12 +87,14 @@ struct Invalid {
 }
 
 fn build(view: &View, local: &LocalCluster, object: &Object) -> Result<Export, Invalid> {
-    let (namespace, name) = (object.key.namespace(), object.key.name());
+    let namespace = object.key.namespace();
+    let name = object.key.name();
     let key = Key::new(&SERVICES, namespace, name);
     let Some(stored) = view.get(&key).filter(|service| !service.meta.deleting) else {
         return Err(Invalid { reason: "NoService", message: format!("Create the Service {namespace}/{name}.") });
     };
-    let (service, export) = (json_of(stored), json_of(object));
+    let service = json_of(stored);
+    let export = json_of(object);
     let invalid_type = |message: &str| Invalid { reason: "InvalidServiceType", message: message.to_owned() };
     if service.text("spec.type") == "ExternalName" {
         return Err(invalid_type("An ExternalName Service cannot be exported. Create it in each cluster."));
@@ -128,7 +130,9 @@ fn build(view: &View, local: &LocalCluster, object: &Object) -> Result<Export, I
     let created = time::parse(export.text("metadata.creationTimestamp")).map_or(0, |time| time.as_second());
     let mut reports = Vec::new();
     for (shard, groups) in (0..).zip(shards) {
-        let (namespace, name, properties) = (namespace.to_owned(), name.to_owned(), properties.clone());
+        let namespace = namespace.to_owned();
+        let name = name.to_owned();
+        let properties = properties.clone();
         let report = ExportReport { namespace, name, shard, created, properties, groups };
         check_report(&json!(report), &local.pod_cidrs)
             .map_err(|error| Invalid { reason: "UnsupportedService", message: error.to_string() })?;
@@ -149,7 +153,8 @@ fn write_reports(view: &View, local: &LocalCluster, service: &Key, reports: &[Ex
         if stored.and_then(|stored| sources::decode(stored)).is_some_and(|stored| *stored == *report) {
             continue;
         }
-        let (cluster, content) = (local.name.clone(), json!(report));
+        let cluster = local.name.clone();
+        let content = json!(report);
         let spec = ReportSpec { cluster, report_type: ReportType::Export, withdrawn: false, content };
         let object = membership::report(&name, &spec);
         match stored {

@@ -48,7 +48,8 @@ pub fn merge(sources: &[Source]) -> Option<Properties> {
 /// How the exports disagree, if they do.
 pub fn conflict(sources: &[Source]) -> Option<Conflict> {
     let (oldest, others) = sources.split_first()?;
-    let (mut reasons, mut details) = (Vec::new(), Vec::new());
+    let mut reasons = Vec::new();
+    let mut details = Vec::new();
     for (reason, field, differs) in CHECKS {
         let differing = others.iter().filter(|other| differs(oldest.properties(), other.properties()));
         let clusters: Vec<&str> = differing.map(|other| other.cluster.as_str()).collect();

@@ -121,7 +121,8 @@ fn with_prefix<'a>(view: &'a View, resource: &Resource, prefix: &str) -> Vec<&'a
 
 /// The PeerReports named `CLUSTER.PREFIX...`, for any cluster.
 fn peer_reports_with_prefix<'a>(view: &'a View, prefix: &str) -> Vec<&'a Arc<Object>> {
-    let (mut found, mut position) = (Vec::new(), String::new());
+    let mut found = Vec::new();
+    let mut position = String::new();
     while let Some(next) = after(view, &PEER_REPORTS, &position).next() {
         position = match next.key.name().split_once('.') {
             Some((cluster, _)) => {

@@ -51,7 +51,8 @@ pub fn update_fields(object: &Object, desired: &Value, paths: &[&str]) -> Option
     let current = json_of(object);
     let mut patch = json!({});
     for &path in paths {
-        let (old, new) = (current.at(path), desired.at(path));
+        let old = current.at(path);
+        let new = desired.at(path);
         let Some(difference) = patch_difference(old, new).filter(|_| !(is_empty(old) && is_empty(new))) else {
             continue;
         };

@@ -145,7 +145,9 @@ mod tests {
     #[test]
     fn classifies_annotations_by_name_and_value() {
         const NGINX: &str = "nginx.ingress.kubernetes.io/";
-        let (restricting, ignored, foreign) = ((1, 0), (0, 1), (0, 0));
+        let restricting = (1, 0);
+        let ignored = (0, 1);
+        let foreign = (0, 0);
         for (prefix, name, value, expected) in [
             (NGINX, "auth-type", "basic", restricting),
             (NGINX, "auth-url", "https://sso.example/check", restricting),

@@ -10,7 +10,8 @@ pub fn canonical(path: &str) -> Cow<'_, str> {
     if !path.contains('%') && !path.contains("//") {
         return path.into();
     }
-    let (mut result, mut rest) = (String::with_capacity(path.len()), path);
+    let mut result = String::with_capacity(path.len());
+    let mut rest = path;
     while let Some(character) = rest.chars().next() {
         let digits = rest.strip_prefix('%').and_then(|after| after.get(..2));
         let digits = digits.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));

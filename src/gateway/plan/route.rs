@@ -158,7 +158,8 @@ impl RegexRewrite {
     fn apply(&self, path: &str) -> String {
         let canonical = canonical(path);
         let Some(groups) = self.pattern.captures(&canonical) else { return path.to_owned() };
-        let (mut new, mut in_query) = (String::new(), false);
+        let mut new = String::new();
+        let mut in_query = false;
         let mut characters = self.replacement.chars().peekable();
         while let Some(character) = characters.next() {
             let digit = characters.next_if(|next| character == '$' && next.is_ascii_digit());
@@ -222,7 +223,8 @@ impl Redirect {
         matched: usize,
         query: Option<&str>,
     ) -> String {
-        let (new_scheme, new_host) = (self.scheme.as_deref().unwrap_or(scheme), self.host.as_deref().unwrap_or(host));
+        let new_scheme = self.scheme.as_deref().unwrap_or(scheme);
+        let new_host = self.host.as_deref().unwrap_or(host);
         let default_port = if new_scheme == "https" { 443 } else { 80 };
         let port = self.port.unwrap_or(if self.scheme.is_some() { default_port } else { port });
         let port = if port == default_port { String::new() } else { format!(":{port}") };

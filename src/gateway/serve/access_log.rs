@@ -118,7 +118,8 @@ impl AccessLogger {
         if chunk.second != now.as_second() {
             let format =
                 if self.format == AccessLogFormat::Json { "%Y-%m-%dT%H:%M:%SZ" } else { "%d/%b/%Y:%H:%M:%S +0000" };
-            (chunk.second, chunk.time) = (now.as_second(), now.strftime(format).to_string());
+            chunk.second = now.as_second();
+            chunk.time = now.strftime(format).to_string();
         }
         let line = match self.format {
             AccessLogFormat::Json => as_json(record, response, &chunk.time),
@@ -171,7 +172,8 @@ fn escape_quotes(text: &str) -> std::borrow::Cow<'_, str> {
 
 fn combined(record: &RequestRecord, response: &ResponseRecord<'_>, time: &str) -> String {
     let RequestRecord { client, method, uri, version, referer, user_agent, .. } = record;
-    let (referer, user_agent) = (escape_quotes(text(referer.as_ref())), escape_quotes(text(user_agent.as_ref())));
+    let referer = escape_quotes(text(referer.as_ref()));
+    let user_agent = escape_quotes(text(user_agent.as_ref()));
     let ResponseRecord { status, bytes, duration, route, pod } = response;
     let mut line = String::with_capacity(256);
     // Writing to a String does not fail.

@@ -30,7 +30,8 @@ impl TlsSession {
     /// signatures cost much more than a request.
     pub fn verify(&self, ca: &ClientCa) -> Option<(&[u8], bool)> {
         let (leaf, intermediates) = self.chain.as_deref()?.split_first()?;
-        let (now, mut verified) = (UnixTime::now(), self.verified.lock());
+        let now = UnixTime::now();
+        let mut verified = self.verified.lock();
         if let Some((last, second, valid)) = &*verified
             && *second == now.as_secs()
             && Arc::ptr_eq(&last.verifier, &ca.verifier)

@@ -174,7 +174,8 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
     let mut draining = pin!(draining.cancelled());
     let mut idle = pin!(tokio::time::sleep(IDLE_TIMEOUT));
     // Polling the token takes a lock. Poll it once to register the waker, then check the flag instead.
-    let (mut waker_registered, mut shutting_down) = (false, false);
+    let mut waker_registered = false;
+    let mut shutting_down = false;
     // Errors here are the client's: it disconnected, or sent invalid HTTP.
     std::future::poll_fn(|context| {
         if !shutting_down && (!waker_registered || shared.is_draining()) {

@@ -92,7 +92,8 @@ pub async fn forward(
 ) -> Result<UpstreamResponse, ForwardError> {
     let retryable = is_idempotent(request.method()) && matches!(request.body(), RequestBody::Buffered(_));
     let upload = Upload::of(request.body());
-    let (mut attempts, mut sent) = (options.attempts(), 0);
+    let mut attempts = options.attempts();
+    let mut sent = 0;
     while let Some((endpoint, connect_timeout)) = attempts.next(pool, worker.shared.clock).await {
         if attempts.total > 1 {
             worker.shared.metrics.retries.inc();

@@ -162,7 +162,8 @@ fn local_response(
     message: &'static str,
 ) -> Response<ResponseBody> {
     if let Some(guard) = guard {
-        (guard.status, guard.bytes) = (status, message.len() as u64);
+        guard.status = status;
+        guard.bytes = message.len() as u64;
     }
     let body = (!message.is_empty()).then(|| Bytes::from_static(message.as_bytes()));
     let mut response = Response::new(ResponseBody::Buffered(body));
@@ -227,7 +228,8 @@ impl Exchange<'_> {
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, http2);
         let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
-            (options.timeouts, options.preference) = (policies.timeouts, decision.preference);
+            options.timeouts = policies.timeouts;
+            options.preference = decision.preference;
             HeaderChange::apply(&decision.certificate_headers, &mut parts.headers);
             HeaderChange::apply(&decision.request_headers, &mut parts.headers);
             if let RequestBody::Stream(_, _, meter) = &mut body {
@@ -281,7 +283,8 @@ impl Exchange<'_> {
         HeaderChange::apply(&self.route.response_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.response_headers, &mut parts.headers);
         if let Some(guard) = guard {
-            (guard.status, guard.pod) = (parts.status, Some(pod));
+            guard.status = parts.status;
+            guard.pod = Some(pod);
         }
         if self.decision.is_some() {
             parts.extensions.insert(pod);
@@ -317,7 +320,8 @@ impl Exchange<'_> {
             let Some(permit) = permit else { return };
 
             let mut copy = copy_with_body(request, body.clone());
-            let (worker, pool) = (Arc::clone(self.worker), Arc::clone(pool));
+            let worker = Arc::clone(self.worker);
+            let pool = Arc::clone(pool);
             tokio::spawn(async move {
                 let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(http2, None)).await;
                 drop(permit);

@@ -97,7 +97,9 @@ impl Metrics {
 
     fn render_routes(&self) -> String {
         let routes = self.routes.lock().clone();
-        let (mut requests, mut bytes, mut durations) = (Vec::new(), Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut bytes = Vec::new();
+        let mut durations = Vec::new();
         for (route, stats) in &routes {
             let (kind, object) = route.split_once(' ').unwrap_or(("", route.as_str()));
             let (namespace, name) = object.split_once('/').unwrap_or(("", object));

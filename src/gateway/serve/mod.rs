@@ -86,7 +86,8 @@ impl Proxy {
     ///
     /// Fails if an address is in use or a thread cannot be spawned.
     pub fn start(shared: SharedState, listener_configs: &[ListenerConfig]) -> io::Result<Self> {
-        let (shared, shutdown) = (Arc::new(shared), CancellationToken::new());
+        let shared = Arc::new(shared);
+        let shutdown = CancellationToken::new();
         let mut listener_configs = listener_configs.to_vec();
         let sockets: Vec<_> = (0..shared.workers).map(|_| shared.listeners.lock().add_worker()).collect();
         for config in &mut listener_configs {
@@ -122,7 +123,9 @@ async fn run_worker(
 ) {
     let connections = TaskTracker::new();
     while let Some(Some((socket, listener))) = shutdown.run_until_cancelled(sockets.recv()).await {
-        let (worker, connections, shutdown) = (Arc::clone(&worker), connections.clone(), shutdown.clone());
+        let worker = Arc::clone(&worker);
+        let connections = connections.clone();
+        let shutdown = shutdown.clone();
         tokio::spawn(async move {
             let closed = listener.closed.clone().unwrap_or_default();
             tokio::select! {

@@ -57,7 +57,8 @@ impl Attempts {
                 }
                 continue;
             }
-            (self.round, self.round_attempts) = (self.round + 1, 0);
+            self.round = self.round + 1;
+            self.round_attempts = 0;
             self.failed.clear();
             Box::pin(tokio::time::sleep(ROUND_DELAY)).await;
         }
@@ -96,7 +97,8 @@ mod tests {
     #[tokio::test]
     async fn suspect_endpoint_is_retried_last() {
         let backend = Backend { service: NamespacedName::default(), port: 80, ..Backend::default() };
-        let (pool, clock) = (Pool::new(backend, 1), Clock::default());
+        let pool = Pool::new(backend, 1);
+        let clock = Clock::default();
         let [dying, healthy] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         pool.set_endpoints(&[dying, healthy]);
         let mut attempts = Attempts::default();

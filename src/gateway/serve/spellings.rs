@@ -14,7 +14,8 @@ pub fn readings(path: &str, matched: usize) -> Vec<String> {
     let mut found = Vec::new();
     for text in [path, &decoded, &encoded] {
         // nginx only separates, and Tomcat only drops parameters.
-        let (separated, plain) = (separate(text), without_parameters(text));
+        let separated = separate(text);
+        let plain = without_parameters(text);
         found.extend([text.to_owned(), without_parameters(&separated), separate(&plain), separated, plain]);
     }
     let mut found: Vec<String> = found.iter().map(|text| merge_segments(text)).filter(|text| text != path).collect();

@@ -41,12 +41,14 @@ impl FakePod {
         R: Future<Output = Response<Body>> + Send + 'static,
     {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, requests) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let address = listener.local_addr().unwrap();
+        let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
-                let (handler, count) = (handler.clone(), Arc::clone(&count));
+                let handler = handler.clone();
+                let count = Arc::clone(&count);
                 let service = service_fn(move |request| {
                     count.fetch_add(1, Ordering::Relaxed);
                     let handler = handler(request);
@@ -76,7 +78,8 @@ impl FakePod {
     /// Reads each request and closes the connection without responding.
     pub async fn crashing() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, requests) = (listener.local_addr().unwrap(), Arc::new(AtomicUsize::new(0)));
+        let address = listener.local_addr().unwrap();
+        let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
         tokio::spawn(async move {
             loop {
@@ -144,7 +147,8 @@ pub const UDP_LISTENER: ListenerId = ListenerId { port: 53, local_port: Some(0) 
 
 /// Routes [`UDP_LISTENER`] to one weighted backend for each pod. The backend has the pod's port.
 pub fn udp_table(pods: &[(&UdpSocket, u32)]) -> Table {
-    let (mut draft, mut route) = (TableBuilder::default(), Route::default());
+    let mut draft = TableBuilder::default();
+    let mut route = Route::default();
     for &(pod, weight) in pods {
         let backend = draft.add_backend(Backend { port: pod.local_addr().unwrap().port(), ..Backend::default() });
         route.backends.push(WeightedBackend { backend: Some(backend), weight, ..WeightedBackend::default() });

@@ -114,7 +114,8 @@ fn server_config(
 
 /// Returns the ClientHello, and every byte that was read.
 async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
-    let (mut acceptor, mut received) = (Acceptor::default(), Vec::new());
+    let mut acceptor = Acceptor::default();
+    let mut received = Vec::new();
     while received.len() < MAX_HELLO_BYTES {
         let start = received.len();
         received.reserve(2048);

@@ -39,7 +39,8 @@ pub async fn open(
 ) -> Result<Response<ResponseBody>, ForwardError> {
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     request.headers_mut().insert(header::UPGRADE, protocol);
-    let (mut attempts, clock) = (options.attempts(), worker.shared.clock);
+    let mut attempts = options.attempts();
+    let clock = worker.shared.clock;
     let (mut parts, connection) = loop {
         let Some((endpoint, connect_timeout)) = attempts.next(pool, clock).await else {
             return Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse });
@@ -58,7 +59,8 @@ pub async fn open(
             Ok(mut parts) => {
                 parts.extensions.insert(endpoint.address);
                 if let Some(guard) = guard {
-                    (guard.pod, guard.status) = (Some(endpoint.address), parts.status);
+                    guard.pod = Some(endpoint.address);
+                    guard.status = parts.status;
                 }
                 break (parts, connection);
             }

@@ -382,7 +382,8 @@ mod tests {
     #[test]
     fn round_robin_tries_failed_endpoints_last() {
         let backend = Backend { service: NamespacedName::default(), port: 80, ..Backend::default() };
-        let (pool, clock) = (Pool::new(backend, 1), Clock::default());
+        let pool = Pool::new(backend, 1);
+        let clock = Clock::default();
         assert!(pool.pick(&[], clock).is_none());
         let addresses: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
         pool.set_endpoints(&addresses);

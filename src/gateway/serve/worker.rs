@@ -44,7 +44,9 @@ impl SharedState {
     pub fn new(log: AccessLogger, behind_proxy: bool, workers: usize) -> Self {
         let metrics = Metrics::default();
         let routing = RwLock::new(Arc::new(RoutingState::new(Table::default(), None, &metrics, workers)));
-        let (clock, draining, is_draining) = (Clock::default(), CancellationToken::new(), AtomicBool::new(false));
+        let clock = Clock::default();
+        let draining = CancellationToken::new();
+        let is_draining = AtomicBool::new(false);
         Self {
             routing,
             metrics,

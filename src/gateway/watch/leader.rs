@@ -106,7 +106,8 @@ impl LeaderElection {
         identity: &str,
         observed: &mut Option<ObservedRenewal>,
     ) -> Result<bool, kube::Error> {
-        let (found, now) = (leases.get_opt(LEASE_NAME).await?, Timestamp::now());
+        let found = leases.get_opt(LEASE_NAME).await?;
+        let now = Timestamp::now();
         let spec = found.as_ref().and_then(|lease| lease.spec.as_ref());
         let renewed = spec.and_then(|spec| spec.renew_time.clone());
         let action = next_action(spec, identity, observed.as_ref(), now);

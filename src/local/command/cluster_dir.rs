@@ -194,7 +194,8 @@ mod tests {
     fn blocked_lock_notifies_and_then_acquires() {
         let dir = tempfile::tempdir().unwrap();
         let first = lock_blocking(dir.path(), || unreachable!("the lock is free")).unwrap();
-        let (path, (sender, receiver)) = (dir.path().to_owned(), std::sync::mpsc::channel());
+        let path = dir.path().to_owned();
+        let (sender, receiver) = std::sync::mpsc::channel();
         let second = std::thread::spawn(move || lock_blocking(&path, || sender.send(()).unwrap()).map(drop));
         receiver.recv().unwrap();
         drop(first);

@@ -113,7 +113,8 @@ fn is_cluster_entry(entry: &Path) -> bool {
 /// Rejects a directory for a new cluster if `down` would mistake an existing `pki` or `images` for the cluster's and
 /// delete it.
 pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
-    let (pki, images) = (dir.join("pki"), dir.join("images"));
+    let pki = dir.join("pki");
+    let images = dir.join("images");
     let is_key = |entry: PathBuf| ["ca.crt", "ca.key", "sa.key"].iter().any(|name| entry.ends_with(name));
     let is_store = ["layers", "refs"].iter().all(|name| images.join(name).is_dir());
     let is_ours = [entries(&pki).all(is_key), is_store || entries(&images).next().is_none()];

@@ -122,7 +122,8 @@ fn check_ports_free(host: &LocalHost, namespace: &Path) -> anyhow::Result<()> {
     let ports = Ports::default();
     // A node starts even while the master on its host cannot.
     let required = if host.is_node() { vec![ports.node] } else { vec![ports.api, ports.peer] };
-    let (name, address) = (host.name.clone(), host.address);
+    let name = host.name.clone();
+    let address = host.address;
     run_in_namespace(namespace, move || {
         for port in required {
             crate::command::preflight::check_port_free(address, port).with_context(|| format!("host {name}"))?;

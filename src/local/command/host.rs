@@ -108,7 +108,8 @@ async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
             report(&cluster, host, if was_running { "stopped" } else { "was not running" });
         }
         HostCommand::Start(HostArg { host }) => {
-            let (local_host, namespaces) = (cluster_dir::host(&cluster, host)?, Namespaces::default());
+            let local_host = cluster_dir::host(&cluster, host)?;
+            let namespaces = Namespaces::default();
             heal::ensure_network(&cluster, [local_host], &namespaces, &Links::new()?).await?;
             let started = heal::ensure_process(&cluster, local_host, &namespaces)?;
             report(&cluster, host, if started { "started" } else { "was running" });
@@ -164,7 +165,8 @@ async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<
     let before: Vec<String> = cluster.without_pending().hosts.into_iter().map(|host| host.name).collect();
     let count =
         |role| before.iter().filter(|name| cluster.host(name).is_some_and(|host| host.role == role)).count() as u8;
-    let (masters, nodes) = (count(Role::Master), count(Role::Node));
+    let masters = count(Role::Master);
+    let nodes = count(Role::Node);
     let (masters, nodes) = if options.node { (masters, nodes + 1) } else { (masters + 1, nodes) };
     // Resume masters that an earlier attempt left in the plan.
     cluster.grow(masters.max(cluster.hosts_with_role(Role::Master).count() as u8), nodes)?;

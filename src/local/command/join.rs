@@ -41,7 +41,8 @@ pub async fn join_master(
 ) -> anyhow::Result<()> {
     let api = wait::client(cluster).await?;
     let host = cluster_dir::host(cluster, name)?.clone();
-    let (namespaces, links) = (Namespaces::default(), Links::new()?);
+    let namespaces = Namespaces::default();
+    let links = Links::new()?;
     heal::ensure_network(cluster, [&host], &namespaces, &links).await?;
     let dir = cluster.host_dir(&host);
     let config = dir.join("config.yaml");
@@ -279,7 +280,8 @@ mod tests {
     #[test]
     fn linked_disk_is_emptied_and_stays_linked() {
         let top = tempfile::tempdir().unwrap();
-        let (disk, elsewhere) = (top.path().join("disk"), top.path().join("elsewhere"));
+        let disk = top.path().join("disk");
+        let elsewhere = top.path().join("elsewhere");
         std::fs::create_dir_all(disk.join("store/log")).unwrap();
         std::fs::create_dir_all(&elsewhere).unwrap();
         std::fs::write(disk.join("config.yaml"), "x").unwrap();

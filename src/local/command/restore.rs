@@ -41,7 +41,8 @@ impl Backup {
     pub fn ranges(&self, machine: &[IpNet], others: &[LocalCluster]) -> anyhow::Result<Ranges> {
         let network: NetworkConfig = serde_json::from_str(&self.manifest.network)
             .context("--restore: invalid network settings in the backup")?;
-        let (pods, services) = (network.pod_cidr, network.service_cidr);
+        let pods = network.pod_cidr;
+        let services = network.service_cidr;
         let (IpNet::V4(first_pods), IpNet::V4(first_services)) = (pods.first, services.first) else {
             bail!(
                 "--restore: the backup has pods in {pods} and Services in {services}, but the primary ranges of a local cluster must be IPv4"

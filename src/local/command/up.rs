@@ -321,7 +321,8 @@ async fn create_plan(
     // Held until other commands can see the ranges, on this machine's links and in the plan.
     let _lock =
         cluster_dir::lock_ranges(|| progress.note("another `raftsman up` is choosing its address ranges; waiting"))?;
-    let (machine, others) = (links.used_ranges().await?, sibling_clusters(dir));
+    let machine = links.used_ranges().await?;
+    let others = sibling_clusters(dir);
     let ranges = match backup {
         None => {
             let used: Vec<_> = others.iter().flat_map(LocalCluster::ranges).chain(machine).collect();
@@ -331,7 +332,8 @@ async fn create_plan(
         Some(backup) => backup.ranges(&machine, &others)?,
     };
     let id = raftsman_config::new_cluster_id();
-    let (masters, nodes) = (options.masters.unwrap_or(3), options.nodes.unwrap_or(3));
+    let masters = options.masters.unwrap_or(3);
+    let nodes = options.nodes.unwrap_or(3);
     let mut cluster = LocalCluster::plan(name, dir, &id, ranges, masters, nodes)?;
     if options.tiebreaker {
         cluster.designate_tiebreaker()?;

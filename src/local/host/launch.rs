@@ -78,7 +78,8 @@ impl Launch {
 /// A stub resolver on the machine's loopback interface (systemd-resolved) is unreachable from the host's network namespace.
 fn redirect_dns() {
     let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    let (machine, upstream) = (read("/etc/resolv.conf"), read("/run/systemd/resolve/resolv.conf"));
+    let machine = read("/etc/resolv.conf");
+    let upstream = read("/run/systemd/resolve/resolv.conf");
     if let Err(error) = raftsman_network::redirect_stub_resolver(&machine, &upstream) {
         // Standard error is the host's log.
         eprintln!("warning: this host cannot resolve DNS names: {error}");

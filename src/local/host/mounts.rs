@@ -73,7 +73,8 @@ mod tests {
     #[test]
     fn unmounts_below_symlinked_directory() {
         let dir = tempfile::tempdir().unwrap();
-        let (home, link) = (dir.path().join("home"), dir.path().join("link"));
+        let home = dir.path().join("home");
+        let link = dir.path().join("link");
         std::fs::create_dir_all(home.join("a")).unwrap();
         std::os::unix::fs::symlink("home", &link).unwrap();
         let none = None::<&str>;

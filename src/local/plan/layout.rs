@@ -41,7 +41,8 @@ fn check_odd(masters: u8) -> Result<(), PlanError> {
     if masters % 2 == 1 {
         return Ok(());
     }
-    let (fewer, survives) = (masters - 1, masters / 2 - 1);
+    let fewer = masters - 1;
+    let survives = masters / 2 - 1;
     let rule =
         format!("an even number survives the loss of {survives}, as {fewer} would: use {fewer} or {}", masters + 1);
     Err(PlanError::InvalidCount { what: "masters", given: masters, rule })
@@ -334,7 +335,8 @@ impl LocalCluster {
     fn load_balancer_pool(&self) -> AddressPool {
         let [a, b, c, _] = self.subnet.network().octets();
         let (first, last) = LOAD_BALANCER_OCTETS;
-        let (first, last) = (Ipv4Addr::new(a, b, c, first), Ipv4Addr::new(a, b, c, last));
+        let first = Ipv4Addr::new(a, b, c, first);
+        let last = Ipv4Addr::new(a, b, c, last);
         let ipv6 = self.ipv6_for(first).zip(self.ipv6_for(last));
         let ranges = std::iter::once((IpAddr::V4(first), IpAddr::V4(last)))
             .chain(ipv6.map(|(first, last)| (IpAddr::V6(first), IpAddr::V6(last))));

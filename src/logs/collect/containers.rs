@@ -71,7 +71,8 @@ impl ContainerCollector {
     /// Collects the rest of a pod's logs. Call before any of their files is removed. `describe` is for a pod that was
     /// deleted before the collector saw it.
     pub async fn drain(&self, pod_uid: &str, describe: Describe) {
-        let (tailer, pod_uid) = (Arc::clone(&self.tailer), pod_uid.to_owned());
+        let tailer = Arc::clone(&self.tailer);
+        let pod_uid = pod_uid.to_owned();
         blocking(move || {
             let paths = tailer.lock().logs_of(&pod_uid, &describe);
             for path in paths {

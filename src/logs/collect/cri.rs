@@ -45,7 +45,8 @@ fn parse_prefix(prefix: &[u8], earlier: Option<(&[u8], UnixNanos)>) -> Option<(U
 /// whole.
 pub(super) fn parse(bytes: &[u8], batch: &mut Batch) -> usize {
     // The lines of one write share their prefix, so few timestamps are parsed.
-    let (mut known, mut fields) = (None::<&[u8]>, (super::now(), Channel::Stdout, false));
+    let mut known = None::<&[u8]>;
+    let mut fields = (super::now(), Channel::Stdout, false);
     let mut start = 0;
     for end in memchr::memchr_iter(b'\n', bytes).take(MAX_LINES) {
         let line = &bytes[start..end];
@@ -53,7 +54,8 @@ pub(super) fn parse(bytes: &[u8], batch: &mut Batch) -> usize {
         let prefix = line.get(..PREFIX_BYTES);
         if prefix != known {
             let parsed = prefix.and_then(|prefix| parse_prefix(prefix, known.zip(Some(fields.0))));
-            (known, fields) = (parsed.and(prefix), parsed.unwrap_or(fields));
+            known = parsed.and(prefix);
+            fields = parsed.unwrap_or(fields);
         }
         match known {
             Some(_) => batch.push(fields.0, fields.1, fields.2, &line[PREFIX_BYTES..]),

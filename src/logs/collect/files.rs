@@ -75,7 +75,8 @@ fn list(path: &Path, until: Option<u64>) -> io::Result<Option<Vec<LogFile>>> {
 /// Reads the lines after `cursor` that fit into `buffer`, or the oldest lines if there is no cursor.
 pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut [u8]) -> io::Result<Progress> {
     let Some(mut files) = list(path, cursor.map(|cursor| cursor.file))? else { return Ok(Progress::Again) };
-    let (mut batch, mut position) = (Batch::default(), 0);
+    let mut batch = Batch::default();
+    let mut position = 0;
     match cursor {
         Some(cursor) if files.last().is_some_and(|file| file.id == cursor.file) => position = cursor.position,
         Some(cursor) => {

@@ -45,7 +45,8 @@ pub struct ProcessLog {
 
 impl ProcessLog {
     pub fn channel() -> (ProcessLogWriter, Self) {
-        let ((sender, lines), has_dropped) = (mpsc::channel(QUEUE_LENGTH), Arc::<AtomicBool>::default());
+        let (sender, lines) = mpsc::channel(QUEUE_LENGTH);
+        let has_dropped = Arc::<AtomicBool>::default();
         (ProcessLogWriter { lines: sender, has_dropped: Arc::clone(&has_dropped) }, Self { lines, has_dropped })
     }
 
@@ -65,7 +66,8 @@ impl ProcessLog {
             if self.has_dropped.swap(false, Ordering::Relaxed) {
                 logs.store.counters.gaps.inc();
             }
-            let (store, info) = (Arc::clone(&logs.store), info.clone());
+            let store = Arc::clone(&logs.store);
+            let info = info.clone();
             blocking(move || {
                 let records = lines.iter().map(|(time, text)| Record {
                     offset: 0,

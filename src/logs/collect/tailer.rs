@@ -218,7 +218,8 @@ impl Tailer {
             Ok(entries) => Some(entries),
             Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => None,
             Err(error) => {
-                (self.error, self.needs_scan) = (Some(format!("{}: {error}", directory.display())), true);
+                self.error = Some(format!("{}: {error}", directory.display()));
+                self.needs_scan = true;
                 Some(BTreeSet::new())
             }
         }
@@ -271,7 +272,9 @@ impl Tailer {
 /// For `ATTEMPT.log` or one of its rotated files: the path of the former, and its container.
 fn identify(path: &Path) -> Option<(PathBuf, ContainerInstance)> {
     let mut names = path.iter().rev().map(|name| name.to_str());
-    let (file, container, pod) = (names.next()??, names.next()??, names.next()??);
+    let file = names.next()??;
+    let container = names.next()??;
+    let pod = names.next()??;
     let restart_count: u32 = file.split_once(".log")?.0.parse().ok()?;
     let instance = ContainerInstance {
         pod_uid: pod.rsplit_once('_')?.1.to_owned(),

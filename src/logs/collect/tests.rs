@@ -119,7 +119,8 @@ fn keeps_channels_parts_and_any_bytes_and_waits_for_the_end_of_a_line() {
     );
     assert_eq!(collected(&node.start().1).len(), 2);
     node.write_raw(b"finished\n");
-    let ((_, logs), mut seen) = (node.start(), Vec::new());
+    let (_, logs) = node.start();
+    let mut seen = Vec::new();
     let found = logs.store.read_block(&only_stream(&logs).info.id, 0, &mut |record| {
         seen.push((record.time / 1_000_000_000, record.channel, record.partial, record.text.to_vec()));
         ControlFlow::Continue(())
@@ -220,9 +221,11 @@ async fn a_running_collector_is_woken_by_writes() {
 
 #[tokio::test]
 async fn the_process_log_keeps_lines_from_before_the_store_was_open_and_until_the_stop() {
-    let ((mut writer, process_log), node) = (ProcessLog::channel(), Node::new());
+    let (mut writer, process_log) = ProcessLog::channel();
+    let node = Node::new();
     writer.write_all(b"starting\n").unwrap();
-    let (logs, stop) = (node.logs(), CancellationToken::new());
+    let logs = node.logs();
+    let stop = CancellationToken::new();
     stop.cancel();
     process_log.run(logs.clone(), stop).await;
     assert_eq!(collected(&logs), numbered(&["starting"]));

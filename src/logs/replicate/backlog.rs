@@ -140,7 +140,8 @@ impl Backlog {
 
     /// Blocks. Counts what it returns as copied.
     pub fn next_request(&mut self) -> AppendLogsRequest {
-        let (mut copies, mut bytes) = (Vec::new(), 0);
+        let mut copies = Vec::new();
+        let mut bytes = 0;
         // Takes the allocation back from the previous request.
         self.buffer.reserve(2 * REQUEST_BYTES);
         while bytes < REQUEST_BYTES && copies.len() < MAX_COPIES {

@@ -60,7 +60,8 @@ impl Ingest {
         let bytes: u64 = request.copies.iter().map(|copy| copy.frames.len() as u64 + COPY_OVERHEAD).sum();
         let seconds = (bytes + new_streams * STREAM_OVERHEAD) as f64 / self.bytes_per_second as f64;
         let (now, start) = {
-            let (mut busy_until, now) = (self.busy_until.lock(), Instant::now());
+            let mut busy_until = self.busy_until.lock();
+            let now = Instant::now();
             busy_until.retain(|_, until| *until > now);
             let start = *busy_until.entry(host.to_owned()).or_insert(now);
             if start - now > MAX_WAIT {

@@ -47,9 +47,11 @@ async fn start_master(store: Arc<Store>, is_in_same_zone: bool) -> (Arc<Master>,
 
 #[tokio::test]
 async fn copies_go_to_another_zone_and_fail_over() {
-    let (directory, web) = (tempfile::tempdir().unwrap(), info("a", "web"));
+    let directory = tempfile::tempdir().unwrap();
+    let web = info("a", "web");
     let [origin, near, far] = ["origin", "near", "far"].map(|name| open(&directory.path().join(name)));
-    let (mut near_changes, mut far_changes) = (near.subscribe(), far.subscribe());
+    let mut near_changes = near.subscribe();
+    let mut far_changes = far.subscribe();
     let (_, near_target) = start_master(Arc::clone(&near), true).await;
     let (far_master, far_target) = start_master(Arc::clone(&far), false).await;
     let logs = HostLogs::new(Arc::clone(&origin), "n1", "cluster", Default::default());
@@ -69,7 +71,8 @@ async fn copies_go_to_another_zone_and_fail_over() {
 
 #[test]
 fn a_quiet_stream_does_not_wait_for_a_noisy_one_and_progress_is_saved() {
-    let (directory, mut line) = (tempfile::tempdir().unwrap(), [0; MAX_TEXT_BYTES]);
+    let directory = tempfile::tempdir().unwrap();
+    let mut line = [0; MAX_TEXT_BYTES];
     let store = open(directory.path());
     for _ in 0..200 {
         rand::rng().fill_bytes(&mut line);
@@ -86,10 +89,13 @@ fn a_quiet_stream_does_not_wait_for_a_noisy_one_and_progress_is_saved() {
 
 #[tokio::test(start_paused = true)]
 async fn ingest_applies_admission_and_the_rate() {
-    let (directory, web) = (tempfile::tempdir().unwrap(), info("a", "web"));
-    let (origin, copy) = (open(&directory.path().join("origin")), open(&directory.path().join("copy")));
+    let directory = tempfile::tempdir().unwrap();
+    let web = info("a", "web");
+    let origin = open(&directory.path().join("origin"));
+    let copy = open(&directory.path().join("copy"));
     append(&origin, &web, b"one");
-    let (request, ingest) = (Backlog::load(origin).next_request(), Ingest::new(Arc::clone(&copy), 1024));
+    let request = Backlog::load(origin).next_request();
+    let ingest = Ingest::new(Arc::clone(&copy), 1024);
     assert!(ingest.throttle("n1", &request).await.unwrap());
     assert_eq!(ingest.throttle("n1", &request).await.unwrap_err().code(), Code::ResourceExhausted);
     assert!(ingest.throttle("n2", &request).await.is_ok(), "another host has its own share");

@@ -56,7 +56,8 @@ impl Archive {
             Err(error) => return stream::iter([Err(Status::invalid_argument(error.to_string()))]).boxed(),
         };
         let request = Some(request(query, retained));
-        let (client, has_context) = (self.client.clone(), query.offset.is_some());
+        let client = self.client.clone();
+        let has_context = query.offset.is_some();
         let pager = Pager { client, matcher, has_context, request, page_size: PAGE_DOCUMENTS, read: 0, last: None };
         stream::unfold(pager, |mut pager| async move {
             let request = pager.request.take()?;
@@ -178,7 +179,8 @@ fn filters(query: &Query) -> Vec<Value> {
     }
     if let Some(offset) = query.offset {
         let context = query.context as u64;
-        let (first, last) = (offset.saturating_sub(context), offset.saturating_add(context));
+        let first = offset.saturating_sub(context);
+        let last = offset.saturating_add(context);
         filters.push(json!({ "range": { "offset": { "gte": first, "lte": last } } }));
     }
     let selector = query.label_selector.as_deref().and_then(|text| Selector::parse(text).ok()).unwrap_or_default();

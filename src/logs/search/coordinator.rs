@@ -120,7 +120,8 @@ impl Coordinator {
         let now = unix_nanos(Timestamp::now());
         let query = query.resolve(now);
         let since = query.since.ok_or_else(|| QueryError("a histogram requires since or sinceSeconds".to_owned()))?;
-        let (until, buckets) = (query.until.unwrap_or(now), query.buckets.unwrap_or(DEFAULT_BUCKETS));
+        let until = query.until.unwrap_or(now);
+        let buckets = query.buckets.unwrap_or(DEFAULT_BUCKETS);
         let query = Query {
             until: Some(until),
             buckets: Some(buckets),
@@ -410,7 +411,9 @@ impl Search {
         let tail = Quota::new(self.query.tail, self.query.context);
         let mut limit = Quota::new(self.query.limit, self.query.context);
         let mut tails: HashMap<StreamId, Quota> = HashMap::new();
-        let (mut held, mut bytes, mut truncated) = (Vec::new(), 0, false);
+        let mut held = Vec::new();
+        let mut bytes = 0;
+        let mut truncated = false;
         while !truncated && let Some(lines) = self.next_lines(&mut merge).await {
             for mut found in lines {
                 let is_context = found.line.context;
@@ -437,8 +440,10 @@ impl Search {
         self.catalog.skip_existing(std::mem::take(&mut self.archived));
         // With `tail` or `limit`, a host that responds late must not send all of its history.
         let since = self.query.since.max(self.query.is_newest_first().then_some(self.started));
-        (self.query.tail, self.query.limit) = (None, None);
-        let (query, late_query) = (self.query.encode(), Query { since, ..self.query.clone() }.encode());
+        self.query.tail = None;
+        self.query.limit = None;
+        let query = self.query.encode();
+        let late_query = Query { since, ..self.query.clone() }.encode();
         let mut recheck = Instant::now() + RECHECK_INTERVAL;
         loop {
             let mut next = tokio::select! {
@@ -449,7 +454,9 @@ impl Search {
                 return reason;
             }
             // One round takes what all hosts have ready, so that their lines are merged.
-            let (mut changed, mut late, mut allowance) = (BTreeSet::new(), BTreeSet::new(), self.hosts.len());
+            let mut changed = BTreeSet::new();
+            let mut late = BTreeSet::new();
+            let mut allowance = self.hosts.len();
             while let Some((host, listing)) = next.take() {
                 let streams = if self.listed.contains(&host) { &mut changed } else { &mut late };
                 streams.extend(self.update(&host, listing));

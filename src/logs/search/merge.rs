@@ -63,8 +63,10 @@ impl Merge {
     }
 
     pub(super) fn add(&mut self, name: Arc<str>, responses: Responses, unread: Vec<Assignment>) {
-        let (lines, counts) = (VecDeque::new(), vec![0; self.counts.len()]);
-        let (warnings, warnings_left) = (Vec::new(), MAX_WARNINGS_PER_HOST);
+        let lines = VecDeque::new();
+        let counts = vec![0; self.counts.len()];
+        let warnings = Vec::new();
+        let warnings_left = MAX_WARNINGS_PER_HOST;
         self.inputs.push(Input { name, responses, unread, lines, counts, warnings, warnings_left, outcome: None });
     }
 

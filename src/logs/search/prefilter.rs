@@ -46,8 +46,8 @@ impl Prefilter {
     }
 
     fn test_from(&mut self, search: &Search<'_>, first_offset: u64) {
-        let (index, count) =
-            (search.blocks.partition_point(|block| block.first_offset < first_offset), self.lookahead.max(1));
+        let index = search.blocks.partition_point(|block| block.first_offset < first_offset);
+        let count = self.lookahead.max(1);
         let blocks = match search.newest_first {
             true => &search.blocks[(index + 1).saturating_sub(count)..=index],
             false => &search.blocks[index..(index + count).min(search.blocks.len())],

@@ -277,7 +277,8 @@ impl Query {
 
     /// Which of `buckets` equal intervals between `since` and `until` holds `time`.
     pub(super) fn bucket(&self, time: UnixNanos, buckets: usize) -> Option<usize> {
-        let (since, until) = (i128::from(self.since?), i128::from(self.until?));
+        let since = i128::from(self.since?);
+        let until = i128::from(self.until?);
         let time = Some(i128::from(time)).filter(|time| (since..until).contains(time))?;
         usize::try_from((time - since) * i128::try_from(buckets).ok()? / (until - since)).ok()
     }

@@ -54,7 +54,8 @@ mod tests {
     proptest! {
         #[test]
         fn behaves_like_a_set(changes in prop::collection::vec((any::<bool>(), 0..40_u64, 0..40_u64), 0..20)) {
-            let (mut ranges, mut set) = (Ranges::default(), BTreeSet::new());
+            let mut ranges = Ranges::default();
+            let mut set = BTreeSet::new();
             for (is_insert, start, end) in changes {
                 if is_insert {
                     ranges.insert(start..end);

@@ -112,7 +112,8 @@ impl Scan {
 
     pub(super) fn next_batch(&mut self) -> LogLineBatch {
         let mut batch = LogLineBatch { counts: vec![0; self.buckets], reads_logfmt: true, ..LogLineBatch::default() };
-        let (start, mut bytes) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES && !self.limit.is_exhausted() {
             let Some(Reverse((_, index))) = self.queue.pop() else { break };
             let cursor = &mut self.cursors[index];
@@ -181,7 +182,8 @@ impl Cursor {
         // The window may hold the context of a match beside it.
         let surroundings = criteria.surroundings(&range);
         let mut result = Ok(());
-        let (stream, newest_first) = (&self.stream.info.id, criteria.newest_first);
+        let stream = &self.stream.info.id;
+        let newest_first = criteria.newest_first;
         let search = criteria.matcher.needle().map(|needle| Search {
             reader,
             stream,
@@ -191,7 +193,8 @@ impl Cursor {
         });
         if search.is_none_or(|search| self.prefilter.may_contain(&search, &surroundings)) {
             result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
-                (self.lines, range) = (window.lines, window.covered);
+                self.lines = window.lines;
+                range = window.covered;
             });
         }
         if criteria.newest_first {

@@ -102,7 +102,8 @@ impl LogSearchService {
         // Subscribing first misses no change.
         let mut changes = query.follow.then(|| self.reader.subscribe());
         let mut lister = Lister { reader: self.reader, query, filter, listed: HashMap::new() };
-        let (mut changed, mut is_first) = (None, true);
+        let mut changed = None;
+        let mut is_first = true;
         loop {
             let (messages, rest) = blocking(move || (lister.list(changed), lister)).await?;
             lister = rest;
@@ -173,7 +174,9 @@ impl Lister {
                 }
             }
         }
-        let (mut messages, mut current, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut messages = Vec::new();
+        let mut current = Vec::new();
+        let mut bytes = 0;
         for listed in streams.iter().filter_map(|stream| self.describe(stream)) {
             if bytes >= LISTING_MESSAGE_BYTES {
                 messages.push(LogStreamListing { streams: std::mem::take(&mut current), more: true });
@@ -191,7 +194,8 @@ impl Lister {
         if !self.filter.selects(&stream.info) {
             return None;
         }
-        let (id, query) = (&stream.info.id, &self.query);
+        let id = &stream.info.id;
+        let query = &self.query;
         let margin = query.context as u64 + LOOKBEHIND;
         let wanted =
             query.offset.map_or(0..u64::MAX, |offset| offset.saturating_sub(margin)..offset.saturating_add(margin));

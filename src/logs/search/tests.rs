@@ -39,7 +39,8 @@ struct MemoryStore {
 }
 
 fn extent(records: &[TestRecord]) -> BlockInfo {
-    let (first, last) = (records[0].0, records[records.len() - 1].0);
+    let first = records[0].0;
+    let last = records[records.len() - 1].0;
     BlockInfo { first_offset: first, end_offset: last + 1, min_time: first as i64, max_time: last as i64 }
 }
 
@@ -250,7 +251,8 @@ async fn a_last_line_without_a_newline_is_found_before_the_stream_is_closed() {
 #[tokio::test]
 async fn a_line_of_megabytes_comes_in_the_same_pieces_in_both_directions() {
     let cluster = single((0..400).map(|offset| (offset, offset < 399, vec![b'x'; 16 << 10])).collect());
-    let (forward, backward) = (frames(&cluster, "").await, frames(&cluster, "tail=1000").await);
+    let forward = frames(&cluster, "").await;
+    let backward = frames(&cluster, "tail=1000").await;
     let sizes = |frames: &[Frame]| lines(frames).iter().map(|line| line.text.len()).collect::<Vec<usize>>();
     assert_eq!(sizes(&forward), sizes(&backward));
     assert_eq!(sizes(&forward).iter().sum::<usize>(), 400 << 14);
@@ -320,7 +322,8 @@ async fn failed_hosts_are_named_and_a_copy_takes_over() {
 async fn searches_that_cannot_begin_are_rejected() {
     let old = cluster(vec![host("m1", Faulty::OldVersion)]);
     assert!(matches!(open(&old, "", Arc::default()).await, Err(SearchError::Unsupported)));
-    let (cluster, mut running) = (single(numbered(0..1)), Vec::new());
+    let cluster = single(numbered(0..1));
+    let mut running = Vec::new();
     for _ in 0..16 {
         running.push(open(&cluster, "follow=true", Arc::default()).await.unwrap());
     }
@@ -329,7 +332,9 @@ async fn searches_that_cannot_begin_are_rejected() {
 
 #[tokio::test]
 async fn following_gives_new_lines_once_until_access_ends() {
-    let (info, origin, copy) = (container("n1", "a", 0), MemoryStore::new(), MemoryStore::new());
+    let info = container("n1", "a", 0);
+    let origin = MemoryStore::new();
+    let copy = MemoryStore::new();
     origin.append(&info, numbered(0..1));
     let cluster = cluster(vec![
         host("m1", LogSearchService::new(copy.clone())),
@@ -376,7 +381,9 @@ async fn next_line(frames: &mut BoxStream<'static, Frame>) -> (String, u64) {
 #[tokio::test]
 async fn a_tail_limits_the_history_of_a_late_host_but_no_new_lines() {
     // The records' times are in 1970, as on a node whose clock is wrong.
-    let (early, late, is_up) = (MemoryStore::new(), MemoryStore::new(), Arc::new(AtomicBool::new(false)));
+    let early = MemoryStore::new();
+    let late = MemoryStore::new();
+    let is_up = Arc::new(AtomicBool::new(false));
     early.append(&container("n1", "a", 0), numbered(0..5));
     late.append(&container("n2", "a", 0), numbered(0..5));
     let cluster = cluster(vec![
@@ -426,7 +433,8 @@ async fn with_archive(hosts: Vec<Host>, documents: Vec<(StreamInfo, u64)>) -> Co
 
 #[tokio::test]
 async fn the_archive_completes_the_copy_of_a_dead_node_which_repeats_nothing_on_its_return() {
-    let (info, is_up) = (container("n1", "a", 0), Arc::new(AtomicBool::new(false)));
+    let info = container("n1", "a", 0);
+    let is_up = Arc::new(AtomicBool::new(false));
     let hosts = vec![
         host("m1", service(vec![(info.clone(), numbered(0..2))])),
         host("n1", Late(service(vec![(info.clone(), numbered(0..4))]), is_up.clone())),
@@ -448,7 +456,8 @@ async fn the_archive_does_not_pass_the_only_instance_off_as_the_previous_one() {
 
 #[tokio::test]
 async fn the_archive_adds_only_expired_lines_that_the_user_may_read() {
-    let (info, secret) = (container("n1", "a", 0), container("n1", "secret", 0));
+    let info = container("n1", "a", 0);
+    let secret = container("n1", "secret", 0);
     let documents = vec![(info.clone(), 0), (secret, 1), (info.clone(), 2), (info.clone(), 5)];
     let cluster = with_archive(vec![host("n1", service(vec![(info, numbered(5..7))]))], documents).await;
     assert_eq!(offsets(&cluster, "").await, [0, 2, 5, 6]);

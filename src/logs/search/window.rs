@@ -54,7 +54,9 @@ impl Criteria {
         let surroundings = self.surroundings(&range);
         let window = Window { lines: VecDeque::new(), covered: range };
         let mut collector = Collector { criteria: self, window, bytes: 0, before: VecDeque::new(), after: 0 };
-        let (mut joiner, mut next, mut end) = (Joiner::default(), surroundings.start, surroundings.end);
+        let mut joiner = Joiner::default();
+        let mut next = surroundings.start;
+        let mut end = surroundings.end;
         for block in blocks_in(blocks, &surroundings) {
             let from = next.max(block.first_offset);
             if from >= end.min(block.end_offset) {

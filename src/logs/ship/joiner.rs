@@ -74,7 +74,9 @@ impl<'a> Joiner<'a> {
                     open.text.push(b'\n');
                 }
                 open.text.extend_from_slice(text);
-                (open.last_offset, open.last_time, open.partial) = (offset, time, partial);
+                open.last_offset = offset;
+                open.last_time = time;
+                open.partial = partial;
                 if !partial && continuation.is_none() {
                     self.close(slot, emit);
                 }

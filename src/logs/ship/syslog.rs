@@ -256,7 +256,9 @@ fn header_fields(cluster_id: &str, stream: &StreamInfo) -> String {
             data.push_str(&parameter);
         }
     }
-    let (host, application, process) = (token(&stream.id.host, 255), token(application, 48), token(process, 128));
+    let host = token(&stream.id.host, 255);
+    let application = token(application, 48);
+    let process = token(process, 128);
     format!("{host} {application} {process} {kind} [{STRUCTURED_DATA_ID}{data}")
 }
 

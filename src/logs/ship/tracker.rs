@@ -146,7 +146,8 @@ impl Tracker {
     }
 
     fn update(&mut self, stream: &StoredStream) {
-        let (id, extent) = (&stream.info.id, stream.extent);
+        let id = &stream.info.id;
+        let extent = stream.extent;
         if !accepts(&self.config, stream) {
             self.streams.remove(id);
             return;
@@ -234,7 +235,9 @@ impl Tracker {
         let mut group = Group::new(encoder.header());
         let continuation = self.continuation.as_ref().filter(|_| matches!(stream.info.source, Source::Container(_)));
         let mut joiner = Joiner::new(continuation, tracked.cursor.emitted);
-        let (mut position, mut missing, mut has_failed) = (tracked.cursor.next, 0, false);
+        let mut position = tracked.cursor.next;
+        let mut missing = 0;
+        let mut has_failed = false;
         for block in self.reader.blocks(id, position) {
             let offset = position.max(block.first_offset);
             let result = self.reader.read_block(id, offset, &mut |record: Record<'_>| {

@@ -76,7 +76,8 @@ impl Batch {
         for field in [0, payload.len() as u32, self.raw.len() as u32] {
             frame.extend_from_slice(&field.to_le_bytes());
         }
-        let (min_time, max_time) = (min_time.cast_unsigned(), max_time.cast_unsigned());
+        let min_time = min_time.cast_unsigned();
+        let max_time = max_time.cast_unsigned();
         let SourceCursor { file, position } = self.cursor;
         for field in [first_offset, first_offset + self.count, min_time, max_time, file, position] {
             frame.extend_from_slice(&field.to_le_bytes());

@@ -81,7 +81,8 @@ impl Store {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries?.collect::<io::Result<Vec<_>>>()?,
         };
-        let (mut streams, mut next_directory) = (HashMap::new(), 0);
+        let mut streams = HashMap::new();
+        let mut next_directory = 0;
         for entry in entries {
             let Some(number) = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok()) else { continue };
             next_directory = u64::max(next_directory, number.saturating_add(1));
@@ -226,7 +227,8 @@ impl Store {
         if *is_removed {
             return None;
         }
-        let (id, before) = (stream.manifest().info.id.clone(), stream.cost());
+        let id = stream.manifest().info.id.clone();
+        let before = stream.cost();
         let mut result = work(stream);
         self.used.fetch_add(stream.cost(), Ordering::Relaxed);
         self.used.fetch_sub(before, Ordering::Relaxed);

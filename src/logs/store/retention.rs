@@ -72,10 +72,12 @@ pub(super) fn plan(streams: &[StreamUsage], budget: u64, cutoff: SystemTime) -> 
         return removed;
     }
     // The streams of a writer are represented by the first of them, whose entry in `sizes` has their sum.
-    let (mut sizes, mut writers) = (vec![0; streams.len()], HashMap::new());
+    let mut sizes = vec![0; streams.len()];
+    let mut writers = HashMap::new();
     let mut tenants: BTreeMap<&str, (u64, Vec<_>)> = BTreeMap::new();
     for (index, stream) in streams.iter().enumerate() {
-        let (size, writer) = (size_of(index), *writers.entry((&stream.tenant, &stream.writer)).or_insert(index));
+        let size = size_of(index);
+        let writer = *writers.entry((&stream.tenant, &stream.writer)).or_insert(index);
         let (tenant_size, members) = tenants.entry(stream.tenant.as_str()).or_default();
         *tenant_size += size;
         members.push((index, writer));

@@ -30,7 +30,8 @@ pub(super) struct Block {
 
 impl Block {
     pub fn extent(&self) -> BlockInfo {
-        let ((first_offset, end_offset), (min_time, max_time)) = (self.offsets, self.times);
+        let (first_offset, end_offset) = self.offsets;
+        let (min_time, max_time) = self.times;
         BlockInfo { first_offset, end_offset, min_time, max_time }
     }
 }
@@ -47,7 +48,8 @@ pub(super) struct Index {
 impl Index {
     pub fn push(&mut self, frame: &Frame<'_>) {
         let BlockInfo { first_offset, end_offset, min_time, max_time } = frame.extent;
-        let (length, raw_bytes) = (frame.bytes.len(), frame.raw_bytes);
+        let length = frame.bytes.len();
+        let raw_bytes = frame.raw_bytes;
         match self.blocks.last_mut() {
             Some(last)
                 if last.offsets.1 == first_offset
@@ -59,7 +61,8 @@ impl Index {
                 last.raw_bytes += raw_bytes;
             }
             _ => {
-                let (offsets, times) = ((first_offset, end_offset), (min_time, max_time));
+                let offsets = (first_offset, end_offset);
+                let times = (min_time, max_time);
                 self.blocks.push(Block { offsets, times, position: self.length, length, raw_bytes });
             }
         }

@@ -98,7 +98,8 @@ impl Stream {
         if let Some(Segment { index, .. }) = segments.back()
             && let Some(block) = index.blocks.last()
         {
-            (manifest.end_offset, manifest.cursor) = (block.extent().end_offset, index.cursor);
+            manifest.end_offset = block.extent().end_offset;
+            manifest.cursor = index.cursor;
         }
         Ok(Self::from_parts(directory, manifest, segments))
     }

@@ -49,7 +49,8 @@ pub(crate) fn open(directory: &Path) -> Arc<Store> {
 
 #[test]
 fn records_survive_reopening_and_small_appends_share_a_block() {
-    let (directory, info) = (tempfile::tempdir().unwrap(), info("a", "web"));
+    let directory = tempfile::tempdir().unwrap();
+    let info = info("a", "web");
     let store = open(directory.path());
     ["one", "", "three"].iter().for_each(|text| append(&store, &info, text.as_bytes()));
     let store = open(directory.path());
@@ -70,10 +71,13 @@ fn records_survive_reopening_and_small_appends_share_a_block() {
 
 #[test]
 fn a_line_of_megabytes_is_split_into_partial_records() {
-    let (directory, info) = (tempfile::tempdir().unwrap(), info("a", "web"));
-    let (store, line) = (open(directory.path()), vec![0xff; 3 << 20]);
+    let directory = tempfile::tempdir().unwrap();
+    let info = info("a", "web");
+    let store = open(directory.path());
+    let line = vec![0xff; 3 << 20];
     append(&store, &info, &line);
-    let (mut joined, mut partial) = (Vec::new(), Vec::new());
+    let mut joined = Vec::new();
+    let mut partial = Vec::new();
     for block in store.blocks(&info.id, 0) {
         let found = store.read_block(&info.id, block.first_offset, &mut |record| {
             joined.extend_from_slice(record.text);
@@ -88,7 +92,8 @@ fn a_line_of_megabytes_is_split_into_partial_records() {
 
 #[test]
 fn a_torn_write_is_cut_off() {
-    let (directory, info) = (tempfile::tempdir().unwrap(), info("a", "web"));
+    let directory = tempfile::tempdir().unwrap();
+    let info = info("a", "web");
     let store = open(directory.path());
     append(&store, &info, b"kept");
     append(&store, &info, b"torn");
@@ -100,7 +105,9 @@ fn a_torn_write_is_cut_off() {
 
 #[test]
 fn a_checkpoint_is_completed_from_the_segment_or_dropped_with_its_end() {
-    let (directory, info, mut line) = (tempfile::tempdir().unwrap(), info("a", "web"), [0; MAX_TEXT_BYTES]);
+    let directory = tempfile::tempdir().unwrap();
+    let info = info("a", "web");
+    let mut line = [0; MAX_TEXT_BYTES];
     let path = segment::Segment::path_for(&directory.path().join("0"), 0);
     let mut fill = |store: &Store, length: usize| {
         for _ in 0..8 {
@@ -126,7 +133,9 @@ fn a_checkpoint_is_completed_from_the_segment_or_dropped_with_its_end() {
 fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
     let directory = tempfile::tempdir().unwrap();
     let store = Store::open(directory.path(), Limits { max_bytes: 1 << 20, ..Limits::default() }).unwrap();
-    let (quiet, noisy, mut line) = (info("a", "quiet"), info("b", "noisy"), [0; MAX_TEXT_BYTES]);
+    let quiet = info("a", "quiet");
+    let noisy = info("b", "noisy");
+    let mut line = [0; MAX_TEXT_BYTES];
     append(&store, &quiet, b"old");
     for _ in 0..200 {
         rand::rng().fill_bytes(&mut line);
@@ -142,7 +151,9 @@ fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
 
 #[test]
 fn expiry_removes_a_closed_stream_and_keeps_the_position_of_an_open_one() {
-    let (directory, running, ended) = (tempfile::tempdir().unwrap(), info("a", "running"), info("a", "ended"));
+    let directory = tempfile::tempdir().unwrap();
+    let running = info("a", "running");
+    let ended = info("a", "ended");
     let store = open(directory.path());
     append(&store, &running, b"old");
     append(&store, &ended, b"old");
@@ -157,8 +168,10 @@ fn expiry_removes_a_closed_stream_and_keeps_the_position_of_an_open_one() {
 
 #[test]
 fn a_copy_ignores_repeated_frames_and_rejects_damaged_ones() {
-    let (directory, info) = (tempfile::tempdir().unwrap(), info("a", "web"));
-    let (origin, copy) = (open(&directory.path().join("origin")), open(&directory.path().join("copy")));
+    let directory = tempfile::tempdir().unwrap();
+    let info = info("a", "web");
+    let origin = open(&directory.path().join("origin"));
+    let copy = open(&directory.path().join("copy"));
     let frames = |offset| origin.read_frames(&info.id, offset).unwrap().unwrap().0;
     for text in ["one", "two"] {
         append(&origin, &info, text.as_bytes());

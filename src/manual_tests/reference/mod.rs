@@ -45,7 +45,8 @@ fn check_listed(name: &str, pattern: &str) {
     let page = read_page(name);
     let listed: BTreeSet<&str> = described_names(&page).filter(|name| pattern.is_match(name)).collect();
     assert!(!used.is_empty(), "nothing in the code matches {pattern}");
-    let (missing, stale): (Vec<_>, Vec<_>) = (used.difference(&listed).collect(), listed.difference(&used).collect());
+    let missing: Vec<_> = used.difference(&listed).collect();
+    let stale: Vec<_> = listed.difference(&used).collect();
     assert!(
         missing.is_empty() && stale.is_empty(),
         "docs/reference/{name}: add a row with a description for {missing:?}, and remove the rows of {stale:?}"
@@ -61,7 +62,8 @@ fn described_names(page: &str) -> impl Iterator<Item = &str> {
 
 /// Escapes the characters that Markdown would interpret outside code spans.
 fn escape(text: &str) -> String {
-    let (mut escaped, mut in_span) = (String::new(), false);
+    let mut escaped = String::new();
+    let mut in_span = false;
     for character in text.chars() {
         in_span ^= character == '`';
         if !in_span && "\\<*~$|".contains(character) {

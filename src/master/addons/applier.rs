@@ -105,7 +105,8 @@ impl AddonApplier {
         // An object that is not applied may be the replacement of one that is about to be pruned.
         let rejected = self.failures.values().map(|failure| failure.message.clone()).collect();
         let mut warnings = [self.catalog.unapplied_copies(&members), plan.unresolved, rejected].concat();
-        let (prune_at, mut next_sync) = (self.catalog_changed + PRUNE_DELAY, None);
+        let prune_at = self.catalog_changed + PRUNE_DELAY;
+        let mut next_sync = None;
         if !warnings.is_empty() {
             let suspended = plan.prune.first().map(|(target, _)| {
                 let count = plan.prune.len();
@@ -133,13 +134,15 @@ impl AddonApplier {
 
     async fn load(&mut self, view: &View, catalog: Catalog) -> Result<(), String> {
         if catalog.files != self.catalog.files {
-            let (view, catalog) = (view.clone(), catalog.clone());
+            let view = view.clone();
+            let catalog = catalog.clone();
             let parsed = try_catch_blocking(move || parse(&view, &catalog)).await;
             self.manifests = Arc::new(parsed.map_err(|panic| panic.record("addons", "parsing").to_string())??);
             self.failures.clear();
         }
         if catalog != self.catalog {
-            (self.catalog, self.catalog_changed) = (catalog, Instant::now());
+            self.catalog = catalog;
+            self.catalog_changed = Instant::now();
         }
         Ok(())
     }

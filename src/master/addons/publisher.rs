@@ -56,7 +56,8 @@ impl AddonPublisher {
         }
         let mut backoff = Backoff::default();
         loop {
-            let (directory, previous) = (self.directory.clone(), self.published.clone());
+            let directory = self.directory.clone();
+            let previous = self.published.clone();
             let scanned = try_catch_blocking(move || {
                 let inotify = Inotify::new().inspect_err(|error| {
                     tracing::warn!(%error, "failed to watch add-on manifests; changes are noticed late");

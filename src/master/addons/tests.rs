@@ -48,7 +48,8 @@ impl Fixture {
     async fn new() -> Self {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
         raftsman_apiserver::bootstrap(&api, &Caller::leader(1)).await.unwrap();
-        let (members, status) = (watch::Sender::new(members(&[1, 2, 3])), Arc::<LeaderStatus>::default());
+        let members = watch::Sender::new(members(&[1, 2, 3]));
+        let status = Arc::<LeaderStatus>::default();
         let leader = tokio::spawn(AddonApplier::new(api.clone(), 1, members.subscribe(), status.clone()).run());
         let directory = tempfile::tempdir().unwrap();
         let publisher = |id: u64| {
@@ -347,7 +348,8 @@ async fn a_failure_is_retried_and_never_quotes_a_secret() {
     f.assert_warns("Secret s: rejected");
     assert!(!f.status.warnings().concat().contains("987654"));
 
-    let (namespaces, later) = (Target::named("", "v1", "namespaces", "", "").unwrap(), json!({ "name": "later" }));
+    let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
+    let later = json!({ "name": "later" });
     let options = WriteOptions::default();
     f.api.create(&Caller::leader(1), &namespaces, json!({ "metadata": later }), &options).await.unwrap();
     f.settle().await;

@@ -88,7 +88,8 @@ impl FreeSpaceFloor {
     pub(super) fn check(&self, bytes: u64) -> io::Result<()> {
         match DiskSpace::from_path(&self.path) {
             Some(disk) if self.bytes > 0 && disk.free < self.bytes.saturating_add(bytes) => {
-                let (free, floor) = (disk.free >> 20, self.bytes >> 20);
+                let free = disk.free >> 20;
+                let floor = self.bytes >> 20;
                 let message = format!(
                     "the disk has {free} MiB free, and a backup must leave {floor} MiB for the store; free space, or set \
                      backup.dir to another disk"

@@ -25,7 +25,8 @@ impl KeyFile {
     /// Returns the key for a new backup, and saves it if it is new. Blocks.
     pub(super) fn current(&self) -> Result<Passphrase, String> {
         let saved = Keyring::parse(&read(&self.path)?);
-        let (mut keyring, disk_keys) = (saved.clone(), read(&self.disk_key)?);
+        let mut keyring = saved.clone();
+        let disk_keys = read(&self.disk_key)?;
         keyring.follow(&disk_keys);
         let key = keyring.current().map_err(|error| error.to_string())?;
         if keyring != saved {

@@ -95,7 +95,9 @@ impl LocalBackups {
         if scan.plan.wait.is_zero() || self.keys_have_changed(&scan.plan, &material).await? {
             let name = self.names.at(self.context.clock.time());
             let expected_bytes = scan.plan.newest.map_or(0, |newest| newest.bytes);
-            let (this, file, cancel) = (self.clone(), name.clone(), CancellationToken::new());
+            let this = self.clone();
+            let file = name.clone();
+            let cancel = CancellationToken::new();
             let _cancel_on_drop = cancel.clone().drop_guard();
             let used = material.clone();
             blocking(move || this.write(&file, &view, &used, expected_bytes, cancel)).await?;
@@ -114,7 +116,8 @@ impl LocalBackups {
         match (&self.key_material, &plan.newest) {
             (Some(previous), _) => Ok(previous != material),
             (None, Some(newest)) if !self.directory.is_configured => {
-                let (material, path) = (material.clone(), self.directory.path.join(&newest.name));
+                let material = material.clone();
+                let path = self.directory.path.join(&newest.name);
                 blocking(move || Ok(!material.matches(&path))).await
             }
             (None, _) => Ok(false),
@@ -146,7 +149,8 @@ impl LocalBackups {
     }
 
     async fn scan(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
-        let (mut this, cluster) = (self.clone(), cluster.clone());
+        let mut this = self.clone();
+        let cluster = cluster.clone();
         let (scan, is_own) = blocking(move || Ok((this.scan_blocking(&cluster)?, this.is_own))).await?;
         self.is_own = is_own;
         self.context.status.record(Destination::Local, scan.plan.newest.as_ref().map(|newest| newest.time));
@@ -157,7 +161,9 @@ impl LocalBackups {
         let files = self.directory.list().map_err(|error| format!("{}: {error}", self.directory.path.display()))?;
         self.is_own.retain(|known, _| files.iter().any(|(name, _)| name == known));
         let now = self.context.clock.time();
-        let (mut backups, mut abandoned, mut is_busy) = (Vec::new(), Vec::new(), false);
+        let mut backups = Vec::new();
+        let mut abandoned = Vec::new();
+        let mut is_busy = false;
         for (name, bytes) in files {
             match self.names.parse(&name) {
                 Some(BackupFile::Complete(time)) => backups.push(Stored { name, time, bytes }),

@@ -49,7 +49,8 @@ pub(super) fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
 /// Plans for these backups of a cluster that was created at `created`.
 pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp, policy: Policy) -> Plan {
     backups.sort_by_key(|backup| newest_first(backup.time, now, CLOCK_SKEW));
-    let (mut delete, mut bytes) = (Vec::new(), 0_u64);
+    let mut delete = Vec::new();
+    let mut bytes = 0_u64;
     for (index, backup) in backups.iter().enumerate() {
         bytes = bytes.saturating_add(backup.bytes);
         if index >= policy.keep || (index > 0 && bytes > policy.max_bytes) {

@@ -86,7 +86,8 @@ impl S3Backups {
             if tokio::time::timeout(wait, leadership.wait_for(|now| now.leading.is_none())).await.is_ok() {
                 self.context.status.forget(Destination::S3);
                 self.context.tasks.report(TASK, None);
-                (self.verified, self.key_material) = (None, None);
+                self.verified = None;
+                self.key_material = None;
             }
         }
     }
@@ -141,7 +142,8 @@ impl S3Backups {
     /// The directory of this cluster's current series, and the cluster's creation time. `None` without quorum.
     async fn series(&self) -> Option<(String, Timestamp)> {
         let view = self.context.linearizable_view().await?;
-        let (identity, source) = (ClusterIdentity::of(&view)?, &self.content.source);
+        let identity = ClusterIdentity::of(&view)?;
+        let source = &self.content.source;
         let series = BackupSeries {
             cluster: &source.cluster,
             cluster_id: &source.cluster_id,
@@ -199,7 +201,8 @@ impl S3Backups {
 
     async fn read_back(&self, bucket: &Bucket, key: &str) -> Result<Verdict, String> {
         let (mut pipe, input) = tokio::io::duplex(DOWNLOAD_BUFFER_BYTES);
-        let (content, input) = (self.content.clone(), BufReader::new(SyncIoBridge::new(input)));
+        let content = self.content.clone();
+        let input = BufReader::new(SyncIoBridge::new(input));
         let read = blocking(move || {
             let passphrase = content.passphrase()?;
             let result = Reader::open(input, passphrase.as_ref())

@@ -80,7 +80,8 @@ impl BackupStatus {
 
     /// In Prometheus' text format.
     pub fn metrics(&self) -> String {
-        let (ages, mut registry) = (self.ages(), Registry::default());
+        let ages = self.ages();
+        let mut registry = Registry::default();
         let series = ages.iter().filter_map(|age| Some(([age.destination], age.age_seconds?)));
         let help = "Age of the last good scheduled backup.";
         registry.const_gauges("raftsman_backup_age_seconds", help, ["destination"], series);

@@ -97,8 +97,10 @@ impl CaRotation {
 
     /// Brings the files and the record to the later of the two. The caller holds `self.files`, and has read `view` since.
     pub(super) async fn sync(&self, view: &View) -> Result<(), SyncError> {
-        let (record, pems) = (record(view), self.certificates.directory.credentials().current());
-        let (own, published) = (CaBundle::parse(&pems.ca)?, CaBundle::parse(&record.bundle).ok());
+        let record = record(view);
+        let pems = self.certificates.directory.credentials().current();
+        let own = CaBundle::parse(&pems.ca)?;
+        let published = CaBundle::parse(&record.bundle).ok();
         let wanted = match &published {
             Some(published) => own.merged(published),
             None if own.has_changed() => own.clone(),

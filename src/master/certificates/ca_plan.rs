@@ -85,7 +85,8 @@ pub(super) fn list(names: &[String]) -> String {
 
 /// The namespaces whose pods do not get this CA certificate yet.
 pub(super) fn namespaces_without(view: &View, ca: &str) -> Vec<String> {
-    let (namespaces, config_maps) = (Resource::from("namespaces"), Resource::from("configmaps"));
+    let namespaces = Resource::from("namespaces");
+    let config_maps = Resource::from("configmaps");
     let is_outdated = |namespace: &&str| {
         view.get(&Key::new(&config_maps, namespace, ROOT_CA_CONFIG_MAP)).is_some_and(|config_map| {
             let json: Value = serde_json::from_slice(&config_map.json()).unwrap_or_default();

@@ -177,7 +177,8 @@ impl CaRotation {
 
     /// Advice on an unfinished rotation or a recent extension, for `raftsman status`.
     pub async fn notice(&self) -> Option<String> {
-        let (view, bundle) = (self.certificates.store.view(), self.certificates.own_bundle().ok()?);
+        let view = self.certificates.store.view();
+        let bundle = self.certificates.own_bundle().ok()?;
         let position = bundle.position();
         let (state, command) = match position.phase {
             Phase::Added if record(&view).trusted_since.is_none() => ("is being added", "rotate-ca"),
@@ -229,7 +230,8 @@ impl CaRotation {
     }
 
     pub(super) async fn write_record(&self, view: &View, record: &CaRecord) -> Result<(), Status> {
-        let (unchanged, put) = (records::unchanged(view, &record_key()), records::put(record_key(), record));
+        let unchanged = records::unchanged(view, &record_key());
+        let put = records::put(record_key(), record);
         records::commit(&*self.certificates.store, vec![unchanged], vec![put]).await
     }
 
@@ -273,7 +275,8 @@ impl CaRotation {
     async fn hosts(&self) -> (Vec<Host>, Vec<MasterReport>) {
         let members = self.certificates.members.borrow().clone();
         let responses = join_all(members.all.iter().map(|member| self.report_of(member))).await;
-        let (mut hosts, mut reports) = (Vec::new(), Vec::new());
+        let mut hosts = Vec::new();
+        let mut reports = Vec::new();
         for (member, response) in members.all.iter().zip(responses) {
             let (is_up, trust) = match &response {
                 Ok(report) if report.has_key => (true, Ok(report.trust)),
@@ -284,7 +287,8 @@ impl CaRotation {
             hosts.push(Host { name: member.name.clone(), is_master: true, is_up, trust });
             reports.extend(response.ok());
         }
-        let (view, nodes) = (self.certificates.store.view(), Resource::from("nodes"));
+        let view = self.certificates.store.view();
+        let nodes = Resource::from("nodes");
         hosts.extend(view.list(&nodes, None).map(|node| Host::from_node(node)));
         (hosts, reports)
     }

@@ -8,8 +8,10 @@ use raftsman_util::metrics::Registry;
 
 impl Certificates {
     pub fn metrics(&self) -> String {
-        let (own, front_proxy) = (self.directory.credentials().current(), self.front_proxy.current());
-        let (cluster, master) = (&self.config.cluster, &self.config.name);
+        let own = self.directory.credentials().current();
+        let front_proxy = self.front_proxy.current();
+        let cluster = &self.config.cluster;
+        let master = &self.config.name;
         let local = [
             ("ca", cluster, &own.ca),
             ("master", master, &own.certificate),
@@ -22,7 +24,8 @@ impl Certificates {
         let previous_end = self.own_bundle().ok().and_then(|bundle| bundle.signer().end_before_extension());
         let local =
             local.chain(previous_end.filter(|end| *end > now).map(|end| ("ca-before-extension", cluster.clone(), end)));
-        let (view, table) = (self.store.view(), Resource::from("nodes"));
+        let view = self.store.view();
+        let table = Resource::from("nodes");
         let nodes = view.list(&table, None).filter_map(|node| {
             let expiry = NodeSummary::of(node).certificate_expiry?;
             Some(("node", node.key.name().to_owned(), expiry.as_second()))

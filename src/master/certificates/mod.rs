@@ -57,7 +57,8 @@ impl Certificates {
     ) -> Self {
         let own = directory.credentials().clone();
         let front_proxy = if config.has_role(Role::Node) { Pems::clone(&own.current()).into() } else { own.clone() };
-        let (server_tls, problems) = (ServerTls::new(own), Arc::default());
+        let server_tls = ServerTls::new(own);
+        let problems = Arc::default();
         Self { config: config.clone(), store, members, directory, front_proxy, server_tls, problems }
     }
 

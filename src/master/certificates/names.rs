@@ -57,7 +57,9 @@ impl Certificates {
         if request.add.len().max(request.remove.len()) > MAX_NAMES {
             return Err(too_many());
         }
-        let (view, built_in, own) = (self.read().await?, self.built_in_names(), self.own_names()?);
+        let view = self.read().await?;
+        let built_in = self.built_in_names();
+        let own = self.own_names()?;
         let checked = |name: &String| match normalize(name)? {
             name if built_in.contains(&name) => {
                 Err(Status::bad_request(format!("{name} is built in or belongs to a master, and cannot be changed")))

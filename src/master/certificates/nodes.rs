@@ -21,13 +21,15 @@ impl Certificates {
         let is_retired = verified.is_err();
         let host = verified.or_else(|error| self.verify_with_retired_ca(request).ok_or(error));
         let host = host.map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
-        let (name, view) = (&host.identity.name, self.read().await?);
+        let name = &host.identity.name;
+        let view = self.read().await?;
         check_host(&view, &host.identity, Role::Node).map_err(|rejection| conflict(rejection.to_string()))?;
         if (is_retired || host.identity.roles.contains(&Role::Master)) && self.master_names().contains(name) {
             return Err(conflict(format!("{name} is a master, and renews its certificate itself")));
         }
         let failed = |error: PkiError| Status::unavailable(error.to_string());
-        let (order, now) = (open_order(&view, name), jiff::Timestamp::now().as_second());
+        let order = open_order(&view, name);
+        let now = jiff::Timestamp::now().as_second();
         // An order that is older than the certificate was meant for an earlier host of this name.
         let own_order =
             order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);

@@ -56,7 +56,8 @@ impl Certificates {
     /// # Errors
     /// 400 or 409 for an unusable address, 404 for an unknown host, 503 without a quorum.
     pub(super) async fn order(&self, request: OrderRequest) -> Result<Value, Status> {
-        let (view, masters) = (self.read().await?, self.master_names());
+        let view = self.read().await?;
+        let masters = self.master_names();
         let nodes = Resource::from("nodes");
         let mut known: BTreeSet<String> = view.list(&nodes, None).map(|node| node.key.name().to_owned()).collect();
         known.extend(masters.iter().cloned());
@@ -85,7 +86,8 @@ impl Certificates {
     pub(super) fn check_addresses(&self, view: &View, node: &str, addresses: &[IpAddr]) -> Result<(), Status> {
         let members = self.members.borrow().clone();
         address::check_new_addresses(&self.config, view, &members, node, addresses)?;
-        let (own, added) = (self.own_names()?, ApiNames::from_view(view).added);
+        let own = self.own_names()?;
+        let added = ApiNames::from_view(view).added;
         match addresses.iter().map(IpAddr::to_string).find(|address| own.contains(address) || added.contains(address)) {
             Some(address) => Err(conflict(format!("{address} is an address of the API; see `raftsman pki names`"))),
             None => Ok(()),

@@ -99,8 +99,10 @@ impl Certificates {
             return Ok(());
         }
         let name = format!("raftsman:master:{}", self.config.name);
-        let (pems, ca_pem) = (self.front_proxy.current(), self.directory.credentials().current().ca.clone());
-        let (current, now) = (CertificateInfo::parse(&pems.certificate)?, jiff::Timestamp::now().as_second());
+        let pems = self.front_proxy.current();
+        let ca_pem = self.directory.credentials().current().ca.clone();
+        let current = CertificateInfo::parse(&pems.certificate)?;
+        let now = jiff::Timestamp::now().as_second();
         let is_usable = current.common_name == name && pems.ca == ca_pem && current.not_before <= now;
         if is_ordered || !is_usable || current.is_due(&CertificateInfo::parse(&ca_pem)?, now) {
             let issued = self.ca().map_err(|status| status.message)?.issue_client(&name, &[MASTERS_GROUP])?;

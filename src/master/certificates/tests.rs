@@ -66,7 +66,8 @@ impl Fixture {
     }
 
     async fn post_as(&self, user: Option<UserInfo>, path: &str, body: Value) -> Result<Value, Status> {
-        let (path, body) = (vec!["certificates".to_owned(), path.to_owned()], body.to_string().into());
+        let path = vec!["certificates".to_owned(), path.to_owned()];
+        let body = body.to_string().into();
         let operation = Operation { method: http::Method::POST, path, user, bearer: None, body };
         self.certificates.execute(&operation).await.map(Option::unwrap)
     }
@@ -97,7 +98,8 @@ impl Fixture {
             vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth, rcgen::ExtendedKeyUsagePurpose::ClientAuth];
         let seconds = |day: i64| u64::try_from(jiff::Timestamp::now().as_second() + day * 86_400).unwrap();
         let time = |day: i64| rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds(day));
-        (params.not_before, params.not_after) = (time(days.start), time(days.end));
+        params.not_before = time(days.start);
+        params.not_after = time(days.end);
         let certificate = params.signed_by(&rcgen::KeyPair::from_pem(&host.key).unwrap(), &issuer).unwrap().pem();
         Credentials { certificate, key: host.key.clone() }
     }
@@ -137,7 +139,8 @@ async fn a_node_renews_when_due_and_after_expiry_only_once_per_order() {
 #[tokio::test(start_paused = true)]
 async fn a_revocation_prevents_renewal_and_covers_earlier_renewals() {
     let fixture = Fixture::new().await;
-    let (node, store) = (fixture.redated(&fixture.node("n1"), -70..30), &*fixture.certificates.store);
+    let node = fixture.redated(&fixture.node("n1"), -70..30);
+    let store = &*fixture.certificates.store;
     let renewed = fixture.renew(&node).await.unwrap().host.unwrap();
     // As if revoked by a master whose clock is an hour behind.
     let cutoff = jiff::Timestamp::now().as_millisecond() - 3_600_000;
@@ -190,7 +193,8 @@ async fn the_node_of_a_removed_master_loses_the_role_and_the_names_of_the_api() 
 async fn a_master_renews_its_expired_certificate_unless_it_was_removed() {
     let fixture = Fixture::new().await;
     let certificates = &fixture.certificates;
-    let (pems, fresh) = (certificates.directory.credentials().current(), fixture.own_file());
+    let pems = certificates.directory.credentials().current();
+    let fresh = fixture.own_file();
     certificates.renew_own(&certificates.store.view(), false).await.unwrap();
     assert_eq!(fixture.own_file(), fresh);
 
@@ -285,7 +289,8 @@ impl Fixture {
 #[tokio::test(start_paused = true)]
 async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
     let fixture = Fixture::new().await;
-    let (rotation, force) = (fixture.rotation(), br#"{"force": true}"#);
+    let rotation = fixture.rotation();
+    let force = br#"{"force": true}"#;
     let test = async {
         assert!(rotation.retire(force).await.unwrap_err().message.contains("rotate-ca"));
         assert!(rotation.rotate(b"{}").await.unwrap_err().message.contains("n1 (not ready), n2 (not ready)"));
@@ -320,7 +325,8 @@ async fn a_rotation_skips_only_hosts_that_are_off_and_only_by_force() {
 #[tokio::test]
 async fn a_master_follows_a_retirement_that_it_has_missed_only_if_it_has_the_key() {
     let fixture = Fixture::new().await;
-    let (rotation, certificates) = (fixture.rotation(), &fixture.certificates);
+    let rotation = fixture.rotation();
+    let certificates = &fixture.certificates;
     let (second, key) = raftsman_pki::generate_ca("raftsman-ca:c", 2).unwrap();
     fixture.put(raftsman_pki::CA_RECORDS, "cluster", json!({ "bundle": second.to_string() })).await;
     let view = certificates.store.view();
@@ -351,7 +357,8 @@ async fn extra_names_are_served_and_survive_renewal() {
     let requests = pin!(async {
         let change = json!({ "add": ["API.example.test.", "192.0.2.7"], "remove": ["m1.example.test"] });
         assert_eq!(fixture.post("names", change).await.unwrap()["renewed"], json!(["m1"]));
-        let (before, front_proxy) = (fixture.own_file(), fixture.certificates.front_proxy.current());
+        let before = fixture.own_file();
+        let front_proxy = fixture.certificates.front_proxy.current();
         assert_eq!(fixture.post("renewals", json!({ "hosts": ["m1"] })).await.unwrap()["renewed"], json!(["m1"]));
         assert!(fixture.own_file() != before && fixture.certificates.front_proxy.current() != front_proxy);
         assert_eq!(info(&front_proxy.certificate).common_name, "raftsman:master:m1");
@@ -394,7 +401,8 @@ async fn only_an_administrator_gets_an_administrators_certificate() {
 async fn metrics_have_the_expiry_of_each_certificate() {
     let fixture = Fixture::new().await;
     let text = fixture.certificates.metrics();
-    let (ca, own) = (info(fixture.ca.certificate()).not_after, info(&fixture.own_file()).not_after);
+    let ca = info(fixture.ca.certificate()).not_after;
+    let own = info(&fixture.own_file()).not_after;
     for (kind, name, end) in [("ca", "c", ca), ("master", "m1", own), ("node", "n2", 86_400)] {
         assert!(text.contains(&format!("_seconds{{kind=\"{kind}\",name=\"{name}\"}} {end}\n")), "{text}");
     }

@@ -141,7 +141,8 @@ impl TokenKeyRotation {
             return Ok(());
         }
         let mut fetched = self.read_file()?;
-        let (me, members) = (self.status.member_id(), self.certificates.members.borrow().clone());
+        let me = self.status.member_id();
+        let members = self.certificates.members.borrow().clone();
         for other in members.all.iter().filter(|member| member.id != me) {
             if record.missing(&fetched).is_some()
                 && let Ok(response) = request_keys(&self.status.peers, me, other.id).await
@@ -171,7 +172,8 @@ impl TokenKeyRotation {
         let before = self.read_file()?;
         let keys = change(before.clone());
         if keys != before && !keys.is_empty() {
-            let (path, text) = (self.status.pki.join("sa.key"), keys.iter().map(|key| &*key.pem).collect::<String>());
+            let path = self.status.pki.join("sa.key");
+            let text = keys.iter().map(|key| &*key.pem).collect::<String>();
             let written = tokio::task::spawn_blocking(move || raftsman_pki::write_private(&path, &text)).await;
             written.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
             tracing::info!(keys = ?keys.iter().map(|key| &key.id).collect::<Vec<_>>(), "updated the service account keys");
@@ -238,7 +240,8 @@ impl TokenKeyRotation {
         if !previous.is_empty() && !force {
             check_unused(&view, &record, jiff::Timestamp::now().as_second())?;
         }
-        let (verifying, retired) = (BTreeSet::from([signing.clone()]), &record.retired | &previous);
+        let verifying = BTreeSet::from([signing.clone()]);
+        let retired = &record.retired | &previous;
         self.write_record(&view, &KeyRecord { verifying, retired, ..record }).await?;
         self.wait_for_masters("has deleted the previous keys", PHASE_TIMEOUT, |keys| keys.len() == 1).await?;
         tracing::info!(keys = ?previous, "retired service account keys");
@@ -246,7 +249,8 @@ impl TokenKeyRotation {
     }
 
     async fn write_record(&self, view: &View, record: &KeyRecord) -> Result<(), Status> {
-        let (unchanged, put) = (records::unchanged(view, &KeyRecord::key()), records::put(KeyRecord::key(), record));
+        let unchanged = records::unchanged(view, &KeyRecord::key());
+        let put = records::put(KeyRecord::key(), record);
         records::commit(&*self.certificates.store, vec![unchanged], vec![put]).await
     }
 
@@ -261,7 +265,8 @@ impl TokenKeyRotation {
         loop {
             let members = self.certificates.members.borrow().clone();
             let responses = join_all(members.all.iter().map(|member| self.status.describe(member.id))).await;
-            let (mut held, mut waiting) = (BTreeSet::new(), Vec::new());
+            let mut held = BTreeSet::new();
+            let mut waiting = Vec::new();
             for (member, response) in members.all.iter().zip(responses) {
                 let reason = match response.map(|response| response.token_keys) {
                     Ok(keys) if keys.is_empty() => "it runs an older version, or has no keys yet".to_owned(),

@@ -226,7 +226,8 @@ fn tables(response: &str) -> Result<Vec<Table>, String> {
             let range = text(route, "destinationCidrBlock").or_else(|| text(route, "destinationIpv6CidrBlock"))?;
             Some((range.parse().ok()?, text(route, "networkInterfaceId").unwrap_or_default().to_owned()))
         });
-        let (id, vpc) = (text(table, "routeTableId")?, text(table, "vpcId").unwrap_or_default());
+        let id = text(table, "routeTableId")?;
+        let vpc = text(table, "vpcId").unwrap_or_default();
         Some(Table { id: id.to_owned(), vpc: vpc.to_owned(), routes: routes.collect() })
     });
     Ok(tables.collect())

@@ -66,7 +66,8 @@ mod tests {
     #[tokio::test]
     async fn calls_program_per_route_and_reports_failures() {
         let dir = tempfile::tempdir().unwrap();
-        let (program, calls) = (dir.path().join("routes"), dir.path().join("heard"));
+        let program = dir.path().join("routes");
+        let calls = dir.path().join("heard");
         let script =
             format!("#!/bin/sh\necho \"$@\" >> {}\n[ $2 != n2 ] || {{ echo no >&2; exit 3; }}\n", calls.display());
         std::fs::write(&program, script).unwrap();

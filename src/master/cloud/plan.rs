@@ -61,7 +61,8 @@ fn recorded_route(object: &Object) -> Option<&NodeRoute> {
 
 /// Returns the routes to set and the routes to remove.
 pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
-    let (mut missing, mut gone) = (routes(view), Vec::new());
+    let mut missing = routes(view);
+    let mut gone = Vec::new();
     for route in view.list(&Resource::from(ROUTES), None).filter_map(|object| recorded_route(object)) {
         match missing.get(&route.pods).map(|desired| desired == route) {
             Some(true) => drop(missing.remove(&route.pods)),

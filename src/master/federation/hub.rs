@@ -37,7 +37,8 @@ const CREDENTIAL_TTL_SECONDS: i64 = 365 * 86_400;
 impl Federation {
     pub(super) async fn create_token(&self, request: TokenRequest) -> Result<TokenResponse, Status> {
         let view = self.objects.read().await?;
-        let (hub, name) = (require_hub(&view)?, &request.cluster.name);
+        let hub = require_hub(&view)?;
+        let name = &request.cluster.name;
         check_cluster(&request.cluster).map_err(|error| Status::bad_request(error.to_string()))?;
         if !TOKEN_TTL_SECONDS.contains(&request.ttl_seconds) {
             return Err(Status::bad_request("a token must be valid for at least 1m and at most 30d"));
@@ -55,7 +56,8 @@ impl Federation {
         self.objects.apply(&secret(token_key(name).name(), &stored)).await?;
         let mut connection = self.connection(bearer);
         if !fixed.is_empty() {
-            (connection.servers, connection.fixed_servers) = (fixed, true);
+            connection.servers = fixed;
+            connection.fixed_servers = true;
         }
         let token = JoinToken { cluster: name.clone(), cluster_set: hub.name, hub: connection }.encode();
         Ok(TokenResponse { token, expiration: time::format_seconds(expires) })
@@ -64,7 +66,8 @@ impl Federation {
     /// Admits the holder of a join token. A cluster that fails the checks does not use up its token.
     pub(super) async fn register(&self, bearer: &str, request: RegisterRequest) -> Result<Connection, Status> {
         let unauthorized = |error: TokenError| Status::new(401, "Unauthorized", error.to_string());
-        let (view, key) = (self.objects.read().await?, token_key(&request.name));
+        let view = self.objects.read().await?;
+        let key = token_key(&request.name);
         let found = view.get(&key).filter(|_| require_hub(&view).is_ok());
         let found = found.and_then(|secret| Some((secret.revision, secret_value::<StoredToken>(secret)?)));
         let (revision, token) = found.ok_or_else(|| unauthorized(TokenError::Invalid))?;
@@ -118,7 +121,8 @@ impl Federation {
     }
 
     pub(super) async fn issue_connection(&self, cluster: &str) -> Result<Connection, Status> {
-        let (api, request) = (&self.objects.api, json!({ "spec": { "expirationSeconds": CREDENTIAL_TTL_SECONDS } }));
+        let api = &self.objects.api;
+        let request = json!({ "spec": { "expirationSeconds": CREDENTIAL_TTL_SECONDS } });
         let target = api.stored_target(&account_key(cluster))?;
         let response = api.create_token(&self.objects.caller, &target, request, &WriteOptions::default()).await?;
         Ok(self.connection(response.text("status.token").to_owned()))

@@ -34,7 +34,8 @@ pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallibl
     let mut observations: BTreeMap<String, Observation> = BTreeMap::new();
     let mut previous = Instant::now();
     loop {
-        let (view, now) = (objects.api.store().view(), Instant::now());
+        let view = objects.api.store().view();
+        let now = Instant::now();
         let mut earlier = std::mem::take(&mut observations);
         if now - std::mem::replace(&mut previous, now) > MAX_PAUSE {
             earlier.clear();

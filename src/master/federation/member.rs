@@ -138,7 +138,8 @@ impl Federation {
     }
 
     fn describe(&self, name: &str, is_hub: bool) -> LocalCluster {
-        let (pod_cidrs, service_cidrs) = (self.registration.pod_cidrs.clone(), self.registration.service_cidrs.clone());
+        let pod_cidrs = self.registration.pod_cidrs.clone();
+        let service_cidrs = self.registration.service_cidrs.clone();
         LocalCluster { name: name.to_owned(), is_hub, pod_cidrs, service_cidrs }
     }
 

@@ -116,12 +116,15 @@ impl Mirror<'_> {
 
     /// Runs until the watch ends or falls silent.
     async fn follow(&self, endpoint: &Endpoint) -> Result<(), HubError> {
-        let (path, mut progress) = (self.collection.hub_path(self.cluster), Progress::default());
+        let path = self.collection.hub_path(self.cluster);
+        let mut progress = Progress::default();
         let version = self.list(endpoint, &path, &mut progress).await?;
         let mut events = endpoint.watch(&path, &version).await?;
         self.status.report(task(self.collection), None);
         let store = self.objects.api.store();
-        let (mut revisions, mut cursor, mut retry_at) = (store.revisions(), None, Instant::now());
+        let mut revisions = store.revisions();
+        let mut cursor = None;
+        let mut retry_at = Instant::now();
         let mut last_event = Instant::now();
         let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), String>)>> = FuturesUnordered::new();
         loop {

@@ -53,7 +53,8 @@ impl Federation {
             pod_cidrs: config.network.pod_cidr.iter().copied().collect(),
             service_cidrs: config.network.service_cidr.iter().copied().collect(),
         };
-        let (objects, api_port) = (Objects::new(api, None), config.ports.api);
+        let objects = Objects::new(api, None);
+        let api_port = config.ports.api;
         Self { objects, registration, api_port, credentials, members, status, heartbeats: Mutex::default() }
     }
 

@@ -46,7 +46,8 @@ impl Objects {
 
     /// Replaces the version that the object names, or creates it if it names none.
     pub async fn put(&self, object: Value) -> Result<(), Status> {
-        let (target, options) = (self.api.stored_target(&key_of(&object))?, WriteOptions::default());
+        let target = self.api.stored_target(&key_of(&object))?;
+        let options = WriteOptions::default();
         if object.has("metadata.resourceVersion") {
             return self.api.update(&self.caller, &target, object, &options).await.map(drop);
         }
@@ -74,7 +75,8 @@ impl Objects {
     /// Installs or updates the CRDs, and waits until they are served. Standard CRDs that someone else has installed are
     /// left as they are.
     pub async fn install_crds(&self) -> Result<(), Status> {
-        let (view, mut resources) = (self.read().await?, Vec::new());
+        let view = self.read().await?;
+        let mut resources = Vec::new();
         for mut crd in membership::all_crds() {
             resources.push(Resource::new(crd.text("spec.group"), crd.text("spec.names.plural")));
             let is_foreign = |existing: &Arc<Object>| existing.meta.label(MANAGED_BY_LABEL) != Some(FIELD_MANAGER);
@@ -99,7 +101,8 @@ impl Objects {
 
     pub async fn wait_until(&self, what: &str, is_done: &(dyn Fn(&View) -> bool + Sync)) -> Result<(), Status> {
         let store = self.api.store();
-        let (mut revisions, deadline) = (store.revisions(), tokio::time::Instant::now() + WAIT_TIMEOUT);
+        let mut revisions = store.revisions();
+        let deadline = tokio::time::Instant::now() + WAIT_TIMEOUT;
         while !is_done(&store.view()) {
             if !matches!(tokio::time::timeout_at(deadline, revisions.changed()).await, Ok(Ok(()))) {
                 return Err(Status::unavailable(format!("timed out waiting until {what}; try again")));

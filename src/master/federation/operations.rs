@@ -22,7 +22,8 @@ impl Federation {
     }
 
     async fn dispatch(&self, operation: &Operation) -> Result<Option<Value>, Status> {
-        let (body, path) = (&operation.body[..], operation.segments());
+        let body = &operation.body[..];
+        let path = operation.segments();
         match (operation.method.as_str(), path.get(1..).unwrap_or_default()) {
             ("GET", []) => {}
             ("POST", ["init"]) => self.init(parse_body("cluster", body)?).await?,

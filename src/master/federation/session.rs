@@ -36,7 +36,8 @@ impl Federation {
     }
 
     async fn follow_membership(&self, term: u64, clock: &Arc<SystemClock>) {
-        let (objects, key) = (Objects::new(self.objects.api.clone(), Some(term)), membership_key());
+        let objects = Objects::new(self.objects.api.clone(), Some(term));
+        let key = membership_key();
         let store = objects.api.store();
         let revision = |view: &View| view.get(&key).map(|membership| membership.revision);
         let mut revisions = store.revisions();

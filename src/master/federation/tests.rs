@@ -28,7 +28,8 @@ async fn the_api_accepts_every_crd_role_and_binding() {
 
 #[tokio::test]
 async fn a_secret_can_be_consumed_only_once() {
-    let (objects, token) = (objects().await, secret("token", &"hash"));
+    let objects = objects().await;
+    let token = secret("token", &"hash");
     objects.apply(&token).await.unwrap();
     let stored = objects.read().await.unwrap().get(&key_of(&token)).unwrap().clone();
     assert_eq!(secret_value::<String>(&stored).as_deref(), Some("hash"));
@@ -49,7 +50,8 @@ async fn a_config_map_alone_starts_no_federation() {
 
 #[tokio::test]
 async fn a_member_can_neither_fill_the_hub_nor_block_its_removal() {
-    let (objects, namespace) = (objects().await, member_namespace("east"));
+    let objects = objects().await;
+    let namespace = member_namespace("east");
     for object in [all_crds(), registration::hub_objects(), registration::member_objects("east")].concat() {
         objects.apply(&object).await.unwrap();
     }

@@ -59,7 +59,8 @@ impl BackendTask {
         let (new, gone) = cloud::plan(&view);
         let set: Vec<NodeRoute> =
             if resync && cloud.needs_resync() { cloud::routes(&view).into_values().collect() } else { new };
-        let (mut ops, mut succeeded) = (Vec::new(), true);
+        let mut ops = Vec::new();
+        let mut succeeded = true;
         if !gone.is_empty() {
             for (route, result) in gone.iter().zip(cloud.remove(&gone).await) {
                 match result {

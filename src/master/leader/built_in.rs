@@ -69,7 +69,8 @@ mod tests {
         });
         let binding = json!({ "policyName": "p", "validationActions": ["Deny"] });
         let target = |plural| Target::named("admissionregistration.k8s.io", "v1", plural, "", "").unwrap();
-        let (bindings, caller) = (target("validatingadmissionpolicybindings"), Caller::leader(1));
+        let bindings = target("validatingadmissionpolicybindings");
+        let caller = Caller::leader(1);
         for (target, spec) in [(&target("validatingadmissionpolicies"), policy), (&bindings, binding)] {
             let info = target.info();
             let object = json!({ "apiVersion": info.api_version(), "kind": info.kind, "metadata": { "name": "p" }, "spec": spec });

@@ -98,7 +98,8 @@ impl ExtenderClient {
     async fn post(&self, webhooks: &HttpWebhookClient, verb: &str, body: &Value) -> Result<Value, String> {
         let url = format!("{}/{verb}", self.extender.url_prefix.trim_end_matches('/'));
         let server_name = self.extender.tls_config.as_ref().map(|tls| tls.server_name.as_str());
-        let (server_name, trust) = (server_name.filter(|server_name| !server_name.is_empty()), self.trust());
+        let server_name = server_name.filter(|server_name| !server_name.is_empty());
+        let trust = self.trust();
         let server = Destination { url: &url, server_name, trust, identity: self.identity.as_ref(), token: None };
         let call = tokio::time::timeout(self.timeout, webhooks.post(&server, Bytes::from(body.to_string())));
         let response = call.await.unwrap_or_else(|_| Err("request timed out".to_owned()));
@@ -175,9 +176,11 @@ impl Scheduling {
         servers: &[&ExtenderClient],
         nodes: &[Arc<str>],
     ) -> Result<NodeResults, String> {
-        let (mut remaining, mut results) = (nodes.to_vec(), NodeResults::default());
+        let mut remaining = nodes.to_vec();
+        let mut results = NodeResults::default();
         // The scheduler has one work key for all pods, so its span does not name the pod.
-        let (namespace, name) = (pod["metadata"]["namespace"].as_str(), pod["metadata"]["name"].as_str());
+        let namespace = pod["metadata"]["namespace"].as_str();
+        let name = pod["metadata"]["name"].as_str();
         for server in servers.iter().filter(|server| !server.extender.filter_verb.is_empty()) {
             let body = extender_args(view, pod, server, &remaining);
             let response = match server.post(&self.webhooks, &server.extender.filter_verb, &body).await {

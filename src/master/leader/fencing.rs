@@ -53,7 +53,8 @@ impl SilenceChecks {
 
     /// Runs until leadership ends.
     pub async fn run(self) {
-        let (mut checks, mut checking) = (FuturesUnordered::new(), HashSet::new());
+        let mut checks = FuturesUnordered::new();
+        let mut checking = HashSet::new();
         let mut scans = interval(SCAN_INTERVAL);
         loop {
             tokio::select! {
@@ -77,7 +78,8 @@ impl SilenceChecks {
     /// Nodes with terminating pods or fenced volumes whose release delay ends before the next scan and whose silence is
     /// unconfirmed, each with that time.
     fn due_soon(&self) -> Vec<(String, Duration)> {
-        let (view, horizon) = (self.store.view(), self.clock.mono() + SCAN_INTERVAL);
+        let view = self.store.view();
+        let horizon = self.clock.mono() + SCAN_INTERVAL;
         let due = |node: &Object| {
             let name = node.key.name();
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
@@ -98,7 +100,8 @@ impl SilenceChecks {
     async fn check(&self, name: String, due: Duration) -> String {
         sleep(due.saturating_sub(self.clock.mono())).await;
         // In this order: the view then lists every set that the node could use before `queried_at`.
-        let (started, queried_at) = (Instant::now(), self.clock.mono());
+        let started = Instant::now();
+        let queried_at = self.clock.mono();
         let Some((sets, wait)) = self.sets_and_delay(&self.store.view(), &name) else { return name };
         if confirm(&sets, wait, started, |witness| self.silent_for(witness, &name)).await {
             tracing::info!(node = name, "witnesses confirm that the node has frozen its fenced pods");
@@ -113,7 +116,8 @@ impl SilenceChecks {
     /// Queries one witness over a new connection: requests are rare, and a cached connection may have died with the
     /// network.
     async fn silent_for(&self, witness: &Witness, node: &str) -> Result<Duration, RequestError> {
-        let (name, socket) = (witness.name.clone(), witness.address);
+        let name = witness.name.clone();
+        let socket = witness.address;
         let known = node_address(&self.store.view(), &name, socket.port());
         let (behind_nat, ready) = known.map_or((false, false), |known| (known.behind_nat, known.ready));
         let channel = self.nodes.new_channel(&NodeAddress { name, socket, behind_nat, ready })?;

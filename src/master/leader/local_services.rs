@@ -55,7 +55,8 @@ mod tests {
 
     /// Executes the plan for these kinds and returns its actions as text.
     async fn settle(api: &Arc<Api>, kinds: &Kinds) -> Vec<String> {
-        let (executor, actions) = (ApiExecutor::new(api.clone(), None), plan(&api.store().view(), kinds));
+        let executor = ApiExecutor::new(api.clone(), None);
+        let actions = plan(&api.store().view(), kinds);
         for action in &actions {
             executor.execute(crate::leader::api_services::CONTROLLER, action).await.unwrap();
         }

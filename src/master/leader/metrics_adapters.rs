@@ -37,9 +37,11 @@ impl MetricsAdapters {
     ) -> Result<(), ExecuteError> {
         let queries: Vec<MetricQuery> =
             serde_json::from_value(request.clone()).map_err(|error| ExecuteError::Rejected(error.to_string()))?;
-        let (adapters, autoscaler) = (self.clone(), autoscaler.clone());
+        let adapters = self.clone();
+        let autoscaler = autoscaler.clone();
         task::spawn(async move {
-            let (adapters, user) = (&adapters, &user);
+            let adapters = &adapters;
+            let user = &user;
             let requests = queries.into_iter().map(|query| async move {
                 let response = adapters.read(user, &query).await;
                 (query, response)

@@ -43,7 +43,8 @@ impl CsrSigner {
         loop {
             let view = self.store.view();
             let now = Timestamp::now();
-            let (mut actions, mut delay) = (Vec::new(), CLEANUP_INTERVAL);
+            let mut actions = Vec::new();
+            let mut delay = CLEANUP_INTERVAL;
             for object in view.list(&Resource::from(REQUESTS), None) {
                 match plan(&self.pki, &view, object, now) {
                     Ok(action) => actions.extend(action),
@@ -81,13 +82,15 @@ fn plan(pki: &Path, view: &View, object: &Object, now: Timestamp) -> Result<Opti
     }
     let Some(signer) = pending_signer(&request) else { return Ok(None) };
     let signed = sign(signer, &client_ca(pki, view)?, &request, now);
-    let (key, revision) = (object.key.clone(), object.revision);
+    let key = object.key.clone();
+    let revision = object.revision;
     let object = with_result(request, signed, &time::format_seconds(now));
     Ok(Some(Action::Update { key, revision, object, subresource: Some(Subresource::Status) }))
 }
 
 fn delete(object: &Object) -> Action {
-    let (uid, revision) = (object.meta.uid.clone(), Some(object.revision));
+    let uid = object.meta.uid.clone();
+    let revision = Some(object.revision);
     Action::Delete { key: object.key.clone(), uid, revision, grace: None, propagation: None }
 }
 
@@ -175,7 +178,8 @@ mod tests {
 
     #[test]
     fn a_request_waits_while_the_ca_cannot_be_read() {
-        let (time, pki) = ("2026-01-01T00:00:00Z", tempfile::tempdir().unwrap());
+        let time = "2026-01-01T00:00:00Z";
+        let pki = tempfile::tempdir().unwrap();
         let key = Key::new(&Resource::from(REQUESTS), "", "r");
         let object = Object::new(key, Arc::default(), &Body::plain(request(time, "").to_string()), 1);
         let now = time.parse().unwrap();

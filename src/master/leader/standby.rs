@@ -21,14 +21,16 @@ async fn follow(store: Arc<dyn Store>, sync: impl Fn(&View) + Clone + Send + 'st
     if store.health().wait_for(|health| health.ready).await.is_err() {
         return;
     }
-    let (mut revisions, mut leadership) = (store.revisions(), store.leadership());
+    let mut revisions = store.revisions();
+    let mut leadership = store.leadership();
     loop {
         if leadership.wait_for(|leadership| leadership.leading.is_none()).await.is_err() {
             return;
         }
         tokio::time::sleep(SYNC_DELAY).await;
         revisions.mark_unchanged();
-        let (sync, view) = (sync.clone(), store.view());
+        let sync = sync.clone();
+        let view = store.view();
         if let Err(panicked) = panic_guard::try_catch_blocking(move || sync(&view)).await {
             panicked.record("default-scheduler", "updating the standby");
         }
@@ -47,7 +49,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn first_pass_waits_until_the_member_is_ready() {
-        let (store, passes) = (Arc::new(MemoryStore::default()), Arc::new(AtomicUsize::new(0)));
+        let store = Arc::new(MemoryStore::default());
+        let passes = Arc::new(AtomicUsize::new(0));
         store.set_leadership(Leadership::default());
         store.set_health(Health::default());
         let counter = passes.clone();

@@ -38,7 +38,8 @@ impl LeaderStatus {
     pub fn set_leading(&self, leading: bool) {
         let mut inner = self.0.lock();
         if inner.leading != leading {
-            (inner.leading, inner.stopped) = (leading, leading.then(Instant::now));
+            inner.leading = leading;
+            inner.stopped = leading.then(Instant::now);
             inner.failures.clear();
         }
     }

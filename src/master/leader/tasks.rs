@@ -208,7 +208,8 @@ impl LeaderTasks {
             clock: clock.clone(),
         };
         let signing = || {
-            let (store, pki) = (store.clone(), self.config.pki.dir.clone());
+            let store = store.clone();
+            let pki = self.config.pki.dir.clone();
             cancel.clone().run_until_cancelled_owned(CsrSigner { store, executor: executor.clone(), pki }.run())
         };
         let quorum = || cancel.run_until_cancelled(quorum::monitor(&**store, &heartbeats, &*clock));
@@ -236,7 +237,9 @@ impl LeaderTasks {
             })
         };
         let pod_metrics = || {
-            let (api, nodes, usage) = (self.api.clone(), self.nodes.clone(), usage.clone());
+            let api = self.api.clone();
+            let nodes = self.nodes.clone();
+            let usage = usage.clone();
             cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
         };
         // A task of its own, because applying a large CRD would hold up the others.

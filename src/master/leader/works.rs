@@ -46,8 +46,10 @@ pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Re
 }
 
 fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, String> {
-    let (key, kinds) = (&request.key, api.kinds(&api.store().view()));
-    let (group, plural) = (key.resource.group(), key.resource.plural());
+    let key = &request.key;
+    let kinds = api.kinds(&api.store().view());
+    let group = key.resource.group();
+    let plural = key.resource.plural();
     let kind = match &request.operation {
         Operation::Apply(manifest) => {
             let version = manifest.text("apiVersion").rsplit('/').next().unwrap_or_default();
@@ -123,7 +125,8 @@ mod tests {
     #[tokio::test]
     async fn writes_only_what_was_granted_and_never_adopts() {
         let api = Api::new(Arc::new(MemoryStore::default()), raftsman_apiserver::ApiConfig::default());
-        let (admin, options) = (Caller { term: None, ..Caller::leader(0) }, WriteOptions::default());
+        let admin = Caller { term: None, ..Caller::leader(0) };
+        let options = WriteOptions::default();
         raftsman_apiserver::bootstrap(&api, &admin).await.unwrap();
         let request = create_config_map("default", "default");
         let error = execute(&api, None, &request).await.unwrap_err().to_string();

@@ -18,7 +18,8 @@ pub(super) struct PeerTargets {
 #[async_trait::async_trait]
 impl CopyTargets for PeerTargets {
     fn list(&self) -> Vec<Target> {
-        let (view, members) = (self.store.view(), self.members.borrow().clone());
+        let view = self.store.view();
+        let members = self.members.borrow().clone();
         let zone = |name: &str| view.get(&Key::new(&Resource::from("nodes"), "", name))?.meta.label(ZONE_LABEL);
         let own_zone = zone(&self.host);
         let others = members.all.iter().filter(|member| member.name != *self.host);

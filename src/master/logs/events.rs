@@ -24,7 +24,8 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
         }
     };
     let mut collector = EventCollector::new(logs, cursor);
-    let (mut revisions, mut leadership) = (store.revisions(), store.leadership());
+    let mut revisions = store.revisions();
+    let mut leadership = store.leadership();
     loop {
         revisions.borrow_and_update();
         let view = store.view();

@@ -42,8 +42,9 @@ impl LogCopies for CopyService {
         if self.ingest.throttle(&sender.host, &request).await? {
             current = tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok().and_then(Result::ok);
         }
-        let (ingest, logs, view) =
-            (self.ingest.clone(), self.logs.clone(), current.unwrap_or_else(|| self.store.view()));
+        let ingest = self.ingest.clone();
+        let logs = self.logs.clone();
+        let view = current.unwrap_or_else(|| self.store.view());
         let stored = self.runtime.spawn_blocking(move || {
             request.copies.iter().for_each(|copy| sender.complete(&view, &logs, &copy.key));
             ingest.append(&sender.host, &request, &|source| sender.admit(&view, source))

@@ -14,7 +14,8 @@ use tokio::sync::watch;
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watch::Receiver<Arc<Members>>) {
-    let (mut revisions, nodes) = (store.revisions(), Resource::from("nodes"));
+    let mut revisions = store.revisions();
+    let nodes = Resource::from("nodes");
     // The revision and the members of the last evaluation.
     let mut last: Option<(u64, Arc<Members>)> = None;
     loop {

@@ -69,14 +69,16 @@ pub fn spawn(
     let copied = logs.clone();
     tasks.spawn_boxed(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
     if !logs.config.sinks.is_empty() {
-        let (logs, store) = (logs.clone(), store.clone());
+        let logs = logs.clone();
+        let store = store.clone();
         tasks.spawn_boxed(restart_on_panic("log-lost-hosts", move || {
             lost_hosts::run(logs.clone(), store.clone(), store.members())
         }));
     }
     // The log store is not encrypted.
     if !crate::encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
-        let (logs, store) = (logs.clone(), store.clone());
+        let logs = logs.clone();
+        let store = store.clone();
         tasks.spawn_boxed(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
     }
     tasks

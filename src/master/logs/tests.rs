@@ -67,7 +67,8 @@ async fn a_node_can_attribute_lines_only_to_its_own_pods() {
 
 #[tokio::test]
 async fn a_copy_gets_its_namespace_once_the_view_has_its_pod() {
-    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let directory = tempfile::tempdir().unwrap();
+    let store = MemoryStore::default();
     let [origin, copies] =
         ["origin", "copies"].map(|name| LogStore::open(&directory.path().join(name), Limits::default()).unwrap());
     let web = |uid| container(namespace("a", uid), "web", "web-uid");
@@ -95,7 +96,8 @@ async fn users_and_revoked_nodes_may_not_send_copies() {
 
 #[tokio::test]
 async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
-    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let directory = tempfile::tempdir().unwrap();
+    let store = MemoryStore::default();
     let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
     let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
     let mut collector = EventCollector::new(logs, store.view().revision());
@@ -120,7 +122,8 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
 
 #[tokio::test]
 async fn a_former_leader_closes_the_event_stream_of_a_deleted_namespace() {
-    let (directory, store) = (tempfile::tempdir().unwrap(), MemoryStore::default());
+    let directory = tempfile::tempdir().unwrap();
+    let store = MemoryStore::default();
     let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
     let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
     let collector = EventCollector::new(logs, store.view().revision());

@@ -125,7 +125,8 @@ impl MemberStatus {
         // Use the newest term that any master reports, because this one may be behind.
         let newest =
             statuses.iter().flatten().max_by_key(|status| (status.term, status.leader.is_some())).unwrap_or(&own);
-        let (term, leader) = (newest.term, newest.leader);
+        let term = newest.term;
+        let leader = newest.leader;
         let is_leader = |status: &&StoreStatus| Some(status.member) == leader && status.term == term;
         let leading = statuses.iter().flatten().find(is_leader);
         // The leader knows best why leadership changed; a master that restarted since has no record of it.

@@ -20,7 +20,8 @@ fn secret(fields: &[(&str, &str)]) -> Value {
 #[test]
 fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
     let at = |text: &str| text.parse::<jiff::Timestamp>().unwrap();
-    let (before, after) = (at("2029-12-31T23:59:59Z"), at("2030-01-01T00:00:00Z"));
+    let before = at("2029-12-31T23:59:59Z");
+    let after = at("2030-01-01T00:00:00Z");
     let validated = |secret: &Value, proof: &str, role, now| validate(Some(secret), proof, (role, "m4", "key"), now);
     let fresh = secret(&[]);
     assert_eq!(

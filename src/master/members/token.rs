@@ -101,7 +101,8 @@ pub fn validate(
     if purpose != required {
         return Err(TokenError::WrongRole(purpose, if role == Role::Node { " --node" } else { "" }));
     }
-    let (by, used) = (field(stored, "used-by"), field(stored, "used-key"));
+    let by = field(stored, "used-by");
+    let used = field(stored, "used-key");
     if !used.is_empty() && (used != key || by != name) {
         return Err(TokenError::Used(by));
     }

@@ -100,7 +100,9 @@ fn build_request(view: &View, call: &PodCertificateRequest) -> Result<Value, Sta
 /// `None` while the request is pending.
 fn signer_response(request: &Value) -> Option<Result<PodCertificateResponse, String>> {
     let condition = request.list("status.conditions").first()?;
-    let (kind, reason, message) = (condition.text("type"), condition.text("reason"), condition.text("message"));
+    let kind = condition.text("type");
+    let reason = condition.text("reason");
+    let message = condition.text("message");
     if kind != "Issued" {
         return Some(Err(format!("is {kind} ({reason}): {message}")));
     }
@@ -138,8 +140,11 @@ mod tests {
         let store = MemoryStore::default();
         store.propose(Txn { ops: ops.into(), ..Txn::default() }).await.unwrap();
         let build = |node: &str, uid: &str, source| {
-            let (namespace, name, volume) = ("d".to_owned(), "p".to_owned(), "v".to_owned());
-            let (node, uid) = (node.to_owned(), uid.to_owned());
+            let namespace = "d".to_owned();
+            let name = "p".to_owned();
+            let volume = "v".to_owned();
+            let node = node.to_owned();
+            let uid = uid.to_owned();
             build_request(
                 &store.view(),
                 &PodCertificateRequest { node, namespace, name, uid, volume, source, ..Default::default() },

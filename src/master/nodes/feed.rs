@@ -275,7 +275,8 @@ impl Feed {
     /// Changes to the node's pods, deletions first. A pod that was replaced is deleted and then put.
     fn pod_changes(&mut self, view: &View) -> PodChanges {
         let mut before = std::mem::take(&mut self.pods);
-        let (mut puts, mut changes_references) = (Vec::new(), false);
+        let mut puts = Vec::new();
+        let mut changes_references = false;
         for pod in view.by_index(POD_NODE, &self.node) {
             let is_same_pod = before.get(&pod.key).is_some_and(|sent| sent.version.uid == pod.meta.uid);
             let previous = if is_same_pod { before.remove(&pod.key) } else { None };
@@ -302,7 +303,8 @@ impl Feed {
         let (needed, watched) = self.needed(view);
         let mut before = std::mem::take(&mut self.sent);
         for key in needed {
-            let (sent, object) = (before.remove(&key).flatten(), view.get(&key));
+            let sent = before.remove(&key).flatten();
+            let object = view.get(&key);
             if sent.as_ref().is_some_and(|sent| object.is_none_or(|object| object.meta.uid != sent.uid)) {
                 out.push(delete(&key, view.revision()));
             }
@@ -348,7 +350,8 @@ impl Feed {
 
 fn from_policies(update: PolicyUpdate, view: &View) -> MasterMessage {
     let PolicyUpdate { resource, namespace, name, json } = update;
-    let (resource, revision) = (resource.to_owned(), view.revision());
+    let resource = resource.to_owned();
+    let revision = view.revision();
     let message = match json.is_empty() {
         true => Message::Delete(Delete { resource, namespace, name, revision }),
         false => Message::Put(Put { resource, namespace, name, revision, json }),

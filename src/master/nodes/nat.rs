@@ -69,7 +69,8 @@ async fn registered_address(router: &Arc<Router>, reports: &Reports) -> NodeAddr
 }
 
 async fn annotate(reports: &Reports, nat: Option<IpAddr>) -> Result<(), Status> {
-    let (target, value) = (target("", "nodes", "", &reports.node)?, nat.map(|address| address.to_string()));
+    let target = target("", "nodes", "", &reports.node)?;
+    let value = nat.map(|address| address.to_string());
     let caller = Caller { skips_admission: true, ..reports.caller.clone() };
     let mut changed = false;
     let written = reports.api.modify(&caller, &target, |node| {

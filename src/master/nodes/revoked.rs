@@ -30,7 +30,8 @@ mod tests {
 
     #[tokio::test]
     async fn stream_ends_only_when_its_own_node_is_revoked() {
-        let (store, router) = (MemoryStore::default(), Arc::new(Router::default()));
+        let store = MemoryStore::default();
+        let router = Arc::new(Router::default());
         let certificate = HostIdentity::from_subject("system:node:n1", &["system:nodes"], 1).unwrap();
         let identity = Identity { certificate, ..Identity::default() };
         let mut ended = pin!(until_revoked(&store, &router, &identity));

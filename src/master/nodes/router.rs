@@ -180,8 +180,8 @@ impl Router {
     pub fn join(self: &Arc<Self>, node: &str, seen_revision: u64) -> Route {
         let mut routes = self.routes.lock();
         routes.last_id += 1;
-        let (id, wakeup) =
-            (routes.last_id, Arc::new(Wakeup { first_revision: NO_CHANGE.into(), notify: Notify::new() }));
+        let id = routes.last_id;
+        let wakeup = Arc::new(Wakeup { first_revision: NO_CHANGE.into(), notify: Notify::new() });
         routes.streams.insert(id, wakeup.clone());
         routes.nodes.entry(node.to_owned()).or_default().insert(id);
         if routes.cursor > seen_revision {
@@ -302,7 +302,8 @@ mod tests {
 
     #[test]
     fn change_wakes_only_affected_nodes() {
-        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let mut state = State::default();
+        let router = Arc::new(Router::default());
         let mut routes = [router.join("n1", 0), router.join("n2", 0).without_batches()];
         let woken = |state: &State, routes: &[Route; 2]| {
             router.routes.lock().apply_changes(&state.view());
@@ -340,7 +341,8 @@ mod tests {
 
     #[tokio::test]
     async fn first_policy_is_indexed_ahead_and_reaches_existing_streams() {
-        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let mut state = State::default();
+        let router = Arc::new(Router::default());
         let routes = ["n1", "n2"].map(|node| router.join(node, 0).with_policies());
         let policy = r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#;
         let objects = [("pods", r#"{"spec": {"nodeName": "n1"}}"#), ("networking.k8s.io/networkpolicies", policy)];
@@ -360,7 +362,8 @@ mod tests {
 
     #[test]
     fn a_node_is_woken_by_the_peers_of_its_pods_policies() {
-        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let mut state = State::default();
+        let router = Arc::new(Router::default());
         let put = |state: &mut State, key: (&str, &str, &str), app: &str, json: serde_json::Value| {
             let index = json["spec"]["nodeName"].as_str().map(|node| (POD_NODE.into(), node.into()));
             let labels = vec![("app".into(), app.into())];
@@ -401,7 +404,8 @@ mod tests {
 
     #[test]
     fn change_of_a_node_wakes_only_its_watch() {
-        let (mut state, router) = (State::default(), Arc::new(Router::default()));
+        let mut state = State::default();
+        let router = Arc::new(Router::default());
         let routes = ["n1", "n2"].map(|node| router.watch_node(node));
         let op = Op::Put { key: node_key("n1"), meta: Arc::default(), body: Body::plain("{}") };
         state.apply(1, &Txn { ops: vec![op], ..Txn::default() });

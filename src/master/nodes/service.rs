@@ -99,7 +99,8 @@ impl Masters for MastersService {
         let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
         // Boxed, because each future that wraps this one would otherwise reserve its size twice.
         let run = Box::pin(stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view));
-        let (streams, requests) = (self.0.clone(), out.clone());
+        let streams = self.0.clone();
+        let requests = out.clone();
         let tunnels = async move {
             let _registration = streams.tunnels.streams.register(&reports.node, requests, hello.dials_back);
             // Boxed, so that its memory is freed once the node is known not to be behind NAT.
@@ -164,7 +165,8 @@ impl Masters for MastersService {
     ) -> Result<Response<PodCertificateResponse>, Status> {
         let identity = Identity::from_request(&request)?;
         identity.require_group(NODES_GROUP)?;
-        let (api, params) = (self.0.api.clone(), request.into_inner());
+        let api = self.0.api.clone();
+        let params = request.into_inner();
         self.authorize_node(&identity, &params.cluster_id, &params.node)?;
         let issued = self.0.runtime.spawn(async move { certificate(&api, &params).await }).await;
         issued.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new).map_err(to_grpc_status)

@@ -81,7 +81,9 @@ impl Reports {
         }
 
         let claim = json.at("spec.claimRef");
-        let (namespace, name, uid) = (claim.text("namespace"), claim.text("name"), claim.text("uid").to_owned());
+        let namespace = claim.text("namespace");
+        let name = claim.text("name");
+        let uid = claim.text("uid").to_owned();
         let target = target("", "persistentvolumeclaims", namespace, name)?.with_subresource(Subresource::Status);
         let changed = self.api.modify(&self.caller, &target, |claim| {
             let ours = claim.text("metadata.uid") == uid && claim.text("spec.volumeName") == report.name;

@@ -246,7 +246,8 @@ async fn receive_reports(
     reports: &Reports,
 ) -> Status {
     let permits = Arc::new(Semaphore::new(MAX_CONCURRENT_REPORTS));
-    let (queues, reports) = (Arc::new(ReportQueues::default()), Arc::new(reports.clone()));
+    let queues = Arc::new(ReportQueues::default());
+    let reports = Arc::new(reports.clone());
     let shared_name: Arc<str> = node.into();
     let mut tasks = JoinSet::new();
     loop {
@@ -280,8 +281,11 @@ async fn receive_reports(
             None => Some(message),
         };
         let Some(mut message) = first else { continue };
-        let (queues, permits) = (queues.clone(), permits.clone());
-        let (streams, reports, out) = (streams.clone(), reports.clone(), out.clone());
+        let queues = queues.clone();
+        let permits = permits.clone();
+        let streams = streams.clone();
+        let reports = reports.clone();
+        let out = out.clone();
         let drain_queue = async move {
             loop {
                 let is_node_report = matches!(message, Up::Node(_));
@@ -379,7 +383,9 @@ mod tests {
 
     /// Serves a stream until the test ends.
     fn serve(store: &Arc<MemoryStore>, router: &Arc<Router>, feed: Feed) -> Sent {
-        let (store, router, (out, sent)) = (store.clone(), router.clone(), mpsc::channel(64));
+        let store = store.clone();
+        let router = router.clone();
+        let (out, sent) = mpsc::channel(64);
         tokio::spawn(async move {
             let members = watch::Sender::new(Arc::default());
             tokio::select! {
@@ -421,7 +427,8 @@ mod tests {
 
     #[tokio::test]
     async fn node_with_a_new_pod_does_not_wait_for_other_first_syncs() {
-        let (store, router) = (Arc::new(MemoryStore::default()), Arc::new(Router::default()));
+        let store = Arc::new(MemoryStore::default());
+        let router = Arc::new(Router::default());
         router.sync_permits.forget_permits(usize::MAX);
         let mut sent = serve(&store, &router, Feed::new("n1").with_batches());
         assert!(matches!(sent.recv().await.unwrap().unwrap().message, Some(Down::Welcome(_))));
@@ -434,7 +441,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn first_sync_keeps_its_permit_until_it_is_sent_or_too_slow() {
-        let (permits, (out, mut sent)) = (Semaphore::new(1), mpsc::channel(1));
+        let permits = Semaphore::new(1);
+        let (out, mut sent) = mpsc::channel(1);
         let mut sending = std::pin::pin!(send_first_sync(&out, vec![synced(1), synced(2)], permits.try_acquire().ok()));
         assert!(futures::poll!(&mut sending).is_pending());
         assert_eq!(permits.available_permits(), 0);
@@ -448,7 +456,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_new_nodes_wait_for_a_registration_permit() {
-        let (store, router) = (MemoryStore::default(), Router::default());
+        let store = MemoryStore::default();
+        let router = Router::default();
         put(&store, "nodes", "", "n1", None).await;
         router.registration_permits.forget_permits(usize::MAX);
         assert!(registration_permit(&store, &router, "n1").await.is_none());

@@ -138,7 +138,8 @@ mod tests {
     #[test]
     fn large_sets_are_split_into_small_chunks() {
         let member = |n: u32| (IpAddr::from((0x0af4_0000 + n).to_be_bytes()), None);
-        let (mut set, mut rehashes) = (AddressSet::default(), 0);
+        let mut set = AddressSet::default();
+        let mut rehashes = 0;
         for n in 0..5000 {
             rehashes += usize::from(matches!(set.add(member(n)), SetChange::All(_)));
         }

@@ -78,7 +78,8 @@ impl PodFacts {
     pub fn from_object(object: &Object) -> Result<Option<Self>, serde_json::Error> {
         // Avoid the shared typed form, which would stay in memory until the pod changes.
         let Pod { spec, status } = serde_json::from_slice(&object.json())?;
-        let (spec, status) = (spec.unwrap_or_default(), status.unwrap_or_default());
+        let spec = spec.unwrap_or_default();
+        let status = status.unwrap_or_default();
         let is_terminal = status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase);
         let Some(node) = spec.node_name.filter(|node| !node.is_empty() && !is_terminal) else { return Ok(None) };
         if spec.host_network == Some(true) {

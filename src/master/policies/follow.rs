@@ -157,7 +157,8 @@ impl Policies {
     }
 
     fn apply_object(&mut self, kind: Kind, object: &Object, deleted: bool) {
-        let (namespace, name) = (object.key.namespace(), object.key.name());
+        let namespace = object.key.namespace();
+        let name = object.key.name();
         match kind {
             Kind::Namespace => self.set_namespace(name, (!deleted).then_some(object)),
             Kind::Policy => self.index.set_policy(namespace, name, (!deleted).then(|| parse_policy(object))),
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn pods_are_indexed_only_once_a_policy_exists() {
-        let (mut state, mut policies) = (State::default(), Policies::default());
+        let mut state = State::default();
+        let mut policies = Policies::default();
         policies.join(1, "n1");
         put(&mut state, Kind::Pod, r#"{"spec": {"nodeName": "n1"}}"#);
         assert!(policies.apply_changes(&state.view()).is_empty());

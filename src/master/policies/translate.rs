@@ -37,7 +37,8 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
     if types.is_empty() || given("Ingress") {
         let mut allowed = Vec::new();
         for rule in spec.ingress.iter().flatten() {
-            let (peers, ports) = (rule.from.as_deref().unwrap_or_default(), rule.ports.as_deref().unwrap_or_default());
+            let peers = rule.from.as_deref().unwrap_or_default();
+            let ports = rule.ports.as_deref().unwrap_or_default();
             let Some(peers) = out.parse_peers(namespace, peers) else { continue };
             out.add_port_rule(&peers, ports, true, &mut allowed);
         }
@@ -46,7 +47,8 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
     if given("Egress") || (types.is_empty() && !egress.is_empty()) {
         let mut allowed = Vec::new();
         for rule in &egress {
-            let (peers, ports) = (rule.to.as_deref().unwrap_or_default(), rule.ports.as_deref().unwrap_or_default());
+            let peers = rule.to.as_deref().unwrap_or_default();
+            let ports = rule.ports.as_deref().unwrap_or_default();
             let Some(peers) = out.parse_peers(namespace, peers) else { continue };
             out.add_port_rule(&peers, ports, false, &mut allowed);
             out.add_named_port_rules(&peers, ports, &mut allowed);

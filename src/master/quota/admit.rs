@@ -67,7 +67,8 @@ impl Put<'_> {
     }
 
     pub(super) fn priority(&self) -> Priority {
-        let (resource, namespace) = (self.key.resource.as_str(), self.key.namespace());
+        let resource = self.key.resource.as_str();
+        let namespace = self.key.namespace();
         // No CRD can have this group, which lacks a dot.
         if self.key.resource.group() == "raftsman" {
             return Priority::Exempt;
@@ -156,7 +157,9 @@ impl Budget {
 
     fn check(&self, view: &View, put: &Put<'_>, growth: u64, written: u64) -> Result<(), StoreError> {
         let Usage { quota_bytes: quota, out_of_disk, history_limit, .. } = self.usage;
-        let (used, large, grows) = (view.object_bytes(), put.body.footprint() > SMALL_WRITE, put.growth() > 0);
+        let used = view.object_bytes();
+        let large = put.body.footprint() > SMALL_WRITE;
+        let grows = put.growth() > 0;
         let over_quota = grows && used + growth > quota;
         let churning = large && view.history_bytes() + written > history_limit;
         if !over_quota && !out_of_disk && !churning {

@@ -116,7 +116,8 @@ impl Monitor {
         if disk.defragmenting.load(Ordering::Relaxed) {
             return was_low;
         }
-        let (free, headroom) = (space.free, self.limits.headroom(space.data));
+        let free = space.free;
+        let headroom = self.limits.headroom(space.data);
         let is_low = free < if was_low { headroom / 4 * 5 } else { headroom };
         if is_low && !was_low {
             tracing::warn!(free, headroom, directory = %self.directory.display(), "the store's disk is nearly full");
@@ -156,8 +157,10 @@ impl Monitor {
     }
 
     async fn reclaim(&self, disk: &DiskState) -> Infallible {
-        let (mut wanted, mut revisions) = (disk.reclaim.subscribe(), self.store.revisions());
-        let (mut last_round, mut last_rewrite) = (Instant::now(), None);
+        let mut wanted = disk.reclaim.subscribe();
+        let mut revisions = self.store.revisions();
+        let mut last_round = Instant::now();
+        let mut last_rewrite = None;
         loop {
             // The sender outlives this future.
             let _ = wanted.wait_for(|wanted| *wanted).await;

@@ -70,7 +70,8 @@ mod tests {
 
     /// A full store on a disk of 128 MiB, after space was reclaimed.
     fn full_store() -> Space {
-        let (limits, data) = (Limits::new(128 * MIB, u64::MAX, None), 32 * MIB);
+        let limits = Limits::new(128 * MIB, u64::MAX, None);
+        let data = 32 * MIB;
         Space { limits, free: 56 * MIB, data, logged: 0, unflushed: 0, state_files: data, snapshot_files: data }
     }
 

@@ -124,7 +124,8 @@ impl Store for QuotaStore {
     }
 
     fn metrics(&self) -> String {
-        let (usage, view) = (self.usage(), self.inner.view());
+        let usage = self.usage();
+        let view = self.inner.view();
         let mut registry = Registry::default();
         for (name, help, value) in [
             ("raftsman_store_used_bytes", "Bytes of all objects.", view.object_bytes()),

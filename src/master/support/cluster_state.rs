@@ -48,7 +48,8 @@ const QUOTING_REASONS: [&str; 4] = ["Unhealthy", "ProbeWarning", "FailedPostStar
 
 pub(super) fn summarize(view: &View) -> Value {
     let list = |resource: &str, shown: &[(&'static str, &'static str)]| {
-        let (allowlist, scrubber) = (Allowlist::new(shown), Scrubber::default());
+        let allowlist = Allowlist::new(shown);
+        let scrubber = Scrubber::default();
         let mut objects: Vec<&Arc<Object>> = view.list(&Resource::from(resource), None).collect();
         objects.sort_by_key(|object| Reverse(object.revision));
         let decoded = objects.iter().take(MAX_OBJECTS).filter_map(|object| serde_json::from_slice(&object.json()).ok());

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn only_a_node_that_returns_soon_is_accepted() {
-        let (redirects, start) = (NodeRedirects::default(), Instant::now());
+        let redirects = NodeRedirects::default();
+        let start = Instant::now();
         let attempt =
             |node, seconds| redirects.should_redirect(node, MIN_INTERVAL, start + Duration::from_secs(seconds));
         assert_eq!([attempt("n1", 0), attempt("n2", 1), attempt("n1", 2)], [true, true, false]);
@@ -51,7 +52,8 @@ mod tests {
 
     #[test]
     fn node_that_backs_off_in_a_large_cluster_is_accepted() {
-        let (redirects, start) = (NodeRedirects::default(), Instant::now());
+        let redirects = NodeRedirects::default();
+        let start = Instant::now();
         let five_attempts = reconnect_delay(MAX_INTERVAL, u32::MAX, 1.0) * 5;
         assert!(redirects.should_redirect("n1", MAX_INTERVAL, start));
         assert!(!redirects.should_redirect("n1", MAX_INTERVAL, start + five_attempts));

@@ -67,7 +67,8 @@ pub struct ClientTracker {
 impl ClientTracker {
     /// Tracks each successive leader until the store stops.
     pub async fn run(mut self) {
-        let (mut followed, mut leaders) = (None, JoinSet::new());
+        let mut followed = None;
+        let mut leaders = JoinSet::new();
         loop {
             let next = self.leadership.wait_for(|now| now.leader.is_some() && now.leader != followed);
             let Ok(leader) = next.await.map(|now| now.leader) else { return };
@@ -80,7 +81,8 @@ impl ClientTracker {
     }
 
     async fn follow(mut self, leader: u64) {
-        let (mut last, watch_member) = (ClientList::default(), Arc::clone(&self.watch_member));
+        let mut last = ClientList::default();
+        let watch_member = Arc::clone(&self.watch_member);
         let receive = async {
             loop {
                 let mut lists = watch_member(leader);

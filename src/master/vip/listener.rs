@@ -72,7 +72,9 @@ impl VipListener {
         if state.transferring || state.handle.as_ref().is_some_and(is_serving) {
             return Ok(());
         }
-        let (running, closing, abort) = (TaskTracker::new(), CancellationToken::new(), CancellationToken::new());
+        let running = TaskTracker::new();
+        let closing = CancellationToken::new();
+        let abort = CancellationToken::new();
         let server = serve(self.gate.open()?, closing.clone())?;
         running.spawn(abort.clone().run_until_cancelled_owned(server.running));
         running.close();
@@ -144,7 +146,8 @@ mod tests {
         let signal = respond.clone();
         let served = std::sync::atomic::AtomicU8::new(0);
         let serve: ServeFn = Arc::new(move |listener, closing| {
-            let (signal, connections) = (signal.clone(), TaskTracker::new());
+            let signal = signal.clone();
+            let connections = TaskTracker::new();
             let number = served.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let tracker = connections.clone();
             let running = async move {

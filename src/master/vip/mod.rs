@@ -186,8 +186,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn address_follows_leadership() {
-        let (store, kernel, shutdown) =
-            (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()), CancellationToken::new());
+        let store = Arc::new(MemoryStore::default());
+        let kernel = Arc::new(FakeKernel::default());
+        let shutdown = CancellationToken::new();
         lead(&store, false);
         let (listener, serve) = idle_listener();
         let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
@@ -216,8 +217,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn address_is_released_on_shutdown_during_confirmation() {
-        let (store, kernel, shutdown) =
-            (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()), CancellationToken::new());
+        let store = Arc::new(MemoryStore::default());
+        let kernel = Arc::new(FakeKernel::default());
+        let shutdown = CancellationToken::new();
         let (listener, serve) = idle_listener();
         let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
         sleep(Duration::from_millis(10)).await;
@@ -233,9 +235,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn tickles_clients_left_by_former_leader() {
-        let (kernel, clients) = (Arc::new(FakeKernel::default()), ConnectedClients::default());
+        let kernel = Arc::new(FakeKernel::default());
+        let clients = ConnectedClients::default();
         let led_by = |leader| Leadership { term: 3, leader, leading: None };
-        let (leadership, clients_of_2) = (tokio::sync::watch::Sender::new(led_by(Some(2))), clients.clone());
+        let leadership = tokio::sync::watch::Sender::new(led_by(Some(2)));
+        let clients_of_2 = clients.clone();
         let witness = conn_sync::ClientTracker {
             member_id: 1,
             server: "192.0.2.10:6443".parse().unwrap(),
@@ -262,7 +266,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn retries_after_kernel_error() {
-        let (store, kernel) = (Arc::new(MemoryStore::default()), Arc::new(FakeKernel::default()));
+        let store = Arc::new(MemoryStore::default());
+        let kernel = Arc::new(FakeKernel::default());
         *kernel.broken.lock().unwrap() = true;
         let (listener, serve) = idle_listener();
         let task = tokio::spawn(hold_while_leader(store, kernel.clone(), listener, serve, CancellationToken::new()));

@@ -149,7 +149,8 @@ impl Cache {
     }
 
     fn insert(&mut self, key: QueryKey, entry: Entry) {
-        let (size, half) = (entry.size(&key), self.limits.bytes / 2);
+        let size = entry.size(&key);
+        let half = self.limits.bytes / 2;
         if size > half {
             return;
         }
@@ -238,7 +239,8 @@ mod tests {
 
     #[test]
     fn caches_negative_responses_by_soa_but_not_failures() {
-        let (mut cache, now) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let now = Instant::now();
         let mut negative = Message::new(1, MessageType::Response, OpCode::Query);
         negative.metadata.response_code = ResponseCode::NXDomain;
         cache.put(&key("a."), &mut negative.clone(), now);
@@ -256,7 +258,8 @@ mod tests {
 
     #[test]
     fn prefetches_popular_entries() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         let late = start + Duration::from_secs(9);
         let mut prefetches =
             |name: &str, now| matches!(cache.get(&key(name), now), CacheLookup::Fresh { prefetch: true, .. });
@@ -273,7 +276,8 @@ mod tests {
 
     #[test]
     fn serves_stale_while_refresh_fails() {
-        let (mut cache, start) = (Cache::default(), Instant::now());
+        let mut cache = Cache::default();
+        let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         cache.put(&key("a."), &mut response(10), start);
         let mut old = |now| match cache.get(&key("a."), now) {
@@ -300,7 +304,8 @@ mod tests {
     #[test]
     fn bounds_memory_and_evicts_unused_entries_first() {
         let limits = CacheLimits { bytes: 1 << 20, ..CacheLimits::default() };
-        let (mut cache, now) = (Cache::new(limits), Instant::now());
+        let mut cache = Cache::new(limits);
+        let now = Instant::now();
         cache.put(&key("first.example."), &mut response(30), now);
         for number in 0..10_000 {
             cache.put(&key(&format!("{number}.example.")), &mut response(30), now);

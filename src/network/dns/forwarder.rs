@@ -237,7 +237,9 @@ mod tests {
 
     #[tokio::test]
     async fn routes_stub_domains_to_their_servers() {
-        let ((all, _), (corp, _), (lab, _)) = (spawn_server(1).await, spawn_server(2).await, spawn_server(3).await);
+        let (all, _) = spawn_server(1).await;
+        let (corp, _) = spawn_server(2).await;
+        let (lab, _) = spawn_server(3).await;
         let stubs = [("corp.example", corp), ("Lab.Corp.Example.", lab)]
             .map(|(domain, address)| (domain.to_owned(), vec![address]));
         let mut names =
@@ -272,7 +274,8 @@ mod tests {
     async fn one_client_leaves_slots_for_the_others() {
         let (address, _queries) = spawn_server(1).await;
         let mut forwarder = Forwarder::new(Arc::default());
-        (forwarder.waiting, forwarder.in_flight) = (Slots::new(8), Slots::new(8));
+        forwarder.waiting = Slots::new(8);
+        forwarder.in_flight = Slots::new(8);
         forwarder.configure(&ExternalDnsConfig { upstreams: vec![address], ..ExternalDnsConfig::default() });
         let forwarder = Arc::new(forwarder);
         // On this single-threaded runtime every request below is made before any query runs.
@@ -288,7 +291,8 @@ mod tests {
 
     #[tokio::test]
     async fn queries_servers_in_order_or_concurrently() {
-        let ((first, mut first_queries), (second, mut second_queries)) = (spawn_server(1).await, spawn_server(1).await);
+        let (first, mut first_queries) = spawn_server(1).await;
+        let (second, mut second_queries) = spawn_server(1).await;
         let mut names = ExternalDnsConfig { upstreams: vec![first, second], ..ExternalDnsConfig::default() };
         let forwarder = forwarder(&names);
         resolve(&forwarder, "in.order.").await;

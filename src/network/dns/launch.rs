@@ -75,7 +75,9 @@ impl ResolverLauncher {
 
     /// Starts a resolver process that listens on `address` in `namespace`.
     pub async fn start(&self, namespace: &Namespace, address: SocketAddr) -> Result<ControlClient, NetworkError> {
-        let (program, directory, arguments) = (self.program.clone(), self.directory.clone(), self.arguments());
+        let program = self.program.clone();
+        let directory = self.directory.clone();
+        let arguments = self.arguments();
         let failed = |what: String| move |error: io::Error| NetworkError::Kernel { what, reason: error.to_string() };
         let start = move || {
             let (udp, tcp) = bind_dns_sockets_with_retry(address).map_err(|error| NetworkError::Kernel {

@@ -159,7 +159,8 @@ fn soa(table: &Table, name: &Name) -> Option<Record> {
 }
 
 fn soa_data(table: &Table, zone: Zone) -> Option<RData> {
-    let (ns, mail) = (zone.name(table, &["ns", "dns"])?, zone.name(table, &["hostmaster"])?);
+    let ns = zone.name(table, &["ns", "dns"])?;
+    let mail = zone.name(table, &["hostmaster"])?;
     Some(RData::SOA(SOA::new(ns, mail, 1, 7200, 1800, 86_400, TTL)))
 }
 
@@ -353,7 +354,8 @@ fn reverse_lookup(table: &Table, name: &Name) -> Option<NameLookup> {
     }
     let mut names = Vec::new();
     for entry in table.owners(ip) {
-        let (namespace, name) = (entry.namespace.as_str(), entry.name.as_str());
+        let namespace = entry.namespace.as_str();
+        let name = entry.name.as_str();
         if is_headless(entry) {
             names.extend(endpoint_names(table, entry, ip));
         } else if entry.cluster_ips.contains(&ip) {

@@ -165,7 +165,8 @@ impl Counts {
         let durations = [([SERVER, ZONE], self.durations.0.snapshot())];
         let help = "Histogram of the time (in seconds) each request took.";
         registry.const_histograms("coredns_dns_request_duration_seconds", help, ["server", "zone"], durations);
-        let (series, help) = ([([SERVER, ZONE], self.dnssec_ok_requests)], "Queries that have the DNSSEC OK bit.");
+        let series = [([SERVER, ZONE], self.dnssec_ok_requests)];
+        let help = "Queries that have the DNSSEC OK bit.";
         registry.const_counters("coredns_dns_do_requests_total", help, ["server", "zone"], series);
         let labels = ["server", "zone", "proto"];
         let sizes = self.sizes.iter().map(|(&proto, sizes)| ([SERVER, ZONE, proto], sizes.requests.snapshot()));
@@ -206,7 +207,8 @@ impl Counts {
 
     fn collect_upstream(&self, registry: &mut Registry) {
         let durations = self.upstream.iter().map(|(&(to, rcode), times)| ((PROXY_NAME, to, rcode), times.0.snapshot()));
-        let (labels, help) = (["proxy_name", "to", "rcode"], "Histogram of the time each upstream request took.");
+        let labels = ["proxy_name", "to", "rcode"];
+        let help = "Histogram of the time each upstream request took.";
         registry.const_histograms("coredns_proxy_request_duration_seconds", help, labels, durations);
         let failures = self.upstream_failures.iter().map(|(&to, &count)| ((PROXY_NAME, to), count));
         let help = "Counter of the queries that an upstream server did not answer.";
@@ -220,7 +222,8 @@ mod tests {
 
     #[test]
     fn uses_coredns_metric_names() {
-        let (metrics, server) = (Metrics::default(), SocketAddr::from(([10, 0, 0, 1], 53)));
+        let metrics = Metrics::default();
+        let server = SocketAddr::from(([10, 0, 0, 1], 53));
         let elapsed = Duration::from_millis(3);
         let exchange = Exchange {
             transport: Transport::Udp,

@@ -80,7 +80,8 @@ mod tests {
     #[test]
     fn exec_and_exit_requests_keep_their_encoding() {
         let request = ControlRequest::Become { program: "/proc/7/exe".into(), arguments: vec!["a".into()] };
-        let (text, end) = (r#"{"Become":{"program":"/proc/7/exe","arguments":["a"]}}"#, r#""End""#);
+        let text = r#"{"Become":{"program":"/proc/7/exe","arguments":["a"]}}"#;
+        let end = r#""End""#;
         assert_eq!(serde_json::to_string(&request).unwrap(), text);
         assert_eq!(serde_json::to_string(&ControlRequest::End).unwrap(), end);
         assert_eq!(encode_frame(&ControlRequest::End).unwrap(), [&[0, 0, 0, 5][..], end.as_bytes()].concat());

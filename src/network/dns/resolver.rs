@@ -151,7 +151,9 @@ impl ProcessSupervisor {
                 ControlRequest::Tenants(tenants)
             }
             Command::Stop => {
-                (self.config, self.services, self.client) = (None, None, None);
+                self.config = None;
+                self.services = None;
+                self.client = None;
                 self.launcher.stop().await;
                 return Ok(());
             }

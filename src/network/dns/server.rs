@@ -116,7 +116,8 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, state: Arc<ServerState>) {
                 state.record_metrics(Transport::Udp, length, &bytes, start);
             }
             pending @ Reply::Forward(_) => {
-                let (socket, state) = (Arc::clone(&socket), Arc::clone(&state));
+                let socket = Arc::clone(&socket);
+                let state = Arc::clone(&state);
                 task::spawn(async move {
                     if let Some(bytes) = state.finish(pending, state.client_of(client)).await {
                         send_response(&socket, &bytes, client).await;
@@ -215,10 +216,12 @@ mod tests {
     #[tokio::test]
     async fn sizes_and_the_dnssec_ok_bit_are_counted() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (server, state) = (listener.local_addr().unwrap(), Arc::new(ServerState::default()));
+        let server = listener.local_addr().unwrap();
+        let state = Arc::new(ServerState::default());
         tokio::spawn(serve_tcp(listener, Arc::clone(&state)));
         let mut stream = connect([127, 0, 0, 1], server).await;
-        let (mut sent, mut received) = (0, 0);
+        let mut sent = 0;
+        let mut received = 0;
         for dnssec_ok in [None, Some(false), Some(true)] {
             // This class is refused, so nothing is forwarded.
             let mut query = Query::query(Name::from_ascii("example.test.").unwrap(), RecordType::A);
@@ -269,7 +272,8 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
         tokio::spawn(accept_connections(listener, Arc::default(), 4));
-        let (modest, greedy) = ([127, 0, 0, 2], [127, 0, 0, 3]);
+        let modest = [127, 0, 0, 2];
+        let greedy = [127, 0, 0, 3];
         let mut oldest = connect(modest, server).await;
         let mut held = Vec::new();
         for _ in 0..8 {

@@ -102,7 +102,8 @@ impl Server {
     }
 
     async fn query(self: Arc<Self>, key: QueryKey) -> Option<Message> {
-        let (address, start) = (self.address, Instant::now());
+        let address = self.address;
+        let start = Instant::now();
         let response = match timeout(QUERY_TIMEOUT, exchange(address, &key)).await {
             Ok(Ok(message)) => Some(message),
             Ok(Err(error)) => {

@@ -60,7 +60,8 @@ impl HealthTracker {
         if std::mem::replace(&mut history.responded_this_round, true) {
             return None;
         }
-        (history.failures, history.successes) = (0, history.successes.saturating_add(1));
+        history.failures = 0;
+        history.successes = history.successes.saturating_add(1);
         match history.is_reachable {
             Some(true) => None,
             Some(false) if history.successes < SUCCESS_THRESHOLD => None,
@@ -78,7 +79,8 @@ impl HealthTracker {
             if std::mem::take(&mut history.responded_this_round) {
                 continue;
             }
-            (history.failures, history.successes) = (history.failures.saturating_add(1), 0);
+            history.failures = history.failures.saturating_add(1);
+            history.successes = 0;
             if history.failures >= FAILURE_THRESHOLD && history.is_reachable.replace(false) != Some(false) {
                 lost.push(target.clone());
             }
@@ -93,7 +95,8 @@ mod tests {
 
     fn target(number: u8) -> ProbeTarget {
         let cidr: IpNet = format!("10.1.{number}.0/24").parse().unwrap();
-        let (cluster, node) = ("east".to_owned(), format!("n{number}"));
+        let cluster = "east".to_owned();
+        let node = format!("n{number}");
         ProbeTarget { cluster, node, address: cidr.network(), pod_cidrs: vec![cidr] }
     }
 

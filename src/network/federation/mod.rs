@@ -115,7 +115,9 @@ impl FederationTunnel {
     }
 
     async fn sync_rules(&self, families: &[FamilyConfig], cidrs: &BTreeSet<IpNet>) -> Result<(), NetworkError> {
-        let (rules, families, cidrs) = (Arc::clone(&self.rules), families.to_vec(), cidrs.clone());
+        let rules = Arc::clone(&self.rules);
+        let families = families.to_vec();
+        let cidrs = cidrs.clone();
         let result = tokio::task::spawn_blocking(move || rules.lock().sync(&families, &cidrs)).await;
         result.unwrap_or_else(|error| {
             let what = "update the rules of the tunnel to other clusters".to_owned();

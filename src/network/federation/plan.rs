@@ -81,7 +81,8 @@ pub fn plan(local: &LocalNetworks<'_>, remote: &RemoteClusters) -> Plan {
             match address {
                 Ok(address) => plan.add_node(&cluster.name, node, address, usable(&node.pod_cidrs)),
                 Err(reason) => {
-                    let (node, cluster) = (&node.name, &cluster.name);
+                    let node = &node.name;
+                    let cluster = &cluster.name;
                     problem
                         .get_or_insert_with(|| format!("node {node} of cluster {cluster} cannot be reached: {reason}"));
                 }
@@ -168,7 +169,8 @@ mod tests {
         let plan = plan_with(cluster("west", "10.2.0.0/16", Vec::new()));
         let routed: Vec<String> = plan.cluster_cidrs.iter().map(ToString::to_string).collect();
         assert_eq!(routed, ["10.1.0.0/16", "10.2.0.0/16"]);
-        let (endpoint, allowed_ips) = ("192.0.2.1:51822".parse().unwrap(), vec!["10.1.1.0/24".parse().unwrap()]);
+        let endpoint = "192.0.2.1:51822".parse().unwrap();
+        let allowed_ips = vec!["10.1.1.0/24".parse().unwrap()];
         assert_eq!(plan.peers, [EncryptedPeer { key: PublicKey([1; 32]), endpoint, allowed_ips }]);
         assert_eq!(plan.targets[0].address.to_string(), "10.1.1.0");
         assert!(plan.problems.is_empty());

@@ -128,7 +128,8 @@ fn inbound(config: &FamilyConfig) -> Vec<Rule> {
 }
 
 fn forward(config: &FamilyConfig, pod_prefix: &str) -> Vec<Rule> {
-    let (from_tunnel, to_tunnel) = (|| tunnel(MetaKey::InName, true), || tunnel(MetaKey::OutName, true));
+    let from_tunnel = || tunnel(MetaKey::InName, true);
+    let to_tunnel = || tunnel(MetaKey::OutName, true);
     vec![
         accept_established(),
         // An unused pod address would follow the host's default route.

@@ -394,7 +394,9 @@ fn parse_route(message: &RouteMessage) -> Option<Route> {
         _ => None,
     };
     let mut destination = family.unspecified();
-    let (mut gateway, mut link, mut source) = (None, 0, None);
+    let mut gateway = None;
+    let mut link = 0;
+    let mut source = None;
     for attribute in &message.attributes {
         match attribute {
             RouteAttribute::Destination(to) => destination = ip(to)?,
@@ -405,7 +407,7 @@ fn parse_route(message: &RouteMessage) -> Option<Route> {
         }
     }
     let destination = IpNet::new(destination, message.header.destination_prefix_length).ok()?;
-    let (pod_traffic_only, on_link) =
-        (message.header.table == POD_ROUTE_TABLE, message.header.flags.contains(RouteFlags::Onlink));
+    let pod_traffic_only = message.header.table == POD_ROUTE_TABLE;
+    let on_link = message.header.flags.contains(RouteFlags::Onlink);
     Some(Route { destination, gateway, link, source, pod_traffic_only, on_link })
 }

@@ -44,7 +44,8 @@ impl Devices {
         links: &[Link],
         device: &Device,
     ) -> Result<(), NetworkError> {
-        let (name, alias) = (device.name(), device.alias());
+        let name = device.name();
+        let alias = device.alias();
         let existing = links.iter().find(|link| link.name == name);
         let matching = existing.filter(|link| link.alias.as_ref() == Some(&alias));
         if let Some(other) = existing.filter(|_| matching.is_none()) {
@@ -78,7 +79,9 @@ impl Devices {
                 let key = self.private_key()?;
                 // Drop the old tunnel first: it holds the port.
                 self.tunnel = None;
-                let (interface, local, mtu) = (name.clone(), *local, device.mtu);
+                let interface = name.clone();
+                let local = *local;
+                let mtu = device.mtu;
                 let open = move || {
                     Tunnel::open(&interface, local, mtu, &key).map_err(|error| NetworkError::Kernel {
                         what: format!("open a tunnel to other nodes at {local} and interface {interface}"),

@@ -25,10 +25,12 @@ pub async fn configure(
         let uplink = uplink_index
             .and_then(|index| links.iter().find(|l| l.index == index))
             .ok_or_else(|| missing(&format!("interface with the node's address {}", config.node_ip)))?;
-        let (family, name) = (config.family, uplink.name.clone());
+        let family = config.family;
+        let name = uplink.name.clone();
         namespace.run(move || enable_forwarding(family, &name)).await?;
         // Service addresses are translated on output, but the kernel needs a route and a source address before that.
-        let (destination, source) = (config.service_cidr, Some(config.node_ip));
+        let destination = config.service_cidr;
+        let source = Some(config.node_ip);
         host.replace_route(&Route { destination, link: uplink.index, source, ..Route::default() }).await?;
         uplinks.push(uplink);
     }

@@ -67,7 +67,8 @@ impl Ipam {
     }
 
     fn bounds(&self) -> (u128, u128) {
-        let (network, last) = (to_number(self.range.network()), to_number(self.range.broadcast()));
+        let network = to_number(self.range.network());
+        let last = to_number(self.range.broadcast());
         (network.saturating_add(2), last.saturating_sub(1))
     }
 
@@ -108,7 +109,8 @@ mod tests {
             while let Some(ip) = ipam.allocate(&taken, None) {
                 assert!(taken.insert(ip));
             }
-            let (first, last) = (first.parse().unwrap(), last.parse().unwrap());
+            let first = first.parse().unwrap();
+            let last = last.parse().unwrap();
             assert_eq!((taken.len(), taken.first(), taken.last()), (5, Some(&first), Some(&last)));
         }
     }

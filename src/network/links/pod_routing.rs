@@ -173,7 +173,9 @@ impl PodRouting {
         for link in links.iter().filter(unused) {
             errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
         }
-        (self.mtu, self.sends, self.active) = (plan.mtu, plan.sends, Some(plan.accepts));
+        self.mtu = plan.mtu;
+        self.sends = plan.sends;
+        self.active = Some(plan.accepts);
         join_errors(errors, "routes to other nodes")
     }
 

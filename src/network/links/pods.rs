@@ -41,7 +41,8 @@ pub struct Uplink {
 
 /// Lists the attached pods, and the host-side veth ends whose creation was interrupted.
 pub async fn list(host: &RouteConn, prefix: &str) -> Result<(Vec<AttachedPod>, Vec<Link>), NetworkError> {
-    let (mut attached, mut broken) = (Vec::new(), Vec::new());
+    let mut attached = Vec::new();
+    let mut broken = Vec::new();
     for link in host.links().await?.into_iter().filter(|l| is_host_veth(&l.name, prefix)) {
         match link.alias.as_deref().and_then(parse_alias) {
             Some((uid, ips)) => attached.push(AttachedPod { uid, ips, link }),

@@ -36,7 +36,8 @@ pub fn loosen_rp_filter(name: &str) -> Result<Option<String>, NetworkError> {
     let read = |name: &str| fs::read_to_string(format!("/proc/sys/net/ipv4/conf/{name}/rp_filter"));
     let value = |name: &str| read(name).map(|text| text.trim().to_owned()).unwrap_or_default();
     // The higher of the two values applies: 1 is strict, 2 is loose.
-    let (own, all) = (value(name), value("all"));
+    let own = value(name);
+    let all = value("all");
     if own == "2" || all == "2" || (own == "0" && all == "0") || own.is_empty() {
         return Ok(None);
     }

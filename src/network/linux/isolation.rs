@@ -25,7 +25,8 @@ impl LinuxNetwork {
 
     /// Registers the pod's addresses with the policy tables.
     pub(super) async fn isolate(&self, uid: &str, ips: &[IpAddr]) -> Result<(), NetworkError> {
-        let (uid, ips) = (uid.to_owned(), ips.to_vec());
+        let uid = uid.to_owned();
+        let ips = ips.to_vec();
         self.with_policies(move |tables| tables.attach(&uid, &ips)).await
     }
 

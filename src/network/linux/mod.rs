@@ -305,7 +305,8 @@ impl Network for LinuxNetwork {
         let mut all = pods.pod_ips.take().unwrap_or_default();
         let (conn, uplink, ipams) = pods.configured()?;
         if self.namespace.is_at(&pod.netns).await? {
-            let (uid, path) = (&pod.uid, pod.netns.display());
+            let uid = &pod.uid;
+            let path = pod.netns.display();
             return Err(NetworkError::Invalid(format!("pod {uid}: {path} is the host's own network namespace")));
         }
         let mut previous = pod.previous.clone();
@@ -482,7 +483,10 @@ impl Network for LinuxNetwork {
         record_error(federation.remove(host).await);
         record_error(routing.teardown(host, &self.namespace).await);
         record_error(host::teardown(&pods.host, &families).await);
-        (pods.ipams, pods.peers, pods.pod_ips, pods.applied_mtu) = (Vec::new(), None, None, None);
+        pods.ipams = Vec::new();
+        pods.peers = None;
+        pods.pod_ips = None;
+        pods.applied_mtu = None;
         host::join_errors(errors, "teardown of the node's network")
     }
 }

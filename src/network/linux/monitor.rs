@@ -208,7 +208,8 @@ impl State {
     }
 
     fn routing_impact(&self, message: &NetlinkMessage<'_>) -> Option<Impact> {
-        let (body, protocol) = (message.body, u8::from(PROTOCOL));
+        let body = message.body;
+        let protocol = u8::from(PROTOCOL);
         let is_relevant = match message.kind {
             // Port 0 is the kernel, which removes routes along with their link or address. Byte 5 is `rtm_protocol`.
             libc::RTM_DELROUTE => message.port != 0 && *body.get(5)? == protocol,
@@ -223,8 +224,11 @@ impl State {
     /// Whether the link of a node address went up or down, or a backend's link went down.
     fn is_relevant_link(&self, message: &NetlinkMessage<'_>) -> Option<bool> {
         let body = message.body;
-        let (index, flags, changed_flags) = (word(body, 4)?, word(body, 8)?, word(body, 12)?);
-        let (up, is_deleted) = (libc::IFF_UP as u32, message.kind == libc::RTM_DELLINK);
+        let index = word(body, 4)?;
+        let flags = word(body, 8)?;
+        let changed_flags = word(body, 12)?;
+        let up = libc::IFF_UP as u32;
+        let is_deleted = message.kind == libc::RTM_DELLINK;
         // For a new link, all flags count as changed.
         if !is_deleted && (changed_flags & up == 0 || changed_flags == u32::MAX) {
             return Some(false);
@@ -238,7 +242,8 @@ impl State {
     /// Records which link has a node address. Returns whether that changed, or the resolver's address was removed: a
     /// renewed lease does not count.
     fn track_address(&self, message: &NetlinkMessage<'_>) -> Option<bool> {
-        let (body, is_deleted) = (message.body, message.kind == libc::RTM_DELADDR);
+        let body = message.body;
+        let is_deleted = message.kind == libc::RTM_DELADDR;
         let attributes = body.get(ADDRESS_HEADER_LEN..)?;
         let address = attribute(attributes, libc::IFA_LOCAL).or_else(|| attribute(attributes, libc::IFA_ADDRESS))?;
         let mut watched = self.addresses.lock();

@@ -79,7 +79,8 @@ pub fn delete_flows(
         ..=MAX_FILTERED_DUMPS => destinations.iter().map(|to| dump_filter(Some(to), selection)).collect(),
         _ => vec![dump_filter(None, selection)],
     };
-    let (mut examined, mut found) = (0, Vec::new());
+    let mut examined = 0;
+    let mut found = Vec::new();
     for filter in &filters {
         socket.dump(family, GET, filter, "list tracked connections", |_, body| {
             examined += 1;

@@ -44,7 +44,8 @@ impl TcpEvents {
     /// # Errors
     /// `ENOBUFS`: the socket overflowed and events were lost.
     pub async fn next(&self) -> io::Result<Vec<TcpEvent>> {
-        let (mut events, mut bytes) = (Vec::new(), Vec::with_capacity(RECEIVE_BUFFER_LEN));
+        let mut events = Vec::new();
+        let mut bytes = Vec::with_capacity(RECEIVE_BUFFER_LEN);
         self.0.recv(&mut bytes).await?;
         for count in 1.. {
             events.extend(

@@ -169,7 +169,9 @@ impl TableSimulator {
         for expr in rule {
             match expr {
                 Expr::Payload { dreg, header, offset, len } => {
-                    let (header, offset, len) = (packet.header(*header), *offset as usize, *len as usize);
+                    let header = packet.header(*header);
+                    let offset = *offset as usize;
+                    let len = *len as usize;
                     let bytes = header.get(offset..offset + len).ok_or("a load from beyond the header")?;
                     registers.store(*dreg, bytes)?;
                 }

@@ -36,7 +36,8 @@ fn peer_lookups(peers: &[Peer], family: IpFamily) -> Vec<Option<Lookup>> {
     if peers.is_empty() {
         return vec![None];
     }
-    let (mut found, mut blocks) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut blocks = Vec::new();
     for peer in peers {
         match peer {
             Peer::Pods(set) => found.push(Some(Lookup::Pods(set.clone()))),

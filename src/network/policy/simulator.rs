@@ -105,7 +105,9 @@ mod tests {
     #[test]
     fn drops_what_no_policy_allows() {
         let ip = |text: &str| text.parse::<IpAddr>().unwrap();
-        let (web, allowed, denied) = (ip("10.244.1.2"), ip("10.244.2.2"), ip("10.244.2.3"));
+        let web = ip("10.244.1.2");
+        let allowed = ip("10.244.2.2");
+        let denied = ip("10.244.2.3");
         let mut simulator = PolicySimulator::new().unwrap();
         let passes = |simulator: &PolicySimulator, from, to, protocol, port| {
             simulator.forwards(&Connection { from, to, protocol, port }).unwrap()

@@ -166,7 +166,8 @@ impl PolicyState {
         let of_family = |slice: &AddressSet| -> Vec<SetMember> {
             slice.members.iter().copied().filter(|member| IpFamily::of(member.ip) == self.family).collect()
         };
-        let (added, removed) = (new.as_deref().map(of_family), old.as_deref().map(of_family));
+        let added = new.as_deref().map(of_family);
+        let removed = old.as_deref().map(of_family);
         if let (Some(slice), Some(added)) = (new, added) {
             let members = self.members.entry(slice.set.clone()).or_default();
             let mut newly_present = Vec::new();
@@ -246,7 +247,8 @@ impl PolicyState {
         for ip in ips {
             let before = self.is_isolated(*ip);
             for direction in [Direction::Ingress, Direction::Egress] {
-                let (key, new) = ((direction, *ip), chains.iter().find(|chain| chain.direction == direction));
+                let key = (direction, *ip);
+                let new = chains.iter().find(|chain| chain.direction == direction);
                 if self.bindings.get(&key) == new {
                     continue;
                 }

@@ -109,7 +109,9 @@ impl PolicyTable {
 
     /// Deletes the tables and resets the state.
     pub fn teardown(&mut self) -> Result<(), NetworkError> {
-        (self.state, self.initialized, self.in_sync) = (PolicyState::new(self.family), false, false);
+        self.state = PolicyState::new(self.family);
+        self.initialized = false;
+        self.in_sync = false;
         self.current = None;
         let names = self.names.clone();
         names.iter().try_for_each(|name| self.delete(name))

@@ -41,7 +41,8 @@ impl HostNetwork {
         let conn = RouteConn::open(&Namespace::new(None)).await?;
         let mut lines = Vec::new();
         if self.is_node {
-            let (links, routes) = (own_links(&conn).await?.len(), conn.routes().await?.len());
+            let links = own_links(&conn).await?.len();
+            let routes = conn.routes().await?.len();
             lines.extend((links > 0).then(|| format!("network interfaces of pods and tunnels: {links}")));
             lines.extend((routes > 0).then(|| format!("routes with protocol 82, and their routing rules: {routes}")));
         }
@@ -143,7 +144,8 @@ fn deletion_if_tagged(rule: &[u8]) -> Option<Op> {
 }
 
 async fn own_links(conn: &RouteConn) -> Result<Vec<Link>, NetworkError> {
-    let (prefix, devices) = (LinuxConfig::default().prefix, BackendName::ALL.map(device_name));
+    let prefix = LinuxConfig::default().prefix;
+    let devices = BackendName::ALL.map(device_name);
     let is_own = |link: &Link| {
         is_host_veth(&link.name, &prefix) || devices.contains(&link.name) || link.name == crate::federation::DEVICE
     };
@@ -178,7 +180,8 @@ mod tests {
 
     #[test]
     fn each_role_owns_only_its_addresses() {
-        let (vip, dns_ip) = ("192.0.2.9".parse().ok(), "10.96.0.10".parse().ok());
+        let vip = "192.0.2.9".parse().ok();
+        let dns_ip = "10.96.0.10".parse().ok();
         for (cidr, lifetime, scope, owners) in [
             ("192.0.2.9/32", 2, AddressScope::Universe, [true, false]),
             ("192.0.2.9/32", u32::MAX, AddressScope::Universe, [false, false]),
@@ -189,8 +192,11 @@ mod tests {
             ("192.0.2.1/24", 1, AddressScope::Universe, [false, false]),
         ] {
             let cidr: ipnet::IpNet = cidr.parse().unwrap();
-            let (mut message, mut times) = (AddressMessage::default(), CacheInfo::default());
-            (message.header.prefix_len, message.header.scope, times.ifa_valid) = (cidr.prefix_len(), scope, lifetime);
+            let mut message = AddressMessage::default();
+            let mut times = CacheInfo::default();
+            message.header.prefix_len = cidr.prefix_len();
+            message.header.scope = scope;
+            times.ifa_valid = lifetime;
             message.attributes = vec![AddressAttribute::Local(cidr.addr()), AddressAttribute::CacheInfo(times)];
             let owns =
                 |is_master: bool| HostNetwork { is_master, is_node: !is_master, vip, dns_ip }.owns_address(&message);

@@ -97,7 +97,9 @@ impl Registers {
 /// Session affinity: use the client's recorded endpoint if it still exists; otherwise pick another and record it.
 fn affinity_rules(balancer: &Balancer, registers: &Registers, seconds: u32) -> [Rule; 2] {
     let maps = &registers.maps;
-    let (map, key, data) = (maps.affinity.to_owned(), reg(registers.client), reg(registers.index));
+    let map = maps.affinity.to_owned();
+    let key = reg(registers.client);
+    let data = reg(registers.index);
     let remember = Expr::MapUpdate { map: map.clone(), key, data, timeout_ms: u64::from(seconds) * 1000 };
     // An update alone would keep the old endpoint.
     let forget = Expr::MapDelete { map: map.clone(), key, data };

@@ -43,7 +43,8 @@ impl FamilyConfig {
                 )));
             }
         }
-        let (pods, cluster) = (pod_cidr.trunc(), cluster_cidr.trunc());
+        let pods = pod_cidr.trunc();
+        let cluster = cluster_cidr.trunc();
         if !cluster.contains(&pods) {
             return Err(NetworkError::Invalid(format!(
                 "the node's pod CIDR {pods} is not inside the cluster CIDR {cluster}"

@@ -95,7 +95,8 @@ pub fn probe(family: IpFamily) -> Vec<Op> {
         IpFamily::V4 => IpNet::new_assert(Ipv4Addr::new(192, 0, 2, 0).into(), 24),
         IpFamily::V6 => IpNet::new_assert(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 0).into(), 64),
     };
-    let (node_ip, resolver) = (net.network(), Some(net.network()));
+    let node_ip = net.network();
+    let resolver = Some(net.network());
     let config = FamilyConfig { family, node_ip, pod_cidr: net, cluster_cidr: net, service_cidr: net, resolver };
     let mut ops = base_ops(&config, "rm");
     // No base chains, so that no packet is affected even briefly.

@@ -24,7 +24,8 @@ impl StaleFlows {
         let frontends: BTreeSet<Frontend> = before.keys().chain(after.keys()).copied().collect();
         let mut allowed = BTreeMap::new();
         for frontend in frontends {
-            let (old, new) = (before.get(&frontend), after.remove(&frontend));
+            let old = before.get(&frontend);
+            let new = after.remove(&frontend);
             let differs = match frontend.protocol {
                 // Includes flows from before the frontend existed.
                 Protocol::Udp => old != new.as_ref(),
@@ -119,7 +120,8 @@ mod tests {
     }
 
     fn flow(protocol: u8, destination: &str, reply_source: &str) -> Flow {
-        let (destination, reply_source) = (destination.parse().unwrap(), reply_source.parse().unwrap());
+        let destination = destination.parse().unwrap();
+        let reply_source = reply_source.parse().unwrap();
         Flow { protocol, source: "10.244.0.9:40000".parse().unwrap(), destination, reply_source, seen_reply: false }
     }
 
@@ -127,8 +129,10 @@ mod tests {
     fn unreplied_connections_to_removed_endpoints_are_stale() {
         let node: IpAddr = "10.89.0.21".parse().unwrap();
         let web = Frontend { address: Some("10.96.1.1".parse().unwrap()), protocol: Protocol::Tcp, port: 80 };
-        let (a, b) = ("10.244.1.2:8080", "10.244.1.3:8080");
-        let (one, both) = (rules(web, &[a]), rules(web, &[a, b]));
+        let a = "10.244.1.2:8080";
+        let b = "10.244.1.3:8080";
+        let one = rules(web, &[a]);
+        let both = rules(web, &[a, b]);
         assert_eq!(StaleFlows::between(&one, &both, node), None, "adding an endpoint makes no flow stale");
         let mut stale = StaleFlows::between(&both, &one, node).unwrap();
         assert!(stale.is_stale(&flow(6, "10.96.1.1:80", b)) && !stale.is_stale(&flow(6, "10.96.1.1:80", a)));
@@ -145,7 +149,8 @@ mod tests {
         let node: IpAddr = "10.89.0.21".parse().unwrap();
         let vip = Frontend { address: Some("10.96.1.1".parse().unwrap()), protocol: Protocol::Udp, port: 53 };
         let port = Frontend { address: None, protocol: Protocol::Udp, port: 30053 };
-        let (a, b) = ("10.244.1.2:8053", "10.244.1.3:8053");
+        let a = "10.244.1.2:8053";
+        let b = "10.244.1.3:8053";
         let mut old = rules(vip, &[a, b]);
         old.merge(&rules(port, &[a, b]));
         let mut new = rules(vip, &[b]);

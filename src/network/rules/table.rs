@@ -424,7 +424,8 @@ impl ServiceTable {
 
 fn parse_affinity_entry(element: &[u8]) -> Option<Element> {
     let be64 = |kind| Some(u64::from_be_bytes(attribute(element, kind)?.try_into().ok()?));
-    let (timeout, remaining) = (be64(4)?, be64(5)?);
+    let timeout = be64(4)?;
+    let remaining = be64(5)?;
     let key = attribute(attribute(element, 1)?, 1)?.to_vec();
     let data = Some(Data::Value(attribute(attribute(element, 2)?, 1)?.to_vec()));
     (remaining > 0).then_some(Element { key, data, timeout_ms: Some((timeout, remaining)) })

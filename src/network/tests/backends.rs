@@ -82,7 +82,8 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
         let lab = Lab::dual(2).await;
         let old = lab.pod(0, "old").await;
         lab.switch_backend(backend).await;
-        let (a, b) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
+        let a = lab.pod(0, "a").await;
+        let b = lab.pod(1, "b").await;
         for (pod, name) in [(&a, "a"), (&b, "b")] {
             tcp_server(&pod.netns, name, 8080);
             udp_server(&pod.netns, name, 8081);
@@ -126,7 +127,9 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_survive_backend_migration() {
     let lab = Lab::dual(3).await;
-    let (a, b, c) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(2, "c").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let c = lab.pod(2, "c").await;
     for (pod, name) in [(&b, "b"), (&c, "c")] {
         tcp_server(&pod.netns, name, 8080);
     }
@@ -176,7 +179,8 @@ async fn connections_survive_backend_migration() {
 async fn restart_adopts_backend_and_teardown_removes_it() {
     for (backend, _) in ENCAPSULATED {
         let mut lab = Lab::dual(2).await;
-        let (a, b) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
+        let a = lab.pod(0, "a").await;
+        let b = lab.pod(1, "b").await;
         tcp_server(&b.netns, "b", 8080);
         lab.switch_backend(backend).await;
         probe(&a.netns, &socket_addr(b.ip.into(), 8080));

@@ -93,7 +93,8 @@ pub fn spawn_upstream(netns: &Netns) -> Arc<AtomicUsize> {
 async fn resolves_names_for_pods_and_hosts() {
     let lab = Lab::new(2).await;
     spawn_upstream(&lab.outside);
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
     let mut headless = service("db", "10.96.1.1", &[&a, &b]);
     headless.cluster_ips.clear();
     headless.ports[0].endpoints[0].hostname = Some("db-0".to_owned());

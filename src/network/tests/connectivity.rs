@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_and_hosts_reach_pods_without_translation() {
     let lab = Lab::new(2).await;
-    let (a, b, c) = (lab.pod(0, "a").await, lab.pod(0, "b").await, lab.pod(1, "c").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
+    let c = lab.pod(1, "c").await;
     for (pod, name) in [(&b, "b"), (&c, "c"), (&a, "a")] {
         tcp_server(&pod.netns, name, 8080);
     }
@@ -37,7 +39,9 @@ async fn masquerades_traffic_leaving_the_cluster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_ip_reaches_every_endpoint_from_pods_and_hosts() {
     let lab = Lab::new(2).await;
-    let (a, b, client) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     lab.serve(&[service("web", "10.96.1.1", &[&a, &b])]).await;
@@ -74,7 +78,8 @@ async fn a_node_port_is_served_by_every_node() {
         }
     }
     // The client gets no ICMP redirect to the endpoint's node.
-    let (second, first) = (format!("{}:30001", lab.hosts[1].ip), lab.hosts[0].ip);
+    let second = format!("{}:30001", lab.hosts[1].ip);
+    let first = lab.hosts[0].ip;
     assert_eq!(probe_many(&lab.outside, &second, 60).len(), 60);
     let route = lab.outside.run(move || {
         let found = run_optional_tool("ip", &["route", "get", &second[..second.len() - 6]])?;
@@ -137,7 +142,9 @@ async fn service_without_endpoints_rejects_immediately() {
 #[tokio::test(flavor = "multi_thread")]
 async fn udp_flows_move_when_endpoint_is_removed() {
     let lab = Lab::new(2).await;
-    let (a, b, client) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let client = lab.pod(0, "client").await;
     udp_server(&a.netns, "a", 8080);
     udp_server(&b.netns, "b", 8080);
     let mut both = service("dns", "10.96.1.1", &[&a, &b]);
@@ -170,7 +177,9 @@ async fn udp_flows_move_when_endpoint_is_removed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_cannot_spoof_an_ipv4_source_on_a_host_without_reverse_path_filtering() {
     let lab = Lab::new(1).await;
-    let (server, trusted, pod) = (lab.pod(0, "server").await, lab.pod(0, "trusted").await, lab.pod(0, "pod").await);
+    let server = lab.pod(0, "server").await;
+    let trusted = lab.pod(0, "trusted").await;
+    let pod = lab.pod(0, "pod").await;
     // On an interface without an address the kernel treats loose mode as strict, so only "off" reaches the rule.
     lab.hosts[0].netns.run(|| {
         for interface in std::fs::read_dir("/proc/sys/net/ipv4/conf").unwrap() {
@@ -179,7 +188,8 @@ async fn a_pod_cannot_spoof_an_ipv4_source_on_a_host_without_reverse_path_filter
     });
     let socket = server.netns.run(|| std::net::UdpSocket::bind("0.0.0.0:8080").unwrap());
     socket.set_read_timeout(Some(std::time::Duration::from_secs(30))).unwrap();
-    let (to, sources) = (server.ip, [trusted.ip, pod.ip]);
+    let to = server.ip;
+    let sources = [trusted.ip, pod.ip];
     pod.netns.run(move || {
         for source in sources {
             let sender = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::DGRAM, None).unwrap();

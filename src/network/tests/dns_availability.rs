@@ -76,10 +76,12 @@ async fn upgrade_loses_no_query() {
     let a = lab.pod(0, "a").await;
     let web = service("web", "10.96.1.2", &[]);
     lab.serve(std::slice::from_ref(&web)).await;
-    let (stop, query_count) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicUsize::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let query_count = Arc::new(AtomicUsize::new(0));
     let client = {
-        let (stop, query_count, runtime) =
-            (Arc::clone(&stop), Arc::clone(&query_count), tokio::runtime::Handle::current());
+        let stop = Arc::clone(&stop);
+        let query_count = Arc::clone(&query_count);
+        let runtime = tokio::runtime::Handle::current();
         a.netns.spawn(move || {
             let _entered = runtime.enter();
             let packet = crate::cluster_dns::encode_query(WEB, RecordType::A);

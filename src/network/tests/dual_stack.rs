@@ -25,7 +25,9 @@ fn socket_addr(ip: Ipv6Addr, port: u16) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn both_families_carry_pods_and_services() {
     let lab = Lab::dual(2).await;
-    let (a, b, client) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     tcp_server(&lab.outside, "outside", 9000);
@@ -33,7 +35,8 @@ async fn both_families_carry_pods_and_services() {
     web.ports[0].node_port = Some(30001);
     web.external_ips = vec!["fd00:99::7".parse().unwrap()];
     lab.serve(&[web]).await;
-    let (node, node6) = (lab.hosts[0].ip, lab.hosts[0].ip6.unwrap());
+    let node = lab.hosts[0].ip;
+    let node6 = lab.hosts[0].ip6.unwrap();
     // Pod to pod on the same node and across nodes, host to pod, and pod to outside.
     for (pod, name) in [(&a, "a"), (&b, "b")] {
         let seen = probe(&client.netns, &socket_addr(pod.ip6.unwrap(), 8080));
@@ -67,7 +70,9 @@ async fn both_families_carry_pods_and_services() {
 #[tokio::test(flavor = "multi_thread")]
 async fn affinity_udp_and_rejects_work_in_both_families() {
     let lab = Lab::dual(1).await;
-    let (a, b, client) = (lab.pod(0, "a").await, lab.pod(0, "b").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
+    let client = lab.pod(0, "client").await;
     for (pod, name) in [(&a, "a"), (&b, "b")] {
         tcp_server(&pod.netns, name, 8080);
         udp_server(&pod.netns, name, 8080);
@@ -100,7 +105,8 @@ async fn host_ports_map_per_family() {
     let port = |to: SocketAddr| HostPort { uid: a.uid.clone(), protocol: Protocol::Tcp, port: 8000, address: None, to };
     let v4_port = port((a.ip, 8080).into());
     lab.hosts[0].network.set_host_ports(std::slice::from_ref(&v4_port)).await.unwrap();
-    let (v4, v6) = (format!("{}:8000", lab.hosts[0].ip), socket_addr(lab.hosts[0].ip6.unwrap(), 8000));
+    let v4 = format!("{}:8000", lab.hosts[0].ip);
+    let v6 = socket_addr(lab.hosts[0].ip6.unwrap(), 8000);
     assert_eq!(probe(&lab.outside, &v4).server, "a");
     assert!(try_probe(&lab.outside, &v6).is_err());
     lab.hosts[0].network.set_host_ports(&[v4_port, port((a.ip6.unwrap(), 8080).into())]).await.unwrap();
@@ -110,7 +116,8 @@ async fn host_ports_map_per_family() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_cannot_spoof_source_address() {
     let lab = Lab::dual(1).await;
-    let (a, spoofer) = (lab.pod(0, "a").await, lab.pod(0, "spoof").await);
+    let a = lab.pod(0, "a").await;
+    let spoofer = lab.pod(0, "spoof").await;
     udp_server(&a.netns, "a", 8080);
     let spoofed: Ipv6Addr = "fd00:244:1::77".parse().unwrap();
     let handle = spoofer.netns.handle();

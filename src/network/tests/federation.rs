@@ -18,13 +18,15 @@ const TABLE: &str = "raftsman-federation-tunnel";
 
 /// Makes the host the only node of a cluster with pod CIDRs of its own.
 fn node(host: &Host) -> NodeNetwork {
-    let (mut node, number) = (host.node(), host.number);
+    let mut node = host.node();
+    let number = host.number;
     let cidrs = [
         (format!("10.{number}.0.0/16"), format!("10.{number}.1.0/24")),
         (format!("fd00:{number}::/32"), format!("fd00:{number}:1::/64")),
     ];
     for (family, (cluster, pods)) in node.families.iter_mut().zip(cidrs) {
-        (family.cluster_cidr, family.pod_cidr) = (cluster.parse().unwrap(), pods.parse().unwrap());
+        family.cluster_cidr = cluster.parse().unwrap();
+        family.pod_cidr = pods.parse().unwrap();
     }
     node
 }
@@ -73,7 +75,8 @@ async fn two_clusters() -> (Lab, Pod, Pod) {
     for (host, other) in [(0, 1), (1, 0), (0, 1)] {
         federate(&lab.hosts[host], &lab.hosts[other]).await;
     }
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     wait_for_health(&lab.hosts[0], &b, true).await;
@@ -103,7 +106,8 @@ async fn pods_keep_their_addresses_across_clusters() {
     std::thread::spawn(move || listener.accept().unwrap().0.write_all(&vec![7; 1 << 20]).unwrap());
     let server = (b.ip, 9000);
     let received = a.netns.run(move || {
-        let (mut stream, mut bytes) = (TcpStream::connect(server).unwrap(), Vec::new());
+        let mut stream = TcpStream::connect(server).unwrap();
+        let mut bytes = Vec::new();
         stream.set_read_timeout(Some(IO_TIMEOUT * 10)).unwrap();
         stream.read_to_end(&mut bytes).unwrap()
     });
@@ -136,7 +140,8 @@ async fn remote_pods_reach_only_the_pods_that_policies_allow() {
 #[tokio::test(flavor = "multi_thread")]
 async fn node_notices_a_lost_peer_and_its_return() {
     let (lab, a, b) = two_clusters().await;
-    let (host, other) = (&lab.hosts[0], &lab.hosts[1]);
+    let host = &lab.hosts[0];
+    let other = &lab.hosts[1];
     let tunnel_port = (other.ip, 51822);
     assert!(other.netns.run(move || UdpSocket::bind(tunnel_port).is_err()));
     other.network.set_remote_clusters(&RemoteClusters::default()).await.unwrap();

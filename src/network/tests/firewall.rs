@@ -19,7 +19,9 @@ fn run_nft(host: &Host, script: &str) -> Option<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_pass_iptables_firewall() {
     let lab = Lab::new(2).await;
-    let (a, b, c) = (lab.pod(0, "a").await, lab.pod(0, "b").await, lab.pod(1, "c").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
+    let c = lab.pod(1, "c").await;
     tcp_server(&b.netns, "b", 8080);
     tcp_server(&c.netns, "c", 8080);
     let host = &lab.hosts[0];
@@ -30,7 +32,8 @@ async fn pods_pass_iptables_firewall() {
     if run_nft(host, forward).is_none() {
         return;
     }
-    let (near, far) = (format!("{}:8080", b.ip), format!("{}:8080", c.ip));
+    let near = format!("{}:8080", b.ip);
+    let far = format!("{}:8080", c.ip);
     assert!(try_probe(&a.netns, &near).is_err());
     host.network.ensure_forwarding().await.unwrap();
     assert_eq!((probe(&a.netns, &near).server, probe(&a.netns, &far).server), ("b".to_owned(), "c".to_owned()));
@@ -110,7 +113,8 @@ async fn a_firewall_fixed_in_a_nested_chain_is_no_longer_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_reach_the_resolver_and_nothing_else_behind_a_closed_input_chain() {
     let lab = Lab::new(1).await;
-    let (host, pod) = (&lab.hosts[0], lab.pod(0, "a").await);
+    let host = &lab.hosts[0];
+    let pod = lab.pod(0, "a").await;
     tcp_server(&host.netns, "sshd", 22);
     // Like ufw.
     let input = "add table ip filter; add chain ip filter INPUT { type filter hook input priority 0; policy drop; }; \

@@ -16,12 +16,15 @@ async fn set(host: &Host, ports: &[HostPort]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_port_is_served_by_its_node_alone() {
     let lab = Lab::new(2).await;
-    let (a, near, far) = (lab.pod(0, "a").await, lab.pod(0, "near").await, lab.pod(1, "far").await);
+    let a = lab.pod(0, "a").await;
+    let near = lab.pod(0, "near").await;
+    let far = lab.pod(1, "far").await;
     tcp_server(&a.netns, "a", 8080);
     lab.serve(&[]).await;
     set(&lab.hosts[0], &[host_port(&a, Protocol::Tcp, 8000, None)]).await;
     let to = format!("{}:8000", lab.hosts[0].ip);
-    let (first, second) = (lab.hosts[0].ip.to_string(), lab.hosts[1].ip.to_string());
+    let first = lab.hosts[0].ip.to_string();
+    let second = lab.hosts[1].ip.to_string();
     for (from, client, what) in [
         (&lab.outside, crate::lab::OUTSIDE.to_string(), "an outside client keeps its address"),
         (&near.netns, near.ip.to_string(), "a pod of the node keeps its address"),
@@ -40,7 +43,8 @@ async fn a_host_port_is_served_by_its_node_alone() {
 #[tokio::test(flavor = "multi_thread")]
 async fn host_ports_change_independently_of_services() {
     let mut lab = Lab::new(1).await;
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(0, "b").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     udp_server(&b.netns, "b", 8080);

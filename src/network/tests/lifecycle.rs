@@ -16,7 +16,8 @@ impl Host {
 #[tokio::test(flavor = "multi_thread")]
 async fn attach_is_idempotent_and_survives_restart() {
     let mut lab = Lab::new(1).await;
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(0, "b").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
     assert_ne!(a.ip, b.ip);
     let again = lab.hosts[0].network.attach(&a.interface()).await.unwrap();
     assert_eq!(again, [IpAddr::V4(a.ip)]);
@@ -67,7 +68,8 @@ async fn rejects_invalid_requests_with_a_reason() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_breaks_no_connection_and_no_service() {
     let mut lab = Lab::new(2).await;
-    let (a, client) = (lab.pod(1, "a").await, lab.pod(0, "client").await);
+    let a = lab.pod(1, "a").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     let mut web = service("web", "10.96.1.1", &[&a]);
     web.ports[0].node_port = Some(30001);
@@ -99,7 +101,8 @@ async fn a_restart_breaks_no_connection_and_no_service() {
 #[tokio::test(flavor = "multi_thread")]
 async fn restores_flushed_table() {
     let lab = Lab::new(1).await;
-    let (a, client) = (lab.pod(0, "a").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     let web = service("web", "10.96.1.1", &[&a]);
     lab.serve(std::slice::from_ref(&web)).await;
@@ -138,13 +141,16 @@ async fn restores_flushed_table() {
 #[tokio::test(flavor = "multi_thread")]
 async fn verify_restores_removed_state() {
     let lab = Lab::new(2).await;
-    let (a, b, client) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     let web = service("web", "10.96.1.1", &[&a]);
     let mut other = service("other", "10.96.1.2", &[&a, &b, &client]);
     other.affinity = raftsman_network::interface::Affinity::ClientIp(60);
-    (other.external_local, other.ports[0].node_port) = (true, Some(30001));
+    other.external_local = true;
+    other.ports[0].node_port = Some(30001);
     lab.serve(&[web.clone(), other.clone()]).await;
     // Leaves chains that are no longer used.
     other.ports[0].endpoints.pop();
@@ -166,12 +172,14 @@ async fn verify_restores_removed_state() {
             .run(|| run_optional_tool("nft", &["-a", "list", "table", "ip", "raftsman"]))
             .map(|output| output.stdout)
     };
-    let (before, rules) = (inventory().await, handles());
+    let before = inventory().await;
+    let rules = handles();
     host.network.verify().await.unwrap();
     assert_eq!((inventory().await, handles() == rules), (before.clone(), true), "intact state is not touched");
     assert_intact().await;
     // Removes everything except the pods' interfaces, whose prefix differs.
-    let (netns, prefix) = (Some(host.netns.path().to_owned()), "zz".to_owned());
+    let netns = Some(host.netns.path().to_owned());
+    let prefix = "zz".to_owned();
     let config = raftsman_network::LinuxConfig { netns, prefix, ..Default::default() };
     let other_process = raftsman_network::LinuxNetwork::new(config).await.unwrap();
     other_process.teardown().await.unwrap();
@@ -224,7 +232,9 @@ pub fn nft(host: &Host) -> Option<String> {
 #[tokio::test(flavor = "multi_thread")]
 async fn peers_that_left_lose_their_routes() {
     let lab = Lab::new(3).await;
-    let (a, b, c) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(2, "c").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let c = lab.pod(2, "c").await;
     tcp_server(&b.netns, "b", 8080);
     tcp_server(&c.netns, "c", 8080);
     let network = &lab.hosts[0].network;

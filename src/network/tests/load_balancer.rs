@@ -162,7 +162,8 @@ async fn announcer_tracks_connections_and_flushes_those_of_lost_pods() {
 #[tokio::test(flavor = "multi_thread")]
 async fn exposes_only_service_ports_to_allowed_sources() {
     let lab = Lab::dual(1).await;
-    let (pod, host) = (lab.pod(0, "a").await, &lab.hosts[0]);
+    let pod = lab.pod(0, "a").await;
+    let host = &lab.hosts[0];
     tcp_server(&pod.netns, "a", 8080);
     tcp_server(&host.netns, "host", 9000);
     let mut web = load_balancer_service(&pod);

@@ -172,7 +172,8 @@ async fn connections_need_both_egress_and_ingress_policies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_affect_only_new_connections_and_apply_after_dnat() {
     let lab = Lab::new(1).await;
-    let (web, client) = (lab.pod(0, "web").await, lab.pod(0, "client").await);
+    let web = lab.pod(0, "web").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&web.netns, "web", 8080);
     udp_server(&web.netns, "web", 53);
     lab.serve(&[service("web", "10.96.1.1", &[&web])]).await;
@@ -225,7 +226,8 @@ async fn pods_stay_isolated_on_attach_and_across_restarts() {
         nft(&lab.hosts[0]).is_none_or(|rules| !rules.contains("raftsman-policies")),
         "no table is created until an isolated pod is attached"
     );
-    let (web, old) = (lab.pod(0, "web").await, lab.pod(0, "old").await);
+    let web = lab.pod(0, "web").await;
+    let old = lab.pod(0, "old").await;
     tcp_server(&web.netns, "web", 8080);
     tcp_server(&old.netns, "old", 8080);
     let reaches = |pod: &Pod| try_probe(&client.netns, &format!("{}:8080", pod.ip)).is_ok();
@@ -256,7 +258,8 @@ async fn pods_stay_isolated_on_attach_and_across_restarts() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pod_does_not_inherit_the_flows_of_its_address() {
     let lab = Lab::new(1).await;
-    let (old, peer) = (lab.pod(0, "old").await, lab.pod(0, "peer").await);
+    let old = lab.pod(0, "old").await;
+    let peer = lab.pod(0, "peer").await;
     let network = &lab.hosts[0].network;
     let closed = Isolation { tenant: None, ingress: Some(Vec::new()), egress: Some(Vec::new()) };
     let pods = vec![("uid-of-new".to_owned(), Some(Arc::new(closed)))];
@@ -275,7 +278,8 @@ async fn a_pod_does_not_inherit_the_flows_of_its_address() {
     assert_eq!(udp_probe(&client_in(&old.netns)).unwrap(), "peer");
 
     network.detach(&old.uid).await.unwrap();
-    let (new, ip) = (lab.bare("new"), IpAddr::from(old.ip));
+    let new = lab.bare("new");
+    let ip = IpAddr::from(old.ip);
     let interface = PodInterface { uid: "uid-of-new".to_owned(), netns: new.path().to_owned(), previous: vec![ip] };
     assert_eq!(network.attach(&interface).await.unwrap(), [ip]);
     udp_server(&new, "new", 53);
@@ -286,7 +290,8 @@ async fn a_pod_does_not_inherit_the_flows_of_its_address() {
 #[tokio::test(flavor = "multi_thread")]
 async fn loads_and_updates_a_thousand_policies() {
     let lab = Lab::new(1).await;
-    let (web, client) = (lab.pod(0, "web").await, lab.pod(0, "client").await);
+    let web = lab.pod(0, "web").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&web.netns, "web", 8080);
     // Slices of 100: set 0 has all 5,000 pods of a cluster, the other sets 100 each.
     let part = |set: usize, first: u32, more: Option<&Pod>| {

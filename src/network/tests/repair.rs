@@ -32,7 +32,8 @@ async fn notice(host: &Host, what: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn damage_is_noticed_and_repaired() {
     let lab = Lab::new(2).await;
-    let (client, server) = (lab.pod(0, "client").await, lab.pod(1, "server").await);
+    let client = lab.pod(0, "client").await;
+    let server = lab.pod(1, "server").await;
     tcp_server(&server.netns, "server", 8080);
     let host = &lab.hosts[0];
     host.serve(&[service("web", "10.96.1.1", &[&server])]).await;
@@ -60,7 +61,8 @@ async fn damage_is_noticed_and_repaired() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_table_with_the_right_rules_and_wrong_elements_is_rebuilt() {
     let lab = Lab::new(1).await;
-    let (client, server) = (lab.pod(0, "client").await, lab.pod(0, "server").await);
+    let client = lab.pod(0, "client").await;
+    let server = lab.pod(0, "server").await;
     tcp_server(&server.netns, "server", 8080);
     let host = &lab.hosts[0];
     host.serve(&[service("web", "10.96.1.1", &[&server])]).await;

@@ -46,7 +46,8 @@ fn send_init(from: &Netns, to: Ipv4Addr, port: u16) {
 
 /// Receives the next INIT and returns its source address and destination port.
 fn receive_init(socket: &Socket) -> (Ipv4Addr, u16) {
-    let (mut packet, mut socket) = ([0; 128], socket);
+    let mut packet = [0; 128];
+    let mut socket = socket;
     let length = socket.read(&mut packet).unwrap();
     let inner = &packet[20..length];
     assert_eq!(inner.len(), 32);
@@ -61,7 +62,8 @@ fn receive_init(socket: &Socket) -> (Ipv4Addr, u16) {
 #[tokio::test(flavor = "multi_thread")]
 async fn service_forwards_sctp_from_pods_and_hosts() {
     let lab = Lab::new(2).await;
-    let (server, client) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
+    let server = lab.pod(0, "a").await;
+    let client = lab.pod(1, "b").await;
     let mut web = service("web", "10.96.1.1", &[&server]);
     web.ports[0].protocol = Protocol::Sctp;
     web.ports[0].node_port = Some(30001);
@@ -98,7 +100,9 @@ async fn host_port_forwards_sctp() {
 #[tokio::test(flavor = "multi_thread")]
 async fn network_policies_filter_sctp() {
     let lab = Lab::new(2).await;
-    let (server, allowed, denied) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(1, "c").await);
+    let server = lab.pod(0, "a").await;
+    let allowed = lab.pod(1, "b").await;
+    let denied = lab.pod(1, "c").await;
     let peers = vec![Peer::Block { cidr: IpNet::from(IpAddr::from(allowed.ip)), except: Vec::new() }];
     let allow = AllowRule { peers, ports: Ports::Any(vec![(Protocol::Sctp, 7000, 7001), (Protocol::Tcp, 7002, 7002)]) };
     let isolation = Isolation { tenant: None, ingress: Some(vec![allow]), egress: None };

@@ -7,7 +7,9 @@ use raftsman_network::interface::Affinity;
 #[tokio::test(flavor = "multi_thread")]
 async fn affinity_sticks_until_endpoint_is_removed() {
     let mut lab = Lab::new(2).await;
-    let (a, b, c) = (lab.pod(0, "a").await, lab.pod(1, "b").await, lab.pod(1, "c").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let c = lab.pod(1, "c").await;
     for (pod, name) in [(&a, "a"), (&b, "b"), (&c, "c")] {
         tcp_server(&pod.netns, name, 8080);
     }
@@ -35,8 +37,10 @@ async fn affinity_sticks_until_endpoint_is_removed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn local_policies_keep_traffic_on_its_node() {
     let lab = Lab::new(3).await;
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(1, "b").await);
-    let (on_first, on_third) = (lab.pod(0, "x").await, lab.pod(2, "y").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(1, "b").await;
+    let on_first = lab.pod(0, "x").await;
+    let on_third = lab.pod(2, "y").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     let mut inner = service("inner", "10.96.1.1", &[&a, &b]);

@@ -29,7 +29,8 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
     let connections = Arc::new(AtomicUsize::new(0));
     let clients: Vec<_> = (0..3)
         .map(|_| {
-            let (stop, connections) = (Arc::clone(&stop), Arc::clone(&connections));
+            let stop = Arc::clone(&stop);
+            let connections = Arc::clone(&connections);
             client.netns.spawn(move || {
                 let to: SocketAddr = "10.96.1.1:80".parse().unwrap();
                 let mut failed = Vec::new();
@@ -64,7 +65,9 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
 #[tokio::test(flavor = "multi_thread")]
 async fn pending_connection_moves_off_removed_endpoint() {
     let lab = Lab::new(1).await;
-    let (lost, healthy, client) = (lab.pod(0, "lost").await, lab.pod(0, "well").await, lab.pod(0, "client").await);
+    let lost = lab.pod(0, "lost").await;
+    let healthy = lab.pod(0, "well").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&healthy.netns, "well", 8080);
     // The pod receives packets, but its replies are dropped.
     lost.netns.run(|| {
@@ -88,7 +91,8 @@ async fn pending_connection_moves_off_removed_endpoint() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_thousand_services_load_and_change() {
     let lab = Lab::new(1).await;
-    let (a, client) = (lab.pod(0, "a").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     let services: Vec<_> = (0..1000u16)
         .map(|i| {
@@ -118,7 +122,8 @@ async fn a_thousand_services_load_and_change() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nft_lists_the_table() {
     let lab = Lab::new(1).await;
-    let (a, b) = (lab.pod(0, "a").await, lab.pod(0, "b").await);
+    let a = lab.pod(0, "a").await;
+    let b = lab.pod(0, "b").await;
     tcp_server(&a.netns, "a", 8080);
     let mut sticky = service("sticky", "10.96.1.1", &[&a, &b]);
     sticky.affinity = Affinity::ClientIp(10_800);
@@ -143,7 +148,8 @@ async fn nft_lists_the_table() {
 #[tokio::test(flavor = "multi_thread")]
 async fn resizing_a_service_leaks_no_chains() {
     let lab = Lab::new(1).await;
-    let (a, client) = (lab.pod(0, "a").await, lab.pod(0, "client").await);
+    let a = lab.pod(0, "a").await;
+    let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     let host = &lab.hosts[0];
     lab.serve(&[service("web", "10.96.1.1", &[&a])]).await;

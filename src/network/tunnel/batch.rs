@@ -56,7 +56,8 @@ impl Batch {
         if self.count == 0 {
             self.segment_len = length;
         }
-        (self.end, self.count) = (self.end + length, self.count + 1);
+        self.end = self.end + length;
+        self.count = self.count + 1;
         if length < self.segment_len {
             self.send(udp);
         }
@@ -64,7 +65,8 @@ impl Batch {
 
     /// Sends the pending datagrams.
     pub fn send(&mut self, (socket, state): (&UdpSocket, &UdpSocketState)) {
-        let (end, count) = (std::mem::take(&mut self.end), std::mem::take(&mut self.count));
+        let end = std::mem::take(&mut self.end);
+        let count = std::mem::take(&mut self.count);
         let (Some(destination), Some(contents)) = (self.destination.take(), self.bytes.get(..end)) else { return };
         if count == 0 {
             return;

@@ -72,7 +72,8 @@ impl Peer {
     pub fn new(config: EncryptedPeer, index: u32, local: &LocalNode) -> Self {
         let public = x25519::PublicKey::from(config.key.0);
         let tunn = Tunn::new(local.private.clone(), public, None, None, index, None);
-        let (live, waker) = (AtomicBool::new(false), Arc::clone(&local.waker));
+        let live = AtomicBool::new(false);
+        let waker = Arc::clone(&local.waker);
         Self {
             config,
             tunn: Mutex::new(tunn),

@@ -91,7 +91,8 @@ mod tests {
     /// Builds a minimal IPv4 packet.
     fn packet(from: [u8; 4], to: [u8; 4]) -> Vec<u8> {
         let mut packet = vec![0; 60];
-        (packet[0], packet[3]) = (0x45, 60);
+        packet[0] = 0x45;
+        packet[3] = 60;
         packet[12..16].copy_from_slice(&from);
         packet[16..20].copy_from_slice(&to);
         packet
@@ -99,7 +100,9 @@ mod tests {
 
     /// Exchanges datagrams until neither side replies. Returns the packets decrypted on either side.
     fn deliver(nodes: [&Peer; 2], mut to: usize, first: Vec<u8>) -> Vec<(usize, Vec<u8>)> {
-        let (mut waiting, mut out, mut arrived) = (vec![first], vec![0; 2048], Vec::new());
+        let mut waiting = vec![first];
+        let mut out = vec![0; 2048];
+        let mut arrived = Vec::new();
         while !waiting.is_empty() {
             let mut replies = Vec::new();
             for datagram in waiting {
@@ -110,7 +113,8 @@ mod tests {
                     Decrypted::UnknownSession => panic!("failed to decrypt"),
                 }
             }
-            (waiting, to) = (replies, 1 - to);
+            waiting = replies;
+            to = 1 - to;
         }
         arrived
     }
@@ -118,12 +122,13 @@ mod tests {
     #[test]
     fn rejects_replays_and_disallowed_sources() {
         let keys = [PrivateKey::generate(), PrivateKey::generate()];
-        let (a, b) =
-            (node(&keys[0], &keys[1], "10.244.2.0/24"), node(&keys[1], &keys[0], "10.244.1.0/24 10.89.0.1/32"));
+        let a = node(&keys[0], &keys[1], "10.244.2.0/24");
+        let b = node(&keys[1], &keys[0], "10.244.1.0/24 10.89.0.1/32");
         let to_b = a.by_allowed_ip("10.244.2.7".parse().unwrap()).unwrap();
         let to_a = b.by_allowed_ip("10.244.1.7".parse().unwrap()).unwrap();
         assert!(a.by_allowed_ip("10.244.3.1".parse().unwrap()).is_none());
-        let (first, second) = (packet([10, 244, 1, 7], [10, 244, 2, 7]), packet([10, 89, 0, 1], [10, 244, 2, 7]));
+        let first = packet([10, 244, 1, 7], [10, 244, 2, 7]);
+        let second = packet([10, 89, 0, 1], [10, 244, 2, 7]);
         let mut out = vec![0; 60 + MAX_OVERHEAD];
         // The first packet is queued until the handshake completes.
         let handshake_len = to_b.encrypt(&first, &mut out).unwrap();
@@ -152,7 +157,8 @@ mod tests {
                 endpoint: "10.89.0.9:51821".parse().unwrap(),
                 allowed_ips: vec!["10.244.2.0/24".parse().unwrap()],
             };
-            let (to_other, remote) = (Peer::new(config, number, &own), node(&other, &key, "10.244.1.0/24"));
+            let to_other = Peer::new(config, number, &own);
+            let remote = node(&other, &key, "10.244.1.0/24");
             let first = packet([10, 244, 1, 7], [10, 244, 2, 7]);
             let mut out = vec![0; 60 + MAX_OVERHEAD];
             let handshake_len = to_other.encrypt(&first, &mut out).unwrap();
@@ -163,7 +169,8 @@ mod tests {
 
     #[test]
     fn unchanged_peer_keeps_its_session() {
-        let (own, other) = (PrivateKey::generate(), PrivateKey::generate());
+        let own = PrivateKey::generate();
+        let other = PrivateKey::generate();
         let peers = node(&own, &other, "10.244.2.0/24");
         let own = LocalNode::new(&own, 100).unwrap();
         let before = Arc::clone(peers.by_key(other.public()).unwrap());

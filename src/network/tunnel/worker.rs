@@ -59,7 +59,8 @@ impl Worker {
     }
 
     fn event_loop(&mut self) -> io::Result<()> {
-        let (mut outbound, mut inbound) = (OutboundBuffers::new(self.mtu), InboundBuffers::new());
+        let mut outbound = OutboundBuffers::new(self.mtu);
+        let mut inbound = InboundBuffers::new();
         let mut last_tick = Instant::now();
         loop {
             let live = self.runs_timers && self.shared.peers.read().iter().any(|peer| peer.is_live());

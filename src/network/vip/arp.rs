@@ -32,7 +32,9 @@ pub(super) fn probe(mac: [u8; 6], address: Ipv4Addr) -> [u8; FRAME_LEN] {
 
 /// Returns the address that the frame claims, if it comes from another host.
 pub(super) fn claimed_address(frame: &[u8], own_mac: [u8; 6]) -> Option<Ipv4Addr> {
-    let (kind, mac, ip) = (frame.get(12..20)?, frame.get(22..28)?, frame.get(28..32)?);
+    let kind = frame.get(12..20)?;
+    let mac = frame.get(22..28)?;
+    let ip = frame.get(28..32)?;
     let ip: [u8; 4] = ip.try_into().ok()?;
     (kind == ARP_PREFIX && mac != own_mac && ip != [0; 4]).then(|| ip.into())
 }
@@ -58,7 +60,9 @@ mod tests {
 
     #[test]
     fn ignores_own_frames_and_probes() {
-        let (own_mac, other, ip) = ([2; 6], [4; 6], Ipv4Addr::new(10, 89, 0, 10));
+        let own_mac = [2; 6];
+        let other = [4; 6];
+        let ip = Ipv4Addr::new(10, 89, 0, 10);
         assert_eq!(claimed_address(&announcement(other, ip), own_mac), Some(ip));
         assert_eq!(claimed_address(&announcement(own_mac, ip), own_mac), None);
         assert_eq!(claimed_address(&probe(other, ip), own_mac), None);

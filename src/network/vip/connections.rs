@@ -65,7 +65,8 @@ pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec
     for family in IpFamily::BOTH {
         let mut destinations = Vec::new();
         for flow in flows.iter().filter(|flow| IpFamily::of(flow.destination.ip()) == family) {
-            let (address, port) = (Some(flow.destination.ip()), flow.destination.port());
+            let address = Some(flow.destination.ip());
+            let port = flow.destination.port();
             let to = Destination { protocol: flow.protocol, address, port };
             if !destinations.contains(&to) {
                 destinations.push(to);

@@ -180,7 +180,8 @@ impl SharedAddresses for LoadBalancerVips {
         addresses: &[IpAddr],
         backend_cidrs: &[IpNet],
     ) -> Result<Vec<TcpConnection>, NetworkError> {
-        let (addresses, backend_cidrs) = (addresses.to_vec(), backend_cidrs.to_vec());
+        let addresses = addresses.to_vec();
+        let backend_cidrs = backend_cidrs.to_vec();
         blocking("flush connections to load balancers", move || connections::flush(&addresses, &backend_cidrs)).await
     }
 

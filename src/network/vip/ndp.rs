@@ -52,7 +52,9 @@ pub(super) fn probe(mac: [u8; 6], address: Ipv6Addr) -> Vec<u8> {
 
 /// Returns the address that the frame advertises, if it comes from another host.
 pub(super) fn claimed_address(frame: &[u8], own_mac: [u8; 6]) -> Option<Ipv6Addr> {
-    let (source_mac, kind, next) = (frame.get(6..12)?, frame.get(12..14)?, frame.get(20)?);
+    let source_mac = frame.get(6..12)?;
+    let kind = frame.get(12..14)?;
+    let next = frame.get(20)?;
     let target: [u8; 16] = frame.get(HEADERS_LEN + 8..HEADERS_LEN + 24)?.try_into().ok()?;
     let advertises = kind == ETHERTYPE && *next == ICMP && frame.get(HEADERS_LEN) == Some(&ADVERTISEMENT);
     (advertises && source_mac != own_mac).then(|| target.into())
@@ -92,7 +94,8 @@ mod tests {
 
     #[test]
     fn ignores_own_frames_and_probes() {
-        let (own_mac, other) = ([2; 6], [4; 6]);
+        let own_mac = [2; 6];
+        let other = [4; 6];
         assert_eq!(claimed_address(&announcement(other, IP), own_mac), Some(IP));
         assert_eq!(claimed_address(&announcement(own_mac, IP), own_mac), None);
         assert_eq!(claimed_address(&probe(other, IP), own_mac), None);

@@ -196,7 +196,8 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) % bound
         };
-        let (mut announcer, mut now) = (Announcer::default(), 0);
+        let mut announcer = Announcer::default();
+        let mut now = 0;
         for _ in 0..20_000 {
             now += random(900);
             let confirmed_at = (random(3) > 0).then(|| now.saturating_sub(random(2000)));

@@ -34,7 +34,8 @@ impl Dependencies {
             return Err(AgentError::Preflight(problems.join("; ")));
         }
         let root = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
-        let (registries, parallel_pulls) = (registries(config)?, config.kubelet.parallel_pulls());
+        let registries = registries(config)?;
+        let parallel_pulls = config.kubelet.parallel_pulls();
         let images = ImageStore::open(ImageStoreConfig { root, registries, parallel_pulls })?;
         register_own_image(images.clone()).await;
         let group = config.pods_cgroup().to_owned();

@@ -172,7 +172,8 @@ impl Tasks {
         stop: CancellationToken,
         on_event: AgentEventHandler,
     ) {
-        let (shared, events) = (self.shared(), self.events.clone());
+        let shared = self.shared();
+        let events = self.events.clone();
         self.spawn(async move {
             shutdown.cancelled().await;
             let on_begin = |timeout| on_event(AgentEvent::StoppingPods { timeout });

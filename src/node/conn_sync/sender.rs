@@ -117,7 +117,8 @@ impl ConnSyncSender {
     }
 
     pub(super) async fn reset_unresponsive(&self) {
-        let (mut unresponsive, mut tickling) = (self.unresponsive.clone(), JoinSet::new());
+        let mut unresponsive = self.unresponsive.clone();
+        let mut tickling = JoinSet::new();
         let mut previous = unresponsive.borrow_and_update().clone();
         while unresponsive.changed().await.is_ok() {
             let current = unresponsive.borrow_and_update().clone();

@@ -57,7 +57,8 @@ fn peer_is_next_ready_and_responsive_node() {
 async fn open_connections_are_tickled_when_announcer_becomes_unresponsive() {
     // Whether the stream ends, and after how many seconds the node is marked unresponsive.
     for (ends, after, tickled) in [(false, 3600, true), (true, 5, true), (true, 60, false)] {
-        let (network, silent) = (Arc::new(FakeNetwork::default()), watch::Sender::new(UnresponsiveNodes::new()));
+        let network = Arc::new(FakeNetwork::default());
+        let silent = watch::Sender::new(UnresponsiveNodes::new());
         let service = ConnSyncService { addresses: network.clone(), unresponsive: silent.subscribe() };
         let first = messages("n1", &[ConnectionEvent::Established(client(1)), ConnectionEvent::Established(client(2))]);
         let updates = stream::iter([first, messages("n1", &[ConnectionEvent::Closed(client(1))])].concat()).map(Ok);
@@ -74,7 +75,8 @@ async fn open_connections_are_tickled_when_announcer_becomes_unresponsive() {
 
 #[tokio::test(start_paused = true)]
 async fn announcer_resets_connections_to_unresponsive_node() {
-    let (network, silent) = (Arc::new(FakeNetwork::default()), watch::Sender::new(UnresponsiveNodes::new()));
+    let network = Arc::new(FakeNetwork::default());
+    let silent = watch::Sender::new(UnresponsiveNodes::new());
     let connections = [(1, "10.244.1.5"), (2, "10.244.2.5"), (3, "192.0.2.2"), (4, "10.244.3.5")];
     *network.tracked_connections.lock() = connections.map(|(port, to)| (client(port), to.parse().unwrap())).into();
     let announcers = watch::Sender::new([(client(1).server.ip(), "n1".to_owned())].into());

@@ -91,7 +91,8 @@ pub(super) fn resolve(
     for Injection { env, mounts, device_nodes, cdi_ids } in injections {
         edits.default_env.extend(env);
         for (source, path, permissions) in device_nodes {
-            let (host_path, permissions) = (Some(source), Some(permissions));
+            let host_path = Some(source);
+            let permissions = Some(permissions);
             edits.add_node(&NodeSpec { path, host_path, permissions, ..NodeSpec::default() })?;
         }
         for (source, target, read_only) in mounts {
@@ -193,7 +194,8 @@ impl Edits {
         }
         // libcontainer's error for a missing hook does not name it.
         fs::metadata(&hook.path).map_err(|error| DeviceError::io(&hook.path, error))?;
-        let (args, env) = (hook.args.clone().unwrap_or_default(), hook.env.clone().unwrap_or_default());
+        let args = hook.args.clone().unwrap_or_default();
+        let env = hook.env.clone().unwrap_or_default();
         let timeout = hook.timeout.filter(|seconds| *seconds > 0).or(Some(HOOK_TIMEOUT_SECONDS));
         self.hooks.push((stage, Hook { path: hook.path.clone(), args, env, timeout }));
         Ok(())
@@ -231,7 +233,8 @@ impl Edits {
         } else {
             MountPropagation::None
         };
-        let (read_only, all_read_only) = (has(&["ro", "rro"]), has(&["rro"]));
+        let read_only = has(&["ro", "rro"]);
+        let all_read_only = has(&["rro"]);
         self.mounts.push(Mount { source, target: target.to_owned(), read_only, all_read_only, propagation });
         Ok(())
     }

@@ -102,9 +102,11 @@ impl CheckpointStore {
         if self.claims(pod) == claims {
             return Ok(());
         }
-        let (path, checkpoint) = (self.dir.join(format!("{pod}.json")), Checkpoint { boot: self.boot.clone(), claims });
+        let path = self.dir.join(format!("{pod}.json"));
+        let checkpoint = Checkpoint { boot: self.boot.clone(), claims };
         let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error))?;
-        let (json, to) = ((!checkpoint.claims.is_empty()).then_some(json), path.clone());
+        let json = (!checkpoint.claims.is_empty()).then_some(json);
+        let to = path.clone();
         let written = try_catch_blocking(move || write_or_remove(&to, json.as_deref()))
             .await
             .map_err(|panic| DeviceError::io(&path, panic))?;

@@ -48,8 +48,9 @@ impl Claim {
     /// A claim does not exist or is not reserved for this pod.
     pub fn claims(pod: &Pod, cache: &ObjectCache) -> Result<Vec<Self>, DeviceError> {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
-        let (namespace, pod_name, uid) =
-            (text(&pod.metadata.namespace), text(&pod.metadata.name), text(&pod.metadata.uid));
+        let namespace = text(&pod.metadata.namespace);
+        let pod_name = text(&pod.metadata.name);
+        let uid = text(&pod.metadata.uid);
         let mut claims: Vec<Self> = Vec::new();
         for (entry, source) in devices::pod_claims(pod) {
             let name = source.claim();
@@ -72,7 +73,8 @@ impl Claim {
     }
 
     fn new(entry: &str, claim: &ResourceClaim) -> Self {
-        let (metadata, results) = (&claim.metadata, devices::results(claim));
+        let metadata = &claim.metadata;
+        let results = devices::results(claim);
         let [namespace, name, uid] =
             [&metadata.namespace, &metadata.name, &metadata.uid].map(|text| text.clone().unwrap_or_default());
         let drivers = results.iter().map(|result| result.driver.clone()).collect();

@@ -53,7 +53,8 @@ impl NodeSpec {
 
     /// `None` for a FIFO. Numbers in the spec take precedence, because the host may have another device at that path. Blocks.
     pub fn resolve(&self) -> Result<Option<DeviceNode>, DeviceError> {
-        let (source, on_host) = (self.source(), fs::metadata(self.source()));
+        let source = self.source();
+        let on_host = fs::metadata(self.source());
         let identity = match (self.r#type.as_deref(), self.major, &on_host) {
             (Some(kind @ ("b" | "c" | "u")), Some(major @ 1..), _) => (kind != "b", major, self.minor.unwrap_or(0)),
             (.., Err(error)) => return Err(DeviceError::io(source, error)),
@@ -83,7 +84,8 @@ impl DeviceNode {
             let flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
             mount(Some("tmpfs"), &dir, Some("tmpfs"), flags, Some("mode=700,size=4k"))?;
         }
-        let (path, BlockDevice { major, minor, character, .. }) = (dir.join(name), self.device);
+        let path = dir.join(name);
+        let BlockDevice { major, minor, character, .. } = self.device;
         let _ = fs::remove_file(&path);
         mknod(&path, if character { SFlag::S_IFCHR } else { SFlag::S_IFBLK }, Mode::empty(), makedev(major, minor))?;
         chown(&path, Some(self.owner.0), Some(self.owner.1))?;
@@ -117,7 +119,8 @@ mod tests {
         let node = resolve(json!({"path": "/dev/x", "hostPath": "/dev/null", "fileMode": 0o640, "gid": 44})).unwrap();
         node.create(pod.path(), "main.0").unwrap();
         let path = node.create(pod.path(), "main.0").unwrap();
-        let (file, written) = (fs::metadata(&path), fs::write(&path, "x"));
+        let file = fs::metadata(&path);
+        let written = fs::write(&path, "x");
         raftsman_sys::unmount_below(&[pod.path()]).unwrap();
         let file = file.unwrap();
         assert_eq!((identify(&file), file.mode() & 0o777, file.gid()), (Some((true, 1, 3)), 0o640, 44));

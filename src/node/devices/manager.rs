@@ -134,7 +134,8 @@ impl DeviceManager {
                 continue;
             }
             if let Some(other) = self.checkpoints.find_in_other_pods(pod, |other| other.conflicts_with(claim)) {
-                let (name, other) = (&claim.name, format!("{}/{}", other.namespace, other.name));
+                let name = &claim.name;
+                let other = format!("{}/{}", other.namespace, other.name);
                 return Err(DeviceError(format!(
                     "ResourceClaim {name}: its devices are not yet unprepared for {other}"
                 )));

@@ -57,7 +57,8 @@ impl Plugin {
     /// # Errors
     /// The plugin supports no API version that this node supports.
     pub fn new(info: &PluginInfo, channel: Channel) -> Result<Self, DeviceError> {
-        let (name, versions) = (info.name.clone(), &info.supported_versions);
+        let name = info.name.clone();
+        let versions = &info.supported_versions;
         match [V1, V1BETA1].into_iter().find(|known| versions.iter().any(|version| version == known)) {
             Some(version) => Ok(Self { name, is_v1beta1: version == V1BETA1, channel }),
             None => Err(DeviceError(format!("driver {name:?} serves {versions:?}: this node needs {V1} or {V1BETA1}"))),
@@ -67,8 +68,8 @@ impl Plugin {
     /// Prepares the claim's devices that belong to this driver.
     pub(super) async fn prepare(&self, claim: &Claim) -> Result<Vec<PreparedDevice>, DeviceError> {
         const CALL: &str = "NodePrepareResources";
-        let (request, channel) =
-            (v1::NodePrepareResourcesRequest { claims: to_proto_claims(claim) }, self.channel.clone());
+        let request = v1::NodePrepareResourcesRequest { claims: to_proto_claims(claim) };
+        let channel = self.channel.clone();
         let call = async {
             match self.is_v1beta1 {
                 true => v1beta1::dra_plugin_client::DraPluginClient::new(channel).node_prepare_resources(request).await,
@@ -91,8 +92,8 @@ impl Plugin {
 
     pub(super) async fn unprepare(&self, claim: &Claim) -> Result<(), DeviceError> {
         const CALL: &str = "NodeUnprepareResources";
-        let (request, channel) =
-            (v1::NodeUnprepareResourcesRequest { claims: to_proto_claims(claim) }, self.channel.clone());
+        let request = v1::NodeUnprepareResourcesRequest { claims: to_proto_claims(claim) };
+        let channel = self.channel.clone();
         let call = async {
             match self.is_v1beta1 {
                 true => {

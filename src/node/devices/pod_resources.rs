@@ -50,7 +50,8 @@ fn dynamic_resource(claim: &Claim, container: &Container) -> Option<DynamicResou
             device_name: device.name.clone(),
         })
         .collect();
-    let (claim_name, claim_namespace) = (claim.name.clone(), claim.namespace.clone());
+    let claim_name = claim.name.clone();
+    let claim_namespace = claim.namespace.clone();
     (!claim_resources.is_empty()).then_some(DynamicResource { claim_name, claim_namespace, claim_resources })
 }
 

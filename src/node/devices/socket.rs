@@ -87,7 +87,8 @@ struct Frame {
 impl Frame {
     async fn read(from: &mut OwnedReadHalf) -> io::Result<Self> {
         let [high, middle, low, kind] = from.read_u32().await?.to_be_bytes();
-        let (flags, stream) = (from.read_u8().await?, from.read_u32().await?);
+        let flags = from.read_u8().await?;
+        let stream = from.read_u32().await?;
         let mut payload = vec![0; u32::from_be_bytes([0, high, middle, low]) as usize];
         from.read_exact(&mut payload).await?;
         Ok(Self { kind, flags, stream, payload })
@@ -173,7 +174,8 @@ mod tests {
 
     /// Starts a server without services, which responds to every valid request with a gRPC status.
     async fn connect(dir: &Path) -> UnixStream {
-        let (watch, served) = (DirectoryWatch::new(dir).unwrap(), dir.to_owned());
+        let watch = DirectoryWatch::new(dir).unwrap();
+        let served = dir.to_owned();
         tokio::spawn(async move { serve(&served, Routes::default()).await });
         loop {
             watch.changed().await.unwrap();

@@ -70,7 +70,8 @@ fn container(claims: Value) -> Container {
 
 impl Fixture {
     fn new() -> Self {
-        let (dir, fake) = (TempDir::new().unwrap(), FakePlugin::default());
+        let dir = TempDir::new().unwrap();
+        let fake = FakePlugin::default();
         let incoming = UnixListenerStream::new(UnixListener::bind(dir.path().join("sock")).unwrap());
         let service = v1beta1::dra_plugin_server::DraPluginServer::new(fake.clone());
         tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
@@ -199,7 +200,8 @@ async fn hanging_or_failing_call_blocks_only_its_pod() {
 
 #[tokio::test]
 async fn pod_started_before_dra_support_keeps_running() {
-    let (fixture, pod) = (Fixture::new(), pod("a", "absent"));
+    let fixture = Fixture::new();
+    let pod = pod("a", "absent");
     assert!(fixture.devices.ensure_prepared(&pod, false, &fixture.cache, drop).is_err());
     assert_eq!(fixture.devices.ensure_prepared(&pod, true, &fixture.cache, drop), Ok(true));
 }
@@ -209,7 +211,8 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     let mut fixture = Fixture::new();
     fixture.allocate("c", "d0", &["a"]);
     fixture.prepare("a", "c").await.unwrap();
-    let (all, second) = (container(json!([{"name": "d"}])), container(json!([{"name": "d", "request": "two"}])));
+    let all = container(json!([{"name": "d"}]));
+    let second = container(json!([{"name": "d", "request": "two"}]));
     fixture.write_spec("run/broken.json", "{");
     let error = fixture.devices.edits("a", &all, Vec::new()).await.unwrap_err().0;
     assert!(
@@ -246,7 +249,8 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
 
 #[tokio::test]
 async fn invalid_hook_is_an_error() {
-    let (fixture, main) = (Fixture::new(), container(json!([])));
+    let fixture = Fixture::new();
+    let main = container(json!([]));
     let injection = device_plugin::Injection { cdi_ids: ["x.io/gpu=0".to_owned()].into(), ..Default::default() };
     for (name, path, expected) in [
         ("create", "/bin/sh", "is not an OCI hook"),
@@ -286,7 +290,8 @@ async fn missing_source_of_a_plugin_mount_is_created() {
 #[tokio::test(start_paused = true)]
 async fn driver_is_reported_gone_only_after_grace_period() {
     let fixture = Fixture::new();
-    let (devices, (sender, mut receiver)) = (Arc::clone(&fixture.devices), mpsc::unbounded_channel());
+    let devices = Arc::clone(&fixture.devices);
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     tokio::spawn(async move { devices.plugins.report(move |names| sender.send(names).unwrap()).await });
     assert_eq!(receiver.recv().await.unwrap(), ["x.io"]);
     fixture.devices.plugins.deregister(&fixture.dir.path().join("sock"));

@@ -17,7 +17,8 @@ pub fn is_critical(pod: &Pod) -> bool {
 }
 
 fn tolerates_memory_pressure(toleration: &Toleration) -> bool {
-    let (key, value) = (toleration.key.as_deref().unwrap_or_default(), toleration.value.as_deref().unwrap_or_default());
+    let key = toleration.key.as_deref().unwrap_or_default();
+    let value = toleration.value.as_deref().unwrap_or_default();
     let effect = matches!(toleration.effect.as_deref(), None | Some("" | "NoSchedule"));
     match toleration.operator.as_deref() {
         Some("Exists") => effect && (key.is_empty() || key == MEMORY_PRESSURE_TAINT),

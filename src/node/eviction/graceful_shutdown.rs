@@ -57,7 +57,9 @@ pub async fn shut_down_pods(
     on_begin(ordinary.saturating_add(critical).saturating_add(overhead));
     shared.shutting_down.send_replace(true);
     for (critical_phase, period) in [(false, ordinary), (true, critical)] {
-        let (mut names, mut uids, mut longest) = (Vec::new(), Vec::new(), Duration::ZERO);
+        let mut names = Vec::new();
+        let mut uids = Vec::new();
+        let mut longest = Duration::ZERO;
         for (name, pod) in shared.cache.read().pods() {
             let (Some(uid), finished) = (&pod.metadata.uid, pod.status.as_ref().is_some_and(is_terminal)) else {
                 continue;

@@ -41,8 +41,10 @@ fn to_quantity(signal: Signal, amount: u64) -> Quantity {
 
 /// The kubelet's eviction message for this pod.
 pub fn eviction_message(candidate: &Candidate, shortage: &Shortage) -> String {
-    let (signal, resource) = (shortage.signal, shortage.signal.resource());
-    let (threshold, available) = (to_quantity(signal, shortage.threshold), to_quantity(signal, shortage.available));
+    let signal = shortage.signal;
+    let resource = shortage.signal.resource();
+    let threshold = to_quantity(signal, shortage.threshold);
+    let available = to_quantity(signal, shortage.available);
     let mut text =
         format!("The node was low on resource: {resource}. Threshold quantity: {threshold}, available: {available}. ");
     let spec = candidate.pod.spec.as_ref();

@@ -112,7 +112,8 @@ fn pod_exceeding_requests_is_evicted_first() {
         |all: Vec<Candidate>, signal| select_victim(all, signal).and_then(|chosen| chosen.pod.metadata.name.clone());
     let modest = candidate("modest", -5, "100Mi", Some(90));
     let important = candidate("important", 10, "0", Some(900));
-    let (small, large) = (candidate("small", 0, "10Mi", Some(50)), candidate("large", 0, "200Mi", Some(250)));
+    let small = candidate("small", 0, "10Mi", Some(50));
+    let large = candidate("large", 0, "200Mi", Some(250));
     let all = vec![modest.clone(), important.clone(), small.clone(), large.clone()];
     assert_eq!(chosen(all, Signal::Memory).unwrap(), "large");
     assert_eq!(chosen(vec![modest.clone(), important.clone()], Signal::Memory).unwrap(), "important");
@@ -130,14 +131,16 @@ fn pod_exceeding_requests_is_evicted_first() {
 
 #[test]
 fn node_under_pressure_rejects_pods() {
-    let (best_effort, burstable) = (pod("a", 0, json!({})), pod("b", 0, json!({"memory": "1Mi"})));
+    let best_effort = pod("a", 0, json!({}));
+    let burstable = pod("b", 0, json!({"memory": "1Mi"}));
     let critical = pod("c", 2_000_000_000, json!({}));
     let mut tolerant = Pod::clone(&best_effort);
     let toleration = json!([{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}]);
     tolerant.spec.as_mut().unwrap().tolerations = Some(serde_json::from_value(toleration).unwrap());
     let rejection_of =
         |pod: &Pod, conditions: &[Condition]| pressure_rejection(pod, conditions).map(|rejection| rejection.message);
-    let (memory, disk) = ([Condition::MemoryPressure], [Condition::DiskPressure]);
+    let memory = [Condition::MemoryPressure];
+    let disk = [Condition::DiskPressure];
     assert_eq!(rejection_of(&best_effort, &[]), None);
     assert_eq!(rejection_of(&best_effort, &memory).unwrap(), "The node had condition: [MemoryPressure]. ");
     assert_eq!((rejection_of(&burstable, &memory), rejection_of(&tolerant, &memory)), (None, None));

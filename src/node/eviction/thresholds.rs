@@ -53,7 +53,8 @@ impl ThresholdTracker {
     pub fn new(config: &KubeletConfig) -> Self {
         let min_reclaim = |signal: &String| Threshold::parse(config.eviction_minimum_reclaim.get(signal)?);
         let limit = |signal: &String, text: &String, grace: Option<Duration>| {
-            let (kind, threshold) = (Signal::parse(signal)?, Threshold::parse(text)?);
+            let kind = Signal::parse(signal)?;
+            let threshold = Threshold::parse(text)?;
             Some(TrackedThreshold { signal: kind, threshold, min_reclaim: min_reclaim(signal), grace, met_since: None })
         };
         let grace =
@@ -89,7 +90,9 @@ impl ThresholdTracker {
             let Some(met_since) = limit.met_since else { continue };
             self.last_met.insert(limit.signal.condition(), now);
             if now.saturating_sub(met_since) >= limit.grace.unwrap_or_default() {
-                let (signal, available, soft) = (limit.signal, observed.available, limit.grace.is_some());
+                let signal = limit.signal;
+                let available = observed.available;
+                let soft = limit.grace.is_some();
                 evaluation.shortage = evaluation.shortage.or(Some(Shortage { signal, threshold, available, soft }));
             }
         }

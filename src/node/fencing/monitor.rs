@@ -98,7 +98,8 @@ impl FencingMonitor {
             tracing::warn!(%error, "cannot list pods to find the frozen ones");
             Vec::new()
         });
-        let (lease, now) = (self.shared.pods.lease(), raftsman_sys::boottime());
+        let lease = self.shared.pods.lease();
+        let now = raftsman_sys::boottime();
         let cache = self.shared.cache.read();
         let is_frozen = |pod: &&PodStatus| {
             let desired = cache.pod(&(pod.spec.namespace.clone(), pod.spec.name.clone()));

@@ -35,7 +35,8 @@ impl NodeFencing {
     /// `masters`: the number of voters, or 0 if unknown. Learners do not count, because they cannot take over when the
     /// only voter is down.
     pub fn new(config: &HostConfig, masters: watch::Receiver<usize>, cache: Arc<RwLock<ObjectCache>>) -> Self {
-        let (node, configured_masters) = (config.name.clone(), config.masters.len());
+        let node = config.name.clone();
+        let configured_masters = config.masters.len();
         Self {
             timing: config.timing,
             node,

@@ -107,7 +107,8 @@ impl LeaseRenewer {
                 lineage: self.lineage.followed(),
             };
             let attempt = || {
-                let (mut client, request) = (client.clone(), request.clone());
+                let mut client = client.clone();
+                let request = request.clone();
                 async move {
                     let sent = boottime();
                     Some((sent, client.renew(request).await.ok()?.into_inner()))

@@ -146,7 +146,8 @@ impl LeaseState {
 
 /// Replaces a file so that readers see the old content or the new.
 pub(super) async fn replace_file(path: &Path, content: Vec<u8>) -> std::io::Result<()> {
-    let (path, temp_path) = (path.to_owned(), path.with_extension("new"));
+    let temp_path = path.with_extension("new");
+    let path = path.to_owned();
     let write = move || atomic_file::write_via(&path, &temp_path, &content, DEFAULT_MODE, Durability::Volatile);
     tokio::task::spawn_blocking(write).await.map_err(std::io::Error::other)?
 }

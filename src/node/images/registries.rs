@@ -46,7 +46,8 @@ pub fn registries(config: &HostConfig) -> Result<Registries, AgentError> {
 }
 
 fn registry_host(config: &config::RegistryConfig) -> RegistryHost {
-    let (auth, tls) = (config.auth.clone().unwrap_or_default(), config.tls.clone().unwrap_or_default());
+    let auth = config.auth.clone().unwrap_or_default();
+    let tls = config.tls.clone().unwrap_or_default();
     RegistryHost {
         username: auth.username,
         password: auth.password,

@@ -50,7 +50,8 @@ mod tests {
 
     #[test]
     fn join_returns_earlier_nodes() {
-        let (mut rendezvous, now) = (Rendezvous::default(), Instant::now());
+        let mut rendezvous = Rendezvous::default();
+        let now = Instant::now();
         assert_eq!(rendezvous.join("a", "n1", now), [""; 0]);
         assert_eq!(rendezvous.join("b", "n2", now), [""; 0]);
         assert_eq!(rendezvous.join("a", "n2", now), ["n1"]);
@@ -63,7 +64,8 @@ mod tests {
 
     #[test]
     fn memory_is_bounded() {
-        let (mut rendezvous, now) = (Rendezvous::default(), Instant::now());
+        let mut rendezvous = Rendezvous::default();
+        let now = Instant::now();
         for number in 0..MAX_DIGESTS + 10 {
             rendezvous.join(&number.to_string(), "n1", now);
         }

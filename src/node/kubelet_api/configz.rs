@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 /// Only `kubelet` is copied whole. The rest of the host's configuration has credentials, as may `staticPodURL`.
 pub(super) fn configz(shared: &Shared) -> Value {
-    let (config, kubelet) = (&shared.config, &shared.config.kubelet);
+    let config = &shared.config;
+    let kubelet = &shared.config.kubelet;
     let images = kubelet.image_gc_policy();
     let mut settings = json!(kubelet);
     let effective = json!({

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn a_flood_of_denials_is_bounded_and_displaces_no_grant() {
-        let (mut cache, now) = (DecisionCache::default(), Instant::now());
+        let mut cache = DecisionCache::default();
+        let now = Instant::now();
         cache.insert(key(0), Ok(()), now);
         for number in 1..3 * MAX_ENTRIES {
             cache.insert(key(number), Err(Denial::Unauthenticated), now);
@@ -57,7 +58,8 @@ mod tests {
 
     #[test]
     fn grants_are_bounded() {
-        let (mut cache, now) = (DecisionCache::default(), Instant::now());
+        let mut cache = DecisionCache::default();
+        let now = Instant::now();
         (0..MAX_ENTRIES + 5).for_each(|number| cache.insert(key(number), Ok(()), now));
         assert_eq!(cache.0.len(), MAX_ENTRIES);
     }

@@ -33,7 +33,8 @@ pub(super) trait Handler: Send + Sync {
 
 pub(super) async fn serve_http(transport: Box<dyn Transport>, handler: Arc<dyn Handler>) {
     let service = service_fn(move |request: Request<Incoming>| {
-        let (handler, request) = (Arc::clone(&handler), request.into_parts().0);
+        let handler = Arc::clone(&handler);
+        let request = request.into_parts().0;
         async move {
             let response = catch_async("node", "serving an HTTP request", handler.handle(&request)).await;
             Ok::<_, Infallible>(response.unwrap_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, "internal error")))

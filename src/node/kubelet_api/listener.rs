@@ -46,7 +46,8 @@ async fn accept(shared: &Shared, setting: &str, address: SocketAddr, handler: Co
 }
 
 async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
-    let (slots, mut connections) = (Slots::new(MAX_CONNECTIONS), JoinSet::new());
+    let slots = Slots::new(MAX_CONNECTIONS);
+    let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {

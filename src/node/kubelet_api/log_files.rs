@@ -87,7 +87,8 @@ fn open(root: &Path, relative: &Path) -> io::Result<Entry> {
     let handle = OpenOptions::new().read(true).custom_flags(flags).open(root.join(relative))?;
     let pinned = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
     // The kernel names a file of another mount namespace by its path there, so the name must lead to the same file.
-    let (resolved, metadata) = (fs::read_link(&pinned)?, handle.metadata()?);
+    let resolved = fs::read_link(&pinned)?;
+    let metadata = handle.metadata()?;
     if !is_served(&resolved) || !is_same_file(&resolved, &metadata) {
         return Err(outside());
     }

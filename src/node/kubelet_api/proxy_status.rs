@@ -132,7 +132,8 @@ impl Handler for StatusHandler {
         if let Some(response) = reject_method(request) {
             return response;
         }
-        let (shared, syncs) = (&self.shared, &self.shared.service_syncs);
+        let shared = &self.shared;
+        let syncs = &self.shared.service_syncs;
         match (self.port, request.uri.path()) {
             (_, "/healthz") => {
                 let is_kept = shared.cache.read().node(&shared.config.name).is_none_or(|node| is_eligible(node));

@@ -41,7 +41,8 @@ pub struct KubeletApi {
 
 impl KubeletApi {
     pub fn for_node(shared: &Arc<Shared>, client: &Client) -> Arc<Self> {
-        let (config, credentials) = (&shared.config, client.identity.credentials());
+        let config = &shared.config;
+        let credentials = client.identity.credentials();
         let masters = Arc::clone(&client.known_masters);
         let reviews = MasterReviews::new(config.name.clone(), masters, config.ports.api, credentials.clone());
         let authorizer = Authorizer::new(Arc::new(reviews), Arc::clone(&shared.cache));
@@ -55,7 +56,8 @@ impl KubeletApi {
         credentials: HostCredentials,
         accepts_tokens: bool,
     ) -> Arc<Self> {
-        let (tls, unprivileged) = (Derived::new(credentials.clone()), Slots::new(MAX_UNPRIVILEGED_CONNECTIONS));
+        let tls = Derived::new(credentials.clone());
+        let unprivileged = Slots::new(MAX_UNPRIVILEGED_CONNECTIONS);
         Arc::new(Self { authorizer, endpoints, credentials, tls, accepts_tokens, unprivileged })
     }
 

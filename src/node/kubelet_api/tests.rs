@@ -130,7 +130,8 @@ async fn invalid_tokens_neither_flood_the_masters_nor_delay_another_address() {
     let reviews = Arc::new(FakeReviews::default());
     let authorizer = Arc::new(Authorizer::new(reviews.clone(), Arc::default()));
     for number in 0..100 {
-        let (authorizer, token) = (Arc::clone(&authorizer), format!("invalid-{number}"));
+        let authorizer = Arc::clone(&authorizer);
+        let token = format!("invalid-{number}");
         tokio::spawn(
             async move { authorizer.authorize([192, 0, 2, 1].into(), Credential::Token(&token), &["log"]).await },
         );

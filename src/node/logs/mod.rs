@@ -29,7 +29,8 @@ pub fn collector(config: &HostConfig, logs: &HostLogs, cache: Arc<RwLock<ObjectC
 pub async fn drain(shared: &Shared, pod: &Pod) {
     let (Some(collector), Some(uid)) = (&shared.log_collector, &pod.metadata.uid) else { return };
     // A pod that was deleted by force has already left the cache.
-    let (cache, pod) = (Arc::clone(&shared.cache), pod.clone());
+    let cache = Arc::clone(&shared.cache);
+    let pod = pod.clone();
     collector.drain(uid, Box::new(move |instance| source::describe_pod(&cache.read(), &pod, instance))).await;
 }
 

@@ -17,7 +17,8 @@ pub(super) fn describe(cache: &ObjectCache, instance: &ContainerInstance) -> Opt
 }
 
 pub(super) fn describe_pod(cache: &ObjectCache, pod: &Pod, instance: &ContainerInstance) -> Option<ContainerSource> {
-    let (namespace, name) = (pod.metadata.namespace.as_ref()?, pod.metadata.name.as_ref()?);
+    let namespace = pod.metadata.namespace.as_ref()?;
+    let name = pod.metadata.name.as_ref()?;
     let spec = pod.spec.as_ref()?;
     let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(|container| (&container.name, &container.image));

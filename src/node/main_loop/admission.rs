@@ -62,17 +62,20 @@ impl MainLoop {
     /// Sends the updated pod to its worker. A resize is passed on only if the node has capacity for it.
     pub(super) fn update_worker(&mut self, uid: &str, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(uid) else { return };
-        let (requested, mut resizing) = (Allocation::from_spec(pod), handle.desired.borrow().resizing.clone());
+        let requested = Allocation::from_spec(pod);
+        let mut resizing = handle.desired.borrow().resizing.clone();
         resizing.pending = None;
         let deferred_since = self.deferred.remove(uid);
-        let (mut allocation, mut footprint) = (None, None);
+        let mut allocation = None;
+        let mut footprint = None;
         if let Some(current) = handle.footprint.as_ref().filter(|_| requested != handle.allocation && !is_finished(pod))
         {
             let own = PodFootprint::from_pod(pod);
             match self.check_resize(uid, current, &own) {
                 Ok(()) => {
                     resizing.allocated = Some((pod.metadata.generation.unwrap_or(0), resize_summary(pod)));
-                    (allocation, footprint) = (Some(requested), Some(own));
+                    allocation = Some(requested);
+                    footprint = Some(own);
                 }
                 Err((reason, message)) => {
                     resizing.pending = Some(PendingResize { reason, message, requested: resize_summary(pod) });
@@ -84,7 +87,8 @@ impl MainLoop {
         }
         let Some(handle) = self.workers.get_mut(uid) else { return };
         if let Some(allocation) = allocation {
-            (handle.allocation, handle.footprint) = (allocation, footprint);
+            handle.allocation = allocation;
+            handle.footprint = footprint;
         }
         let pod = if handle.footprint.is_some() { handle.allocation.apply_to(pod) } else { Arc::clone(pod) };
         let unsynced = handle.desired.borrow().unsynced;
@@ -115,7 +119,8 @@ impl MainLoop {
         let if_fits = |(uid, since): (&String, &Instant)| {
             let handle = self.workers.get(uid)?;
             let pod = self.shared.cache.read().pod(&handle.name).cloned()?;
-            let (current, own) = (handle.footprint.as_ref()?, PodFootprint::from_pod(&pod));
+            let current = handle.footprint.as_ref()?;
+            let own = PodFootprint::from_pod(&pod);
             let fits = pod.metadata.uid.as_ref() == Some(uid) && self.check_resize(uid, current, &own).is_ok();
             fits.then(|| (resize_rank(&pod, *since), uid.clone(), pod))
         };

@@ -25,11 +25,13 @@ impl MainLoop {
             return;
         }
         if cache.freshness.void_orders.contains(&uid) {
-            let (name, error) = (name.to_owned(), RECYCLE_PREDATES_RESTORE.to_owned());
+            let name = name.to_owned();
+            let error = RECYCLE_PREDATES_RESTORE.to_owned();
             self.shared.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
             return;
         }
-        let (shared, name) = (Arc::clone(&self.shared), name.to_owned());
+        let shared = Arc::clone(&self.shared);
+        let name = name.to_owned();
         task::spawn(async move {
             let host = Arc::clone(&shared.volumes);
             let result = try_catch_blocking(move || crate::volumes::scrub(&volume, &host)).await;

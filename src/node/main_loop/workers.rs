@@ -108,7 +108,8 @@ impl MainLoop {
         let (sender, receiver) = watch::channel(desired);
         let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
         let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
-        let (finished, allocation) = (Arc::clone(&worker.finished), Allocation::from_spec(&sender.borrow().pod));
+        let finished = Arc::clone(&worker.finished);
+        let allocation = Allocation::from_spec(&sender.borrow().pod);
         let task = self.tasks.spawn(worker.run().instrument(pod_span(&name.0, &name.1, &uid))).id();
         self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
         self.workers.insert(

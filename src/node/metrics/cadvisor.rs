@@ -230,7 +230,9 @@ impl Rows {
             self.disks.push((labels.clone().and("device", path), *disk));
         }
         self.cpu.push((labels.clone().and("cpu", "total"), resources.cpu));
-        let (memory, limits, started_at) = (resources.memory, limits.cloned(), cgroup.started_at);
+        let memory = resources.memory;
+        let limits = limits.cloned();
+        let started_at = cgroup.started_at;
         self.cgroups.push((labels, CgroupRow { memory, activity, limits, started_at, read_at: SystemTime::now() }));
     }
 

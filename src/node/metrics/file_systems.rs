@@ -178,7 +178,8 @@ pub(super) fn measure_pod(written: WritablePaths, empty_dirs: Vec<(String, PathB
             let selected = directories.iter().filter(|directory| directory.starts_with(log_dir) == is_log);
             selected.map(|directory| FileSystemUsage::read_directory(directory)).collect()
         };
-        let (rootfs, logs) = (measure(false), measure(true));
+        let rootfs = measure(false);
+        let logs = measure(true);
         usage.containers.insert(name, ContainerDiskUsage { rootfs: sum(&rootfs), logs: sum(&logs) });
         on_disk.extend(rootfs.into_iter().chain(logs));
     }

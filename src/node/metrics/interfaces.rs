@@ -85,7 +85,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn reads_a_pod_unless_its_only_interface_had_no_traffic() {
-        let (pod, veth) = (PodInterfaces::default(), host_veth_name(&LinuxConfig::default().prefix, "u"));
+        let pod = PodInterfaces::default();
+        let veth = host_veth_name(&LinuxConfig::default().prefix, "u");
         let host = |bytes: u64| HostInterfaces::new(vec![interface("eth0", 0), interface(&veth, bytes)]);
         let report = |host: HostInterfaces, count: usize, bytes: u64| {
             pod.get("u", &host, || vec![interface("eth0", bytes); count])[0].received.bytes

@@ -86,7 +86,8 @@ impl NodeMetrics {
     /// # Errors
     /// A collector panicked.
     pub async fn render(&self, path: MetricsPath) -> Result<Bytes, RuntimeError> {
-        let (shared, host) = (Arc::clone(&self.shared), Arc::clone(&self.host));
+        let shared = Arc::clone(&self.shared);
+        let host = Arc::clone(&self.host);
         let pods = shared.metrics.pods.snapshots();
         match path {
             MetricsPath::Kubelet => {

@@ -64,7 +64,8 @@ impl StartCounters {
 
 impl Default for OperationMetrics {
     fn default() -> Self {
-        let (mut registry, mut client_registry) = (Registry::default(), Registry::default());
+        let mut registry = Registry::default();
+        let mut client_registry = Registry::default();
         let metrics = Self {
             runtime_operations: registry.counter_family("kubelet_runtime_operations_total", "Number of calls to the container runtime.", ["operation_type"]),
             runtime_errors: registry.counter_family("kubelet_runtime_operations_errors_total", "Number of failed calls to the container runtime.", ["operation_type"]),

@@ -37,10 +37,14 @@ impl ProbeCounters {
 pub(super) fn render(pods: &[Arc<PodSnapshot>]) -> String {
     // Of two series with the same labels the last is kept, which must be that of the newer pod.
     let probes: Vec<_> = pods.iter().rev().map(|pod| (pod, pod.probes.0.lock().clone())).collect();
-    let (mut results, mut durations) = (Vec::new(), Vec::new());
+    let mut results = Vec::new();
+    let mut durations = Vec::new();
     for (pod, probes) in &probes {
         for ((container, kind), series) in probes {
-            let (container, namespace, name, kind) = (container.as_str(), pod.namespace(), pod.name(), kind.title());
+            let container = container.as_str();
+            let namespace = pod.namespace();
+            let name = pod.name();
+            let kind = kind.title();
             for (result, count) in &series.results {
                 results.push(([container, namespace, name, pod.uid.as_str(), kind, *result], *count));
             }

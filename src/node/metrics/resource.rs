@@ -74,9 +74,11 @@ const SCRAPE: &[Metric<bool>] = &[Metric {
 /// Blocks.
 pub(super) fn render(host: &Cgroup, pods: &[Arc<PodSnapshot>], now: SystemTime) -> String {
     let node_rows: Vec<_> = host.resources().map(|counters| (Labels::default(), counters)).into_iter().collect();
-    let (mut pod_rows, mut container_rows) = (Vec::new(), Vec::new());
+    let mut pod_rows = Vec::new();
+    let mut container_rows = Vec::new();
     for pod in running_by_name(pods) {
-        let (namespace, name) = (("namespace", pod.namespace()), ("pod", pod.name()));
+        let namespace = ("namespace", pod.namespace());
+        let name = ("pod", pod.name());
         if let Some(counters) = pod.cgroup.as_ref().and_then(|cgroup| cgroup.resources()) {
             pod_rows.push((Labels::new(&[namespace, name]), counters));
         }

@@ -226,7 +226,8 @@ impl SummaryCollector {
     pub async fn render(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
         let pods = self.shared.metrics.pods.snapshots();
         let storage = if only_cpu_and_memory { None } else { Some(self.measure_storage(&pods).await) };
-        let (shared, host) = (Arc::clone(&self.shared), Arc::clone(&self.host));
+        let shared = Arc::clone(&self.shared);
+        let host = Arc::clone(&self.host);
         let json = collect(move || serde_json::to_string(&summary(&shared, &host, &pods, storage.as_ref()))).await?;
         json.map_err(|error| RuntimeError::Transient(format!("failed to encode the summary: {error}")))
     }
@@ -245,7 +246,8 @@ impl SummaryCollector {
 
 async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
     let image_bytes = shared.images.list().await.ok().map(|images| images.iter().map(|image| image.size).sum::<u64>());
-    let (pods, images) = (shared.config.data_dir.join("node"), image_dir(&shared.config));
+    let pods = shared.config.data_dir.join("node");
+    let images = image_dir(&shared.config);
     let measure = move || {
         let pids = observe(&pods, &images).remove(&Signal::Pids);
         NodeUsage {
@@ -296,7 +298,8 @@ pub(super) fn pod_stats(
 ) -> Option<PodStats> {
     let cgroup = pod.cgroup.as_ref()?;
     let disk = details.and_then(|(_, disk, _)| disk);
-    let (name, namespace) = (pod.name().to_owned(), pod.namespace().to_owned());
+    let name = pod.name().to_owned();
+    let namespace = pod.namespace().to_owned();
     Some(PodStats {
         reference: PodReference { name, namespace, uid: pod.uid.clone() },
         usage: cgroup_stats(cgroup, pod.memory_limit.and_then(|limit| u64::try_from(limit).ok()))?,
@@ -320,7 +323,8 @@ fn container_stats(container: &RunningContainer, disk: Option<&PodDiskUsage>) ->
 
 fn cgroup_stats(cgroup: &Cgroup, memory_limit: Option<u64>) -> Option<CgroupStats> {
     let counters = cgroup.resources()?;
-    let (cpu, memory) = (counters.cpu, counters.memory);
+    let cpu = counters.cpu;
+    let memory = counters.memory;
     Some(CgroupStats {
         start_time: meta_time(cgroup.started_at),
         cpu: timed(CpuStats {

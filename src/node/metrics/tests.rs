@@ -157,7 +157,8 @@ async fn counts_pods_and_volumes_and_reports_a_shared_claim_once() {
     let fixture = Fixture::new();
     let _first = fixture.start("a", pod(json!({})), Limits::default()).await;
     let _second = fixture.start("b", pod(json!({})), Limits::default()).await;
-    let (pods, mut registry) = (fixture.inventory.snapshots(), Registry::default());
+    let pods = fixture.inventory.snapshots();
+    let mut registry = Registry::default();
     kubelet::add_pods(&mut registry, &pods);
     kubelet::add_claims(&mut registry, &fixture.claims().await);
     let text = registry.encode();
@@ -178,7 +179,8 @@ async fn counts_probes_by_result() {
     let fixture = Fixture::new();
     let metrics = fixture.start("u", pod(json!({})), Limits::default()).await;
     for outcome in [ProbeResult::Success, ProbeResult::Warning(String::new()), ProbeResult::Failure(String::new())] {
-        let (kind, duration) = (ProbeKind::Readiness, Duration::from_millis(20));
+        let kind = ProbeKind::Readiness;
+        let duration = Duration::from_millis(20);
         metrics.record_probe(&ProbeEvent { container: "c".into(), attempt: 0, kind, outcome, duration, health: None });
     }
     let labels = r#"container="c",namespace="ns",pod="web""#;
@@ -267,7 +269,9 @@ fn counts_each_termination_once() {
     // The second instance is never reported as terminated.
     let history =
         [status(exit("first"), json!({})), status(running(), exit("first")), status(running(), exit("second"))];
-    let (metrics, mut pod, mut previous) = (OperationMetrics::default(), pod(json!({})), None);
+    let metrics = OperationMetrics::default();
+    let mut pod = pod(json!({}));
+    let mut previous = None;
     for status in &history {
         metrics.record_status(&pod, previous.replace(status), status, Timestamp::now());
     }
@@ -311,7 +315,8 @@ async fn resources_are_those_of_running_pods_by_uid() {
     let _running = fixture.start("a", pod(json!({})), Limits::default()).await;
     let _same_name = fixture.start("b", pod(json!({})), Limits::default()).await;
     drop(fixture.start("removed", pod(json!({})), Limits::default()).await);
-    let (pending, cache) = (fixture.inventory.register(), RwLock::new(ObjectCache::default()));
+    let pending = fixture.inventory.register();
+    let cache = RwLock::new(ObjectCache::default());
     pending.update(&fixture.runtime, &cache, ("pending", &Arc::new(pod(json!({})))), None, &BTreeMap::new());
     let resources = fixture.inventory.resources();
     let found: Vec<_> = resources.iter().map(|(uid, used)| (uid.as_str(), used.memory.working_set)).collect();

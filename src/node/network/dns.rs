@@ -95,7 +95,8 @@ mod tests {
     #[test]
     fn cluster_config_overrides_host_config() {
         let host = NetworkConfig { upstream_dns: vec!["10.9.9.9:53".parse().unwrap()], ..NetworkConfig::default() };
-        let (mut cache, mut dns) = (ObjectCache::default(), UpstreamDns::default());
+        let mut cache = ObjectCache::default();
+        let mut dns = UpstreamDns::default();
         dns.update(&cache).unwrap();
         assert_eq!(dns.resolver_config(&host).upstreams, host.upstream_dns);
         put_config(

@@ -65,7 +65,8 @@ mod tests {
     }
 
     fn used_by(service_name: &str, endpoints: &[(&str, &str)]) -> (bool, Vec<String>) {
-        let (mut cache, name) = (ObjectCache::default(), ("ns".to_owned(), service_name.to_owned()));
+        let mut cache = ObjectCache::default();
+        let name = ("ns".to_owned(), service_name.to_owned());
         let service = json!({ "spec": { "clusterIP": "10.96.0.5", "ports": [{ "port": 80 }] } });
         let endpoints: Vec<_> = endpoints
             .iter()

@@ -102,7 +102,8 @@ async fn serve(name: Name, port: u16, count: watch::Receiver<usize>) {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let (name, count) = (name.clone(), count.clone());
+        let name = name.clone();
+        let count = count.clone();
         let reply = service_fn(move |_: Request<Incoming>| {
             let reply = health_response(&name, *count.borrow());
             async move { Ok::<_, Infallible>(reply) }
@@ -156,7 +157,8 @@ mod tests {
     #[tokio::test]
     async fn serves_local_endpoint_count_until_removed() {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let (mut checks, name) = (HealthCheckServers::default(), ("ns".to_owned(), "web".to_owned()));
+        let mut checks = HealthCheckServers::default();
+        let name = ("ns".to_owned(), "web".to_owned());
         checks.set(&name, Some(HealthCheck { port, local_endpoints: 0 }));
         let response = loop {
             match get(port).await {

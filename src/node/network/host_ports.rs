@@ -32,7 +32,8 @@ pub fn host_ports(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
     let ports = containers.flat_map(|(_, container)| container.ports.iter().flatten());
     let host = ports.filter_map(|port| {
         let address = port.host_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok());
-        let (from, to) = (number(port.host_port?)?, number(port.container_port)?);
+        let from = number(port.host_port?)?;
+        let to = number(port.container_port)?;
         let same_family_ips: Vec<IpAddr> =
             ips.iter().copied().filter(|ip| address.is_none_or(|address| same_family(address, *ip))).collect();
         // Keep a port that has no matching IP, so that a warning is emitted for it.

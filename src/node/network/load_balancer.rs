@@ -27,8 +27,9 @@ pub struct LoadBalancerAnnouncer {
 impl LoadBalancerAnnouncer {
     /// Runs until the assignments channel closes.
     pub async fn run(&self) {
-        let (origin, mut assignments, mut acked_heartbeat) =
-            (Instant::now(), self.assignments.clone(), self.acked_heartbeat.clone());
+        let origin = Instant::now();
+        let mut assignments = self.assignments.clone();
+        let mut acked_heartbeat = self.acked_heartbeat.clone();
         let mut announcers: BTreeMap<IpAddr, Announcer> = BTreeMap::new();
         loop {
             let own: BTreeSet<IpAddr> = {
@@ -112,7 +113,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn holds_address_while_assigned_and_not_in_conflict() {
         let network = Arc::new(FakeNetwork::default());
-        let (assignments, acked_heartbeat) = (watch::Sender::new(Announcers::new()), watch::Sender::new(None));
+        let assignments = watch::Sender::new(Announcers::new());
+        let acked_heartbeat = watch::Sender::new(None);
         let announcer = LoadBalancerAnnouncer {
             node: "n1".to_owned(),
             addresses: network.clone(),

@@ -79,7 +79,8 @@ fn update(proxies: &mut Proxies, forwards: Forwards) {
     proxies.retain(|key, _| forwards.contains_key(key));
     for ((protocol, local), to) in forwards.into_iter().filter(|((protocol, _), _)| *protocol != Protocol::Sctp) {
         let (target, _) = proxies.entry((protocol, local)).or_insert_with(|| {
-            let ((sender, target), mut task) = (watch::channel(to), JoinSet::new());
+            let (sender, target) = watch::channel(to);
+            let mut task = JoinSet::new();
             task.spawn_boxed(serve(protocol, local, target));
             (sender, task)
         });
@@ -101,7 +102,8 @@ async fn serve(protocol: Protocol, local: SocketAddr, mut target: watch::Receive
 }
 
 async fn serve_tcp(local: SocketAddr, target: &watch::Receiver<SocketAddr>) -> io::Result<()> {
-    let (listener, mut connections) = (TcpListener::bind(local).await?, JoinSet::new());
+    let listener = TcpListener::bind(local).await?;
+    let mut connections = JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}
         if connections.len() >= MAX_CLIENTS {
@@ -125,7 +127,8 @@ async fn relay_tcp(mut client: TcpStream, target: SocketAddr) -> io::Result<()> 
 async fn serve_udp(local: SocketAddr, target: &mut watch::Receiver<SocketAddr>) -> io::Result<()> {
     let listener = Arc::new(UdpSocket::bind(local).await?);
     let mut clients: HashMap<SocketAddr, Arc<UdpSocket>> = HashMap::new();
-    let (mut relays, mut datagram) = (JoinSet::new(), Vec::with_capacity(MAX_DATAGRAM));
+    let mut relays = JoinSet::new();
+    let mut datagram = Vec::with_capacity(MAX_DATAGRAM);
     loop {
         datagram.clear();
         let (_, client) = listener.recv_buf_from(&mut datagram).await?;
@@ -184,7 +187,8 @@ mod tests {
 
     #[test]
     fn port_of_another_host_ip_is_not_served_on_loopback() {
-        let (first, second) = ("10.244.1.7:80".parse().unwrap(), "10.244.1.8:80".parse().unwrap());
+        let first = "10.244.1.7:80".parse().unwrap();
+        let second = "10.244.1.8:80".parse().unwrap();
         let ports = [(1, None, first), (1, None, second), (2, Some("127.0.0.2"), first), (3, Some("10.0.0.9"), first)];
         let forwards = host_port_forwards(&ports.map(|(port, ip, to)| host_port(Protocol::Tcp, port, ip, to)));
         let found: Vec<_> = forwards.iter().map(|((_, local), to)| format!("{local} {to}")).collect();
@@ -193,7 +197,8 @@ mod tests {
 
     #[tokio::test]
     async fn tcp_is_relayed_until_the_port_is_removed() {
-        let (pod, port) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), free_port());
+        let pod = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let port = free_port();
         let mut ports = LocalhostPorts::new("192.0.2.1".parse().unwrap());
         ports.set_host_ports(&[host_port(Protocol::Tcp, port, None, pod.local_addr().unwrap())]);
         // On this single-threaded runtime, the proxy binds its port now.
@@ -209,10 +214,12 @@ mod tests {
 
     #[tokio::test]
     async fn udp_follows_the_port_to_its_next_pod() {
-        let (client, port) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), free_port());
+        let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+        let port = free_port();
         let mut ports = LocalhostPorts::new("192.0.2.1".parse().unwrap());
         for byte in [1, 2] {
-            let (pod, mut received) = (UdpSocket::bind("127.0.0.1:0").await.unwrap(), [0]);
+            let pod = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+            let mut received = [0];
             ports.set_host_ports(&[host_port(Protocol::Udp, port, None, pod.local_addr().unwrap())]);
             tokio::task::yield_now().await;
             client.send_to(&[byte], localhost(port)).await.unwrap();

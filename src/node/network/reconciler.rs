@@ -442,7 +442,8 @@ impl NetworkReconciler {
 
     /// The dirty Services whose entries differ from what was last sent to the network.
     fn changed_services(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
-        let (cache, own) = (self.shared.cache.read(), &self.shared.config.name);
+        let cache = self.shared.cache.read();
+        let own = &self.shared.config.name;
         let mut changed = BTreeMap::new();
         let zone = zone(&cache, own).map(str::to_owned);
         if std::mem::replace(&mut self.zone, zone.clone()) != zone {

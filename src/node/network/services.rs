@@ -194,7 +194,8 @@ fn source_ranges(service: &Service) -> Vec<IpNet> {
     let parse = |text: &str| match text.trim().parse::<IpNet>() {
         Ok(range) => vec![range],
         Err(_) => {
-            let (namespace, name) = (service.metadata.namespace.as_deref(), service.metadata.name.as_deref());
+            let namespace = service.metadata.namespace.as_deref();
+            let name = service.metadata.name.as_deref();
             tracing::warn!(
                 namespace,
                 service = name,

@@ -306,7 +306,8 @@ fn used_hostnames(service: &str, distribution: Option<&str>, is_local_ready: boo
 
 #[test]
 fn headless_import_lists_endpoints_that_have_none_of_its_ports() {
-    let (mut cache, import) = (ObjectCache::default(), raftsman_api::clusterset::derived_name("db"));
+    let mut cache = ObjectCache::default();
+    let import = raftsman_api::clusterset::derived_name("db");
     put(&mut cache, "services", &import, json!({"spec": {"clusterIP": "None", "ports": [{"port": 80}]}}));
     let slice = json!({
         "metadata": {"labels": {"kubernetes.io/service-name": import}},

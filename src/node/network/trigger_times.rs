@@ -53,7 +53,8 @@ mod tests {
     fn each_change_since_the_start_counts_once() {
         let at = |second: u32| format!("2026-01-01T00:00:{second}Z");
         let service = ("ns".to_owned(), "web".to_owned());
-        let (mut cache, mut times) = (ObjectCache::default(), TriggerTimes::new(at(20).parse().unwrap()));
+        let mut cache = ObjectCache::default();
+        let mut times = TriggerTimes::new(at(20).parse().unwrap());
         let mut apply = |updates: &[(String, bool)]| -> Vec<String> {
             for (time, changes_rules) in updates {
                 let metadata = json!({

@@ -38,6 +38,7 @@ impl<'a> LogSinkReport<'a> {
         }
         let due = *self.change_due.get_or_insert_with(|| Instant::now() + CHANGE_DELAY);
         tokio::time::sleep_until(due).await;
-        (self.change_due, self.refresh_at) = (None, due);
+        self.change_due = None;
+        self.refresh_at = due;
     }
 }

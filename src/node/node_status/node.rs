@@ -279,8 +279,8 @@ mod tests {
     use super::*;
 
     fn machine(huge_pages: &[(u64, u64)]) -> MachineInfo {
-        let (huge_pages, detected) =
-            (huge_pages.iter().copied().collect(), MachineInfo::detect(std::path::Path::new("/")));
+        let huge_pages = huge_pages.iter().copied().collect();
+        let detected = MachineInfo::detect(std::path::Path::new("/"));
         MachineInfo { cpus: 4, memory: 8 << 30, huge_pages, disk: 100 << 30, ..detected }
     }
 
@@ -338,7 +338,8 @@ mod tests {
     fn node_is_reported_again_until_advertised_capacity_is_allocatable() {
         let node = |capacity: Option<&str>, allocatable: Option<&str>| {
             let list = |amount: &str| BTreeMap::from([("x.io/dongle".to_owned(), Quantity(amount.to_owned()))]);
-            let (capacity, allocatable) = (capacity.map(list), allocatable.map(list));
+            let capacity = capacity.map(list);
+            let allocatable = allocatable.map(list);
             Node { status: Some(NodeStatus { capacity, allocatable, ..NodeStatus::default() }), ..Node::default() }
         };
         let settled = |capacity, allocatable| is_up_to_date(&node(capacity, allocatable), &node(None, None));

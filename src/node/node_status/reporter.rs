@@ -27,7 +27,8 @@ const NETWORK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Reports the node's CSI drivers to the masters; initially none.
 pub async fn report_csi_drivers(shared: Arc<Shared>) {
     let drivers = &shared.volumes.drivers;
-    let (mut changes, mut reported) = (drivers.subscribe(), None);
+    let mut changes = drivers.subscribe();
+    let mut reported = None;
     drivers.wait_for_initial_scan().await;
     loop {
         changes.mark_unchanged();
@@ -87,7 +88,8 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
     let drivers = &shared.volumes.drivers;
     let mut driver_changes = drivers.subscribe();
     let mut device_changes = drivers.devices.device_plugins.subscribe();
-    let (mut pressure, mut leaving) = (shared.pressure.subscribe(), shared.shutting_down.subscribe());
+    let mut pressure = shared.pressure.subscribe();
+    let mut leaving = shared.shutting_down.subscribe();
     // Reporting NotReady, even briefly, would get all the node's pods evicted.
     let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
     if is_registered {
@@ -95,7 +97,8 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
     }
     let mut since = Timestamp::now();
     let mut before = *network.borrow();
-    let (mut blocked_reason, mut blocked_since) = (None, since);
+    let mut blocked_reason = None;
+    let mut blocked_since = since;
     let mut log_sinks = LogSinkReport::new(&shared.logs.shipper);
     loop {
         let ready = *network.borrow_and_update();

@@ -72,9 +72,10 @@ pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Nod
         return Err(Rejection { reason: "PodOSNotSupported".to_owned(), message });
     }
     fits(own, others, node)?;
-    let (selector, affinity) =
-        (spec.and_then(|spec| spec.node_selector.as_ref()), spec.and_then(|spec| spec.affinity.as_ref()));
-    let (name, none) = (node.metadata.name.as_deref().unwrap_or_default(), BTreeMap::new());
+    let selector = spec.and_then(|spec| spec.node_selector.as_ref());
+    let affinity = spec.and_then(|spec| spec.affinity.as_ref());
+    let name = node.metadata.name.as_deref().unwrap_or_default();
+    let none = BTreeMap::new();
     if !node_affinity::matches_node(selector, affinity, name, node.metadata.labels.as_ref().unwrap_or(&none)) {
         return Err(predicate_failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
@@ -115,7 +116,8 @@ pub fn admit_resize(
         if let (Some(requested), Some(capacity)) = (own.requests.get(name), capacity)
             && *requested > capacity
         {
-            let (requested, capacity) = (number(*requested), number(capacity));
+            let requested = number(*requested);
+            let capacity = number(capacity);
             let message =
                 format!("Node didn't have enough capacity: {name}, requested: {requested}, capacity: {capacity}");
             return Err((ResizeReason::Infeasible, message));

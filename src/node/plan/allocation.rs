@@ -87,7 +87,8 @@ pub(super) fn pod_resources(pod: &Pod) -> Option<ResourceRequirements> {
         }
         (!list.is_empty()).then_some(list)
     };
-    let (own, totals) = (pod.spec.as_ref()?.resources.clone().unwrap_or_default(), pod_amounts(pod));
+    let own = pod.spec.as_ref()?.resources.clone().unwrap_or_default();
+    let totals = pod_amounts(pod);
     let requests = with_totals(own.requests, totals.cpu_request, totals.memory_request);
     let limits = with_totals(own.limits, totals.cpu_limit, totals.memory_limit);
     Some(ResourceRequirements { requests, limits, claims: None }).filter(|all| *all != ResourceRequirements::default())

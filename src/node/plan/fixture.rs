@@ -41,7 +41,9 @@ pub fn exited(name: &str, attempt: u32, from: u64, to: u64, code: i32) -> Contai
 
 fn status(name: &str, attempt: u32, phase: ContainerPhase) -> ContainerStatus {
     let id = format!("{name}{attempt}");
-    let (name, image_id, image) = (name.to_owned(), "sha256:i".to_owned(), String::new());
+    let name = name.to_owned();
+    let image_id = "sha256:i".to_owned();
+    let image = String::new();
     ContainerStatus { id, name, attempt, image_id, image, limits: Default::default(), user: None, phase, pid: Some(1) }
 }
 

@@ -20,7 +20,9 @@ pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped
     if !main_ran && init.iter().any(|summary| !summary.is_initialized()) {
         return "Pending";
     }
-    let (mut running, mut waiting, mut exited) = (0, 0, 0);
+    let mut running = 0;
+    let mut waiting = 0;
+    let mut exited = 0;
     for main in &mains {
         let state = main.status.state.as_ref();
         let last = main.status.last_state.as_ref().and_then(|state| state.terminated.as_ref());

@@ -227,7 +227,9 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
     }
     let counts = |run: &Instance| input.is_in_current_sandbox(run) && reset.is_none_or(|reset| !reset.supersedes(run));
     let mut initialized = true;
-    let (mut mains, mut finished, mut init_failed) = (0, 0, false);
+    let mut mains = 0;
+    let mut finished = 0;
+    let mut init_failed = false;
     let mut blocked = Containers::iter(input.pod).any(|(_, container)| {
         let known_instances = instances(input.observed, input.state, &container.name);
         known_instances.first().is_some_and(|run| is_in_post_start(input.state, &container.name, run))

@@ -42,7 +42,8 @@ mod tests {
 
     #[test]
     fn status_is_deferred_briefly_during_replacement() {
-        let (pod, observed) = (simple_pod("Always"), sandbox(vec![exited("c", 0, 0, 5, 0)]));
+        let pod = simple_pod("Always");
+        let observed = sandbox(vec![exited("c", 0, 0, 5, 0)]);
         let mut state = prepared(&["c"]);
         assert_eq!(
             status_deferred_until(&input(&pod, Some(&observed), &state, 5)),

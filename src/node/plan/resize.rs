@@ -27,7 +27,8 @@ fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Contain
     let Some(run) = running_instance(input, &container.name).filter(|_| kind != ContainerKind::Ephemeral) else {
         return ResizeAction::Unchanged;
     };
-    let (current, requested) = (&run.limits, resources::limits(input.pod, container, 0));
+    let current = &run.limits;
+    let requested = resources::limits(input.pod, container, 0);
     // Every container has CPU shares; if none are recorded, its limits are unknown.
     if current.cpu_shares.is_none() {
         return ResizeAction::Unchanged;
@@ -60,7 +61,8 @@ pub(super) fn requires_restart(input: &PlanInput<'_>, kind: ContainerKind, conta
 
 /// The limits to change in place, if any.
 fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
-    let (mut containers, mut any_restart) = (BTreeMap::new(), false);
+    let mut containers = BTreeMap::new();
+    let mut any_restart = false;
     for (kind, container) in Containers::iter(input.pod) {
         match resize_action(input, kind, container) {
             ResizeAction::Unchanged => {}

@@ -25,8 +25,9 @@ impl Worker {
             return;
         }
         if self.csi_task.is_none() && volumes::has_csi_volumes(&desired.pod, &self.shared.cache.read()) {
-            let (shared, tokens, changed) =
-                (Arc::clone(&self.shared), Arc::clone(&self.tokens), Arc::clone(&self.content_notify));
+            let shared = Arc::clone(&self.shared);
+            let tokens = Arc::clone(&self.tokens);
+            let changed = Arc::clone(&self.content_notify);
             let pod = Arc::clone(&desired.pod);
             let task = move || {
                 maintain_volumes(Arc::clone(&shared), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&changed))
@@ -39,7 +40,8 @@ impl Worker {
 
 async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTokens>, changed: Arc<Notify>) {
     let uid = pod.metadata.uid.clone().unwrap_or_default();
-    let (dir, group) = (shared.pods.pod_dir(&uid), VolumeContext::fs_group_of(&pod));
+    let dir = shared.pods.pod_dir(&uid);
+    let group = VolumeContext::fs_group_of(&pod);
     loop {
         tokens.add_requests(volumes::token_requests(&pod, &shared.cache.read()));
         let issued = tokens.refresh(&pod, &dir, Timestamp::now()).await;

@@ -28,7 +28,9 @@ impl Worker {
     pub(super) fn devices_blocker(&self, pod: &Arc<Pod>, observed: Option<&ObservedPod>) -> Option<String> {
         let has_started =
             observed.is_some() || pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
-        let (emit, waker, event_pod) = (self.event_emitter(), self.event_sender.clone(), Arc::clone(pod));
+        let emit = self.event_emitter();
+        let waker = self.event_sender.clone();
+        let event_pod = Arc::clone(pod);
         let done = move |done: Result<(), DeviceError>| match done {
             Ok(()) => {
                 let waker = waker.clone();
@@ -80,7 +82,8 @@ impl Worker {
         observed: Option<&ObservedPod>,
         network_ready: bool,
     ) {
-        let (devices, pod) = (&self.shared.volumes.drivers.devices, &desired.pod);
+        let devices = &self.shared.volumes.drivers.devices;
+        let pod = &desired.pod;
         // The stub of an orphaned pod declares no containers, so only the runtime can tell.
         let mut containers = observed.iter().flat_map(|observed| &observed.containers);
         let have_exited = containers.all(|container| matches!(container.phase, ContainerPhase::Exited { .. }));

@@ -26,7 +26,8 @@ impl Worker {
 }
 
 fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvFiles, SpecError> {
-    let (mut files, mut remaining) = (EnvFiles::default(), MAX_TOTAL_BYTES);
+    let mut files = EnvFiles::default();
+    let mut remaining = MAX_TOTAL_BYTES;
     for (volume, path) in referenced {
         let failed = |message: String| SpecError(format!("file {path:?} of volume {volume:?}: {message}"));
         // A pod stored by an earlier version may have any string here.

@@ -39,7 +39,8 @@ impl From<SpecError> for CreateContainerError {
 
 impl Worker {
     pub(super) async fn execute(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>, action: PodAction) {
-        let (pod, operations) = (&desired.pod, Arc::clone(&self.shared.metrics.operations));
+        let pod = &desired.pod;
+        let operations = Arc::clone(&self.shared.metrics.operations);
         match action {
             PodAction::SetUpVolumes => self.set_up_volumes(pod, observed),
             PodAction::CreateSandbox => self.create_sandbox(pod, observed).await,
@@ -58,7 +59,8 @@ impl Worker {
                 match resized {
                     Ok(()) => self.state.resize_error = None,
                     Err(error) => {
-                        let (last, error) = (self.state.resize_error.take(), error.to_string());
+                        let last = self.state.resize_error.take();
+                        let error = error.to_string();
                         if last.as_ref().is_none_or(|last| last.message != error) {
                             self.emit_event(pod, None, EventMessage::resize_error(&error));
                         }
@@ -186,8 +188,10 @@ impl Worker {
         match created {
             Ok(()) => {
                 state.create_error = None;
-                (state.unhealthy, state.replaced) = (None, None);
-                (state.crash_streak, state.backoff_key) = (streak, Some(BackoffKey::of(container)));
+                state.unhealthy = None;
+                state.replaced = None;
+                state.crash_streak = streak;
+                state.backoff_key = Some(BackoffKey::of(container));
                 state.pending_post_start = None;
                 state.images.retain(|run, _| run.saturating_add(1) >= attempt);
                 state.images.insert(attempt, container.image.clone().unwrap_or_default());
@@ -200,7 +204,8 @@ impl Worker {
             }
             Err(CreateContainerError::Failed(error)) => {
                 state.create_error = None;
-                (state.crash_streak, state.backoff_key) = (streak, Some(BackoffKey::of(container)));
+                state.crash_streak = streak;
+                state.backoff_key = Some(BackoffKey::of(container));
                 state.failed_starts.retain(|failed| failed.attempt.saturating_add(1) >= attempt);
                 state.failed_starts.push(FailedStart { attempt, at: now, message: error.clone() });
                 self.state.images.remove(name);
@@ -223,9 +228,13 @@ impl Worker {
             return;
         };
         self.state.container_mut(&container.name).pending_post_start = Some(attempt);
-        let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
-        let (emit, pod, name, address) =
-            (self.event_emitter(), Arc::clone(pod), container.name.clone(), self.addresses.first().copied());
+        let pods = Arc::clone(&self.shared.pods);
+        let uid = self.uid.clone();
+        let waker = self.event_sender.clone();
+        let emit = self.event_emitter();
+        let pod = Arc::clone(pod);
+        let name = container.name.clone();
+        let address = self.addresses.first().copied();
         spawn_in_span(async move {
             let hook = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, POST_START_TIMEOUT);
             let result = try_catch_async(hook)

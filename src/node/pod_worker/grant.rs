@@ -24,7 +24,9 @@ impl Worker {
         let term = lease.term;
         let promise = format!("term {term}, row {epoch} of renewals, {until:.3} s of boot time");
         self.state.grant_request = Some((epoch, promise.clone()));
-        let (namespace, name, uid) = (text(&metadata.namespace), text(&metadata.name), text(&metadata.uid));
+        let namespace = text(&metadata.namespace);
+        let name = text(&metadata.name);
+        let uid = text(&metadata.uid);
         self.shared.outbox.admission(PodAdmission { namespace, name, uid, promise, sequence: 0 });
     }
 
@@ -70,13 +72,15 @@ impl Worker {
             Ok(true) => self.state.grant_error = None,
             Ok(false) => {
                 // The lease has expired in the meantime, so a new grant is needed.
-                (self.state.grant_request, self.state.granted_epoch) = (None, None);
+                self.state.grant_request = None;
+                self.state.granted_epoch = None;
                 let last = self.state.grant_error.as_ref();
                 let message = "the node's fencing lease has expired".to_owned();
                 self.state.grant_error = Some(Retry::next(last, Timestamp::now(), "Frozen", message));
             }
             Err(error) => {
-                let (last, message) = (self.state.grant_error.as_ref(), error.to_string());
+                let last = self.state.grant_error.as_ref();
+                let message = error.to_string();
                 let retry = Retry::next(last, Timestamp::now(), "FailedAdmission", message.clone());
                 self.state.grant_error = Some(retry);
                 self.emit_event(pod, None, EventMessage::grant_failed(&message));

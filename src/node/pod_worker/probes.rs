@@ -135,9 +135,11 @@ impl Worker {
         self.content_stale = false;
         self.downward_snapshot = shown;
         let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
-        let (dir, cache, pod) =
-            (self.shared.pods.pod_dir(&self.uid), Arc::clone(&self.shared.cache), Arc::clone(&desired.pod));
-        let (host, tokens) = (Arc::clone(&self.shared.volumes), self.tokens.issued());
+        let dir = self.shared.pods.pod_dir(&self.uid);
+        let cache = Arc::clone(&self.shared.cache);
+        let pod = Arc::clone(&desired.pod);
+        let host = Arc::clone(&self.shared.volumes);
+        let tokens = self.tokens.issued();
         let work = move || volumes::refresh(&pod, &facts, &dir, &host, &cache, &tokens);
         match try_catch_blocking(work).await {
             Ok(Ok(())) => {}

@@ -45,10 +45,12 @@ fn differs(stored: Option<&PodStatus>, new: &PodStatus) -> bool {
 impl Worker {
     /// Reports the status if it differs from the last one computed or from the stored one.
     pub(super) fn report_status(&mut self, desired: &DesiredPod, status: PodStatus) {
-        let (previous, first_seen) = (self.state.status.as_ref(), self.state.first_seen);
+        let previous = self.state.status.as_ref();
+        let first_seen = self.state.first_seen;
         self.shared.metrics.operations.record_status(&desired.pod, previous, &status, first_seen);
         let metadata = &desired.pod.metadata;
-        let (namespace, name) = (or_empty(&metadata.namespace), or_empty(&metadata.name));
+        let namespace = or_empty(&metadata.namespace);
+        let name = or_empty(&metadata.name);
         let key = (namespace.clone(), name.clone());
         let api_uid = {
             let cache = self.shared.cache.read();
@@ -105,7 +107,9 @@ impl Worker {
     /// Reports that the pod is fully removed.
     pub(super) fn report_removed(&self, pod: &Pod) {
         let metadata = &pod.metadata;
-        let (namespace, name, uid) = (or_empty(&metadata.namespace), or_empty(&metadata.name), or_empty(&metadata.uid));
+        let namespace = or_empty(&metadata.namespace);
+        let name = or_empty(&metadata.name);
+        let uid = or_empty(&metadata.uid);
         self.shared.outbox.gone(PodGone { namespace, name, uid, sequence: 0 });
     }
 

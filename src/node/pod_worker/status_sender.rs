@@ -65,7 +65,8 @@ impl StatusSender {
         if hold.ended {
             self.outbox.report(report);
         } else if hold.report.replace(report).is_none() {
-            let (shared, outbox) = (Arc::clone(&self.hold), Arc::clone(&self.outbox));
+            let shared = Arc::clone(&self.hold);
+            let outbox = Arc::clone(&self.outbox);
             self.timer = Some(AbortOnDropHandle::new(spawn_in_span(async move {
                 tokio::time::sleep(MAX_HOLD_PERIOD).await;
                 let mut hold = shared.lock();

@@ -73,7 +73,9 @@ impl Worker {
         if previous.is_none_or(|stop| stop.attempt != attempt) {
             self.emit_event(pod, Some(&name), EventMessage::killing(message));
         }
-        let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
+        let pods = Arc::clone(&self.shared.pods);
+        let uid = self.uid.clone();
+        let waker = self.event_sender.clone();
 
         if !grace.is_zero() {
             self.start_pre_stop(pod, &name, attempt, grace);
@@ -129,7 +131,8 @@ impl Worker {
         if errors.is_empty() {
             errors.extend(drivers.devices.release(&self.uid).await.err().map(|error| error.0));
         }
-        let (kubelet, uid) = (self.shared.volumes.kubelet.clone(), self.uid.clone());
+        let kubelet = self.shared.volumes.kubelet.clone();
+        let uid = self.uid.clone();
         match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),

@@ -29,7 +29,9 @@ impl Worker {
         }
         if self.token_task.is_none() && self.tokens.next_refresh_in(Timestamp::now()).is_some() {
             let dir = self.shared.pods.pod_dir(&self.uid);
-            let (tokens, pod, waker) = (Arc::clone(&self.tokens), Arc::clone(&desired.pod), self.event_sender.clone());
+            let tokens = Arc::clone(&self.tokens);
+            let pod = Arc::clone(&desired.pod);
+            let waker = self.event_sender.clone();
             let renew = move || renew(Arc::clone(&tokens), Arc::clone(&pod), dir.clone(), waker.clone());
             let renew = restart_on_panic("pod-tokens", renew);
             self.token_task = Some(AbortOnDropHandle::new(spawn_in_span(renew)));
@@ -38,12 +40,14 @@ impl Worker {
 }
 
 async fn renew(tokens: Arc<PodTokens>, pod: Arc<Pod>, dir: PathBuf, waker: mpsc::Sender<WorkerEvent>) {
-    let (mut failures, mut min_delay) = (0_u32, Duration::ZERO);
+    let mut failures = 0_u32;
+    let mut min_delay = Duration::ZERO;
     while let Some(wait) = tokens.next_refresh_in(Timestamp::now()) {
         tokio::join!(sleep_by_either_clock(wait, Timestamp::now), sleep(min_delay));
         let before = tokens.issued();
         if tokens.refresh(&pod, &dir, Timestamp::now()).await != before {
-            (failures, min_delay) = (0, MIN_REFRESH_INTERVAL);
+            failures = 0;
+            min_delay = MIN_REFRESH_INTERVAL;
             if waker.send(WorkerEvent::ContentChanged).await.is_err() {
                 return;
             }

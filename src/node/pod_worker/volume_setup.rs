@@ -43,17 +43,22 @@ impl Worker {
         self.state.volumes = VolumeState::InProgress { since: Timestamp::now(), last };
         self.downward_snapshot = DownwardSnapshot::from_pod(pod);
         let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
-        let (pods, uid, waker) = (Arc::clone(&self.shared.pods), self.uid.clone(), self.event_sender.clone());
-        let (dir, cache) = (pods.pod_dir(&uid), Arc::clone(&self.shared.cache));
+        let pods = Arc::clone(&self.shared.pods);
+        let uid = self.uid.clone();
+        let waker = self.event_sender.clone();
+        let dir = pods.pod_dir(&uid);
+        let cache = Arc::clone(&self.shared.cache);
         let host = Arc::clone(&self.shared.volumes);
-        let (pod, removed) = (Arc::clone(pod), Arc::clone(&self.removed));
+        let pod = Arc::clone(pod);
+        let removed = Arc::clone(&self.removed);
         let tokens = Arc::clone(&self.tokens);
         let images = self.shared.images_for(&pod);
         let emit = self.event_emitter();
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
         let kubelet = host.kubelet.clone();
-        let (drivers, fencing) = (Arc::clone(&host.drivers), self.pod_fencing(&pod, observed));
+        let drivers = Arc::clone(&host.drivers);
+        let fencing = self.pod_fencing(&pod, observed);
         spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
             let emit_for_pod = |message| emit(&pod, None, message);
@@ -150,8 +155,11 @@ impl Worker {
         if self.sub_path_task.as_ref().is_some_and(|binding| !binding.is_finished()) {
             return Err(unresponsive());
         }
-        let (pod, container_copy, env) = (Arc::clone(pod), container.clone(), Arc::clone(env));
-        let (paths, dir) = (self.volume_paths.clone(), self.shared.pods.pod_dir(&self.uid));
+        let pod = Arc::clone(pod);
+        let container_copy = container.clone();
+        let env = Arc::clone(env);
+        let paths = self.volume_paths.clone();
+        let dir = self.shared.pods.pod_dir(&self.uid);
         let host = Arc::clone(&self.shared.volumes);
         let uid = self.uid.clone();
 

@@ -125,7 +125,8 @@ pub(super) struct DownwardSnapshot {
 
 impl DownwardSnapshot {
     pub(super) fn from_pod(pod: &Pod) -> Self {
-        let (labels, annotations) = (pod.metadata.labels.clone(), pod.metadata.annotations.clone());
+        let labels = pod.metadata.labels.clone();
+        let annotations = pod.metadata.annotations.clone();
         Self { labels, annotations, resources: Allocation::from_spec(pod) }
     }
 }
@@ -264,13 +265,15 @@ impl Worker {
 
     /// Reads the pod's state from the runtime, and publishes it for metrics.
     async fn observe(&self, desired: &DesiredPod) -> Result<Option<ObservedPod>, RuntimeError> {
-        let (shared, start) = (&self.shared, Instant::now());
+        let shared = &self.shared;
+        let start = Instant::now();
         let result = match shared.pods.pod(&self.uid).await {
             Err(RuntimeError::NotFound(_)) => Ok(None),
             result => result.map(Some),
         };
         shared.metrics.operations.record_status_read(start, result.is_ok());
-        let (observed, pod) = (result?, (self.uid.as_str(), &desired.pod));
+        let observed = result?;
+        let pod = (self.uid.as_str(), &desired.pod);
         self.metrics.update(shared.pods.as_ref(), &shared.cache, pod, observed.as_ref(), &self.volume_paths);
         Ok(observed)
     }

@@ -192,7 +192,8 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     // Read the body so that the server sees a complete exchange. An oversized body is not a failure.
     let limit = if get.verification == TlsVerification::Skip { MAX_PROBE_BODY_BYTES } else { MAX_DOWNLOAD_BYTES };
     let mut body = Limited::new(response.into_body(), limit);
-    let (mut read, mut truncated) = (Vec::new(), false);
+    let mut read = Vec::new();
+    let mut truncated = false;
     while let Some(frame) = body.frame().await {
         let Ok(frame) = frame else {
             truncated = true;

@@ -214,7 +214,8 @@ async fn exec_result_follows_exit_code() {
 
 #[tokio::test]
 async fn probe_that_cannot_run_does_not_count_as_failure() {
-    let (pods, target) = (FakePods::new(), ProbeTarget::Exec(vec!["check".to_owned()]));
+    let pods = FakePods::new();
+    let target = ProbeTarget::Exec(vec!["check".to_owned()]);
     *pods.exec_code.lock() = -1;
     let outcome = ask(&pods, "u", "c", None, &target).await;
     assert_eq!(ResultCounter::default().record(&outcome, &parameters(json!({"failureThreshold": 1}))), None);

@@ -88,7 +88,9 @@ impl Prober {
                 }
             };
             let health = counter.record(&outcome, &self.parameters);
-            let (container, attempt, kind) = (self.container.clone(), self.attempt, self.kind);
+            let container = self.container.clone();
+            let attempt = self.attempt;
+            let kind = self.kind;
             let event = ProbeEvent { container, attempt, kind, outcome, duration: start.elapsed(), health };
             if events.send(event).await.is_err() || (kind == ProbeKind::Startup && health == Some(Health::Healthy)) {
                 return;

@@ -144,7 +144,8 @@ mod tests {
         let pod_ip = IpAddr::from([127, 0, 0, 2]);
         let on_localhost = tokio::net::TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
         let on_pod_ip = tokio::net::TcpListener::bind((pod_ip, 0)).await.unwrap();
-        let (private, public) = (on_localhost.local_addr().unwrap(), on_pod_ip.local_addr().unwrap());
+        let private = on_localhost.local_addr().unwrap();
+        let public = on_pod_ip.local_addr().unwrap();
         let host_network = PodStatus { netns: None, addresses: Vec::new(), ..sandbox(Vec::new()) };
         let own_network = PodStatus { addresses: vec![pod_ip], ..sandbox(Vec::new()) };
         let reached = async |pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: bool| {

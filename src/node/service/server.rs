@@ -121,7 +121,8 @@ pub async fn serve(
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
-    let (credentials, kubelet_api) = (identity.credentials().clone(), services.kubelet_api);
+    let credentials = identity.credentials().clone();
+    let kubelet_api = services.kubelet_api;
     Ok(async move {
         let connections = super::tls::accept(listener, tunnels, tls, kubelet_api, shutdown.clone());
         let connections = connections.map_ok(move |stream| RetirementGuard::new(stream, &credentials));
@@ -248,7 +249,8 @@ mod tests {
 
     #[tokio::test]
     async fn removed_hosts_are_refused_on_open_connections() {
-        let (pki, cache) = (TestPki::new(), Arc::<RwLock<ObjectCache>>::default());
+        let pki = TestPki::new();
+        let cache = Arc::<RwLock<ObjectCache>>::default();
         let address = start_server_with(&pki, Arc::clone(&cache)).await.to_string();
         for (organization, table, key, record) in [
             (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "n1", "wants": "gone"}"#),

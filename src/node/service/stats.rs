@@ -43,7 +43,9 @@ mod tests {
     fn converts_usage_unchanged() {
         let used = |memory: u64| interface::Usage { cpu_total: 5, cpu_rate: 3, memory };
         let container = interface::ContainerUsage { name: "c".to_owned(), usage: used(1) };
-        let (uid, namespace, name) = ("u".to_owned(), "n".to_owned(), "p".to_owned());
+        let uid = "u".to_owned();
+        let namespace = "n".to_owned();
+        let name = "p".to_owned();
         let pod =
             interface::PodUsage { uid, namespace, name, usage: used(2), processes: 1, containers: vec![container] };
         let time = UNIX_EPOCH + Duration::from_micros(1_500_400);

@@ -73,7 +73,8 @@ pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
         "Default" => parse_host_conf(&dns.host),
         "ClusterFirst" if host_network => parse_host_conf(&dns.host),
         _ => {
-            let (namespace, domain) = (pod.metadata.namespace.as_deref().unwrap_or("default"), &dns.domain);
+            let namespace = pod.metadata.namespace.as_deref().unwrap_or("default");
+            let domain = &dns.domain;
             let mut searches = vec![format!("{namespace}.svc.{domain}"), format!("svc.{domain}"), domain.clone()];
             searches.extend(parse_host_conf(&dns.host).searches);
             ResolvConf { servers: vec![dns.cluster.to_string()], searches, options: vec!["ndots:5".to_owned()] }

@@ -103,7 +103,8 @@ mod tests {
 
     #[test]
     fn quoted_values_round_trip() {
-        let (mut random, letters) = (StdRng::seed_from_u64(1), ['A', '=', '#', ' ', '\t', '\n', '"', '\\', 'é']);
+        let mut random = StdRng::seed_from_u64(1);
+        let letters = ['A', '=', '#', ' ', '\t', '\n', '"', '\\', 'é'];
         for _ in 0..1000 {
             let [before, value]: [String; 2] = std::array::from_fn(|_| {
                 (0..random.random_range(0..12)).map(|_| letters[random.random_range(0..letters.len())]).collect()

@@ -29,7 +29,8 @@ mod tests {
 
     #[test]
     fn prefers_upstream_file_over_loopback_stub() {
-        let (stub, real) = ("nameserver 127.0.0.53\nsearch x\n", "nameserver 9.9.9.9 # far\n");
+        let stub = "nameserver 127.0.0.53\nsearch x\n";
+        let real = "nameserver 9.9.9.9 # far\n";
         let chosen = |host: &str, upstream: &str| choose_resolv_conf(host.to_owned(), || upstream.to_owned());
         assert_eq!(chosen(stub, real), real);
         assert_eq!(chosen("", real), real);

@@ -46,7 +46,8 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
     }
     for (index, port) in ports.iter().enumerate() {
         let protocol = port.protocol.as_deref().unwrap_or("TCP");
-        let (lower, number) = (protocol.to_ascii_lowercase(), port.port);
+        let lower = protocol.to_ascii_lowercase();
+        let number = port.port;
         let url = format!("{lower}://{host}:{number}");
         if index == 0 {
             set(format!("{prefix}_PORT"), url.clone());

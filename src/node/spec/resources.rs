@@ -50,7 +50,8 @@ fn pod_level_amounts(pod: &Pod) -> Option<ResourceAmounts> {
 
 /// Returns a container's requests and limits. A missing limit defaults to the pod-level limit.
 pub fn container_amounts(pod: &Pod, container: &Container) -> ResourceAmounts {
-    let (own, pod_level) = (parse_amounts(container.resources.as_ref()), pod_level_amounts(pod).unwrap_or_default());
+    let own = parse_amounts(container.resources.as_ref());
+    let pod_level = pod_level_amounts(pod).unwrap_or_default();
     ResourceAmounts {
         cpu_limit: own.cpu_limit.or(pod_level.cpu_limit),
         memory_limit: own.memory_limit.or(pod_level.memory_limit),
@@ -169,7 +170,8 @@ fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all
     let main = spec.into_iter().flat_map(main_containers);
     let missing = (!require_all).then_some(0);
     let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref())).or(missing);
-    let (mut running, mut init_peak) = (0_i64, 0_i64);
+    let mut running = 0_i64;
+    let mut init_peak = 0_i64;
     for container in init {
         let with_sidecars = running.saturating_add(amount(container)?);
         init_peak = init_peak.max(with_sidecars);
@@ -202,8 +204,8 @@ pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
     // A BestEffort pod keeps the minimum CPU shares.
     let overhead = overhead.filter(|_| qos(pod) != QosClass::BestEffort);
     let overhead = |name: &str| -> Option<Quantity> { overhead?.get(name)?.0.parse().ok() };
-    let (cpu, memory) =
-        (overhead("cpu").map_or(0, Quantity::milli_value), overhead("memory").map_or(0, Quantity::value));
+    let cpu = overhead("cpu").map_or(0, Quantity::milli_value);
+    let memory = overhead("memory").map_or(0, Quantity::value);
     (
         amounts.cpu_request.map(|request| shares(request.saturating_add(cpu))),
         amounts.cpu_limit.map(|limit| quota(limit.saturating_add(cpu))),

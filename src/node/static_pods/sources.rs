@@ -72,7 +72,9 @@ impl Sources {
             let Some(directory) = &self.directory else { return };
             let mut backoff = Backoff::default();
             loop {
-                let (sources, location, before) = (self.clone(), directory.clone(), current.lock().files.clone());
+                let sources = self.clone();
+                let location = directory.clone();
+                let before = current.lock().files.clone();
                 // Start watching before reading, so that no change is missed.
                 let watch = DirectoryWatch::new(directory);
                 let found = try_catch_blocking(move || sources.read_directory(&location, &before)).await;

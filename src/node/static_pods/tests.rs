@@ -14,7 +14,8 @@ fn file(path: &str) -> Origin {
 fn a_manifest_becomes_a_pod_of_this_node() {
     let pods = parse_manifest(WEB, &file("/m/web.yaml"), "n1").unwrap();
     let [pod] = pods.as_slice() else { panic!("{pods:?}") };
-    let (metadata, spec) = (&pod.metadata, pod.spec.as_ref().unwrap());
+    let metadata = &pod.metadata;
+    let spec = pod.spec.as_ref().unwrap();
     assert_eq!((metadata.name.as_deref(), metadata.namespace.as_deref()), (Some("web-n1"), Some("default")));
     assert_eq!(spec.node_name.as_deref(), Some("n1"));
     assert_eq!(metadata.annotations.as_ref().unwrap().get(HASH_ANNOTATION), metadata.uid.as_ref());
@@ -63,7 +64,8 @@ fn invalid_manifests_give_clear_errors() {
 async fn url_pods_are_cached_across_restarts() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (url, dir) = (format!("http://{}/pods", server.local_addr().unwrap()), tempfile::tempdir().unwrap());
+    let url = format!("http://{}/pods", server.local_addr().unwrap());
+    let dir = tempfile::tempdir().unwrap();
     let sources = super::Sources { directory: None, url: Some(url), cache: dir.path().join("kept"), node: "n1".into() };
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let task = tokio::spawn(sources.clone().run(sources.load(), sender));

@@ -98,8 +98,10 @@ impl DesiredState {
                 }
             }
         }
-        let (saved_revision, voters) = (position.revision, watch::Sender::new(position.voters));
-        let (pending, announcers) = (Vec::new(), watch::Sender::new(objects.read().announcers().clone()));
+        let saved_revision = position.revision;
+        let voters = watch::Sender::new(position.voters);
+        let pending = Vec::new();
+        let announcers = watch::Sender::new(objects.read().announcers().clone());
         let silent_nodes = watch::Sender::new(objects.read().unresponsive_nodes().clone());
         Self {
             bucket_digests: BucketDigests::default(),
@@ -152,7 +154,8 @@ impl DesiredState {
     /// Starts the full sync of a new stream.
     pub fn connected(&mut self, welcome: &Welcome, lease_epoch: u32) {
         self.lease_epoch = lease_epoch;
-        let (epoch, previous_revision) = (welcome.epoch, self.position.revision);
+        let epoch = welcome.epoch;
+        let previous_revision = self.position.revision;
         self.sync = Some(FullSync { epoch, previous_revision, seen: BTreeSet::new(), gone: Vec::new() });
         self.mark_stale();
         self.policies_supported = false;
@@ -419,11 +422,14 @@ impl DesiredState {
         let (orphans, gone): (Vec<Key>, Vec<Key>) =
             absent.into_iter().partition(|key| key.0 == PODS && is_orphan(&key.1));
         if restored && !orphans.is_empty() {
-            let (old, new, pods) = (self.position.epoch, sync.epoch, orphans.len());
+            let old = self.position.epoch;
+            let new = sync.epoch;
+            let pods = orphans.len();
             tracing::warn!(old, new, pods, "the masters were restored; keeping pods that they do not know");
         }
         self.position.kept = orphans.into_iter().map(|(_, name)| name).collect();
-        (self.position.epoch, self.position.revision) = (sync.epoch, synced.revision);
+        self.position.epoch = sync.epoch;
+        self.position.revision = synced.revision;
         gone.iter().for_each(|key| self.forget(key));
         self.reconcile_orphans();
         self.objects.write().freshness.epoch = Some(sync.epoch);

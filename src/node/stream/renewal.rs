@@ -89,7 +89,8 @@ impl CertificateRenewer {
     }
 
     async fn follow_ca(&self) -> Infallible {
-        let (mut record, mut last_error) = (self.ca_record.clone(), String::new());
+        let mut record = self.ca_record.clone();
+        let mut last_error = String::new();
         loop {
             let published = record.borrow_and_update().bundle.clone();
             let error = self.store_ca(&published).await.err().map(|error| error.to_string()).unwrap_or_default();
@@ -119,8 +120,10 @@ impl CertificateRenewer {
     }
 
     async fn renew_when_needed(&self) -> Infallible {
-        let (mut orders, mut credentials) = (self.orders.clone(), self.identity.credentials().subscribe());
-        let (mut handled, mut last_error) = (None, String::new());
+        let mut orders = self.orders.clone();
+        let mut credentials = self.identity.credentials().subscribe();
+        let mut handled = None;
+        let mut last_error = String::new();
         loop {
             let order = orders.borrow_and_update().get(&self.node).cloned();
             let pems = self.identity.credentials().current();

@@ -86,8 +86,10 @@ pub async fn run_session(
     let (sender, receiver) = mpsc::channel::<NodeMessage>(QUEUE_CAPACITY);
     let send = |message: Message| sender.try_send(NodeMessage { message: Some(message) }).is_ok();
     let position = desired.position();
-    let (revision, epoch) = (position.revision, position.epoch);
-    let (cluster_id, node) = (context.cluster_id.to_owned(), context.node.to_owned());
+    let revision = position.revision;
+    let epoch = position.epoch;
+    let cluster_id = context.cluster_id.to_owned();
+    let node = context.node.to_owned();
     let hello = Hello {
         cluster_id,
         node,
@@ -110,7 +112,8 @@ pub async fn run_session(
         Ok(inbound) => inbound,
         Err(end) => return end,
     };
-    let (mut last_received, mut last_resend) = (Instant::now(), Instant::now());
+    let mut last_received = Instant::now();
+    let mut last_resend = Instant::now();
     let save_and_resend = |desired: &mut DesiredState, welcomed: bool| {
         desired.save_position();
         if welcomed {

@@ -82,7 +82,8 @@ mod tests {
 
     #[test]
     fn only_requests_that_name_a_master_are_queued() {
-        let (requests, masters) = (TunnelRequests::default(), ["192.0.2.1:6444".to_owned()]);
+        let requests = TunnelRequests::default();
+        let masters = ["192.0.2.1:6444".to_owned()];
         let mut queue = requests.0.subscribe();
         for (id, address) in [(1, "192.0.2.9:6444"), (2, "192.0.2.1:22"), (3, ""), (4, "192.0.2.1:6444")] {
             requests.push(DialBack { master: address.to_owned(), id }, &masters);

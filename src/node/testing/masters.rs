@@ -218,7 +218,9 @@ impl FakeMaster {
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(certificate, key))
             .client_ca_root(Certificate::from_pem(ca));
-        let (downstream, stop, muted) = (broadcast::Sender::new(64), CancellationToken::new(), Arc::default());
+        let downstream = broadcast::Sender::new(64);
+        let stop = CancellationToken::new();
+        let muted = Arc::default();
         let service = Service {
             cluster: cluster.clone(),
             received,
@@ -272,7 +274,9 @@ impl FakeMaster {
             *revision += 1;
             *revision
         };
-        let (resource, namespace, name) = (resource.to_owned(), namespace.to_owned(), name.to_owned());
+        let resource = resource.to_owned();
+        let namespace = namespace.to_owned();
+        let name = name.to_owned();
         self.cluster.objects.lock().remove(&(resource.clone(), namespace.clone(), name.clone()));
         if notify {
             let _ = self.downstream.send(Down::Delete(Delete { resource, namespace, name, revision }));

@@ -179,7 +179,9 @@ impl Pods for FakePods {
     async fn resize_pod(&self, uid: &str, resize: &Resize) -> Result<(), RuntimeError> {
         if let Some(pod) = self.pods.lock().get_mut(uid) {
             let size = resize.pod;
-            (pod.spec.cpu_shares, pod.spec.cpu_quota, pod.spec.memory) = (size.cpu_shares, size.cpu_quota, size.memory);
+            pod.spec.cpu_shares = size.cpu_shares;
+            pod.spec.cpu_quota = size.cpu_quota;
+            pod.spec.memory = size.memory;
             for container in &mut pod.containers {
                 if let Some(limits) = resize.containers.get(&container.name) {
                     container.limits = limits.clone();
@@ -202,7 +204,8 @@ impl Pods for FakePods {
 
     async fn release_pod(&self, uid: &str) -> Result<(), RuntimeError> {
         if let Some(pod) = self.pods.lock().get_mut(uid) {
-            (pod.released, pod.ready) = (true, false);
+            pod.released = true;
+            pod.ready = false;
         }
         self.event(uid);
         Ok(())

@@ -69,10 +69,13 @@ mod tests {
 
     #[test]
     fn credential_read_from_volume_refreshes_at_half_life() {
-        let (dir, key, mut params) =
-            (tempfile::tempdir().unwrap(), KeyPair::generate().unwrap(), CertificateParams::default());
-        (params.not_before, params.not_after) = (date_time_ymd(2026, 3, 1), date_time_ymd(2026, 3, 3));
-        let (chain, key) = (params.self_signed(&key).unwrap().pem(), key.serialize_pem());
+        let dir = tempfile::tempdir().unwrap();
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
+        params.not_before = date_time_ymd(2026, 3, 1);
+        params.not_after = date_time_ymd(2026, 3, 3);
+        let chain = params.self_signed(&key).unwrap().pem();
+        let key = key.serialize_pem();
         for (file, text) in [("both", format!("{key}{chain}")), ("key", key.clone()), ("chain", chain.clone())] {
             fs::write(dir.path().join(file), text).unwrap();
         }

@@ -14,7 +14,9 @@ use tokio::sync::mpsc;
 
 #[tokio::test]
 async fn keeps_certificate_until_next_is_issued_for_new_key() {
-    let (dir, pki, cluster) = (tempfile::tempdir().unwrap(), TestPki::new(), Arc::new(Cluster::default()));
+    let dir = tempfile::tempdir().unwrap();
+    let pki = TestPki::new();
+    let cluster = Arc::new(Cluster::default());
     pki.write(dir.path());
     let master = FakeMaster::start(&pki, Arc::clone(&cluster), mpsc::unbounded_channel().0).await;
     let masters = Arc::new(RwLock::new(vec![master.address.to_string()]));

@@ -17,7 +17,8 @@ pub(super) fn files(
         Some(Err(error)) => return Err(VolumeError(format!("no certificate: {error}"))),
         None => return Err(VolumeError("no certificate: it was not requested".to_owned())),
     };
-    let (key, chain) = (&credential.key, &credential.chain);
+    let key = &credential.key;
+    let chain = &credential.chain;
     let all = [(paths.bundle, format!("{key}{chain}")), (paths.key, key.clone()), (paths.chain, chain.clone())];
     let wanted = all.into_iter().filter_map(|(path, text)| Some((path?, text)));
     wanted.map(|(path, text)| Ok((clean_path(path)?, credential_file(text, default, context)))).collect()

@@ -47,7 +47,8 @@ fn ensure_hugetlbfs(dir: &Path, page_size: u64) -> Result<bool, VolumeError> {
         return Ok(false);
     }
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
-    let (flags, options) = (MsFlags::MS_NOSUID | MsFlags::MS_NODEV, format!("pagesize={page_size}"));
+    let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
+    let options = format!("pagesize={page_size}");
     mount(Some("nodev"), dir, Some("hugetlbfs"), flags, Some(options.as_str()))
         .map_err(|error| VolumeError::io(dir, format!("failed to mount hugetlbfs: {error}")))?;
     Ok(true)
@@ -152,7 +153,8 @@ mod tests {
             let pod = json!({"spec": {"containers": [{"name": "c", "resources": {"limits": limits}}]}});
             huge_page_size(medium, &serde_json::from_value(pod).unwrap()).ok()
         };
-        let (one, two) = (json!({"hugepages-2Mi": "2Mi"}), json!({"hugepages-2Mi": "2Mi", "hugepages-1Gi": "1Gi"}));
+        let one = json!({"hugepages-2Mi": "2Mi"});
+        let two = json!({"hugepages-2Mi": "2Mi", "hugepages-1Gi": "1Gi"});
         assert_eq!((size("HugePages", &one), size("HugePages-1Gi", &two)), (Some(2 << 20), Some(1 << 30)));
         assert_eq!((size("HugePages", &two), size("HugePages-1Gi", &one)), (None, None));
     }

@@ -21,7 +21,8 @@ fn create_dir(path: &Path) -> std::io::Result<()> {
 
 impl Volume for HostPath {
     fn set_up(&self, context: &VolumeContext, _content: &Content) -> Result<PathBuf, VolumeError> {
-        let (host, path) = (&context.host, Path::new(&self.0.path));
+        let host = &context.host;
+        let path = Path::new(&self.0.path);
         let log_path = host.log_dir.as_ref().and_then(|log_dir| remap_log_path(path, log_dir));
         let path = log_path.unwrap_or_else(|| host.kubelet.remap(path));
         let kind = self.0.type_.as_deref().unwrap_or_default();

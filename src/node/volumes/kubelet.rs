@@ -35,7 +35,8 @@ mod tests {
 
     #[test]
     fn remaps_paths_under_default_directory() {
-        let (default, custom) = (KubeletDir::new(None), KubeletDir::new(Some("/data/n1/kubelet".into())));
+        let default = KubeletDir::new(None);
+        let custom = KubeletDir::new(Some("/data/n1/kubelet".into()));
         for (path, expected) in [
             ("/var/lib/kubelet", "/data/n1/kubelet"),
             ("/var/lib/kubelet/", "/data/n1/kubelet"),

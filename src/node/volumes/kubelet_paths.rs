@@ -54,7 +54,8 @@ fn location(volume: &Volume, pod: &Pod, cache: &ObjectCache) -> Option<(&'static
         return Some((plugin, volume.name.clone(), is_mount));
     }
     let bound = claim::bound_volume(volume, pod, cache)?;
-    let (name, spec) = (bound.metadata.name.clone()?, bound.spec.as_ref()?);
+    let name = bound.metadata.name.clone()?;
+    let spec = bound.spec.as_ref()?;
     if spec.csi.as_ref().is_some_and(|source| source.driver == LOCAL_PATH) {
         Some(("csi", format!("{name}/mount"), true))
     } else if spec.local.is_some() && spec.volume_mode.as_deref() != Some("Block") {

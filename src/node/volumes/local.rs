@@ -31,7 +31,8 @@ pub(super) struct Local {
 impl Local {
     /// The flags of the bind mount, and the options that it cannot have because they belong to the file system.
     fn parse_options(&self) -> (MsFlags, Vec<&str>) {
-        let (mut flags, mut ignored) = (MsFlags::empty(), Vec::new());
+        let mut flags = MsFlags::empty();
+        let mut ignored = Vec::new();
         for option in self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim) {
             match option {
                 "ro" | "rw" => flags.set(MsFlags::MS_RDONLY, option == "ro"),

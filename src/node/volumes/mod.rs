@@ -120,7 +120,8 @@ impl VolumeContext {
 
     /// The mount point for a volume stored on another machine, also removed with the pod.
     pub fn remote_dir(&self) -> PathBuf {
-        let (pod, name) = (self.dir.ancestors().nth(2), self.dir.file_name());
+        let pod = self.dir.ancestors().nth(2);
+        let name = self.dir.file_name();
         pod.unwrap_or(&self.dir).join("remote").join(name.unwrap_or_default())
     }
 }

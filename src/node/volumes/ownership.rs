@@ -108,7 +108,8 @@ impl FsGroup {
     }
 
     fn apply_to_file(self, file: &File) -> io::Result<()> {
-        let (path, metadata) = (path_of(file), file.metadata()?);
+        let path = path_of(file);
+        let metadata = file.metadata()?;
         if metadata.gid() != self.group {
             chown(&path, None, Some(self.group))?;
         }

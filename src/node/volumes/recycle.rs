@@ -49,7 +49,8 @@ fn remove_contents(dir: &Path) -> Result<(), VolumeError> {
     let entries = fs::read_dir(dir).map_err(|error| VolumeError::io(dir, error))?;
     for entry in entries {
         let entry = entry.map_err(|error| VolumeError::io(dir, error))?;
-        let (path, kind) = (entry.path(), entry.file_type());
+        let path = entry.path();
+        let kind = entry.file_type();
         // Remove a symlink itself, not its target.
         let removed = match kind.map_err(|error| VolumeError::io(&path, error))?.is_dir() {
             true => fs::remove_dir_all(&path),
@@ -71,7 +72,8 @@ mod tests {
 
     #[test]
     fn removes_contents_without_following_symlinks() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let host = VolumeHost::new(dir.path().join("local"), KubeletDir::new(Some(dir.path().join("kubelet"))));
         let data = dir.path().join("data");
         fs::create_dir_all(data.join("deep/er")).unwrap();
@@ -88,7 +90,8 @@ mod tests {
 
     #[test]
     fn leaves_submounts_untouched() {
-        let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let other = tempfile::tempdir().unwrap();
         let host = VolumeHost::new(dir.path().join("local"), KubeletDir::new(Some(dir.path().join("kubelet"))));
         let data = dir.path().join("data");
         let mount_point = data.join("disk");

@@ -145,7 +145,8 @@ impl Reader<'_> {
     }
 
     fn list(&mut self, depth: usize, encoding: BytesEncoding) -> Result<Value, CborErrorKind> {
-        let (mut remaining, mut items) = (self.decoder.array()?, Vec::new());
+        let mut remaining = self.decoder.array()?;
+        let mut items = Vec::new();
         while self.has_next(&mut remaining)? {
             items.push(self.value(depth, encoding)?);
         }
@@ -153,7 +154,8 @@ impl Reader<'_> {
     }
 
     fn map(&mut self, depth: usize, encoding: BytesEncoding) -> Result<Value, CborErrorKind> {
-        let (mut remaining, mut entries) = (self.decoder.map()?, Map::new());
+        let mut remaining = self.decoder.map()?;
+        let mut entries = Map::new();
         while self.has_next(&mut remaining)? {
             self.charge(KEY_COST)?;
             let key = match self.decoder.datatype()? {

@@ -106,7 +106,8 @@ fn deprecation_warning(crd: &Value, version: &Value) -> String {
     if let Some(explicit) = version.at("deprecationWarning").as_str() {
         return explicit.to_owned();
     }
-    let (group, kind) = (crd.text("spec.group"), crd.text("status.acceptedNames.kind"));
+    let group = crd.text("spec.group");
+    let kind = crd.text("status.acceptedNames.kind");
     let name = version.text("name");
     let current =
         crd.list("spec.versions").iter().filter(|candidate| candidate.flag("served") && !candidate.flag("deprecated"));

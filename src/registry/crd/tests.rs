@@ -249,12 +249,13 @@ fn rejected_fields(properties: &Value, spec: Value, old: Option<&Value>) -> Vec<
     let mut crd = crd();
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] =
         json!({ "type": "object", "properties": properties });
-    let (kind, new) = (&served_kinds(&crd, 10)[0], object(spec));
+    let kind = &served_kinds(&crd, 10)[0];
+    let new = object(spec);
     let causes = match old.cloned().map(object) {
         None => kind.validate(&new),
         Some(old) => {
-            let ((mut causes, changed), tolerated) =
-                (kind.validate_change(&new, &old, None), kind.tolerated_causes(&old));
+            let (mut causes, changed) = kind.validate_change(&new, &old, None);
+            let tolerated = kind.tolerated_causes(&old);
             causes.retain(|cause| !tolerated.contains(cause));
             [causes, changed].concat()
         }
@@ -304,7 +305,8 @@ fn optional_old_self_rule_applies_on_create() {
 #[test]
 fn finalizers_of_custom_objects_need_no_domain() {
     let with_finalizer = |name: &str| json!({ "metadata": { "name": "a", "namespace": "x", "finalizers": [name] } });
-    let (custom, built_in) = (&kinds()[0], crate::registry::by_resource("", "v1", "configmaps").unwrap());
+    let custom = &kinds()[0];
+    let built_in = crate::registry::by_resource("", "v1", "configmaps").unwrap();
     let error_count = |name: &str, kind: &Arc<dyn Strategy>| {
         crate::meta_validation::validate(&with_finalizer(name), kind.info()).len()
     };
@@ -363,7 +365,8 @@ fn rules_skip_nulls_and_fail_closed_when_they_do_not_compile() {
         let name = json!({ "type": "string", "nullable": true, "x-kubernetes-validations": [{ "rule": rule }] });
         with_specs(&[json!({ "type": "object", "properties": { "name": name } })]).remove(0)
     };
-    let (null, named) = (object(json!({ "name": null })), object(json!({ "name": "a" })));
+    let null = object(json!({ "name": null }));
+    let named = object(json!({ "name": "a" }));
     assert_eq!(field("self.startsWith('a')").validate(&null), []);
     assert_eq!(field("self == oldSelf").validate_update(&named, &null, None), []);
     assert!(field("self.unknown()").validate(&named)[0].message.contains("rule compile error"));
@@ -462,7 +465,8 @@ fn new_object_is_read_with_the_default_status() {
 
 #[test]
 fn stored_objects_are_pruned_by_the_storage_version() {
-    let (specs, both) = ([strings(&["a"]), strings(&["a", "b"])], json!({ "a": "1", "b": "2" }));
+    let specs = [strings(&["a"]), strings(&["a", "b"])];
+    let both = json!({ "a": "1", "b": "2" });
     assert_eq!(with_specs(&specs)[1].to_stored(in_v2(both.clone())), object(json!({ "a": "1" })));
     assert_eq!(with_conversion("Webhook", &specs)[1].to_stored(object(both)), object(json!({ "a": "1" })));
 }

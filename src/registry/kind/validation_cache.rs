@@ -173,7 +173,8 @@ mod tests {
         let runs_validation = |image: &str, volume: &str, mount: &str, errors: &[&'static str]| {
             runs_validation(&cache, &json!({ "image": image, "volume": [volume], "mount": mount }), errors)
         };
-        let (first, second) = ("kube-api-access-aaaaa", "kube-api-access-bbbbb");
+        let first = "kube-api-access-aaaaa";
+        let second = "kube-api-access-bbbbb";
         assert!(runs_validation("a", first, first, &[]) && runs_validation("a", first, first, &[]));
         assert!(!runs_validation("a", first, first, &[]));
         assert!(!runs_validation("a", second, second, &[]), "only the generated name differs");
@@ -184,7 +185,8 @@ mod tests {
 
     #[test]
     fn never_caches_invalid_or_large_objects() {
-        let (cache, large) = (ValidationCache::new(), json!({ "text": "x".repeat(MAX_KEY_BYTES + 1) }));
+        let cache = ValidationCache::new();
+        let large = json!({ "text": "x".repeat(MAX_KEY_BYTES + 1) });
         for _ in 0..4 {
             assert!(runs_validation(&cache, &json!({ "wrong": 1 }), &["wrong"]));
             assert!(runs_validation(&cache, &large, &[]));

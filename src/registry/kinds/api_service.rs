@@ -64,7 +64,8 @@ impl Kind for ApiService {
 
     fn validate(object: &registration::APIService) -> Vec<Cause> {
         let spec = object.spec.clone().unwrap_or_default();
-        let (group, version) = (text_of(&spec.group), text_of(&spec.version));
+        let group = text_of(&spec.group);
+        let version = text_of(&spec.version);
         let name = format!("{version}.{group}");
         let mut causes = Vec::new();
         if object.metadata.name.as_ref().is_some_and(|found| *found != name) {

@@ -176,7 +176,8 @@ fn validate_strategy(strategy: &apps::DaemonSetUpdateStrategy) -> Vec<Cause> {
 
 /// Exactly one of `maxUnavailable` and `maxSurge` must be non-zero.
 fn validate_rolling_update(rolling: &apps::RollingUpdateDaemonSet, path: &str) -> Vec<Cause> {
-    let (unavailable_path, surge_path) = (format!("{path}.maxUnavailable"), format!("{path}.maxSurge"));
+    let unavailable_path = format!("{path}.maxUnavailable");
+    let surge_path = format!("{path}.maxSurge");
     let mut causes = int_or_percent(&rolling.max_unavailable, &unavailable_path);
     causes.extend(int_or_percent(&rolling.max_surge, &surge_path));
     causes.extend(at_most_100_percent(&rolling.max_unavailable, &unavailable_path));

@@ -51,7 +51,8 @@ impl Kind for Endpoints {
         let mut causes = Vec::new();
         for (index, subset) in object.subsets.iter().flatten().enumerate() {
             let at = format!("subsets[{index}]");
-            let (ready, not_ready) = (&subset.addresses, &subset.not_ready_addresses);
+            let ready = &subset.addresses;
+            let not_ready = &subset.not_ready_addresses;
             if ready.as_ref().is_none_or(Vec::is_empty) && not_ready.as_ref().is_none_or(Vec::is_empty) {
                 causes.push(Cause::required(&at, "must specify `addresses` or `notReadyAddresses`"));
             }

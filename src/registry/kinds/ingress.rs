@@ -110,7 +110,8 @@ impl Kind for Ingress {
 }
 
 fn format_hosts(rules: &[Value]) -> String {
-    let (mut hosts, mut truncated) = (Vec::new(), false);
+    let mut hosts = Vec::new();
+    let mut truncated = false;
     for host in rules.iter().map(|rule| rule.text("host")) {
         truncated |= hosts.len() == MAX_PRINTED_HOSTS;
         if !truncated && !host.is_empty() {
@@ -146,7 +147,8 @@ fn validate_host(host: &str, path: &str) -> Vec<Cause> {
 
 fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (name, at) = (text_of(&rule.host), format!("{path}.host"));
+    let name = text_of(&rule.host);
+    let at = format!("{path}.host");
     if !name.is_empty() {
         if is_ip(name) {
             causes.push(Cause::invalid(&at, name, "must be a DNS name, not an IP address"));
@@ -166,7 +168,8 @@ fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
 }
 
 fn validate_path(http_path: &networking::HTTPIngressPath, path: &str) -> Vec<Cause> {
-    let (text, at) = (text_of(&http_path.path), format!("{path}.path"));
+    let text = text_of(&http_path.path);
+    let at = format!("{path}.path");
     let mut errors = Vec::new();
     match http_path.path_type.as_str() {
         "" => return vec![Cause::required(format!("{path}.pathType"), "pathType must be specified")],
@@ -247,7 +250,8 @@ fn validate_status(status: &networking::IngressStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, ingress) in ingresses.enumerate() {
         let at = format!("status.loadBalancer.ingress[{index}]");
-        let (ip, name) = (text_of(&ingress.ip), text_of(&ingress.hostname));
+        let ip = text_of(&ingress.ip);
+        let name = text_of(&ingress.hostname);
         if !ip.is_empty() {
             causes.extend(invalid_each(&format!("{at}.ip"), ip, format::strict_ip(ip)));
         }

@@ -139,8 +139,10 @@ fn validate_ordering(limit: &core::LimitRangeItem, resource: &str, path: &str) -
     let get =
         |amounts: &Option<ResourceList>| amounts.as_ref().and_then(|amounts| amounts.get(resource)).map(parse_quantity);
     let get_default = |amounts| if limit.type_ == "Pod" { None } else { get(amounts) };
-    let (min, max) = (get(&limit.min), get(&limit.max));
-    let (default, request) = (get_default(&limit.default), get_default(&limit.default_request));
+    let min = get(&limit.min);
+    let max = get(&limit.max);
+    let default = get_default(&limit.default);
+    let request = get_default(&limit.default_request);
     let mut causes = Vec::new();
     for (field, lower, upper, value) in [
         ("min", ("min", min), ("max", max), min),

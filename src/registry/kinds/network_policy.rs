@@ -111,7 +111,8 @@ impl Kind for NetworkPolicy {
 
 fn validate_port(policy_port: &networking::NetworkPolicyPort, path: &str) -> Vec<Cause> {
     let mut causes = supported(&format!("{path}.protocol"), &policy_port.protocol, &["SCTP", "TCP", "UDP"]);
-    let (at, end_path) = (format!("{path}.port"), format!("{path}.endPort"));
+    let at = format!("{path}.port");
+    let end_path = format!("{path}.endPort");
     match (&policy_port.port, policy_port.end_port) {
         (Some(IntOrString::Int(first)), end) => {
             causes.extend(port(&at, *first));

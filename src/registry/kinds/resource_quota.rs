@@ -62,7 +62,8 @@ impl Kind for ResourceQuota {
     }
 
     fn validate(object: &core::ResourceQuota) -> Vec<Cause> {
-        let (spec, status) = (object.spec.clone().unwrap_or_default(), object.status.clone().unwrap_or_default());
+        let spec = object.spec.clone().unwrap_or_default();
+        let status = object.status.clone().unwrap_or_default();
         let mut causes = resource_list::validate_quota(&spec.hard, "spec.hard");
         causes.extend(validate_scopes(&spec));
         causes.extend(validate_scope_selector(&spec));
@@ -102,7 +103,8 @@ impl Kind for ResourceQuota {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (mut requests, mut limits) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut limits = Vec::new();
         let hard: BTreeSet<&String> = object.map("status.hard").into_iter().flat_map(serde_json::Map::keys).collect();
         for resource in hard {
             let get = |path: &str| object.at(path).get(resource).and_then(Value::as_str).unwrap_or("0").to_owned();
@@ -160,7 +162,8 @@ fn validate_scope_selector(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut scopes = Vec::new();
     for expression in expressions {
-        let (scope, operator) = (expression.scope_name.as_str(), expression.operator.as_str());
+        let scope = expression.scope_name.as_str();
+        let operator = expression.operator.as_str();
         if !is_known_scope(scope) {
             causes.push(Cause::invalid(format!("{path}.scopeName"), scope, "unsupported scope"));
         }

@@ -51,7 +51,8 @@ impl Kind for RuntimeClass {
             return causes;
         };
         causes.extend(meta_validation::validate_labels(&json!(scheduling.node_selector), "scheduling.nodeSelector"));
-        let (tolerations, path) = (scheduling.tolerations.as_deref(), "scheduling.tolerations");
+        let tolerations = scheduling.tolerations.as_deref();
+        let path = "scheduling.tolerations";
         causes.extend(pod::tolerations(tolerations, path));
         let mut seen = HashSet::new();
         for (index, toleration) in tolerations.unwrap_or_default().iter().enumerate() {

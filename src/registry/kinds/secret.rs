@@ -112,7 +112,8 @@ fn tls_key_pair_warning(object: &Value) -> Option<String> {
         let text = STANDARD.decode(text.unwrap_or("")).unwrap_or_default();
         Pem::iter_from_buffer(&text).map_while(Result::ok).map(|block| block.label).collect()
     };
-    let (certificates, keys) = (blocks("tls.crt"), blocks("tls.key"));
+    let certificates = blocks("tls.crt");
+    let keys = blocks("tls.key");
     let detail = if certificates.is_empty() {
         "failed to find any PEM data in certificate input"
     } else if !certificates.iter().any(|label| label == "CERTIFICATE") {

@@ -82,7 +82,8 @@ impl Kind for ServiceCidr {
         old: &networking::ServiceCIDR,
         _: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (new, old) = (cidrs(new), cidrs(old));
+        let new = cidrs(new);
+        let old = cidrs(old);
         let immutable = "field is immutable";
         if new.len() != old.len() && (old.len(), new.len()) != (1, 2) {
             return vec![Cause::invalid(CIDRS_PATH, json!(new), immutable)];

@@ -145,7 +145,8 @@ fn validate_topologies(terms: &[TopologySelectorTerm]) -> Vec<Cause> {
                     causes.push(Cause::duplicate(format!("{at}.values[{index}]"), value.as_str()));
                 }
             }
-            let (key, at) = (expression.key.as_str(), format!("{at}.key"));
+            let key = expression.key.as_str();
+            let at = format!("{at}.key");
             causes.extend(invalid_each(&at, key, format::qualified_name(key)));
             if keys.insert(key, values).is_some() {
                 causes.push(Cause::duplicate(at, key));

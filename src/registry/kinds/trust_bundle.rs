@@ -76,7 +76,8 @@ pub(super) fn name_errors(name: &str, signer: &str) -> Vec<String> {
 }
 
 fn anchor_errors(bundle: &str) -> Vec<String> {
-    let (mut errors, mut indices) = (Vec::new(), BTreeMap::<Vec<u8>, Vec<String>>::new());
+    let mut errors = Vec::new();
+    let mut indices = BTreeMap::<Vec<u8>, Vec<String>>::new();
     for (index, block) in Pem::iter_from_buffer(bundle.as_bytes()).map_while(Result::ok).enumerate() {
         match block.parse_x509().map(|certificate| certificate.is_ca()) {
             _ if block.label != "CERTIFICATE" => {

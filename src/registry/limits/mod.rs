@@ -18,7 +18,8 @@ const LIMIT_RANGER_ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// Sets the range's default requests and limits on containers that lack them.
 pub fn apply_defaults(range: &LimitRangeSpec, pod: &mut Value) {
-    let (mut requests, mut limits) = (BTreeMap::new(), BTreeMap::new());
+    let mut requests = BTreeMap::new();
+    let mut limits = BTreeMap::new();
     for limit in range.limits.iter().filter(|limit| limit.type_ == "Container") {
         requests.extend(limit.default_request.iter().flatten());
         limits.extend(limit.default.iter().flatten());

@@ -73,14 +73,16 @@ fn interleave(positions: &[Option<usize>], shared: &[Option<Value>]) -> Vec<Side
     let count = shared.len();
     let mut shared_indices = (0..count).filter(|item| shared.get(*item).is_some_and(Option::is_some)).peekable();
     let mut out = Vec::with_capacity(positions.len() + count);
-    let (mut live, mut config) = (0, 0);
+    let mut live = 0;
+    let mut config = 0;
     while live < positions.len() || config < count {
         let current = positions.get(live).copied();
         match current {
             Some(Some(item)) if config < count && item == config => {
                 out.push(Side::Config);
                 shared_indices.next();
-                (live, config) = (live + 1, config + 1);
+                live = live + 1;
+                config = config + 1;
                 continue;
             }
             // A shared item, but another shared item precedes it in the configuration.

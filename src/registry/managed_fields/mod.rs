@@ -68,7 +68,8 @@ pub fn update(
         change = scale::recorded_change(kind, object, &entries, change);
     }
 
-    let (mut own_entry, api_version) = (None, kind.info().api_version());
+    let mut own_entry = None;
+    let api_version = kind.info().api_version();
     for entry in &mut entries {
         entry.fields.subtract(&change.removed);
         // As upstream, keep one entry per API version, because paths are specific to a version.

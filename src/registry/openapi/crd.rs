@@ -32,13 +32,15 @@ pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
         groups.entry(group_version_path(kind.0.info())).or_default().push(kind);
     }
     let build_document = |(path, kinds): (String, Vec<&CrdKind>)| {
-        let (mut all, mut schemas) = (Map::new(), Map::new());
+        let mut all = Map::new();
+        let mut schemas = Map::new();
         for (kind, crd) in kinds {
             paths::add(&mut all, &format!("/{path}"), &**kind, true);
             schemas.extend(kind_and_list_schemas(kind.info(), crd));
         }
         let all = Value::Object(all);
-        let (mut pending, common) = (Vec::new(), common_schemas(&all));
+        let mut pending = Vec::new();
+        let common = common_schemas(&all);
         collect_refs(&json!([all, schemas]), &mut pending);
         while let Some(name) = pending.pop() {
             if !schemas.contains_key(&name)

@@ -179,7 +179,8 @@ mod tests {
 
     #[test]
     fn the_index_changes_with_the_contents() {
-        let (one, two) = (index(&documents("v1.36.0", false)), index(&documents("v1.36.0", true)));
+        let one = index(&documents("v1.36.0", false));
+        let two = index(&documents("v1.36.0", true));
         assert!(one["paths"]["api/v1"]["serverRelativeURL"].as_str().unwrap().starts_with("/openapi/v3/api/v1?hash="));
         assert_ne!(one, two);
         assert_eq!(one, index(&documents("v1.36.0", false)));

@@ -60,7 +60,8 @@ impl OperationBuilder<'_> {
         response_definition: &str,
         description: String,
     ) -> Value {
-        let (group, version) = (group_name(self.info), capitalized(self.info.version));
+        let group = group_name(self.info);
+        let version = capitalized(self.info.version);
         let tag = group.chars().take(1).flat_map(char::to_lowercase).chain(group.chars().skip(1)).collect::<String>();
         let types: Vec<&str> = match action {
             "connect" => vec!["*/*"],
@@ -139,15 +140,16 @@ impl OperationBuilder<'_> {
     }
 
     pub fn delete(&self) -> Value {
-        let (id, description) = (format!("delete*{}", self.name), format!("delete {}", with_article(self.info.kind)));
+        let id = format!("delete*{}", self.name);
+        let description = format!("delete {}", with_article(self.info.kind));
         let response_definition = if self.returns_deleted { self.definition.clone() } else { format!("{META}.Status") };
         let operation = self.operation("delete", &id, &[200, 202], &response_definition, description);
         with_body(with_query_params(operation, &[DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
     }
 
     pub fn delete_collection(&self) -> Value {
-        let (id, description) =
-            (format!("delete*Collection{}", self.name), format!("delete collection of {}", self.info.kind));
+        let id = format!("delete*Collection{}", self.name);
+        let description = format!("delete collection of {}", self.info.kind);
         let operation = self.operation("deletecollection", &id, &[200], &format!("{META}.Status"), description);
         with_body(with_query_params(operation, &[LIST, DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
     }

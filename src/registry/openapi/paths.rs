@@ -111,7 +111,8 @@ fn subresource_operations(subresource: Subresource, mut builder: OperationBuilde
         _ => None,
     };
     if let Some((gvk, definition)) = other {
-        (builder.gvk, builder.definition) = (gvk, definition.to_owned());
+        builder.gvk = gvk;
+        builder.definition = definition.to_owned();
     }
     match subresource {
         Subresource::Status

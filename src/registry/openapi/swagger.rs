@@ -7,7 +7,8 @@ const GVK_EXTENSION: &str = "x-kubernetes-group-version-kind";
 
 /// Merges the result of [`super::documents`]. `version` is the server version.
 pub fn swagger(documents: &[Document], version: &str) -> Value {
-    let (mut paths, mut definitions) = (Map::new(), Map::new());
+    let mut paths = Map::new();
+    let mut definitions = Map::new();
     for Document { value, .. } in documents {
         for (path, item) in members(value.pointer("/paths")) {
             paths.insert(path.clone(), convert_path_item(item));
@@ -34,7 +35,8 @@ fn members(value: Option<&Value>) -> impl Iterator<Item = (&String, &Value)> {
 /// CRD schemas that use these features are loosened.
 fn convert_schema(source: &Value) -> Value {
     let is_set = |keyword: &str| source[keyword] == true;
-    let (preserves_unknown, nullable) = (is_set("x-kubernetes-preserve-unknown-fields"), is_set("nullable"));
+    let preserves_unknown = is_set("x-kubernetes-preserve-unknown-fields");
+    let nullable = is_set("nullable");
     if preserves_unknown && let Some(gvk) = source.get(GVK_EXTENSION) {
         return json!({ "type": "object", GVK_EXTENSION: gvk });
     }

@@ -14,7 +14,9 @@ pub fn check_existing_pods<'a, R: FnOnce() -> Option<Value>>(
     pods: impl Iterator<Item = (&'a str, Option<&'a str>, R)>,
 ) -> Vec<String> {
     // Check one pod per controller first, because its siblings are similar.
-    let (mut first, mut siblings, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let mut first = Vec::new();
+    let mut siblings = Vec::new();
+    let mut seen = BTreeSet::new();
     for pod in pods {
         let is_sibling = pod.1.is_some_and(|controller| !seen.insert(controller));
         if is_sibling { siblings.push(pod) } else { first.push(pod) }

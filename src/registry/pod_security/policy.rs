@@ -78,7 +78,8 @@ impl Policy {
             level: labels.0.and_then(Result::ok).unwrap_or(Level::Privileged),
             minor: labels.1.and_then(Result::ok).flatten(),
         };
-        let (audit, mut warned) = (lenient(audit), lenient(warn));
+        let audit = lenient(audit);
+        let mut warned = lenient(warn);
         // Warn at the enforce level by default, so that the author of a template learns at once that its pods will be
         // rejected.
         if warn.0.is_none() && matches!(enforce.0, Some(Ok(level)) if level > warned.level) {

@@ -69,7 +69,8 @@ fn default_pod_passes_baseline_but_not_restricted() {
 
 #[test]
 fn violations_use_upstream_messages() {
-    let (baseline, restricted) = (Level::Baseline, Level::Restricted);
+    let baseline = Level::Baseline;
+    let restricted = Level::Restricted;
     let with_pod_field = |field: &str, value: Value| {
         let mut pod = restricted_pod();
         set(&mut pod, field, value);

@@ -143,7 +143,8 @@ impl Decoder {
         let Wire::Bytes(bytes) = wire else {
             return Err(self.error(FieldError::WireType));
         };
-        let (mut key, mut value) = (String::new(), None);
+        let mut key = String::new();
+        let mut value = None;
         self.for_each_field(bytes, |this, number, wire| {
             match (number, wire) {
                 (1, wire) => key = this.text(wire)?,
@@ -248,7 +249,8 @@ impl Decoder {
     }
 
     fn timestamp(&mut self, bytes: &[u8], micros: bool) -> Result<Value, ProtobufError> {
-        let (mut seconds, mut nanos) = (0, 0);
+        let mut seconds = 0;
+        let mut nanos = 0;
         self.for_each_field(bytes, |_, number, wire| {
             match (number, wire) {
                 (1, Wire::Varint(number)) => seconds = number.cast_signed(),
@@ -272,7 +274,9 @@ impl Decoder {
     }
 
     fn int_or_string(&mut self, bytes: &[u8]) -> Result<Value, ProtobufError> {
-        let (mut is_text, mut number, mut text) = (false, 0_i32, String::new());
+        let mut is_text = false;
+        let mut number = 0_i32;
+        let mut text = String::new();
         self.for_each_field(bytes, |this, field, wire| {
             match (field, wire) {
                 (1, Wire::Varint(kind)) => is_text = kind == 1,

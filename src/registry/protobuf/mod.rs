@@ -72,7 +72,9 @@ pub fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
 /// Like [`decode`], but fails as soon as it has read more than `max_fields` fields.
 pub fn decode_within(body: &[u8], max_fields: usize) -> Result<Value, ProtobufError> {
     let mut unknown = body.strip_prefix(PREFIX).ok_or(ProtobufError::Prefix)?;
-    let (mut version, mut kind, mut raw) = (String::new(), String::new(), &b""[..]);
+    let mut version = String::new();
+    let mut kind = String::new();
+    let mut raw = &b""[..];
     let truncated = || ProtobufError::At("the envelope".to_owned(), FieldError::Truncated);
     while !unknown.is_empty() {
         match wire::field(&mut unknown).ok_or_else(truncated)? {

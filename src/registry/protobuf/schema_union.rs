@@ -46,7 +46,9 @@ impl Decoder {
         let (Wire::Bytes(bytes), Some(schema)) = (wire, schema()) else {
             return Err(self.error(FieldError::WireType));
         };
-        let (mut single, mut many, mut allows) = (None, Vec::new(), false);
+        let mut single = None;
+        let mut many = Vec::new();
+        let mut allows = false;
         self.for_each_field(bytes, |this, number, wire| {
             match (or, number, wire) {
                 (SchemaOr::Bool, 1, Wire::Varint(value)) => allows = value != 0,

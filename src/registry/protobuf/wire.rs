@@ -79,7 +79,8 @@ pub(super) fn varint_size(value: u64) -> usize {
 
 /// Inserts a length prefix before everything written since `start`.
 pub(super) fn prefix_length(out: &mut Vec<u8>, start: usize) {
-    let (end, length) = (out.len(), out.len().saturating_sub(start));
+    let end = out.len();
+    let length = out.len().saturating_sub(start);
     put_varint(out, length as u64);
     // The length was appended after the content; rotate it to the front.
     if let Some(written) = out.get_mut(start..) {

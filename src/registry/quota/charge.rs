@@ -65,8 +65,9 @@ pub fn charge(write: &Write<'_>, quotas: &[Quota]) -> Result<Vec<(usize, Resourc
                     |name: &&String| format!("{name}={}", amounts.get(*name).copied().unwrap_or_default());
                 exceeded.iter().map(format_amount).collect::<Vec<_>>().join(",")
             };
-            let (requested, previous, hard) =
-                (format_amounts(&delta), format_amounts(&quota.used), format_amounts(&quota.hard));
+            let requested = format_amounts(&delta);
+            let previous = format_amounts(&quota.used);
+            let hard = format_amounts(&quota.hard);
             return Err(format!(
                 "exceeded quota: {}, requested: {requested}, used: {previous}, limited: {hard}",
                 quota.name

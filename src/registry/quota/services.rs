@@ -12,7 +12,8 @@ pub(super) fn covers(name: &str) -> bool {
 /// Node ports that are not allocated yet are counted too.
 pub(super) fn usage(service: &Value) -> Resources {
     let ports = service.list("spec.ports");
-    let (kind, allocate) = (service.text("spec.type"), service.at("spec.allocateLoadBalancerNodePorts").as_bool());
+    let kind = service.text("spec.type");
+    let allocate = service.at("spec.allocateLoadBalancerNodePorts").as_bool();
     let node_ports = match kind {
         "NodePort" => ports.len(),
         "LoadBalancer" if allocate == Some(false) => {

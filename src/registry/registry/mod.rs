@@ -110,7 +110,9 @@ impl Kinds {
     }
 
     fn new(all: Vec<Arc<dyn Strategy>>) -> Self {
-        let (mut resources, mut kinds, mut stored) = (HashMap::new(), HashMap::new(), HashMap::new());
+        let mut resources = HashMap::new();
+        let mut kinds = HashMap::new();
+        let mut stored = HashMap::new();
         for (index, kind) in all.iter().enumerate() {
             let info = kind.info();
             resources.entry([info.group, info.version, info.plural]).or_insert(index);

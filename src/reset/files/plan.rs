@@ -112,7 +112,8 @@ fn node_mounts(host: &Host) -> Mounts {
 
 /// Paths that are kept wherever they are.
 fn protected_paths(host: &Host, foreign_mounts: &[PathBuf]) -> Vec<(PathBuf, &'static str)> {
-    let (config, mut all) = (&host.config, backup_paths(host));
+    let config = &host.config;
+    let mut all = backup_paths(host);
     all.extend(config.encryption.key_file.clone().map(|file| (file, "encryption.keyFile")));
     all.extend(config.audit.as_ref().and_then(|audit| Some((audit.log.as_ref()?.path.clone(), "the audit log"))));
     let is_cluster = |dir: &PathBuf| !foreign_mounts.contains(dir) && matches!(cluster_dir::read(dir), Ok(Some(_)));
@@ -123,7 +124,8 @@ fn protected_paths(host: &Host, foreign_mounts: &[PathBuf]) -> Vec<(PathBuf, &'s
 
 /// The backups, and what a restore of them needs.
 fn backup_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
-    let (backup, default_dir) = (host.config.backup.clone().unwrap_or_default(), host.data_dir.join("backups"));
+    let backup = host.config.backup.clone().unwrap_or_default();
+    let default_dir = host.data_dir.join("backups");
     let disk_key = host.config.encryption.key_file.clone().unwrap_or_else(|| host.pki_dir.join("disk.key"));
     let backup_key = disk_key.with_file_name("backup.key");
     let mut all = Vec::new();
@@ -141,7 +143,8 @@ fn backup_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
 
 /// Resolves symlinks; `None` if the path does not exist. Returns it unchanged if its file server does not respond.
 fn resolve_existing(path: PathBuf) -> Option<PathBuf> {
-    let ((sender, receiver), given) = (std::sync::mpsc::channel(), path.clone());
+    let (sender, receiver) = std::sync::mpsc::channel();
+    let given = path.clone();
     std::thread::spawn(move || sender.send(path.exists().then(|| real_path(&path))));
     receiver.recv_timeout(RESOLVE_TIMEOUT).unwrap_or(Some(given))
 }

@@ -69,7 +69,8 @@ impl PartialBlob {
     fn reset(&mut self) -> io::Result<()> {
         self.file.set_len(0)?;
         self.file.rewind()?;
-        (self.hash, self.written) = (Sha256::new(), 0);
+        self.hash = Sha256::new();
+        self.written = 0;
         Ok(())
     }
 
@@ -133,7 +134,8 @@ pub(super) enum Download {
 
 /// Downloads a blob unless it is already stored.
 pub(super) async fn download(source: &BlobSource<'_>, descriptor: &Descriptor) -> Result<Download, RuntimeError> {
-    let (digest, size) = (&descriptor.digest, descriptor.size);
+    let digest = &descriptor.digest;
+    let size = descriptor.size;
     let hex = digest_hex(digest)?.to_owned();
     let layout = source.store.layout().clone();
     let opened = blocking(move || PartialBlob::open(&layout, &hex, size)).await?;
@@ -180,7 +182,8 @@ async fn fetch_remaining(
     arrival: &DownloadGuard,
     mut use_peers: bool,
 ) -> Result<(PartialBlob, bool), RuntimeError> {
-    let (mut failures, mut from_peer) = (0, false);
+    let mut failures = 0;
+    let mut from_peer = false;
     while partial.written != partial.size {
         let before = partial.written;
         let (body, offset) = match source.open(digest, before, use_peers).await {

@@ -121,7 +121,8 @@ impl Layout {
 
     /// Reads a JSON blob. A damaged one is removed, so that it is fetched again.
     pub(crate) fn read_blob(&self, digest: &str) -> Result<Vec<u8>, RuntimeError> {
-        let (hex, context) = (digest_hex(digest)?, format!("image blob {digest}"));
+        let hex = digest_hex(digest)?;
+        let context = format!("image blob {digest}");
         let bytes = fs::read(self.blob(hex)).map_err(io_error(&context))?;
         if crate::hex::sha256(&bytes) == hex {
             return Ok(bytes);
@@ -132,7 +133,8 @@ impl Layout {
 
     /// Removes a blob whose content does not match its digest. Returns true if it did.
     pub(crate) fn remove_if_corrupt(&self, digest: &str) -> Result<bool, RuntimeError> {
-        let (hex, context) = (digest_hex(digest)?, format!("image blob {digest}"));
+        let hex = digest_hex(digest)?;
+        let context = format!("image blob {digest}");
         let mut hash = Sha256::new();
         let mut file = File::open(self.blob(hex)).map_err(io_error(&context))?;
         io::copy(&mut file, &mut hash).map_err(io_error(&context))?;

@@ -121,9 +121,11 @@ async fn try_endpoints(
     let known = known_digests(store, normalized).map_err(|error| error.to_string())?;
     let mut credentials = CredentialSources::new(registries, store.credential_cache(), secrets);
     let mut failures: Vec<String> = Vec::new();
-    let (mut denied, mut had_credentials) = (false, false);
+    let mut denied = false;
+    let mut had_credentials = false;
     for endpoint in endpoints(registries, parsed.registry(), parsed.repository()) {
-        let (settings, plain) = (endpoint.settings(registries), endpoint.is_plain_http());
+        let settings = endpoint.settings(registries);
+        let plain = endpoint.is_plain_http();
         let filter = store.tenant.clone().filter(|_| !endpoint.is_configured(registries)).map(AddressFilter::new);
         let resolver = filter.clone();
         let http = match blocking(move || Ok(build_client(&settings, plain, resolver)))
@@ -200,18 +202,21 @@ async fn pull_from(
         download_layers(&source, manifest).await?;
         image = unpack(store, manifest).await;
     }
-    let (reference, manifest) = (normalized.to_owned(), found.digest);
+    let reference = normalized.to_owned();
+    let manifest = found.digest;
     Ok(RefRecord { reference, manifest, image: image?, target: Some(found.target), pulled: true })
 }
 
 async fn unpack(store: &ImageStore, manifest: &Manifest) -> Result<String, RuntimeError> {
-    let (store, manifest) = (store.clone(), manifest.clone());
+    let store = store.clone();
+    let manifest = manifest.clone();
     blocking(move || store.unpack(&manifest)).await
 }
 
 /// Removes the image's corrupt blobs. Returns true if any blob is now missing.
 async fn remove_corrupt_blobs(store: &ImageStore, manifest: &Manifest) -> Result<bool, RuntimeError> {
-    let (layout, manifest) = (store.layout().clone(), manifest.clone());
+    let layout = store.layout().clone();
+    let manifest = manifest.clone();
     blocking(move || {
         let mut missing = false;
         for descriptor in manifest.layers.iter().chain([&manifest.config]) {

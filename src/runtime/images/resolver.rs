@@ -164,7 +164,8 @@ impl Resolver<'_> {
     }
 
     fn verify_and_store(&self, digest: &str, content: &[u8]) -> Result<(), ResolveError> {
-        let (hex, found) = (digest_hex(digest)?, crate::hex::sha256(content));
+        let hex = digest_hex(digest)?;
+        let found = crate::hex::sha256(content);
         if found != hex {
             return Err(self.failure(format!("sent sha256:{found} for {digest}")).into());
         }

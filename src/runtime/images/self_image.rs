@@ -41,7 +41,8 @@ impl ImageStore {
     pub fn register_self_image(&self, binary: &Path) -> Result<(), RuntimeError> {
         let context = format!("image {SELF_IMAGE} of {}", binary.display());
         let files = files(binary).map_err(io_error(&context))?;
-        let (mut size, mut identity) = (0, String::new());
+        let mut size = 0;
+        let mut identity = String::new();
         for (image_path, host_path) in &files {
             let found = fs::metadata(host_path).map_err(io_error(&context))?;
             size += found.len();

@@ -78,7 +78,9 @@ impl ImageStore {
             // Check downloads first: once a download is deregistered, its blob is in place.
             let download = self.downloads().find(&hex);
             let is_public = self.downloads().public.lock().contains(&hex);
-            let (layout, hex, digest) = (self.layout().clone(), hex.clone(), digest.to_owned());
+            let layout = self.layout().clone();
+            let hex = hex.clone();
+            let digest = digest.to_owned();
             match (blocking(move || blob_state(&layout, &hex, &digest, is_public)).await?, download) {
                 (BlobState::Complete(file), _) => {
                     let length = file.metadata().map_err(io_error("image content"))?.len();
@@ -128,7 +130,8 @@ fn tail_file(file: Arc<File>, written: watch::Receiver<u64>, offset: u64) -> Blo
         loop {
             let available = *written.borrow_and_update();
             if available > position {
-                let (source, length) = (Arc::clone(&file), (available - position).min(CHUNK_SIZE));
+                let source = Arc::clone(&file);
+                let length = (available - position).min(CHUNK_SIZE);
                 let chunk = blocking(move || {
                     let mut chunk = vec![0; length as usize];
                     source.read_exact_at(&mut chunk, position).map(|()| chunk).map_err(io_error("image content"))

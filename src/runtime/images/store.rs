@@ -187,7 +187,8 @@ impl ImageStore {
 
     /// Whether the layer is unpacked and matches its fingerprint.
     fn is_intact(&self, chain: &str) -> bool {
-        let (directory, name) = (self.layout.layer(chain), layer_name(chain));
+        let directory = self.layout.layer(chain);
+        let name = layer_name(chain);
         if !directory.is_dir() {
             self.verified_layers.lock().remove(name);
             return false;
@@ -322,7 +323,9 @@ pub(crate) async fn blocking<T: Send + 'static>(
 #[async_trait::async_trait]
 impl Images for ImageStore {
     async fn resolve(&self, text: &str, secrets: &[PullSecret]) -> Result<Option<ResolvedImage>, RuntimeError> {
-        let (store, text, secrets) = (self.clone(), text.to_owned(), secrets.to_vec());
+        let store = self.clone();
+        let text = text.to_owned();
+        let secrets = secrets.to_vec();
         blocking(move || {
             let found: Vec<RefRecord> = match reference::image_id(&text) {
                 // Any reference to the image is sufficient.
@@ -362,7 +365,8 @@ impl Images for ImageStore {
     }
 
     async fn load(&self, path: &Path) -> Result<Vec<String>, RuntimeError> {
-        let (store, path) = (self.clone(), path.to_owned());
+        let store = self.clone();
+        let path = path.to_owned();
         blocking(move || archive::load(&store, &path, Unpack::Now)).await
     }
 
@@ -372,12 +376,16 @@ impl Images for ImageStore {
     }
 
     async fn tag(&self, image: &str, name: &str) -> Result<String, RuntimeError> {
-        let (store, image, name) = (self.clone(), image.to_owned(), name.to_owned());
+        let store = self.clone();
+        let image = image.to_owned();
+        let name = name.to_owned();
         blocking(move || store.tag_blocking(&image, &name)).await
     }
 
     async fn mount(&self, image_id: &str, at: &Path) -> Result<(), RuntimeError> {
-        let (store, image, at) = (self.clone(), image_id.to_owned(), at.to_owned());
+        let store = self.clone();
+        let image = image_id.to_owned();
+        let at = at.to_owned();
         blocking(move || store.mount_at(&image, &at)).await
     }
 
@@ -397,7 +405,8 @@ impl Images for ImageStore {
     }
 
     async fn remove(&self, text: &str) -> Result<bool, RuntimeError> {
-        let (store, text) = (self.clone(), text.to_owned());
+        let store = self.clone();
+        let text = text.to_owned();
         blocking(move || gc::remove(&store, &text)).await
     }
 }

@@ -161,7 +161,8 @@ impl<R: Read> TarReader<R> {
     /// Writes the content of the entry that [`Self::next`] returned last. Holes stay holes.
     pub fn extract(&mut self, entry: &Entry, file: &mut File) -> io::Result<()> {
         let Some(Sparse { size, map }) = &entry.sparse else { return self.copy(entry.stored, file) };
-        let (mut end, mut left) = (0, entry.stored);
+        let mut end = 0;
+        let mut left = entry.stored;
         for extent in map.chunks(2) {
             let &[offset, length] = extent else { return Err(invalid("malformed sparse map")) };
             if offset < end || length > left || offset.saturating_add(length) > *size {
@@ -169,7 +170,8 @@ impl<R: Read> TarReader<R> {
             }
             file.seek(SeekFrom::Start(offset))?;
             self.copy(length, file)?;
-            (end, left) = (offset.saturating_add(length), left - length);
+            end = offset.saturating_add(length);
+            left = left - length;
         }
         file.set_len(*size)
     }
@@ -215,7 +217,8 @@ impl<R: Read> TarReader<R> {
         }
         let device = match kind {
             EntryType::Char | EntryType::Block => {
-                let (major, minor) = (header.device_major()?.unwrap_or(0), header.device_minor()?.unwrap_or(0));
+                let major = header.device_major()?.unwrap_or(0);
+                let minor = header.device_minor()?.unwrap_or(0);
                 nix::sys::stat::makedev(major.into(), minor.into())
             }
             _ => 0,
@@ -262,7 +265,8 @@ impl<R: Read> TarReader<R> {
 
     /// Reads whole blocks of decimal lines: the number of extents, then each one's offset and length.
     fn inline_sparse_map(&mut self, stored: &mut u64) -> io::Result<Vec<u64>> {
-        let (mut numbers, mut line) = (Vec::new(), Vec::new());
+        let mut numbers = Vec::new();
+        let mut line = Vec::new();
         for _ in 0..MAX_METADATA / BLOCK {
             *stored = stored.checked_sub(BLOCK).ok_or_else(|| invalid("malformed sparse map"))?;
             let mut block = Vec::new();

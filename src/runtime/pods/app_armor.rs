@@ -86,8 +86,8 @@ mod tests {
             choose(&security, loaded).map(|name| name.unwrap_or("none").to_owned()).unwrap_or_else(|error| error)
         };
         let loaded = Some("web (enforce)\nweb (old) (complain)\n");
-        let (default, localhost) =
-            (Some(AppArmor::RuntimeDefault), |name: &str| Some(AppArmor::Localhost(name.to_owned())));
+        let default = Some(AppArmor::RuntimeDefault);
+        let localhost = |name: &str| Some(AppArmor::Localhost(name.to_owned()));
         assert_eq!(chosen(&None, false, loaded), "none");
         assert_eq!(chosen(&default, false, loaded), DEFAULT_PROFILE);
         assert_eq!([chosen(&default, true, loaded), chosen(&default, false, None)], ["none", "none"]);

@@ -52,7 +52,8 @@ impl Client {
                 return Ok(Some(reply));
             }
             self.stream.readable().await?;
-            let (stream, inbox) = (&self.stream, &mut self.inbox);
+            let stream = &self.stream;
+            let inbox = &mut self.inbox;
             match stream.try_io(Interest::READABLE, || inbox.fill(stream)) {
                 Ok(true) => {}
                 Ok(false) => return Ok(None),

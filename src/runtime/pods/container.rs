@@ -39,7 +39,9 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
         // An earlier start was interrupted before anything ran.
         delete_container(inner, uid, &found).await?;
     }
-    let (worker, pod_uid, container_spec) = (inner.clone(), uid.to_owned(), spec.clone());
+    let worker = inner.clone();
+    let pod_uid = uid.to_owned();
+    let container_spec = spec.clone();
     let request = blocking(move || prepare(&worker, &pod_uid, &container_spec)).await?;
     let id = request.id.clone();
     match client::call(&paths.directory, &Request::Start(Box::new(request))).await {
@@ -240,8 +242,11 @@ fn host_devices(directory: &Path, world_accessible_only: bool) -> Vec<HostDevice
         } else if kind.is_char_device() || kind.is_block_device() {
             let letter = if kind.is_char_device() { 'c' } else { 'b' };
             let device = metadata.rdev();
-            let (major, minor) = (nix::sys::stat::major(device), nix::sys::stat::minor(device));
-            let (mode, uid, gid) = (metadata.mode() & 0o777, metadata.uid(), metadata.gid());
+            let major = nix::sys::stat::major(device);
+            let minor = nix::sys::stat::minor(device);
+            let mode = metadata.mode() & 0o777;
+            let uid = metadata.uid();
+            let gid = metadata.gid();
             found.push(HostDevice { path: entry.path(), kind: letter, major, minor, mode, uid, gid });
         }
     }
@@ -276,8 +281,10 @@ async fn delete_container(inner: &Arc<Inner>, uid: &str, found: &StoredContainer
     let paths = inner.config.pod(uid);
     let request = Request::Remove { id: found.record.id.clone(), cgroup: found.record.cgroup.clone() };
     client::call(&paths.directory, &request).await.map_err(|error| error.into_runtime_error(&context))?;
-    let (worker, directory) = (inner.clone(), found.directory.clone());
-    let (uid, container) = (uid.to_owned(), found.record.clone());
+    let worker = inner.clone();
+    let directory = found.directory.clone();
+    let uid = uid.to_owned();
+    let container = found.record.clone();
     blocking(move || {
         let pod = status::read_record(&paths, &uid)?.spec;
         log_paths::unlink(&worker.config.log_dir, &pod, &container.spec.name, &container.id);

@@ -144,7 +144,8 @@ pub(crate) async fn exec(
         .call(&Request::Exec(Box::new(start)), &pipes.raw_fds())
         .await
         .map_err(|error| error.into_runtime_error(&context))?;
-    let (mut input, mut output) = (JoinSet::new(), OutputTasks::new());
+    let mut input = JoinSet::new();
+    let mut output = OutputTasks::new();
     pipes.copy(&mut input, &mut output);
     if request.tty {
         let master = client
@@ -212,7 +213,8 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
         let first = Request::Resize { width: size.width, height: size.height };
         client.send(&first, &[]).await.map_err(io_error(&context))?;
     }
-    let (mut input, mut output) = (JoinSet::new(), OutputTasks::new());
+    let mut input = JoinSet::new();
+    let mut output = OutputTasks::new();
     pipes.copy(&mut input, &mut output);
     let disconnected = async {
         for listener in &listeners {

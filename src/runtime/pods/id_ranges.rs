@@ -45,7 +45,8 @@ fn choose(uid: &str, delegated: &str, taken: &BTreeSet<u32>) -> Option<u32> {
     let range = entries.iter().find(|(name, _)| *name == SUBID_OWNER).map_or(DEFAULT_ID_RANGE, |(_, ids)| ids.clone());
     let size = u64::from(USERNS_ID_COUNT);
     // Exclude the host's own first block, and `u32::MAX`, which is not a valid ID.
-    let (from, to) = (range.start.max(size).div_ceil(size), range.end.min(u32::MAX.into()) / size);
+    let from = range.start.max(size).div_ceil(size);
+    let to = range.end.min(u32::MAX.into()) / size;
     let count = to.checked_sub(from).filter(|count| *count > 0)?;
     let offset = Sha256::digest(uid).iter().take(4).fold(0, |sum, byte| sum << 8 | u64::from(*byte));
     let is_reserved = |first: &u64| {
@@ -57,7 +58,9 @@ fn choose(uid: &str, delegated: &str, taken: &BTreeSet<u32>) -> Option<u32> {
 
 fn parse_subid_line(line: &str) -> Option<(&str, Range<u64>)> {
     let mut fields = line.trim().split(':');
-    let (name, first, count) = (fields.next()?, fields.next()?.parse::<u64>().ok()?, fields.next()?.parse().ok()?);
+    let name = fields.next()?;
+    let first = fields.next()?.parse::<u64>().ok()?;
+    let count = fields.next()?.parse().ok()?;
     Some((name, first..first.checked_add(count)?))
 }
 

@@ -136,7 +136,8 @@ mod tests {
         // A background child keeps the pipe open.
         let mut child = File::from(write);
         child.write_all(&[b'x'; CHUNK_SIZE + 100]).unwrap();
-        let (stream, (sender, mut receiver)) = (FdStream::new(read).unwrap(), mpsc::channel(1));
+        let stream = FdStream::new(read).unwrap();
+        let (sender, mut receiver) = mpsc::channel(1);
         sender.send(Bytes::new()).await.unwrap();
         let exited = watch::channel(()).1;
         let client = async {

@@ -59,7 +59,8 @@ mod tests {
     fn lease_is_shared_and_void_after_reboot() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("promise");
-        let (writer, reader) = (LeasePage::open(&path).unwrap(), LeasePage::open(&path).unwrap());
+        let writer = LeasePage::open(&path).unwrap();
+        let reader = LeasePage::open(&path).unwrap();
         assert_eq!(reader.read(), FencingLease::default());
         let lease = FencingLease { epoch: 3, until: Duration::from_secs(77) };
         writer.write(lease);

@@ -216,7 +216,8 @@ impl Pods for LocalPods {
     }
 
     async fn pod(&self, uid: &str) -> Result<PodStatus, RuntimeError> {
-        let (config, uid) = (self.inner.config.clone(), validate_uid(uid)?.to_owned());
+        let config = self.inner.config.clone();
+        let uid = validate_uid(uid)?.to_owned();
         crate::images::blocking(move || status::pod(&config, &uid)).await
     }
 
@@ -323,7 +324,8 @@ impl Pods for LocalPods {
 
     async fn usage(&self) -> Result<MachineUsage, RuntimeError> {
         let read = || async {
-            let (inner, pods) = (self.inner.clone(), self.pods().await?);
+            let inner = self.inner.clone();
+            let pods = self.pods().await?;
             crate::images::blocking(move || {
                 Sample::take(&inner.hierarchies, &inner.config, &pods)
                     .ok_or_else(|| RuntimeError::Transient("failed to read cgroup counters".to_owned()))
@@ -334,7 +336,8 @@ impl Pods for LocalPods {
     }
 
     fn counter_source(&self, scope: CounterScope<'_>) -> Box<dyn CounterSource> {
-        let (hierarchies, config) = (&self.inner.hierarchies, &self.inner.config);
+        let hierarchies = &self.inner.hierarchies;
+        let config = &self.inner.config;
         Box::new(match scope {
             CounterScope::Host => Meter::for_host(hierarchies),
             CounterScope::Pod { uid } => Meter::new(hierarchies, &config.pod_cgroup(uid), None),

@@ -38,7 +38,9 @@ pub(crate) async fn logs(
     name: &str,
     options: LogOptions,
 ) -> Result<BoxStream<'static, Result<Bytes, RuntimeError>>, RuntimeError> {
-    let (worker, uid, name) = (inner.clone(), uid.to_owned(), name.to_owned());
+    let worker = inner.clone();
+    let uid = uid.to_owned();
+    let name = name.to_owned();
     let reader = blocking(move || LogReader::open(&worker, &uid, &name, &options)).await?;
     let (sender, receiver) = mpsc::channel(16);
     task::spawn(async move {

@@ -43,7 +43,8 @@ pub(crate) async fn watch(inner: Arc<Inner>, uid: String) -> Result<(), RuntimeE
 
 /// Starts and monitors the first supervisor of a pod whose resources were just set up. There is nothing to recover.
 pub(crate) async fn watch_new(inner: &Arc<Inner>, uid: String) -> Result<(), RuntimeError> {
-    let (worker, name) = (inner.clone(), uid.clone());
+    let worker = inner.clone();
+    let name = uid.clone();
     let result = blocking(move || sandbox::spawn_supervisor(&worker, &name)).await;
     start_monitor(inner, uid, result.is_ok());
     result
@@ -67,7 +68,8 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
         restart_supervisor(inner, uid, lock).await?;
     } else {
         // If the agent restarted in a new mount namespace, the namespace pins are gone although the namespaces exist.
-        let (worker, uid) = (inner.clone(), uid.to_owned());
+        let worker = inner.clone();
+        let uid = uid.to_owned();
         blocking(move || {
             let paths = worker.config.pod(&uid);
             let record = status::read_record(&paths, &uid)?;
@@ -110,7 +112,8 @@ async fn restart_supervisor(
         task::spawn(reap_strays(running));
     }
     let guard = earlier.and_then(|processes| processes.guard);
-    let (worker, name) = (inner.clone(), uid.to_owned());
+    let worker = inner.clone();
+    let name = uid.to_owned();
     blocking(move || {
         // This closure runs on when its monitor is aborted, so it owns the lock.
         let _lock = lock;

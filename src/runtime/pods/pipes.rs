@@ -25,7 +25,8 @@ impl Pipes {
 
 /// Opens the pipes of the pod's running containers and closes all others.
 pub(crate) async fn sync(inner: &Arc<Inner>, uid: &str) {
-    let (worker, uid) = (inner.clone(), uid.to_owned());
+    let worker = inner.clone();
+    let uid = uid.to_owned();
     // If the state cannot be read, the open pipes stay open until the next call.
     let _ = blocking(move || {
         // Lock before reading the state, so that the newest state is applied last.

@@ -11,7 +11,9 @@ use std::sync::Arc;
 /// Applies the new limits. Changes nothing if memory usage exceeds any new limit.
 pub(crate) async fn resize(inner: &Arc<Inner>, uid: &str, desired: &Resize) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
-    let (worker, uid, desired) = (inner.clone(), uid.to_owned(), desired.clone());
+    let worker = inner.clone();
+    let uid = uid.to_owned();
+    let desired = desired.clone();
     blocking(move || apply(&worker, &uid, &desired)).await
 }
 
@@ -19,7 +21,8 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
     let paths = inner.config.pod(uid);
     let mut pod = status::read_record(&paths, uid)?;
     let context = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
-    let (group, before) = (inner.config.pod_cgroup(uid), pod.spec.size());
+    let group = inner.config.pod_cgroup(uid);
+    let before = pod.spec.size();
     let (running, exited): (Vec<_>, Vec<_>) =
         status::containers(&paths)?.into_iter().partition(StoredContainer::is_running);
     let mut changes = Vec::new();
@@ -54,7 +57,9 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
     }
     set_pod_size(desired.pod).map_err(io_error(&context))?;
     let PodSize { cpu_shares, cpu_quota, memory } = desired.pod;
-    (pod.spec.cpu_shares, pod.spec.cpu_quota, pod.spec.memory) = (cpu_shares, cpu_quota, memory);
+    pod.spec.cpu_shares = cpu_shares;
+    pod.spec.cpu_quota = cpu_quota;
+    pod.spec.memory = memory;
     record::write(&paths.record(), &pod).map_err(io_error(&context))
 }
 

@@ -54,7 +54,8 @@ pub(crate) fn image_volumes(
     if image.volumes.len() > MAX_IMAGE_VOLUMES {
         return Err(io::Error::other(format!("the image declares more than {MAX_IMAGE_VOLUMES} volumes")));
     }
-    let (mut present, mut absent) = (Vec::new(), Vec::new());
+    let mut present = Vec::new();
+    let mut absent = Vec::new();
     for declared in &image.volumes {
         // The source is opened on the host, so it must be free of the image's links.
         let merged::Resolved { path: target, file } = merged::resolve(layers, Path::new(declared))?;

@@ -37,7 +37,9 @@ pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStat
     }
     let is_recorded = paths.record().exists();
     if !is_recorded {
-        let (inner, spec, paths) = (inner.clone(), spec.clone(), paths.clone());
+        let inner = inner.clone();
+        let spec = spec.clone();
+        let paths = paths.clone();
         blocking(move || prepare(&inner, &spec, &paths)).await?;
     }
     if is_recorded || paths.file(PROCESS_FILE).exists() {
@@ -45,7 +47,8 @@ pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStat
     } else {
         monitor::watch_new(inner, spec.uid.clone()).await?;
     }
-    let (config, uid) = (inner.config.clone(), spec.uid.clone());
+    let config = inner.config.clone();
+    let uid = spec.uid.clone();
     blocking(move || status::pod(&config, &uid)).await
 }
 
@@ -186,10 +189,12 @@ pub(crate) fn pin_namespaces(paths: &PodPaths, spec: &PodSpec, pid: i32, pause: 
 
 pub(crate) async fn set_addresses(inner: &Arc<Inner>, uid: &str, addresses: Vec<IpAddr>) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
-    let (paths, uid) = (inner.config.pod(uid), uid.to_owned());
+    let paths = inner.config.pod(uid);
+    let uid = uid.to_owned();
     blocking(move || {
         let mut record = status::read_record(&paths, &uid)?;
-        (record.address, record.second_address) = (addresses.first().copied(), addresses.get(1).copied());
+        record.address = addresses.first().copied();
+        record.second_address = addresses.get(1).copied();
         etc_files::write_all(&paths.directory, &record.spec, &record.addresses())
             .and_then(|()| record::write(&paths.record(), &record))
             .map_err(io_error(format!("pod {uid}")))
@@ -223,7 +228,8 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     };
     mark(false)?;
     kill_processes(inner, uid).await?;
-    let (worker, name) = (inner.clone(), uid.to_owned());
+    let worker = inner.clone();
+    let name = uid.to_owned();
     blocking(move || remove_runtime_files(&worker, &name)).await?;
     mark(true)?;
     inner.notify(uid);
@@ -255,7 +261,8 @@ fn remove_runtime_files(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
 pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeError> {
     let _lock = inner.lock_pod(uid).await;
     kill_processes(inner, uid).await?;
-    let (worker, name) = (inner.clone(), uid.to_owned());
+    let worker = inner.clone();
+    let name = uid.to_owned();
     blocking(move || delete_pod_state(&worker, &name)).await?;
     inner.notify(uid);
     Ok(())
@@ -273,7 +280,8 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
     if !paths.directory.exists() && !paths.pins.exists() {
         return Ok(());
     }
-    let (worker, group) = (inner.clone(), inner.config.pod_cgroup(uid));
+    let worker = inner.clone();
+    let group = inner.config.pod_cgroup(uid);
     blocking(move || cgroup::kill_all(&worker.hierarchies, &group, KILL_TIMEOUT).map_err(io_error("remove pod")))
         .await?;
     if let Some(processes) = status::processes(&paths)? {

@@ -227,14 +227,17 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
     let paths = config.pod(uid);
     let record = read_record(&paths, uid)?;
     let release = read_release(&paths);
-    let (release_started, released) = (release.is_some(), release.is_some_and(|release| release.whole));
+    let release_started = release.is_some();
+    let released = release.is_some_and(|release| release.whole);
     let ready = !release_started && is_supervisor_alive(&paths)?;
     let sandbox: Option<SandboxRecord> = read_intact(&paths.sandbox_record())?;
     let netns = (!record.spec.host_network).then(|| paths.pins.join("net"));
     let containers = containers(&paths)?.iter().map(StoredContainer::status).collect();
     // An unreadable record counts as not admitted.
     let fence = record.spec.fenced.then(|| FenceRecord::read(&paths.directory).unwrap_or_default().status);
-    let (addresses, spec, sandbox_created_at) = (record.addresses(), record.spec, sandbox.map(|sandbox| sandbox.since));
+    let addresses = record.addresses();
+    let spec = record.spec;
+    let sandbox_created_at = sandbox.map(|sandbox| sandbox.since);
     Ok(PodStatus { spec, netns, addresses, fence, ready, sandbox_created_at, released, containers })
 }
 

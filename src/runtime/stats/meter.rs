@@ -272,7 +272,8 @@ mod tests {
             put("memory.stat", &format!("anon {value}\ninactive_file 0\n"));
             put("pids.current", &value.to_string());
             put("io.stat", &format!("8:0 wios={value}\n"));
-            let (rss, activity) = (meter.resources().unwrap().memory.rss, meter.activity());
+            let rss = meter.resources().unwrap().memory.rss;
+            let activity = meter.activity();
             assert_eq!((activity.tasks, activity.disks[0].writes), (Some(rss), value));
             rss
         };

@@ -7,7 +7,8 @@ use crate::stats::{DiskCounters, InterfaceCounters, MemoryCounters, ThrottlingCo
 /// A scrape passes about ten thousand lines through here, most of them unwanted. The loops use slice patterns, because
 /// `str`'s searchers and iterator adapters cost several calls for each line unless they are inlined.
 pub(super) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [Option<u64>; N] {
-    let (mut values, mut missing) = ([None; N], N);
+    let mut values = [None; N];
+    let mut missing = N;
     let mut rest = text.as_bytes();
     while missing > 0 && !rest.is_empty() {
         let line = rest;

@@ -59,7 +59,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn samples_only_on_demand() {
-        let (sampler, reads, start) = (Sampler::default(), AtomicU32::new(0), Instant::now());
+        let sampler = Sampler::default();
+        let reads = AtomicU32::new(0);
+        let start = Instant::now();
         // Simulate one fully busy CPU.
         let read = || async {
             reads.fetch_add(1, Ordering::Relaxed);

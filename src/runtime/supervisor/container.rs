@@ -457,7 +457,8 @@ mod tests {
         let mut container = Container::adopt(pod.path(), "one").unwrap().unwrap();
         container.record_exit(3, None);
 
-        let (hierarchies, moved) = (Hierarchies::detect().unwrap(), pod.path().join("away"));
+        let hierarchies = Hierarchies::detect().unwrap();
+        let moved = pod.path().join("away");
         fs::rename(&directory, &moved).unwrap();
         assert!(container.finish(&hierarchies).is_err());
         fs::rename(&moved, &directory).unwrap();

@@ -289,7 +289,8 @@ mod tests {
     #[test]
     fn oom_score_write_does_not_follow_volume_in_proc() {
         let dir = tempfile::tempdir().unwrap();
-        let (volume, other) = (dir.path().join("self"), dir.path().join("other"));
+        let volume = dir.path().join("self");
+        let other = dir.path().join("other");
         fs::create_dir(&volume).unwrap();
         fs::write(&other, "kept").unwrap();
         sys::mount_tmpfs(&volume, "size=64k").unwrap();

@@ -19,7 +19,8 @@ pub(crate) fn share(host: &File, path: &Path) -> io::Result<()> {
     if sys::is_shared_mount(path)? {
         return Ok(());
     }
-    let (original, directory) = (open_mount_namespace()?, std::env::current_dir()?);
+    let original = open_mount_namespace()?;
+    let directory = std::env::current_dir()?;
     setns(host, CloneFlags::CLONE_NEWNS)?;
     let cloned = sys::clone_tree(path);
     setns(&original, CloneFlags::CLONE_NEWNS)?;

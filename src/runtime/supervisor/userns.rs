@@ -54,7 +54,8 @@ impl UserNamespace {
     pub(crate) fn as_root(&self, work: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
         let work = || {
             self.enter()?;
-            let (uid, gid) = (Uid::from_raw(0), Gid::from_raw(0));
+            let uid = Uid::from_raw(0);
+            let gid = Gid::from_raw(0);
             setresgid(gid, gid, gid)?;
             setresuid(uid, uid, uid)?;
             work().map(|()| 0)

@@ -64,7 +64,8 @@ impl VolumeFence {
 pub(crate) fn open(volume: &FencedVolume) -> io::Result<File> {
     let root = File::options().read(true).custom_flags(libc::O_DIRECTORY).open(&volume.mount_point)?;
     if root.metadata()?.dev() != volume.device_number {
-        let (device, path) = (volume.device.display(), volume.mount_point.display());
+        let device = volume.device.display();
+        let path = volume.mount_point.display();
         return Err(io::Error::other(format!("{device} is not mounted at {path} in the pod's mount namespace")));
     }
     Ok(root)

@@ -47,7 +47,8 @@ struct LeaseRenewer(Arc<AtomicBool>, Option<JoinHandle<()>>);
 
 impl LeaseRenewer {
     fn start(pods: &LocalPods, epoch: u32) -> Self {
-        let (running, pods) = (Arc::new(AtomicBool::new(true)), pods.clone());
+        let running = Arc::new(AtomicBool::new(true));
+        let pods = pods.clone();
         let flag = running.clone();
         pods.set_lease(lease(epoch, SHORT_TTL));
         let renew = move || {

@@ -38,7 +38,8 @@ proptest! {
             node(&format!("n{position}"), change)
         }).collect());
         let mut index = testing::index(&cluster);
-        let (scheduler, mut batch) = (Scheduler::default(), Batch::default());
+        let scheduler = Scheduler::default();
+        let mut batch = Batch::default();
         for (round, kind) in kinds.iter().enumerate() {
             for number in 0..15 {
                 let name = format!("p{round}-{number}");

@@ -248,7 +248,8 @@ impl PluginArgs {
                 };
             }
             super::extension_points::PREEMPTION => {
-                let (args, default): (PreemptionArgs, _) = (parse_args(args)?, CandidateLimits::default());
+                let args: PreemptionArgs = parse_args(args)?;
+                let default = CandidateLimits::default();
                 let number = |name, value: Option<i64>, default: usize, max| {
                     let Some(value) = value else { return Ok(default) };
                     check_range(name, value, 0, max).map(|number| usize::try_from(number).unwrap_or(default))

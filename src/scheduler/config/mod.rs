@@ -47,7 +47,9 @@ pub struct Profile {
 
 impl Default for Profile {
     fn default() -> Self {
-        let (percentage, plugin_settings, arguments) = (None, Vec::new(), PluginArgs::default());
+        let percentage = None;
+        let plugin_settings = Vec::new();
+        let arguments = PluginArgs::default();
         Self { name: DEFAULT_SCHEDULER_NAME.into(), percentage, plugin_settings, preempts: true, arguments }
     }
 }

@@ -43,7 +43,8 @@ impl<'a> Allocator<'a> {
         if min_count.sum::<usize>() > MAX_DEVICES_PER_POD {
             return Err(format!("the pod's claims ask for more than {MAX_DEVICES_PER_POD} devices together"));
         }
-        let (match_cache, budget) = (RefCell::default(), RefCell::new(Budget::for_request()));
+        let match_cache = RefCell::default();
+        let budget = RefCell::new(Budget::for_request());
         Ok(Self { index, claims, requests, match_cache, budget, steps: Cell::new(MAX_STEPS_PER_POD) })
     }
 
@@ -65,7 +66,8 @@ impl<'a> Allocator<'a> {
             candidates.push(request.alternatives.iter().map(candidates_for).collect::<Result<Vec<_>, String>>()?);
         }
         let steps = self.steps.get().clamp(MIN_STEPS_PER_NODE, MAX_STEPS_PER_NODE);
-        let (claims, requests) = (&self.claims.unallocated[..], &self.requests[..]);
+        let claims = &self.claims.unallocated[..];
+        let requests = &self.requests[..];
         let mut search = Search { claims, requests, candidates: &candidates, picks: Vec::new(), steps };
         let found = search.run();
         self.index.devices.spent.fetch_add((steps - search.steps) as u64, Ordering::Relaxed);
@@ -100,7 +102,8 @@ impl<'a> Allocator<'a> {
     ) -> Result<Option<Candidates<'a>>, String> {
         let claim = &self.claims.unallocated[request.claim];
         if let (None, Some((pool, problem))) = (alternative.count, problem) {
-            let (claim, name) = (claim.display_name(), &alternative.name);
+            let claim = claim.display_name();
+            let name = &alternative.name;
             return Err(format!(
                 "{claim}, request {name}: asks for all devices, but resource pool {pool} is currently {problem}"
             ));

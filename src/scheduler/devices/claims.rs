@@ -43,7 +43,8 @@ impl Claims {
     /// # Errors
     /// Why the pod is currently unschedulable on every node.
     pub fn for_pod(view: &View, pod: &PodInfo) -> Result<Self, String> {
-        let (namespace, pod_name) = (pod.key.namespace(), format!("{}/{}", pod.key.namespace(), pod.key.name()));
+        let namespace = pod.key.namespace();
+        let pod_name = format!("{}/{}", pod.key.namespace(), pod.key.name());
         let mut claims = Self::default();
         for source in pod.device_claims() {
             let name = source.claim().ok_or_else(|| format!("pod {pod_name:?}: ResourceClaim not created yet"))?;

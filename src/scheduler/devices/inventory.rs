@@ -72,7 +72,8 @@ impl Inventory {
             let known = self.slices.keys().chain(self.allocated.keys()).chain(self.in_flight.keys()).cloned();
             known.chain(objects::keys(view, &DEVICE_CLAIMS)).chain(objects::keys(view, &DEVICE_SLICES)).collect()
         });
-        let (mut touched, mut devices_changed) = (HashSet::new(), false);
+        let mut touched = HashSet::new();
+        let mut devices_changed = false;
         for key in changed {
             let object = view.get(&key).map(|object| &**object);
             panic_guard::catch("default-scheduler", &key, || {
@@ -109,7 +110,8 @@ impl Inventory {
             touched.push(id);
         }
         if let Some(slice) = object.and_then(objects::decode::<ResourceSlice>) {
-            let (id, node) = (format!("{}/{}", slice.spec.driver, slice.spec.pool.name), slice.spec.node_name.clone());
+            let id = format!("{}/{}", slice.spec.driver, slice.spec.pool.name);
+            let node = slice.spec.node_name.clone();
             self.pools.entry(id.clone()).or_default().slices.insert(key.name().to_owned(), slice);
             self.by_node.entry(node.clone()).or_default().insert(key.clone());
             self.slices.insert(key.clone(), (id.clone(), node));

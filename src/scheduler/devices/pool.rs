@@ -51,7 +51,8 @@ impl PoolDevice {
     }
 
     pub fn scope(&self) -> NodeScope<'_> {
-        let (slice, device) = (self.slice(), self.device());
+        let slice = self.slice();
+        let device = self.device();
         let own = || NodeScope::new(&device.node_name, &device.node_selector);
         NodeScope::new(&slice.node_name, &slice.node_selector).or_else(own).unwrap_or(NodeScope::All)
     }
@@ -84,7 +85,8 @@ impl Pool {
 
     /// Recomputes `devices` and `problem` from the slices.
     pub fn refresh(&mut self) {
-        let (mut found, mut count) = (Vec::new(), 0_i64);
+        let mut found = Vec::new();
+        let mut count = 0_i64;
         for slice in self.newest() {
             count += 1;
             for (position, device) in slice.spec.devices.iter().flatten().enumerate() {

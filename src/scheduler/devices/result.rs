@@ -58,7 +58,8 @@ fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationC
         if config.requests.as_ref().is_none_or(Vec::is_empty)
             || served.iter().any(|alternative| alternative.is_targeted_by(&config.requests))
         {
-            let (requests, opaque) = (config.requests.clone(), config.opaque.clone());
+            let requests = config.requests.clone();
+            let opaque = config.opaque.clone();
             all.push(DeviceAllocationConfiguration { source: "FromClaim".to_owned(), requests, opaque });
         }
     }
@@ -67,14 +68,16 @@ fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationC
 
 /// Selects the nodes that can access all the devices; `None` means every node.
 fn node_selector(assignments: &Assignments<'_>, node: &str) -> Option<NodeSelector> {
-    let (mut labels, mut fields) = (Vec::new(), Vec::new());
+    let mut labels = Vec::new();
+    let mut fields = Vec::new();
     for (_, device) in assignments {
         let scope = if device.device().binds_to_node == Some(true) { NodeScope::Node(node) } else { device.scope() };
         match scope {
             NodeScope::Node(name) => {
-                let (key, operator) = ("metadata.name".to_owned(), "In".to_owned());
-                (labels, fields) =
-                    (Vec::new(), vec![NodeSelectorRequirement { key, operator, values: Some(vec![name.to_owned()]) }]);
+                let key = "metadata.name".to_owned();
+                let operator = "In".to_owned();
+                labels = Vec::new();
+                fields = vec![NodeSelectorRequirement { key, operator, values: Some(vec![name.to_owned()]) }];
                 break;
             }
             // The API allows only one term per slice or device.

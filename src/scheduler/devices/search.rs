@@ -51,7 +51,8 @@ impl<'s, 'a> Search<'s, 'a> {
     /// Checks the total device count first: too few devices is the most common failure, and the slowest to find by
     /// search.
     fn has_enough(&self) -> bool {
-        let (mut needed, mut available) = (0, HashSet::new());
+        let mut needed = 0;
+        let mut available = HashSet::new();
         for (request, candidates) in self.requests.iter().zip(self.candidates) {
             let Some(min_count) = candidates.iter().flatten().map(|candidate| candidate.count).min() else {
                 return false;
@@ -148,7 +149,8 @@ fn constraint_holds<'o>(
 
 /// The attribute with this qualified name, if it is a scalar.
 fn attribute<'o>(device: &'o PoolDevice, name: &str) -> Option<&'o DeviceAttribute> {
-    let (all, driver) = (device.device().attributes.as_ref()?, &device.slice().driver);
+    let all = device.device().attributes.as_ref()?;
+    let driver = &device.slice().driver;
     let (domain, short) = split_qualified_name(name, driver);
     let found = all.get(name).or_else(|| all.get(short).filter(|_| domain == driver))?;
     (found.bool.is_some() || found.int.is_some() || found.string.is_some() || found.version.is_some()).then_some(found)

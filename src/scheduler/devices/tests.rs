@@ -343,7 +343,8 @@ fn failed_claim_write_holds_no_device_and_is_reported() {
 fn expensive_selectors_do_not_delay_other_pods() {
     let mut fixture = Fixture::new(vec![slice("n1", devices(&[0; 32]))]);
     // Long strings have a high CEL cost but evaluate quickly.
-    let (text, many) = ("a".repeat(5000), format!("[{}]", ["0"; 20].join(",")));
+    let text = "a".repeat(5000);
+    let many = format!("[{}]", ["0"; 20].join(","));
     let costly = cel(&format!("cel.bind(t, '{text}', {many}.exists(a, {many}.exists(b, (t + t).size() == 0)))"));
     ["a", "b", "c"]
         .iter()

@@ -79,9 +79,11 @@ impl SchedulerDriver {
     pub fn new(config: &Configuration, extender_results: Arc<ExtenderResults>) -> Self {
         let profiles =
             config.profiles.iter().map(|profile| (profile.name.clone(), Scheduler::from_profile(profile))).collect();
-        let (fallback, queue_config) = (Scheduler::default(), QueueConfig::from_config(config));
+        let fallback = Scheduler::default();
+        let queue_config = QueueConfig::from_config(config);
         let schedulers = Schedulers { profiles, fallback, extenders: config.extenders.clone(), queue_config };
-        let (state, has_taken_over) = (Mutex::new(State::new(&schedulers.queue_config)), AtomicBool::new(false));
+        let state = Mutex::new(State::new(&schedulers.queue_config));
+        let has_taken_over = AtomicBool::new(false);
         Self {
             schedulers,
             extender_results,
@@ -209,8 +211,10 @@ impl Controller for SchedulerDriver {
         }
         let (ready, busy) = queue.ready(now.mono, MAX_PODS_PER_PLAN);
         let state = State { index, queue, deferred_events };
-        let (plan, rejected) = (Plan::none(), Vec::new());
-        let (schedulers, extender_results) = (&self.schedulers, &*self.extender_results);
+        let plan = Plan::none();
+        let rejected = Vec::new();
+        let schedulers = &self.schedulers;
+        let extender_results = &*self.extender_results;
         let mut planner = Planner {
             schedulers,
             extender_results,
@@ -227,7 +231,8 @@ impl Controller for SchedulerDriver {
         };
         planner.emit_deferred_events();
         for key in ready {
-            let (start, attempt) = (Instant::now(), planner.state.queue.begin_attempt(&key, now.mono));
+            let start = Instant::now();
+            let attempt = planner.state.queue.begin_attempt(&key, now.mono);
             if panic_guard::catch(self.name(), &key, || planner.schedule_one(&key)).is_none() {
                 // Back this pod off and continue with the others.
                 planner.state.queue.record_attempt(&key, now.mono, None);

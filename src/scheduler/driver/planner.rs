@@ -79,11 +79,15 @@ impl Planner<'_> {
     }
 
     fn try_schedule(&mut self, key: &Key) {
-        let (index, queue, now) = (&mut self.state.index, &mut self.state.queue, self.now);
+        let index = &mut self.state.index;
+        let queue = &mut self.state.queue;
+        let now = self.now;
         let Some(queued) = queue.get(key) else {
             return;
         };
-        let (object, mut info, gated) = (queued.object.clone(), queued.info.clone(), queued.gated);
+        let object = queued.object.clone();
+        let mut info = queued.info.clone();
+        let gated = queued.gated;
         // Most pods are bound without being decoded.
         let decode = || objects::decode::<Pod>(&object);
         if gated {
@@ -92,7 +96,8 @@ impl Planner<'_> {
             self.plan.chain(update.into_iter().collect());
             return queue.gate(key);
         }
-        let (schedulers, extender_results) = (self.schedulers, self.extender_results);
+        let schedulers = self.schedulers;
+        let extender_results = self.extender_results;
         let scheduler = schedulers.for_pod(&info);
         let has_devices = !info.device_claims().is_empty() && scheduler.has_filter(devices::PLUGIN_NAME);
         if has_devices && index.devices.has_pending_write(&info) {
@@ -130,11 +135,12 @@ impl Planner<'_> {
         let extenders_with = |verb: fn(&Extender) -> bool| {
             pod.as_ref().map(|pod| schedulers.interested_extenders(pod, verb)).unwrap_or_default()
         };
-        let (node_extenders, preempting) =
-            (extenders_with(Extender::checks_nodes), extenders_with(|extender| !extender.preempt_verb.is_empty()));
+        let node_extenders = extenders_with(Extender::checks_nodes);
+        let preempting = extenders_with(|extender| !extender.preempt_verb.is_empty());
         let response = extender_results.take(key, &object.meta.uid);
         if let Some(ExtenderResponse::Failed(reason)) = response {
-            let (plugins, preemption) = (PluginMask::ALL, Preemption::NotEligible(String::new()));
+            let plugins = PluginMask::ALL;
+            let preemption = Preemption::NotEligible(String::new());
             return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
         }
         let extender_input = ExtenderInput {
@@ -166,16 +172,16 @@ impl Planner<'_> {
                         if queue.has_waited(key) {
                             let reason =
                                 "failed to add the finalizer to the pod's ResourceClaims: see the leader's log";
-                            let (plugins, preemption) =
-                                (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
+                            let plugins = scheduler.plugin_mask(devices::PLUGIN_NAME);
+                            let preemption = Preemption::NotEligible(String::new());
                             return self.mark_unschedulable(&object, &info, (reason.to_owned(), plugins, preemption));
                         }
                         index.assume(&info, &node, true);
                         return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
                     }
                     Err(reason) => {
-                        let (plugins, preemption) =
-                            (scheduler.plugin_mask(devices::PLUGIN_NAME), Preemption::NotEligible(String::new()));
+                        let plugins = scheduler.plugin_mask(devices::PLUGIN_NAME);
+                        let preemption = Preemption::NotEligible(String::new());
                         return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
                     }
                 };

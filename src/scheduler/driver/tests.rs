@@ -320,7 +320,8 @@ fn selects_node_for_claim_and_binds_pod_once_the_claim_is_bound() {
 
 #[test]
 fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
-    let (mut cluster, driver) = (storage_cluster(), SchedulerDriver::default());
+    let mut cluster = storage_cluster();
+    let driver = SchedulerDriver::default();
     cluster.put(volume_on("v", "n1", "local"));
     let mut existing = claim("db-data", "local");
     set(&mut existing, "spec.volumeName", "v");
@@ -596,7 +597,8 @@ proptest! {
                     schedule(&mut cluster, &driver)?;
                     let mut held = std::collections::BTreeSet::new();
                     for pod in cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)) {
-                        let (node, app) = (pod.text("spec.nodeName").to_owned(), pod.text("metadata.labels.app").to_owned());
+                        let node = pod.text("spec.nodeName").to_owned();
+                        let app = pod.text("metadata.labels.app").to_owned();
                         prop_assert!(node.is_empty() || held.insert((node, app)), "two pods of one app share a node: {pod}");
                     }
                     // Finish terminating pods.

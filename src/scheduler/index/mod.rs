@@ -123,7 +123,8 @@ impl Index {
     fn apply_changes(&mut self, view: &View, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         let after = self.revision;
         let behind = !self.synced || view.revision() < after;
-        (self.revision, self.synced) = (view.revision(), true);
+        self.revision = view.revision();
+        self.synced = true;
         let followed = [&objects::NODES, &objects::SERVICES, &objects::PODS].map(|all| view.changes_after(all, after));
         let [Ok(nodes), Ok(services), Ok(pods)] = followed else {
             return self.rebuild(view, queue, events);
@@ -166,7 +167,8 @@ impl Index {
 
     fn rebuild(&mut self, view: &View, queue: &mut SchedulingQueue, events: &mut ClusterEvents) {
         // Keep the inventory: it tracks in-flight writes that no view shows, and syncs itself.
-        let (devices, parser) = (std::mem::take(&mut self.devices), std::mem::take(&mut self.parser));
+        let devices = std::mem::take(&mut self.devices);
+        let parser = std::mem::take(&mut self.parser);
         *self = Self { view: view.clone(), devices, parser, revision: self.revision, synced: true, ..Self::default() };
         queue.remove_missing(|key| view.get(key).is_some());
         let mut discarded = ClusterEvents::default();

@@ -87,7 +87,8 @@ pub struct PodCount {
 impl PodCount {
     fn new(query: &PodCountQuery<'_>, topology: Arc<Topology>, pods: &Pods, view: &View) -> Self {
         let PodCountQuery { terms, key, for_spreading, nodes } = *query;
-        let (terms, nodes) = (terms.to_vec(), nodes.cloned());
+        let terms = terms.to_vec();
+        let nodes = nodes.cloned();
         let mut entry =
             Self { counts: DomainCounts::empty(topology), terms, key: key.to_owned(), for_spreading, nodes };
         let first = query.terms.first().filter(|_| !entry.selects_nothing());

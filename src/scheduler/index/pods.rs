@@ -161,7 +161,8 @@ impl Pods {
             let found: Vec<&FxHashSet<PodId>> = buckets.filter_map(|bucket| self.buckets.get(&bucket)).collect();
             let size = found.iter().map(|pods| pods.len()).sum();
             if size < count {
-                (count, fewest) = (size, found);
+                count = size;
+                fewest = found;
             }
         }
         let selected = move |pod: &&PlacedPod| {

@@ -68,7 +68,8 @@ fn outcome(decision: Decision) -> String {
 #[test]
 fn node_changes_do_not_rebuild_the_search_order() {
     let mut cluster = testing::cluster(Vec::new());
-    let (mut index, mut queue) = (Index::default(), SchedulingQueue::default());
+    let mut index = Index::default();
+    let mut queue = SchedulingQueue::default();
     for (name, zone) in [("e", "z1"), ("d", "z2"), ("c", "z1"), ("b", "z3"), ("a", "z1"), ("b", "z2")] {
         cluster.put(in_zone(name, zone));
         index.sync(&cluster.view(), &mut queue);
@@ -111,7 +112,8 @@ proptest! {
         for kind in 0..8 {
             cluster.put(constrained_pod(&format!("asks-{kind}"), kind % 3, kind));
         }
-        let (mut index, mut queue) = (Index::default(), SchedulingQueue::default());
+        let mut index = Index::default();
+        let mut queue = SchedulingQueue::default();
         for op in ops {
             let pod_key = |pod: u8| Key::new(&objects::PODS, "x", &format!("p{pod}"));
             let node_key = |node: u8| Key::new(&objects::NODES, "", &format!("n{node}"));

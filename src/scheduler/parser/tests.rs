@@ -63,7 +63,8 @@ proptest! {
     /// The pods share a base and differ in one variation, so that an incomplete cache key would confuse them.
     #[test]
     fn partial_parse_equals_full_decode(base in prop::sample::subsequence(variations(), 0..16)) {
-        let (mut cluster, mut parser) = (Cluster::default(), PodParser::default());
+        let mut cluster = Cluster::default();
+        let mut parser = PodParser::default();
         for (number, variation) in variations().iter().enumerate() {
             let json = base.iter().chain([variation]).fold(pod(&format!("p{number}"), json!({})), merged);
             let is_bound = json["spec"]["nodeName"].is_string();
@@ -78,7 +79,8 @@ proptest! {
 
 #[test]
 fn siblings_share_one_decoded_template() {
-    let (mut cluster, mut parser) = (Cluster::default(), PodParser::default());
+    let mut cluster = Cluster::default();
+    let mut parser = PodParser::default();
     let sibling = |number: usize| {
         let volumes = json!([{"name": format!("kube-api-access-{number}"), "projected": {}}]);
         let status = json!({"podIP": format!("10.0.0.{number}"), "conditions": [{"type": "Ready", "status": "True"}]});
@@ -94,7 +96,8 @@ fn siblings_share_one_decoded_template() {
 
 #[test]
 fn unused_templates_are_evicted_and_used_ones_stay_shared() {
-    let (mut cluster, mut parser) = (Cluster::default(), PodParser::default());
+    let mut cluster = Cluster::default();
+    let mut parser = PodParser::default();
     let mut with_priority = |priority: usize| cluster.put(pod("p", json!({"spec": {"priority": priority}})));
     let in_use: Vec<PodInfo> = (0..200).map(|priority| parse(&mut parser, &with_priority(priority))).collect();
     for priority in 200..1500 {

@@ -64,8 +64,8 @@ impl Balance<'_> {
     /// How evenly the node's resources are used, with or without the pod.
     fn evenness(&self, node: &NodeInfo, with_pod: bool) -> i64 {
         let fraction = |(resource, requested): &(&ResourceName, i128)| {
-            let (allocatable, used) =
-                (node.allocatable.get_by(resource), node.used.get_by(resource) + if with_pod { *requested } else { 0 });
+            let allocatable = node.allocatable.get_by(resource);
+            let used = node.used.get_by(resource) + if with_pod { *requested } else { 0 };
             // Extended resources count only for pods that request them.
             let counts = allocatable > 0 && (*requested > 0 || !matches!(resource, ResourceName::Other(_)));
             counts.then(|| (float(used) / float(allocatable)).clamp(0.0, 1.0))

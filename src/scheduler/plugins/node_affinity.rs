@@ -95,7 +95,8 @@ impl<'a> NodeEvaluator<'a> for AffinityState<'a> {
     }
 
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
-        let (own, added) = (preferred(self.placement.affinity.as_ref()), preferred(self.added));
+        let own = preferred(self.placement.affinity.as_ref());
+        let added = preferred(self.added);
         let terms: Vec<&PreferredSchedulingTerm> = own.iter().chain(added).collect();
         if terms.is_empty() {
             return None;

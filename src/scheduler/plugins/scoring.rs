@@ -51,7 +51,8 @@ impl Scoring {
     /// The weighted mean of the resource scores. Each item is (weight, used, allocatable).
     pub fn node_score(&self, amounts: impl Iterator<Item = (i64, i128, i128)>) -> i64 {
         let ratio = matches!(self.strategy, Strategy::RequestedToCapacityRatio(_));
-        let (mut sum, mut weights) = (0_i64, 0_i64);
+        let mut sum = 0_i64;
+        let mut weights = 0_i64;
         for (weight, used, allocatable) in amounts.filter(|(.., allocatable)| *allocatable > 0) {
             let score = self.resource_score(used, allocatable);
             // As upstream, `RequestedToCapacityRatio` ignores resources that score zero.

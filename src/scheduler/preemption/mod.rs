@@ -36,7 +36,8 @@ pub fn find_candidate<'a>(
     min_candidates: usize,
     extenders: ExtenderInput<'_>,
 ) -> Result<Preemption, Vec<NodeVictims>> {
-    let (pod, index) = (state.pod, state.index);
+    let pod = state.pod;
+    let index = state.index;
     if pod.placement.as_ref().is_some_and(|placement| placement.never_preempts) {
         return Ok(Preemption::NotEligible("not eligible due to preemptionPolicy=Never.".to_owned()));
     }

@@ -73,7 +73,8 @@ pub fn select_victims<'a>(
     node: &'a NodeInfo,
     budgets: &Budgets,
 ) -> Result<Candidate<'a>, Rejection> {
-    let (pod, index) = (state.pod, state.index);
+    let pod = state.pod;
+    let index = state.index;
     let lower = || index.pods.on_node(node).filter(|other| other.info.priority < pod.priority);
     if lower().next().is_none() {
         return Err(Rejection::resolvable(NO_VICTIMS));
@@ -102,7 +103,8 @@ pub fn select_victims<'a>(
         let violated = budgets.violated(&reprievable.iter().map(|(other, _)| *other).collect::<Vec<_>>());
         let (protected, unprotected): (Vec<_>, Vec<_>) =
             reprievable.into_iter().zip(violated).partition(|(_, violates)| *violates);
-        let (mut victims, mut violations) = (Vec::new(), 0);
+        let mut victims = Vec::new();
+        let mut violations = 0;
         for ((other, start_time), violates) in protected.into_iter().chain(unprotected) {
             rest.add_pod(other);
             state.adjust(other, node, 1);

@@ -91,7 +91,8 @@ impl Default for SchedulingQueue {
 
 impl SchedulingQueue {
     pub fn new(config: QueueConfig) -> Self {
-        let (ready, unschedulable) = (ReadyPods::default(), UnschedulablePods::default());
+        let ready = ReadyPods::default();
+        let unschedulable = UnschedulablePods::default();
         Self { config, pods: HashMap::new(), ready, timed: BTreeSet::new(), unschedulable }
     }
 
@@ -215,7 +216,9 @@ impl SchedulingQueue {
     }
 
     pub fn lengths(&self) -> QueueLengths {
-        let (active, timed, unschedulable) = (self.ready.len(), self.timed.len(), self.unschedulable.len());
+        let active = self.ready.len();
+        let timed = self.timed.len();
+        let unschedulable = self.unschedulable.len();
         let gated = self.pods.len().saturating_sub(active + timed);
         QueueLengths { active, backoff: timed.saturating_sub(unschedulable), unschedulable, gated }
     }

@@ -79,7 +79,9 @@ impl Scheduler {
             let default = PluginSettings { filters: true, weight: plugin.weight() };
             ProfilePlugin { settings: profile.plugin_settings.get(position).copied().unwrap_or(default), plugin }
         };
-        let (percentage, preempts, candidates) = (profile.percentage, profile.preempts, profile.arguments.candidates);
+        let percentage = profile.percentage;
+        let preempts = profile.preempts;
+        let candidates = profile.arguments.candidates;
         Self {
             plugins: plugins::all(&profile.arguments).into_iter().enumerate().map(entry).collect(),
             percentage,
@@ -169,7 +171,9 @@ impl Scheduler {
         if !feasible.is_empty() {
             return self.select_node(&state, &feasible, extenders);
         }
-        let (mut reasons, mut plugins, mut resolvable) = (Reasons::default(), PluginMask::default(), Vec::new());
+        let mut reasons = Reasons::default();
+        let mut plugins = PluginMask::default();
+        let mut resolvable = Vec::new();
         for node in nodes() {
             let rejected =
                 state.filter(node, node).map(|(plugin, rejection)| (PluginMask::default().with(plugin), rejection));

@@ -38,7 +38,8 @@ fn text(view: &View, key: &Key) -> Option<String> {
 #[test]
 fn each_change_gets_the_next_revision() {
     let mut state = State::default();
-    let (a, b) = (key("pods", "a"), key("pods", "b"));
+    let a = key("pods", "a");
+    let b = key("pods", "b");
     let applied = state.apply(1, &txn(vec![put(&a, "1"), put(&b, "2"), delete(&key("pods", "none")), delete(&a)]));
     assert_eq!(applied.outcome, Some(Outcome::Committed(vec![1, 2, 0, 3])));
     assert_eq!(applied.changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [1, 2, 3]);
@@ -54,7 +55,8 @@ fn each_change_gets_the_next_revision() {
 
 #[test]
 fn object_bytes_tracks_creates_updates_deletes_and_loading() {
-    let (a, b) = (key("pods", "a"), key("secrets", "b"));
+    let a = key("pods", "a");
+    let b = key("secrets", "b");
     let mut state = State::default();
     state.apply(1, &txn(vec![put(&a, "first"), put(&b, "x")]));
     assert_eq!(state.view().object_bytes(), body("first").footprint() + body("x").footprint());
@@ -72,7 +74,8 @@ fn object_bytes_tracks_creates_updates_deletes_and_loading() {
 #[test]
 fn compaction_is_no_change_but_a_restored_floor_may_hide_one() {
     let mut state = State::default();
-    let (pod, custom) = (key("pods", "a"), key("example.com/slas", "a"));
+    let pod = key("pods", "a");
+    let custom = key("example.com/slas", "a");
     state.apply(1, &txn(vec![put(&custom, "1"), delete(&custom), put(&pod, "3")]));
     state.apply(1, &txn(vec![Op::Compact { resource: custom.resource.clone(), floor: u64::MAX }]));
     let changed = |view: View| [1, 2, 3].map(|after| view.table(&custom.resource).unwrap().has_changed_after(after));
@@ -84,7 +87,8 @@ fn compaction_is_no_change_but_a_restored_floor_may_hide_one() {
 #[test]
 fn empty_table_is_retired_and_keeps_its_floor() {
     let mut state = State::default();
-    let (pod, custom) = (key("pods", "a"), key("example.com/slas", "a"));
+    let pod = key("pods", "a");
+    let custom = key("example.com/slas", "a");
     state.apply(1, &txn(vec![put(&pod, "1"), put(&custom, "2"), delete(&custom)]));
     let all = |resource: &Resource| Op::Compact { resource: resource.clone(), floor: u64::MAX };
     state.apply(1, &txn(vec![all(&pod.resource), all(&custom.resource)]));
@@ -234,7 +238,8 @@ fn an_epoch_moves_the_revision_and_every_floor() {
     }
     assert!(state.view().changes_after(&Resource::from("pods"), u64::MAX).unwrap().next().is_none());
     // The floor also applies to resources that have no table.
-    let (view, nodes) = (state.view(), Resource::from("nodes"));
+    let view = state.view();
+    let nodes = Resource::from("nodes");
     assert!(view.changes_after(&nodes, 999).is_err() && view.table_at(&nodes, 999).is_err());
     assert!(view.changes_after(&nodes, 1000).is_ok() && view.table_at(&nodes, 1000).is_ok());
     // A new epoch takes the given number, unless that is not higher than the current one.
@@ -376,7 +381,8 @@ proptest! {
 
     #[test]
     fn apply_is_deterministic(steps in proptest::collection::vec(step(), 1..60)) {
-        let (mut one, mut two) = (State::default(), State::default());
+        let mut one = State::default();
+        let mut two = State::default();
         for (term, step) in steps.iter().enumerate() {
             let txn = step.txn(&one);
             prop_assert_eq!(one.apply(term as u64, &txn), two.apply(term as u64, &txn));

@@ -63,8 +63,11 @@ fn node_name(n: usize) -> String {
 
 /// A running pod of about 4 KB. Random text stands for the parts that its siblings have in common.
 fn pod(n: usize) -> (Meta, Value) {
-    let (uid, owner, node) = (random(n, 36), random((n / REPLICAS, "owner"), 36), node_name(n));
-    let (ip, host_ip) = (format!("10.{}.{}.7", n % 200, n % 251), format!("192.168.{}.{}", n % 20, n % 241));
+    let uid = random(n, 36);
+    let owner = random((n / REPLICAS, "owner"), 36);
+    let node = node_name(n);
+    let ip = format!("10.{}.{}.7", n % 200, n % 251);
+    let host_ip = format!("192.168.{}.{}", n % 20, n % 241);
     let volume = format!("kube-api-access-{}", random((n, "volume"), 5));
     let conditions = ["PodScheduled", "PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"]
         .map(|kind| json!({ "type": kind, "status": "True", "lastProbeTime": null, "lastTransitionTime": time(n) }));
@@ -107,7 +110,10 @@ fn pod(n: usize) -> (Meta, Value) {
 
 /// One of the five Events of a pod that starts.
 fn event(n: usize, kind: usize) -> (Meta, Value) {
-    let (pod, pod_uid, node, uid) = (pod_name(n), random(n, 36), node_name(n), random((n, kind), 36));
+    let pod = pod_name(n);
+    let pod_uid = random(n, 36);
+    let node = node_name(n);
+    let uid = random((n, kind), 36);
     let (reason, source, host, message) = match kind {
         0 => ("SuccessfulCreate", "replicaset-controller", "", format!("Created pod: {pod}")),
         1 => ("Scheduled", "default-scheduler", "", format!("Successfully assigned {NAMESPACE}/{pod} to {node}")),
@@ -147,7 +153,8 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
 fn bytes_per_object(resource: &str, count: usize, make: impl Fn(usize) -> (Meta, Value)) -> isize {
     let object = |n: usize| {
         let (meta, value) = make(n);
-        let (json, marker) = (value.to_string(), r#""resourceVersion":""#);
+        let json = value.to_string();
+        let marker = r#""resourceVersion":""#;
         let at = json.find(marker).unwrap() + marker.len();
         let key = Key::new(&Resource::from(resource), NAMESPACE, value["metadata"]["name"].as_str().unwrap());
         let record = postcard::to_stdvec(&(key, meta, Body::spliced(json, at).unwrap())).unwrap();

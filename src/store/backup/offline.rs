@@ -38,7 +38,9 @@ impl Offline {
     ) -> Result<(Self, Loaded), StoreError> {
         let Environment { runner, transport, tree, engines, segment_bytes } = environment;
         let runner = Arc::new(runner);
-        let (settings, threads, root) = (config.clone(), runner.clone(), tree.clone());
+        let settings = config.clone();
+        let threads = runner.clone();
+        let root = tree.clone();
         let opened =
             rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new()))
                 .await;

@@ -238,7 +238,8 @@ impl Recovery {
         let lost_voters = self.plan.lost_voters.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
         let records = voter_record_ops(lost_voters)
             .map_err(|error| StoreError::Storage(format!("failed to build the member records: {error}")))?;
-        let (revision, epoch) = (self.plan.next_revision, self.plan.next_epoch);
+        let revision = self.plan.next_revision;
+        let epoch = self.plan.next_epoch;
         let epoch_entry = self.machine.begin_epoch(revision, epoch, records, membership);
         let mut entries = std::mem::take(&mut self.entries);
         entries.push(epoch_entry);

@@ -33,7 +33,9 @@ impl StateDb {
     /// Re-encrypts one batch of outdated records, starting at revision `from`. Returns the revision to continue at, if
     /// there are more.
     pub(crate) fn reencrypt(&mut self, encryptor: &Encryptor, from: u64) -> io::Result<Option<u64>> {
-        let (mut rewritten, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut rewritten = Vec::new();
+        let mut bytes = 0;
+        let mut next = None;
         self.engine.scan(&[record::CHANGE], &record::change_key(from), &mut |key, value| {
             let [revision] =
                 record::parse_key(record::CHANGE, key).ok_or_else(|| io::Error::other("invalid change key"))?;

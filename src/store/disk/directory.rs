@@ -121,7 +121,8 @@ impl DataDir {
     /// A copy (hard links) of a snapshot's files.
     fn copy_of(&self, snapshot: &SnapshotDir) -> io::Result<SnapshotDir> {
         let fresh = self.new_snapshot();
-        let (from, to) = (snapshot.open()?, fresh.open()?);
+        let from = snapshot.open()?;
+        let to = fresh.open()?;
         for (name, size) in snapshot.files()? {
             // SST files are immutable; everything else in a checkpoint (MANIFEST, CURRENT, OPTIONS) may change.
             if name.ends_with(".sst") {
@@ -149,7 +150,8 @@ impl DataDir {
 }
 
 fn copy_file(from: &dyn Files, to: &dyn Files, name: &str, size: u64) -> io::Result<()> {
-    let (source, copy) = (from.open(name)?, to.create(name)?);
+    let source = from.open(name)?;
+    let copy = to.create(name)?;
     let mut offset = 0;
     while offset < size {
         let mut chunk = vec![0; COPY_CHUNK_BYTES.min(usize::try_from(size - offset).unwrap_or(COPY_CHUNK_BYTES))];

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn records_are_reencrypted_until_up_to_date() {
-        let (encryptor, none) = (Encryptor::for_test(&["secrets"]), Encryptor::disabled());
+        let encryptor = Encryptor::for_test(&["secrets"]);
+        let none = Encryptor::disabled();
         let plain = record("secrets", "hidden");
         assert_eq!(reencrypt_record(&encryptor, 7, &record("configmaps", "seen")).unwrap(), None);
         let encrypted = reencrypt_record(&encryptor, 7, &plain).unwrap().unwrap();

@@ -172,7 +172,8 @@ mod tests {
         let mut state = State::default();
         let mut pending = Pending::new(&state, &Encryptor::disabled());
         let mut add = |pending: &mut Pending, range: std::ops::Range<u64>| {
-            let (mut changes, mut dropped) = (0, 0);
+            let mut changes = 0;
+            let mut dropped = 0;
             for n in range {
                 let txn = txn(n);
                 let applied = state.apply(1, &txn);

@@ -132,7 +132,8 @@ impl Engine for Database {
     }
 
     fn maintenance(&self) -> Maintenance {
-        let (weak, root) = (Arc::downgrade(&self.db), self.root.clone());
+        let weak = Arc::downgrade(&self.db);
+        let root = self.root.clone();
         let open = move || weak.upgrade().ok_or_else(|| io::Error::other("the state database is closed"));
         let copied = open.clone();
         let copy = move |name: &str| {

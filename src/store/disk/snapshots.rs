@@ -24,7 +24,8 @@ impl fmt::Debug for RemoveOnDrop {
 
 impl Drop for RemoveOnDrop {
     fn drop(&mut self) {
-        let (tree, name) = (self.tree.clone(), std::mem::take(&mut self.name));
+        let tree = self.tree.clone();
+        let name = std::mem::take(&mut self.name);
         // Do not block the Raft thread. If the runtime shuts down first, the next start removes the directory.
         match tokio::runtime::Handle::try_current() {
             Ok(_) => drop(rt::spawn(rt::blocking(move || remove(&*tree, &name)))),

@@ -106,7 +106,8 @@ impl Encryptor {
                 Some(key) => Err(missing_key(&metadata, *key, "this member is configured with no keys")),
             };
         };
-        let (name, filter) = (key_store.name(), ResourceFilter::new(resources.clone()));
+        let name = key_store.name();
+        let filter = ResourceFilter::new(resources.clone());
         let disable = |reason: String| {
             tracing::warn!(reason, "encryption at rest is disabled on this master");
             Ok(Arc::new(Self::from_parts(None, reason, filter.clone(), Keyring::default(), MetadataFile::in_memory())))
@@ -306,7 +307,8 @@ impl Encryptor {
             return Err(io::Error::other("earlier keys are still in use: wait until re-encryption has finished"));
         }
         let key = Key::generate()?;
-        let (id, keyring) = (key.id, keyring.with_primary(key));
+        let id = key.id;
+        let keyring = keyring.with_primary(key);
         key_store.write(&keyring.to_text()).map_err(|error| {
             let text = format!(
                 "{error}. If {} is managed externally, add a new key (`head -c 32 /dev/urandom | base64`) before the others and restart this master",

@@ -142,9 +142,10 @@ fn old_key_is_kept_until_reencryption_finishes() {
 
 #[test]
 fn snapshot_receiver_decrypts_with_sender_keys() {
-    let (sender_dir, receiver_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (sender, receiver) =
-        (open(sender_dir.path(), &Arc::default()).unwrap(), open(receiver_dir.path(), &Arc::default()).unwrap());
+    let sender_dir = tempfile::tempdir().unwrap();
+    let receiver_dir = tempfile::tempdir().unwrap();
+    let sender = open(sender_dir.path(), &Arc::default()).unwrap();
+    let receiver = open(receiver_dir.path(), &Arc::default()).unwrap();
     assert!(sender.export_keys().unwrap().is_empty(), "before encryption is enabled");
     sender.observe_level(level::ENCRYPTION);
     let mut ciphertext = Vec::new();

@@ -28,7 +28,8 @@ impl DirectWriter {
 fn open(file: &fs::File, path: &Path) -> io::Result<fs::File> {
     let flags = i32::try_from((OFlags::DIRECT | OFlags::DSYNC).bits()).map_err(io::Error::other)?;
     let direct = fs::OpenOptions::new().write(true).custom_flags(flags).open(path)?;
-    let (original, reopened) = (file.metadata()?, direct.metadata()?);
+    let original = file.metadata()?;
+    let reopened = direct.metadata()?;
     // The path may refer to another file by now.
     if (original.dev(), original.ino()) == (reopened.dev(), reopened.ino()) {
         Ok(direct)

@@ -101,7 +101,8 @@ impl Appender {
     }
 
     pub(crate) fn append(&mut self, entry: &Entry) -> io::Result<()> {
-        let (index, next) = (entry.index(), self.last.map_or(0, |last| last + 1));
+        let index = entry.index();
+        let next = self.last.map_or(0, |last| last + 1);
         if index != next {
             let message = format!("log entry {index} appended out of order, expected {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
@@ -287,7 +288,9 @@ impl Appender {
         }
         self.newest += 1;
         let (done, pending) = mpsc::channel();
-        let (pool, number, floor) = (self.pool.clone(), self.newest, self.next_group);
+        let pool = self.pool.clone();
+        let number = self.newest;
+        let floor = self.next_group;
         (self.options.background)(Box::new(move || {
             if let Some(prepared) = pool.prepare_ahead(number, floor) {
                 let _ = done.send(prepared);

@@ -20,7 +20,8 @@ fn context(index: u64) -> [u8; 11] {
 /// Returns the encrypted entry, or `None` if the entry is stored as it is.
 pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option<Entry>> {
     let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
-    let (is_sensitive, enabled) = (encryptor.may_need_encryption(command), encryptor.is_enabled());
+    let is_sensitive = encryptor.may_need_encryption(command);
+    let enabled = encryptor.is_enabled();
     if !enabled && encryptor.may_raise_level(command) {
         // Entries after a level change may need encryption.
         if let Some(level) = decode::<Txn>(command).ok().as_ref().and_then(level::changed_by) {

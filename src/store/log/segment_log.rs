@@ -97,7 +97,8 @@ impl OpenLog {
         let newest = manifest.contents().newest;
         let manifest = Arc::new(Mutex::new(manifest));
         let index = Mutex::new(std::mem::take(&mut recovered.index));
-        let (sealer, old_files) = (options.sealer.clone(), AtomicU64::new(0));
+        let sealer = options.sealer.clone();
+        let old_files = AtomicU64::new(0);
         let log = Arc::new(SegmentLog {
             directory: files.display_path(),
             index,
@@ -106,8 +107,9 @@ impl OpenLog {
             old_files,
         });
         let pool = Pool::new(files, manifest, options.segment_bytes, std::mem::take(&mut recovered.spares))?;
-        let (vote, committed, purged) =
-            (recovered.hard_state.vote, recovered.hard_state.committed, recovered.hard_state.purged);
+        let vote = recovered.hard_state.vote;
+        let committed = recovered.hard_state.committed;
+        let purged = recovered.hard_state.purged;
         let last = recovered.last;
         let appender = Appender::new(lock, log.clone(), pool, options, recovered, newest, incarnation)?;
         Ok(Self { log, appender, vote, committed, purged, last, progress })

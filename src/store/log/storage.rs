@@ -69,7 +69,9 @@ impl LogStorage {
         let mut cache = Cache::new(cache_bytes);
         cache.set_written(last.map(|last| last.index()));
         let state = Mutex::new(MemoryState { vote, purged, last, committed, appends: VecDeque::new() });
-        let (queued_bytes, writing, metrics) = (AtomicUsize::new(0), AtomicBool::new(false), appender.metrics());
+        let queued_bytes = AtomicUsize::new(0);
+        let writing = AtomicBool::new(false);
+        let metrics = appender.metrics();
         let shared = Arc::new(Shared { cache: Mutex::new(cache), state, queued_bytes, writing, progress, metrics });
         let (writes, queue) = mpsc::unbounded_channel();
         let thread = runner.spawn_thread("raft-log", writer::run(appender, shared.clone(), queue, alarm.clone()))?;

@@ -38,7 +38,8 @@ impl Admission {
 
     /// Admits requests of these sizes, all or none.
     pub(crate) fn admit(&self, sizes: impl IntoIterator<Item = usize>) -> Option<AdmissionPermit> {
-        let (mut count, mut bytes) = (0u32, 0usize);
+        let mut count = 0u32;
+        let mut bytes = 0usize;
         for size in sizes {
             if size > MAX_TXN_BYTES {
                 return None;

@@ -94,7 +94,8 @@ impl BootstrapInfo {
         let saved = match config.peers_file.clone() {
             None => None,
             Some(peers_file) => {
-                let (cluster, file) = (config.cluster_id.clone(), peers_file.path());
+                let cluster = config.cluster_id.clone();
+                let file = peers_file.path();
                 let read = rt::blocking(move || peers_file.read(&cluster)).await.and_then(|read| read);
                 read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|saved| (saved, file))
             }

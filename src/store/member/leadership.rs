@@ -21,10 +21,12 @@ const ESTABLISH_RETRY_DELAY: Duration = Duration::from_millis(50);
 pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
     let mut metrics = raft.server_metrics();
     let mut established: Option<u64> = None;
-    let (mut stuck, mut announced) = (core.peer_handler.stuck(), core.peer_handler.announced_leader());
+    let mut stuck = core.peer_handler.stuck();
+    let mut announced = core.peer_handler.announced_leader();
     let mut acting_term = core.acting_term.subscribe();
     loop {
-        let (stuck_now, announced_now) = (*stuck.borrow_and_update(), *announced.borrow_and_update());
+        let stuck_now = *stuck.borrow_and_update();
+        let announced_now = *announced.borrow_and_update();
         let mut state = {
             let current = metrics.borrow_watched();
             RaftState {
@@ -35,7 +37,8 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
         };
         // While its disk is stalled, Raft does not learn of a new leader.
         if announced_now.term > state.term {
-            (state.term, state.leader) = (announced_now.term, Some(announced_now.leader));
+            state.term = announced_now.term;
+            state.leader = Some(announced_now.leader);
         }
         let is_leader = state.leader == Some(core.config.member);
         if is_leader {

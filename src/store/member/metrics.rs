@@ -11,7 +11,8 @@ impl Core {
         let mut registry = Registry::default();
         let queues = QUEUES.map(|queue| [queue]);
         let limit = self.config.max_proposals;
-        let (proposals, forwarded) = (self.proposals.available(), self.peer_handler.forwarded_capacity());
+        let proposals = self.proposals.available();
+        let forwarded = self.peer_handler.forwarded_capacity();
         let waiting = [limit - proposals.0, limit - forwarded.0, self.reads.waiting()];
         registry.const_gauges(
             "raftsman_store_queue_requests",

@@ -64,7 +64,8 @@ mod tests {
     #[test]
     fn drain_rejects_new_writes_and_waits_for_those_in_flight() {
         let writes = OwnWrites::default();
-        let (one, two) = (writes.begin().unwrap(), writes.begin().unwrap());
+        let one = writes.begin().unwrap();
+        let two = writes.begin().unwrap();
         let mut drained = Box::pin(writes.drain(7));
         assert!(drained.as_mut().now_or_never().is_none());
         assert_eq!(writes.begin().err(), Some(7), "a write was accepted while draining");

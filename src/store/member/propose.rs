@@ -58,7 +58,8 @@ impl Core {
 
     fn overloaded(&self) -> StoreError {
         self.metrics.record_rejected(Queue::Proposals, 1);
-        let (count, bytes) = (self.config.max_proposals, self.config.max_proposal_bytes);
+        let count = self.config.max_proposals;
+        let bytes = self.config.max_proposal_bytes;
         StoreError::Overloaded(format!("{count} writes or {bytes} bytes of them are waiting"))
     }
 

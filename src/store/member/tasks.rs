@@ -127,7 +127,8 @@ async fn check_removed(core: &Core) {
 /// On the leader, raises the floors of histories that have grown too long or too old.
 pub(crate) async fn compact_history(core: Weak<Core>, schedule: Schedule) {
     let mut has_compacted = false;
-    let (mut ages, mut min_ages) = (RevisionAges::default(), RevisionAges::default());
+    let mut ages = RevisionAges::default();
+    let mut min_ages = RevisionAges::default();
     loop {
         if std::mem::take(&mut has_compacted) {
             rt::sleep(COMPACT_STEP_DELAY).await;
@@ -141,7 +142,8 @@ pub(crate) async fn compact_history(core: Weak<Core>, schedule: Schedule) {
         }
         let leading = core.leadership.borrow().leading;
         let txn = {
-            let (view, mut limits) = (core.published.view(), core.config.history);
+            let view = core.published.view();
+            let mut limits = core.config.history;
             limits.total_bytes = limits.total_bytes.min(core.max_history_bytes.load(Ordering::Relaxed));
             // Followers sample too, so that a change of leader does not reset the age.
             let expired = limits.max_age.map_or(0, |max_age| ages.expired(view.revision(), max_age));
@@ -230,7 +232,8 @@ mod tests {
     use std::sync::Arc;
 
     fn write(state: &mut State, resource: &Resource, size: usize, times: usize) {
-        let (key, body) = (Key::new(resource, "a", "b"), Body::plain("x".repeat(size)));
+        let key = Key::new(resource, "a", "b");
+        let body = Body::plain("x".repeat(size));
         let ops = vec![Op::Put { key, meta: Arc::new(Meta::default()), body }; times];
         state.apply(1, &Txn { ops, ..Txn::default() });
     }
@@ -243,7 +246,8 @@ mod tests {
 
     #[test]
     fn a_list_of_pods_continues_until_the_total_limit_is_reached() {
-        let (mut state, pods) = (State::default(), Resource::from("pods"));
+        let mut state = State::default();
+        let pods = Resource::from("pods");
         let limits = HistoryLimits { changes: 20, bytes: 25_000, total_bytes: 100_000, ..HistoryLimits::default() };
         write(&mut state, &pods, 1000, 1);
         let listed = state.revision();
@@ -319,7 +323,8 @@ mod tests {
         let resources = ["configmaps", "secrets", "jobs", "leases"].map(Resource::from);
         for _ in 0..COMPACT_STEP {
             for resource in &resources {
-                let (key, body) = (Key::new(resource, "a", "b"), Body::plain("{}"));
+                let key = Key::new(resource, "a", "b");
+                let body = Body::plain("{}");
                 let op = Op::Put { key, meta: Arc::new(Meta::default()), body };
                 state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
             }
@@ -329,13 +334,15 @@ mod tests {
             let view = state.view();
             resources.each_ref().map(|resource| view.table(resource).unwrap().history_len())
         };
-        let (mut before, mut steps) = (held(&state), 0);
+        let mut before = held(&state);
+        let mut steps = 0;
         while let Some(txn) = plan_compaction(&state.view(), limits, u64::MAX, 1) {
             state.apply(1, &txn);
             let after = held(&state);
             let forgotten: usize = before.iter().zip(&after).map(|(before, after)| before - after).sum();
             assert!(forgotten <= COMPACT_STEP, "{forgotten} at once");
-            (before, steps) = (after, steps + 1);
+            before = after;
+            steps = steps + 1;
         }
         assert_eq!((before, steps), ([20; 4], 4));
     }
@@ -344,7 +351,8 @@ mod tests {
     fn kinds_share_one_byte_limit_and_short_histories_are_kept() {
         let mut state = State::default();
         let mut put = |resource: &str, times: usize| {
-            let (key, body) = (Key::new(&Resource::from(resource), "a", "b"), Body::plain("x".repeat(1000)));
+            let key = Key::new(&Resource::from(resource), "a", "b");
+            let body = Body::plain("x".repeat(1000));
             let ops = vec![Op::Put { key, meta: Arc::new(Meta::default()), body }; times];
             state.apply(1, &Txn { ops, ..Txn::default() });
         };
@@ -360,7 +368,8 @@ mod tests {
         assert_eq!(plan_compaction(&view, limits, u64::MAX, 1), None);
         // A share is now smaller than one change, but pods keep their history.
         for resource in (10..100).map(|kind| format!("example.com/kind{kind}")).chain(vec!["pods".to_owned(); 4]) {
-            let (key, body) = (Key::new(&Resource::from(resource.as_str()), "a", "b"), Body::plain("x".repeat(1000)));
+            let key = Key::new(&Resource::from(resource.as_str()), "a", "b");
+            let body = Body::plain("x".repeat(1000));
             state
                 .apply(1, &Txn { ops: vec![Op::Put { key, meta: Arc::new(Meta::default()), body }], ..Txn::default() });
         }

@@ -215,7 +215,8 @@ mod tests {
 
     #[test]
     fn boost_lasts_while_starved_and_for_a_period_after() {
-        let (mut state, start) = (BoostState::default(), Instant::now());
+        let mut state = BoostState::default();
+        let start = Instant::now();
         let mut observe =
             |age: u64, at: u64| state.observe(Duration::from_millis(age), start + Duration::from_millis(at));
         assert_eq!(observe(15, 0), None);

@@ -247,7 +247,8 @@ impl PeerHandler {
         requests: impl Stream<Item = Append> + Send + Unpin + 'static,
     ) -> Result<BoxedStream<Result<AppendResponse, HandlerError>>, HandlerError> {
         let raft = self.raft()?;
-        let (announced_leader, contacts) = (self.announced_leader.clone(), self.contacts.clone());
+        let announced_leader = self.announced_leader.clone();
+        let contacts = self.contacts.clone();
         let requests = requests.inspect(move |request| observe_leader(&announced_leader, &contacts, &request.vote));
         Ok(Box::pin(raft.stream_append(requests).map(|response| response.map_err(failed))))
     }
@@ -356,7 +357,8 @@ impl PeerHandler {
 
     pub(crate) fn identity(&self) -> Result<PeerIdentity, HandlerError> {
         let log = self.log.read().clone().ok_or_else(|| HandlerError::Unavailable("this member is stopping".into()))?;
-        let (last_log, vote) = (log.last_index(), log.vote());
+        let last_log = log.last_index();
+        let vote = log.vote();
         // The newest membership in the log is known only once Raft has read it.
         let members = self.raft.read().as_ref().map(|raft| raft.metrics().borrow_watched().membership_config.clone());
         if members.is_none() && last_log.is_some_and(|last| last > 0) {

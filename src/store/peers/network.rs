@@ -80,7 +80,8 @@ impl NetworkFactory {
         let Some(core) = self.core.upgrade() else { return true };
         let Some(metrics) = core.raft.get().map(|raft| raft.metrics()) else { return true };
 
-        let (metrics, now) = (metrics.borrow_watched(), Instant::now());
+        let metrics = metrics.borrow_watched();
+        let now = Instant::now();
         let is_sole_voter =
             metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id);
         let acknowledged = if is_sole_voter { Some(now) } else { metrics.last_quorum_acked.map(|at| *at) };

@@ -104,7 +104,8 @@ mod tests {
 
     /// Returns [`HeartbeatGate::admit`] for a LAN, with times in milliseconds.
     fn gate() -> impl FnMut(u64, Option<u64>, u64) -> bool {
-        let (mut gate, start) = (HeartbeatGate::new(Timing::from_profile(Profile::Lan)), Instant::now());
+        let mut gate = HeartbeatGate::new(Timing::from_profile(Profile::Lan));
+        let start = Instant::now();
         let at = move |ms| start + Duration::from_millis(ms);
         move |term, acknowledged, now| gate.admit(term, acknowledged.map(at), at(now))
     }

@@ -89,13 +89,15 @@ impl SnapshotReceiver {
 
     /// Verifies the integrity of a received or local snapshot.
     pub(crate) async fn verify(&self, snapshot: &SnapshotDir) -> io::Result<()> {
-        let (directory, snapshot) = (self.directory.clone(), snapshot.clone());
+        let directory = self.directory.clone();
+        let snapshot = snapshot.clone();
         rt::blocking(move || directory.verify(&snapshot)).await?
     }
 
     /// Re-encrypts a received snapshot with this member's key, using the keys that came with it.
     pub(crate) async fn adopt(&self, snapshot: &SnapshotDir, keys: Bytes) -> io::Result<()> {
-        let (directory, snapshot) = (self.directory.clone(), snapshot.clone());
+        let directory = self.directory.clone();
+        let snapshot = snapshot.clone();
         rt::blocking(move || directory.reencrypt_snapshot(&snapshot, &keys)).await?
     }
 
@@ -121,7 +123,8 @@ impl SnapshotReceiver {
             if current.is_none() {
                 keys = chunk.keys.clone();
             }
-            let (before, directory) = (current.take(), self.directory.clone());
+            let before = current.take();
+            let directory = self.directory.clone();
             let transfer = rt::blocking(move || match before {
                 None => Transfer::begin(&directory, &chunk),
                 Some(mut current) => current.write_chunk(&chunk).map(|()| current),

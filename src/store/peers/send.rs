@@ -160,7 +160,8 @@ impl ChunkReader {
         let mut data = vec![0; CHUNK_BYTES.min(usize::try_from(open.size - open.offset).unwrap_or(CHUNK_BYTES))];
         open.file.read_at(&mut data, open.offset)?;
         open.sum.update(&data);
-        let (file, offset) = (open.name.clone(), open.offset);
+        let file = open.name.clone();
+        let offset = open.offset;
         open.offset += data.len() as u64;
         self.sent += data.len() as u64;
         let mut chunk = SnapshotChunk { file, offset, sum: crc32fast::hash(&data), ..SnapshotChunk::default() };

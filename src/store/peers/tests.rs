@@ -20,7 +20,8 @@ struct Pair {
 const UNBOUNDED: u64 = u64::MAX;
 
 fn pair() -> Pair {
-    let (from, to) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let from = tempfile::tempdir().unwrap();
+    let to = tempfile::tempdir().unwrap();
     let open =
         |path: &Path| DataDir::open(Arc::new(RealTree::open(path).unwrap()), Arc::new(Rocks::new(path))).unwrap();
     let incoming = SnapshotReceiver::new(Arc::new(open(to.path())));

@@ -97,7 +97,8 @@ impl StateMachine {
 
     /// Fails if the view requires a newer binary: this one would apply the next entries differently.
     fn check_level(&self, view: &View) -> io::Result<()> {
-        let (required, supported) = (level::cluster_level(view), self.level);
+        let required = level::cluster_level(view);
+        let supported = self.level;
         if required <= supported {
             return Ok(());
         }

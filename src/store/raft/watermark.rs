@@ -75,7 +75,8 @@ mod tests {
         let watermark = Watermark::new(Some(3));
         assert_eq!(watermark.index(), Some(3));
         assert!(watermark.wait(3).now_or_never().is_some());
-        let (mut five, mut seven) = (Box::pin(watermark.wait(5)), Box::pin(watermark.wait(7)));
+        let mut five = Box::pin(watermark.wait(5));
+        let mut seven = Box::pin(watermark.wait(7));
         assert!((&mut five).now_or_never().is_none() && (&mut seven).now_or_never().is_none());
         watermark.advance(Some(4));
         assert!((&mut five).now_or_never().is_none());

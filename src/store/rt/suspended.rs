@@ -23,7 +23,8 @@ const MAX_READ_GAP: Duration = Duration::from_millis(1);
 fn clock_offset(clock: impl Fn() -> Duration, steady: impl Fn() -> Duration) -> Duration {
     let mut before = steady();
     loop {
-        let (reading, after) = (clock(), steady());
+        let reading = clock();
+        let after = steady();
         if after.saturating_sub(before) <= MAX_READ_GAP {
             return reading.saturating_sub(after);
         }

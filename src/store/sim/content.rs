@@ -100,7 +100,8 @@ impl Content {
         let Some(sector) = rng.pick(&written).copied() else {
             return false;
         };
-        let (byte, bit) = (rng.range(0..SECTOR as u64) as usize, rng.range(0..8));
+        let byte = rng.range(0..SECTOR as u64) as usize;
+        let bit = rng.range(0..8);
         for image in [&mut self.current, &mut self.durable] {
             if let Some(bytes) = image.sectors.get_mut(&sector) {
                 Arc::make_mut(bytes)[byte] ^= 1 << bit;
@@ -149,7 +150,8 @@ mod tests {
             let found = bytes(&content);
             assert_eq!(found.len(), 3 * SECTOR);
             assert!(found[..100].iter().all(|b| *b == 0) && found[100..200].iter().all(|b| *b == 1));
-            let (first, second) = (found[200], found[SECTOR]);
+            let first = found[200];
+            let second = found[SECTOR];
             assert!(found[200..SECTOR].iter().all(|b| *b == first));
             assert!(found[SECTOR..800].iter().all(|b| *b == second));
             outcomes.insert((first, second));

@@ -40,7 +40,8 @@ impl EngineFactory for SimEngineFactory {
                 files.remove(old)?;
             }
         }
-        let (tree, name) = (self.tree.clone(), name.to_owned());
+        let tree = self.tree.clone();
+        let name = name.to_owned();
         let database = Database { tree, name, files, map, number };
         Ok(Box::new(SimEngine { database: Arc::new(Mutex::new(database)), context: self.context.clone() }))
     }

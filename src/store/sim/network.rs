@@ -60,7 +60,8 @@ impl SimNetwork {
     /// Delivers one message; never returns if it is lost.
     pub(crate) async fn deliver(&self, from: u64, to: u64, label: &str) {
         let (lost, delay) = {
-            let (links, mut rng) = (self.links.lock(), self.chance.lock());
+            let links = self.links.lock();
+            let mut rng = self.chance.lock();
             (!links.is_open(from, to) || rng.millionths(links.faults.loss_ppm), links.delay(&mut rng))
         };
         self.trace.lock().record(label, &[from, to, u64::from(lost), delay.as_millis() as u64]);
@@ -79,7 +80,8 @@ impl SimNetwork {
 
     /// Returns when a stream message arrives, or `None` if its connection breaks.
     pub(crate) fn arrival_time(&self, from: u64, to: u64, label: &str) -> Option<Instant> {
-        let (links, mut rng) = (self.links.lock(), self.chance.lock());
+        let links = self.links.lock();
+        let mut rng = self.chance.lock();
         let broken = rng.millionths(links.faults.reset_ppm);
         let retransmit = if rng.millionths(links.faults.loss_ppm) { RETRANSMIT_DELAY } else { Duration::ZERO };
         let delay = links.delay(&mut rng) + retransmit;
@@ -117,7 +119,9 @@ impl SimTransport {
 
 impl Transport for SimTransport {
     fn peer(&self, id: u64, _member: &Member) -> Result<Arc<dyn Peer>, PeerError> {
-        let (network, caller, lineage) = (self.network.clone(), self.caller.clone(), self.lineage.clone());
+        let network = self.network.clone();
+        let caller = self.caller.clone();
+        let lineage = self.lineage.clone();
         Ok(Arc::new(SimPeer { network, me: caller.member, to: id, caller, lineage }))
     }
 

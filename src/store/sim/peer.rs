@@ -134,7 +134,9 @@ impl SimPeer {
         mut items: BoxedStream<T>,
     ) -> (mpsc::Receiver<(Instant, T)>, SenderGuard) {
         let (pipe, arriving) = mpsc::channel(STREAM_CAPACITY);
-        let (network, from, to) = (self.network.clone(), self.me, self.to);
+        let network = self.network.clone();
+        let from = self.me;
+        let to = self.to;
         let mut last = true_time::now();
         let task = rt::spawn(async move {
             while let Some(item) = items.next().await {
@@ -150,7 +152,9 @@ impl SimPeer {
 
     /// The receiving end of a stream.
     fn receive<T: Send + 'static>(&self, arriving: mpsc::Receiver<(Instant, T)>) -> BoxedStream<T> {
-        let (network, from, to) = (self.network.clone(), self.me, self.to);
+        let network = self.network.clone();
+        let from = self.me;
+        let to = self.to;
         Box::pin(futures::stream::unfold(arriving, move |mut arriving| {
             let network = network.clone();
             async move {
@@ -189,7 +193,9 @@ impl Peer for SimPeer {
         let (arriving, guard) = self.send("append", requests);
         let input = self.receive(arriving);
         let (pipe, responses) = mpsc::channel(STREAM_CAPACITY);
-        let (network, from, to) = (self.network.clone(), self.to, self.me);
+        let network = self.network.clone();
+        let from = self.to;
+        let to = self.me;
         spawn_in(&context, async move {
             let mut last = true_time::now();
             let mut outgoing = match credentials.admit(&handler).and_then(|()| handler.append(input)) {

@@ -139,7 +139,8 @@ impl Tree for SimTree {
 
     fn link(&self, file: &str, from: &str, to: &str) -> io::Result<()> {
         self.access.write(from, || {
-            let (source, target) = (self.entries(from)?, self.entries(to)?);
+            let source = self.entries(from)?;
+            let target = self.entries(to)?;
             let inode = source.lock().current.get(file).cloned();
             let inode = inode.ok_or_else(|| self.not_found(&format!("{from}/{file}"), "does not exist"))?;
             target.lock().change(DirChange::Added(file.to_owned(), inode));

@@ -133,7 +133,8 @@ impl World {
                 };
                 let listener = Listener { handler: store.peer_handler(), context: context.clone() };
                 self.network.attach(id, listener);
-                (machine.starting, machine.process) = (None, Some(Process { context, store }));
+                machine.starting = None;
+                machine.process = Some(Process { context, store });
                 Ok(())
             }
             Err(error) => {
@@ -151,7 +152,8 @@ impl World {
             // Update the configured peers, which a member with an empty disk contacts.
             let members: Vec<MemberAddress> = machines.values().filter_map(Machine::address).cloned().collect();
             let machine = machines.get_mut(&id)?;
-            (machine.starting, machine.process) = (Some(context.clone()), None);
+            machine.starting = Some(context.clone());
+            machine.process = None;
             let name = machine.address().map(|own| own.name.clone()).unwrap_or_default();
             machine.config.members = members;
             (machine.disk.clone(), machine.config.clone(), name)

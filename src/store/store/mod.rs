@@ -95,7 +95,9 @@ impl RaftStore {
         let lineage =
             rt::blocking(move || lineage::read(&*root)).await.map_err(storage_error)?.map_err(storage_error)?;
         transport.set_lineage(lineage);
-        let (settings, threads, root) = (config.clone(), runner.clone(), tree.clone());
+        let settings = config.clone();
+        let threads = runner.clone();
+        let root = tree.clone();
         let alarm = Alarm::new();
         let raised = alarm.clone();
         let opened =

@@ -113,7 +113,8 @@ async fn start(
         }
     }
     if let Some(no_vote_until) = no_vote_until {
-        let (core, raft) = (core.clone(), raft.clone());
+        let core = core.clone();
+        let raft = raft.clone();
         rt::spawn(async move {
             rt::sleep_until(no_vote_until).await;
             if !rejoining || catch_up(&core, log).await {

@@ -144,7 +144,8 @@ async fn repeated_restores_use_ever_higher_revisions() {
 async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     let host = cluster.add_host(2);
-    let (name, address) = (host.name, host.address.to_string());
+    let name = host.name;
+    let address = host.address.to_string();
     let add = raftsman_state::store::MemberChange::Add { name, address, voter: false, replaces: None, key: "k".into() };
     cluster.change(add).await;
     cluster.run(2).await;

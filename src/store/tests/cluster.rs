@@ -238,11 +238,13 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
     let leader = cluster.leader().await;
     let term = cluster.store(leader).status().term;
     let text = "x".repeat(3 << 19);
-    let (mut written, mut rejected) = (0, 0);
+    let mut written = 0;
+    let mut rejected = 0;
     for _ in 0..4 {
         let mut burst = tokio::task::JoinSet::new();
         for writer in 0..24 {
-            let (store, txn) = (cluster.store(1 + writer % 3), put(&format!("k{writer}"), &text));
+            let store = cluster.store(1 + writer % 3);
+            let txn = put(&format!("k{writer}"), &text);
             burst.spawn(async move { store.propose(txn).await });
         }
         while let Some(outcome) = burst.join_next().await {
@@ -290,7 +292,8 @@ async fn reads_are_linearizable_with_and_without_leases() {
         let cluster = Cluster::start(3, settings).await;
         let leader = cluster.leader().await;
         for n in 0..60u64 {
-            let (writer, reader) = (1 + n % 3, 1 + (n / 3) % 3);
+            let writer = 1 + n % 3;
+            let reader = 1 + (n / 3) % 3;
             let name = format!("k{n}");
             assert!(committed(&cluster.store(writer).propose(create(&name, "x")).await.unwrap()));
             let view = cluster.store(reader).read().await.unwrap();

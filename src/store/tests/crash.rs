@@ -34,7 +34,8 @@ async fn writes_until_killed() {
     let store = open(Path::new(&directory)).await;
     let mut writers = Vec::new();
     for writer in 0..4 {
-        let (store, round) = (store.clone(), round.clone());
+        let store = store.clone();
+        let round = round.clone();
         writers.push(tokio::spawn(async move {
             for n in 0.. {
                 let name = format!("r{round}-w{writer}-{n}");

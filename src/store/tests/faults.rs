@@ -30,7 +30,8 @@ fn run_with_mount(test: &str, script: &str) -> Option<PathBuf> {
         .env(MOUNT_ENV, &mount)
         .output()
         .unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     // A filter that matches no test also exits successfully.
     let ran = output.status.success() && out.contains("1 passed");
     assert!(ran, "{test} failed in the mount namespace: {}\n{out}\n{err}", output.status);

@@ -25,7 +25,8 @@ impl Load {
         let load = LOADS.fetch_add(1, Ordering::Relaxed);
         let stop = Arc::new(AtomicBool::new(false));
         let writer = |(index, store): (usize, &Arc<RaftStore>)| {
-            let (store, stop) = (store.clone(), stop.clone());
+            let store = store.clone();
+            let stop = stop.clone();
             tokio::spawn(async move {
                 let mut names = Vec::new();
                 while !stop.load(Ordering::Relaxed) {
@@ -191,7 +192,8 @@ async fn a_dead_member_is_replaced_in_one_step() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_does_not_respond_for_the_voter_whose_address_it_has() {
     let mut cluster = Cluster::start(3, |_| {}).await;
-    let (leader, dead) = (cluster.leader().await, cluster.follower().await);
+    let leader = cluster.leader().await;
+    let dead = cluster.follower().await;
     cluster.crash(dead).await;
     let other = cluster.follower().await;
     let learner = cluster.join_at_address_of(dead).await;
@@ -265,7 +267,8 @@ async fn a_wrong_name_is_refused_for_the_leader_too_and_leaves_no_record() {
 async fn a_member_whose_name_begins_with_kubernetes_is_admitted() {
     let mut cluster = Cluster::start(1, |_| {}).await;
     let host = cluster.add_named_host(2, "kubernetes-2".into());
-    let (name, address) = (host.name, host.address.to_string());
+    let name = host.name;
+    let address = host.address.to_string();
     cluster.change(MemberChange::Add { name, address, voter: false, replaces: None, key: "k".into() }).await;
     cluster.run(2).await;
     cluster.ready(2).await;
@@ -306,7 +309,8 @@ async fn crash_leader_during(operation: &str, delay: Duration) {
         // A learner that has caught up.
         let id = cluster.addresses.len() as u64 + 1;
         let host = cluster.add_host(id);
-        let (name, address) = (host.name, host.address.to_string());
+        let name = host.name;
+        let address = host.address.to_string();
         let add = MemberChange::Add { name, address, voter: false, replaces: None, key: "k".into() };
         assert_eq!(cluster.change(add).await.member, id);
         cluster.run(id).await;

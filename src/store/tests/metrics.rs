@@ -67,7 +67,8 @@ async fn metrics_report_writes_snapshots_lag_and_elections() {
     let leader = cluster.leader().await;
     let other = cluster.ids().into_iter().find(|id| *id != leader).unwrap();
     let name = "raftsman_raft_leader_changes_total";
-    let (before, term) = (metric(&cluster, other, name), metric(&cluster, other, "raftsman_raft_term"));
+    let before = metric(&cluster, other, name);
+    let term = metric(&cluster, other, "raftsman_raft_term");
     cluster.crash(leader).await;
     let next = cluster.leader().await;
     wait_until("the change of the leader is not counted", || metric(&cluster, other, name) > before).await;
@@ -93,7 +94,8 @@ async fn concurrent_writes_share_fsyncs() {
     }
     // The followers may have written the entries before the leader.
     wait_until("the leader has not written the entries", || entries() >= before.1 + 20 * 64).await;
-    let (syncs, entries) = (syncs() - before.0, entries() - before.1);
+    let syncs = syncs() - before.0;
+    let entries = entries() - before.1;
     println!("{syncs} syncs for {entries} entries");
     assert!(syncs > 0 && syncs * 4 <= entries, "{syncs} syncs for {entries} entries");
 }

@@ -23,7 +23,8 @@ async fn reclaims_space_of_deleted_objects_after_segment_size_change() {
     cluster.crash(1).await;
     cluster.settings = |config| config.segment_bytes = MIB;
     cluster.run(1).await;
-    let (store, directory) = (cluster.store(1), cluster.directory(1));
+    let store = cluster.store(1);
+    let directory = cluster.directory(1);
     let text = "x".repeat(400_000);
     for n in 0..60 {
         store.propose(put(&n.to_string(), &text)).await.unwrap();

@@ -53,7 +53,8 @@ fn rejects_partly_invalid_ca_bundle() {
 
 #[test]
 fn sets_identity_and_alpn() {
-    let ((certificate, key), (_, other_key)) = (self_signed(), self_signed());
+    let (certificate, key) = self_signed();
+    let (_, other_key) = self_signed();
     let build = |key: &str| {
         let identity = Identity { certificate: certificate.as_bytes(), key: key.as_bytes() };
         client_config(Trust::SkipVerify, Some(identity), &[b"h2"])

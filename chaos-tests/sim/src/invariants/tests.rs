@@ -14,7 +14,8 @@ fn change(member: u64, revision: u64, key: &str, value: u64) -> Event {
 }
 
 fn operation(invoked: u64, returned: u64, key: &str, action: Action) -> Event {
-    let (invoked, returned) = (Duration::from_millis(invoked), Some(Duration::from_millis(returned)));
+    let invoked = Duration::from_millis(invoked);
+    let returned = Some(Duration::from_millis(returned));
     at(0, Observation::Operation(Operation { client: 1, member: 1, key: key.into(), invoked, returned, action }))
 }
 

@@ -64,7 +64,9 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
     let mut tried: HashSet<(CallSet, Option<Value>)> = HashSet::new();
     // Each level holds the register's value before it, the untried candidates and the chosen one.
     let mut levels: Vec<Level> = vec![Level::new(None, candidates(calls, &order, &linearized))];
-    let (mut done, mut farthest, mut stuck) = (0, 0, candidates(calls, &order, &linearized));
+    let mut done = 0;
+    let mut farthest = 0;
+    let mut stuck = candidates(calls, &order, &linearized);
     while done < required {
         let Some(level) = levels.last_mut() else {
             return Err(stuck);
@@ -87,7 +89,8 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
         done += usize::from(calls[at].returned.is_some());
         let next = candidates(calls, &order, &linearized);
         if done > farthest {
-            (farthest, stuck) = (done, next.clone());
+            farthest = done;
+            stuck = next.clone();
         }
         levels.push(Level::new(register, next));
     }

@@ -59,7 +59,8 @@ fn an_outage_in_which_no_member_ran_proves_nothing() {
 fn a_disk_fault_long_ago_does_not_excuse_a_lost_volume() {
     let check = |at: f64| {
         let lines = [(300.0, "x", 900), (320.0, "y", 1)].map(numbered).to_vec();
-        let (logs, node_local) = ([("owner-0".to_owned(), lines)].into(), ["owner-0".to_owned()].into());
+        let logs = [("owner-0".to_owned(), lines)].into();
+        let node_local = ["owner-0".to_owned()].into();
         VolumeDurability.check(&RunRecord {
             pod_logs: logs,
             node_local_identities: node_local,

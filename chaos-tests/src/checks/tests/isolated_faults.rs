@@ -14,7 +14,8 @@ fn simulate(schedule: &Schedule, recovery_time: f64) -> RunRecord {
             panic!("{step:?}");
         };
         let host = if who.0 == "leader" { "m1" } else { &who.0 };
-        let (from, until) = (step.at_ms as f64 / 1000.0, (step.at_ms + step.for_ms) as f64 / 1000.0);
+        let from = step.at_ms as f64 / 1000.0;
+        let until = (step.at_ms + step.for_ms) as f64 / 1000.0;
         FaultSpan { ready: Some(s(until + recovery_time)), ..fault(&step.fault.kind(), host, from, until) }
     };
     RunRecord { faults: schedule.steps.iter().map(span).collect(), ..RunRecord::default() }

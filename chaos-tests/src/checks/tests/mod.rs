@@ -30,7 +30,8 @@ fn put(at: f64, value: u64, revision: u64) -> Event {
 }
 
 fn operation(at: f64, action: Action) -> Event {
-    let (invoked, returned) = (s(at), Some(s(at + 0.1)));
+    let invoked = s(at);
+    let returned = Some(s(at + 0.1));
     event(Observation::Operation(Operation { client: 1, member: 1, key: "r-0".to_owned(), invoked, returned, action }))
 }
 
@@ -76,9 +77,12 @@ fn web(at: f64, name: &str, node: &str) -> PodChange {
 /// An isolated fault on one host.
 fn fault(kind: &str, host: &str, injected: f64, healed: f64) -> FaultSpan {
     let targets: std::collections::BTreeSet<String> = [host.to_owned()].into();
-    let (api, pods) = (host.starts_with('m'), host.starts_with('n'));
+    let api = host.starts_with('m');
+    let pods = host.starts_with('n');
     let impact = FaultImpact { hosts: targets.clone(), api, pods, ..FaultImpact::default() };
-    let (start, injected, healed) = (s(injected), s(injected), Some(s(healed)));
+    let start = s(injected);
+    let injected = s(injected);
+    let healed = Some(s(healed));
     FaultSpan {
         kind: kind.to_owned(),
         hit_leader: host == "m1",

@@ -96,7 +96,8 @@ impl DeployTest<'_> {
 
     fn bad_input(&self) -> Result<()> {
         let guest = M2.replace("192.0.2.2", "192.0.2.2, user: guest");
-        let (elsewhere, closed) = (M3.replace("10.0.0.3", "10.0.0.33"), M4.replace("192.0.2.4", "192.0.2.4, port: 23"));
+        let elsewhere = M3.replace("10.0.0.3", "10.0.0.33");
+        let closed = M4.replace("192.0.2.4", "192.0.2.4, port: 23");
         let twin = "name: twin, address: 192.0.2.1, roles: [node]";
         self.write_file(&[M1, &guest, &elsewhere, &closed, N5, twin], "")?;
         let expected = [

@@ -19,7 +19,8 @@ pub fn fails_over(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     })?;
     c.wait("the Service reaches the primary", TIMEOUT, || Ok(query("SELECT pg_is_in_recovery()")? == ["f"]))?;
     query("CREATE TABLE numbers AS SELECT generate_series(1, 100) AS n")?;
-    let (primary, acquired) = (lock("leader")?, lock("acquireTime")?);
+    let primary = lock("leader")?;
+    let acquired = lock("acquireTime")?;
 
     let leader = c.leader()?;
     c.host("kill", &leader)?;

@@ -24,7 +24,8 @@ const CLIENTS: usize = 4;
 
 fn manifest(certificate: &rcgen::CertifiedKey<rcgen::KeyPair>) -> String {
     let indented = |pem: String| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
-    let (chain, key) = (indented(certificate.cert.pem()), indented(certificate.signing_key.serialize_pem()));
+    let chain = indented(certificate.cert.pem());
+    let key = indented(certificate.signing_key.serialize_pem());
     format!(
         r#"
 apiVersion: v1
@@ -112,7 +113,8 @@ fn wait_for_each_gateway(c: &Cluster, ca_file: &Path, urls: &[&str]) -> Result<(
         let namespace = format!("--net=/run/netns/{}-{node}", c.name);
         let selectors = format!("-lapp=gateway --field-selector=spec.nodeName={node}");
         let ip = c.k(&format!("get pods -nraftsman-gateway {selectors} -ojsonpath={{.items[0].status.podIP}}"))?;
-        let (https, http) = (format!("{HOST}:443:{ip}:8443"), format!("{ROUTE_HOST}:80:{ip}:8080"));
+        let https = format!("{HOST}:443:{ip}:8443");
+        let http = format!("{ROUTE_HOST}:80:{ip}:8080");
         let mut curl: Vec<&str> = vec![&namespace, "curl", "-sS", "--fail", "--max-time", "10"];
         curl.extend(["--cacert", ca_file.as_str(), "--connect-to", https.as_str(), "--connect-to", http.as_str()]);
         for url in urls {
@@ -137,7 +139,8 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     let path = ".status.loadBalancer.ingress[*].ip";
     c.wait("the Ingress has an address", TIMEOUT, || Ok(!c.field("ingress shop", path)?.is_empty()))?;
     let address = c.field("ingress shop", path)?;
-    let (url, route_url) = (format!("https://{HOST}/"), format!("http://{ROUTE_HOST}/route/"));
+    let url = format!("https://{HOST}/");
+    let route_url = format!("http://{ROUTE_HOST}/route/");
     wait_for_each_gateway(c, ca_file.path(), &[url.as_str(), route_url.as_str()])?;
     c.wait("the Ingress responds", TIMEOUT, || Ok(fetch(&address, ca_file.path(), &url).is_ok()))?;
     let route_body = fetch(&address, ca_file.path(), &route_url)?;
@@ -150,12 +153,17 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     nginx::check_annotations(c, &address, ca_file.path())?;
     gateway_api::check_own_address(c)?;
 
-    let (stop, requests) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
+    let stop = Arc::<AtomicBool>::default();
+    let requests = Arc::<AtomicUsize>::default();
     let failed: Arc<Mutex<Vec<String>>> = Arc::default();
     let clients: Vec<_> = (0..CLIENTS)
         .map(|_| {
-            let (stop, requests, failed) = (Arc::clone(&stop), Arc::clone(&requests), Arc::clone(&failed));
-            let (address, ca_file, url) = (address.clone(), ca_file.path().to_owned(), url.clone());
+            let stop = Arc::clone(&stop);
+            let requests = Arc::clone(&requests);
+            let failed = Arc::clone(&failed);
+            let address = address.clone();
+            let ca_file = ca_file.path().to_owned();
+            let url = url.clone();
             std::thread::spawn(move || {
                 while !stop.load(Ordering::Relaxed) {
                     if let Err(error) = fetch(&address, &ca_file, &url) {
@@ -177,7 +185,8 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
         client.join().map_err(|_| anyhow::anyhow!("a client thread panicked"))?;
     }
     killed?;
-    let (requests, failed) = (requests.load(Ordering::Relaxed), failed.lock());
+    let requests = requests.load(Ordering::Relaxed);
+    let failed = failed.lock();
     ensure!(failed.is_empty(), "{} of {requests} requests failed, the first: {}", failed.len(), failed.join("\n"));
     ensure!(requests > CLIENTS, "too few requests were sent");
     c.k("delete httproute/shop gateway/shop ingress/shop ingress/admin service/shop deployment/shop secret/shop --timeout=60s")?;

@@ -57,7 +57,8 @@ impl AdmissionPlugin for NodeRestriction {
 
 fn admit(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(!node.is_empty(), || format!("could not determine node from user {:?}", review.user.name))?;
-    let (target, info) = (review.target, review.target.info());
+    let target = review.target;
+    let info = review.target.info();
     match (info.group, info.plural) {
         ("", "nodes") => admit_node(review, node),
         ("", "pods") => pods::admit_pod(review, node),
@@ -94,7 +95,8 @@ fn changed_field(review: &AdmissionContext<'_>, fields: &[&'static str]) -> Opti
     };
     let old = review.old?;
     fields.iter().copied().find(|field| {
-        let (old, new) = (old.at(field), review.object.at(field));
+        let old = old.at(field);
+        let new = review.object.at(field);
         old != new && !(is_empty(old) && is_empty(new))
     })
 }
@@ -105,7 +107,8 @@ fn admit_node(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     if review.operation == Operation::Delete {
         return Ok(());
     }
-    let (new, old) = (&*review.object, review.old.unwrap_or(&Value::Null));
+    let new = &*review.object;
+    let old = review.old.unwrap_or(&Value::Null);
     let source = "spec.configSource";
     require(!new.has(source) || new.at(source) == old.at(source), || {
         format!("node {node:?} is not allowed to set configSource")
@@ -120,7 +123,8 @@ fn admit_node(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
         == new.at("metadata.annotations").get(WATCHED_ANNOTATION);
     require(keeps_record, || format!("node {node:?} is not allowed to modify the annotation {WATCHED_ANNOTATION}"))?;
 
-    let (before, after) = (old.at("metadata.labels"), new.at("metadata.labels"));
+    let before = old.at("metadata.labels");
+    let after = new.at("metadata.labels");
     let keys = [before, after].into_iter().filter_map(Value::as_object).flat_map(serde_json::Map::keys);
     let changed = keys.map(String::as_str).filter(|key| before.get(key) != after.get(key));
     let is_registration = review.operation == Operation::Create;

@@ -158,7 +158,8 @@ pub(super) fn admit_certificate_request(review: &AdmissionContext<'_>, node: &st
         format!("spec.nodeName and spec.nodeUID must be those of node {node:?}")
     })?;
     let pod = scheduled_pod(review, node, spec.text("podName"), spec.text("podUID"))?;
-    let (namespace, account) = (&review.target.namespace, spec.text("serviceAccountName"));
+    let namespace = &review.target.namespace;
+    let account = spec.text("serviceAccountName");
     let is_current = has_uid(review, "serviceaccounts", namespace, account, spec.text("serviceAccountUID"));
     require(is_current && account == pod.text("spec.serviceAccountName"), || {
         "spec.serviceAccountName and spec.serviceAccountUID must be those of the pod".to_owned()

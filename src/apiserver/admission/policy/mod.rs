@@ -171,7 +171,8 @@ impl AdmissionPlugin for Validating {
 
     fn validate(&self, review: &AdmissionContext<'_>, _: &mut Effects) -> Result<(), PlanError> {
         let (definitions, bindings) = self.0.all(review);
-        let (mut denial, mut annotations) = (None, AuditAnnotations::new());
+        let mut denial = None;
+        let mut annotations = AuditAnnotations::new();
         for invocation in matching_invocations(review, &definitions, &bindings)? {
             let (Some(definition), Some(binding)) =
                 (definitions.get(invocation.definition), bindings.get(invocation.binding))
@@ -185,7 +186,8 @@ impl AdmissionPlugin for Validating {
                 let is_annotation_error = invocation.failure.is_none() && index == definition.validations.len();
                 if binding.warns && !is_annotation_error {
                     let kind = definition.kind;
-                    let (name, binding_name) = (&definition.name, &binding.name);
+                    let name = &definition.name;
+                    let binding_name = &binding.name;
                     review
                         .warnings
                         .add(format!("Validation failed for {kind} '{name}' with binding '{binding_name}': {message}"));
@@ -226,7 +228,8 @@ fn violations(
     }
     let variables = CelVariables::new(review, &*invocation.kind)?;
     let inputs = variables.inputs().with("params", &invocation.params);
-    let (mut budget, mut violations) = (Budget::for_request(), Vec::new());
+    let mut budget = Budget::for_request();
+    let mut violations = Vec::new();
     for (index, rule) in definition.validations.iter().enumerate() {
         match rule.expression.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}

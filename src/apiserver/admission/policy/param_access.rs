@@ -61,7 +61,8 @@ fn for_binding(review: &AdmissionContext<'_>, policies: &str) -> Option<(&'stati
     let key = Key::new(&Resource::new(GROUP, policies), "", review.object.text("spec.policyName"));
     let policy = review.context.view.get(&key).and_then(|policy| serde_json::from_slice::<Value>(&policy.json()).ok());
     let reference = review.object.at(field);
-    let (namespace, name) = (reference.text("namespace").to_owned(), reference.text("name").to_owned());
+    let namespace = reference.text("namespace").to_owned();
+    let name = reference.text("name").to_owned();
     let verb = if name.is_empty() { "list" } else { "get" };
     let kind_permission = permission(review, policy.unwrap_or_default().at("spec.paramKind"), verb);
     Some((field, Attributes { namespace, name, ..kind_permission }))

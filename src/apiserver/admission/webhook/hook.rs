@@ -66,7 +66,8 @@ impl Webhook {
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
         let review_version = json.list("admissionReviewVersions").iter().find_map(ReviewVersion::parse);
         let environment = Environment::for_admission(false, true);
-        let (mut conditions, mut condition_error) = (Vec::new(), None);
+        let mut conditions = Vec::new();
+        let mut condition_error = None;
         for condition in json.list("matchConditions") {
             let name = condition.text("name");
             match environment.compile(condition.text("expression")) {

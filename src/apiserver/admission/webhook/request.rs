@@ -115,7 +115,9 @@ pub(in super::super) fn replace_object(
 
 /// The request without its objects.
 pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Value {
-    let (info, requested, target) = (kind.info(), review.target.info(), review.target);
+    let info = kind.info();
+    let requested = review.target.info();
+    let target = review.target;
     let subresource = target.subresource.map_or("", Subresource::path);
     let kind_of = |kind_info: &raftsman_registry::kind::KindInfo| {
         let [group, version, kind] = match target.subresource {
@@ -212,7 +214,8 @@ impl<'a> CelVariables<'a> {
     /// As [`objects`].
     pub fn new(review: &AdmissionContext<'a>, kind: &dyn Strategy) -> Result<Self, PlanError> {
         let [object, old] = objects(review, kind)?;
-        let (request, namespace) = (attributes(review, kind), namespace(review));
+        let request = attributes(review, kind);
+        let namespace = namespace(review);
         Ok(Self {
             object,
             old,
@@ -249,7 +252,8 @@ pub(in super::super) fn conditions_hold(
     }
     let variables = CelVariables::new(review, &**kind)?;
     let inputs = variables.inputs().with("params", params);
-    let (mut budget, mut first_error) = (Budget::for_conditions(), None);
+    let mut budget = Budget::for_conditions();
+    let mut first_error = None;
     for (_, condition) in conditions {
         match condition.evaluate(&inputs, &mut budget) {
             Ok(Value::Bool(true)) => {}

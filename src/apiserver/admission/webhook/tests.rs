@@ -79,7 +79,8 @@ impl Fixture {
 
     async fn create(&self, name: &str) -> (Result<Value, Status>, Vec<String>) {
         let target = Target::named("", "v1", "configmaps", "default", "").unwrap();
-        let (options, map) = (WriteOptions::default(), json!({ "metadata": { "name": name }, "data": { "a": "b" } }));
+        let options = WriteOptions::default();
+        let map = json!({ "metadata": { "name": name }, "data": { "a": "b" } });
         let created = self.0.create(&self.1, &target, map, &options).await;
         (created.map(|object| serde_json::from_slice(&object.json()).unwrap()), options.warnings.take())
     }
@@ -96,7 +97,8 @@ async fn webhook_mutates_matching_requests() {
 
 #[tokio::test]
 async fn match_condition_that_does_not_compile_follows_failure_policy() {
-    let (kind, plural) = ("ValidatingWebhookConfiguration", "validatingwebhookconfigurations");
+    let kind = "ValidatingWebhookConfiguration";
+    let plural = "validatingwebhookconfigurations";
     // The webhook would give the opposite result for each name if the condition were dropped.
     for (failure_policy, name, denied) in [("Fail", "one", true), ("Ignore", "bad", false)] {
         let f = Fixture::new(kind, plural, "/look", failure_policy).await;

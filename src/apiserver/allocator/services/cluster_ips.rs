@@ -51,7 +51,8 @@ pub(super) fn allocate(
         return Ok(Effects::default());
     }
     let before = old.map(ips).unwrap_or_default();
-    let (mut assigned, mut reserved) = (Vec::new(), Effects::default());
+    let mut assigned = Vec::new();
+    let mut reserved = Effects::default();
     for (index, family) in service.list("spec.ipFamilies").iter().enumerate() {
         let is_ipv4 = family.as_str() != Some("IPv6");
         let (ip, range) = match requested.get(index) {

@@ -31,7 +31,8 @@ fn parses_authorization_header() {
 
 #[test]
 fn token_file_changes_apply_immediately() {
-    let (dir, view) = (tempfile::tempdir().unwrap(), View::default());
+    let dir = tempfile::tempdir().unwrap();
+    let view = View::default();
     let path = dir.path().join("tokens.csv");
     let file = TokenFile::new(path.clone());
     assert_eq!(authenticate(&file, "t1", &view), None);
@@ -89,7 +90,8 @@ fn bootstrap_token_follows_its_secret() {
 
 #[test]
 fn token_file_tolerates_whitespace_comments_and_bom() {
-    let (dir, view) = (tempfile::tempdir().unwrap(), View::default());
+    let dir = tempfile::tempdir().unwrap();
+    let view = View::default();
     let path = dir.path().join("tokens.csv");
     let text = "\u{feff}t0,first,0\r\n# staff\r\n  \r\n#t2,joe,8\r\n t1 , jane, 7, \"dev, ops\" \r\n\r\n";
     std::fs::write(&path, text).unwrap();

@@ -28,7 +28,9 @@ fn stamp(file: &Metadata) -> Stamp {
 
 /// Splits a CSV line. Whitespace around a field is dropped, also around its quotes.
 fn split_fields(line: &str) -> Result<Vec<String>, &'static str> {
-    let (mut fields, mut field, mut quoted) = (Vec::new(), String::new(), false);
+    let mut fields = Vec::new();
+    let mut field = String::new();
+    let mut quoted = false;
     let mut chars = line.chars().peekable();
     while let Some(next) = chars.next() {
         match next {
@@ -58,7 +60,8 @@ fn parse_line(line: &str) -> Result<(String, UserInfo), &'static str> {
 
 /// Reads the file. A malformed line affects only its own token: it neither locks others out nor keeps removed ones valid.
 fn parse(path: &Path, text: &str) -> Users {
-    let (file, mut users) = (path.display(), Users::new());
+    let file = path.display();
+    let mut users = Users::new();
     let lines = text.lines().map(str::trim).zip(1_usize..);
     for (text, line) in lines.filter(|(text, _)| !text.is_empty() && !text.starts_with('#')) {
         match parse_line(text) {

@@ -44,7 +44,8 @@ impl ClaimMapper {
     /// # Errors
     /// An expression does not compile. Configuration validation has already reported it.
     pub(super) fn new(config: &JwtAuthenticator) -> Result<Self, String> {
-        let (claims, user) = (Environment::for_claims(), Environment::for_user());
+        let claims = Environment::for_claims();
+        let user = Environment::for_user();
         let prefixed = |mapping: &PrefixedClaim| {
             source(&claims, &mapping.claim, mapping.prefix.as_deref().unwrap_or_default(), &mapping.expression)
         };

@@ -95,7 +95,8 @@ mod tests {
     #[tokio::test]
     async fn aggregated_roles_are_created_after_the_controller_role() {
         let store = std::sync::Arc::new(raftsman_state::memory::MemoryStore::default());
-        let (api, caller) = (Api::new(store, crate::ApiConfig::default()), Caller { term: None, ..Caller::leader(0) });
+        let api = Api::new(store, crate::ApiConfig::default());
+        let caller = Caller { term: None, ..Caller::leader(0) };
         crate::bootstrap(&api, &caller).await.unwrap();
         create_default_roles(&api, &caller, |_| true).await.unwrap();
         let view = api.store().view();

@@ -124,7 +124,10 @@ impl Check {
                 return Ok(());
             }
         }
-        let (mut by_verb, mut by_group, mut by_resource, mut by_all) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let mut by_verb = Vec::new();
+        let mut by_group = Vec::new();
+        let mut by_resource = Vec::new();
+        let mut by_all = Vec::new();
         for verb in &wanted.verbs {
             self.narrow(Dimension::Verb, verb, held, &mut by_verb)?;
             for url in &wanted.urls {

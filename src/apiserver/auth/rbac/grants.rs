@@ -152,7 +152,8 @@ struct ClusterRoles(BTreeMap<String, rbac::ClusterRole>);
 impl ClusterRoles {
     /// A role's own rules and those of all roles that it aggregates, each role once.
     fn rules(&self, name: &str) -> Arc<[Rule]> {
-        let (mut seen, mut rules) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut rules = Vec::new();
         self.collect(name, &mut seen, &mut rules);
         rules.into()
     }

@@ -32,7 +32,8 @@ fn is_allowed(rbac: &Arc<Rbac>, state: &State, user: &UserInfo, request: &Attrib
 
 #[test]
 fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
-    let (mut state, rbac) = (State::default(), Arc::<Rbac>::default());
+    let mut state = State::default();
+    let rbac = Arc::<Rbac>::default();
     let account = UserInfo::service_account("a", "reader");
     assert!(!is_allowed(&rbac, &state, &account, &attributes("get", "pods", "a", "x")));
     let rules = json!([{ "verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods", "*/scale"] }]);
@@ -76,7 +77,8 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
 
 #[test]
 fn aggregates_cluster_roles_by_label() {
-    let (mut state, rbac) = (State::default(), Arc::<Rbac>::default());
+    let mut state = State::default();
+    let rbac = Arc::<Rbac>::default();
     let selects = |label: &str| json!({ "clusterRoleSelectors": [{ "matchLabels": { label: "true" } }] });
     put(&mut state, "clusterroles", "", "admin", json!({ "aggregationRule": selects("to-admin") }));
     let edit = json!({ "metadata": { "labels": { "to-admin": "true" } }, "aggregationRule": selects("to-edit") });
@@ -149,7 +151,8 @@ fn the_escalation_check_agrees_with_the_authorizer() {
     };
     for seed in 0..2000 {
         let mut random = StdRng::seed_from_u64(seed);
-        let (wanted, held) = (rule(&mut random), [(); 3].map(|()| rule(&mut random)));
+        let wanted = rule(&mut random);
+        let held = [(); 3].map(|()| rule(&mut random));
         let missing = uncovered(std::slice::from_ref(&wanted), &held).unwrap();
         let mut expected = 0;
         let names = if wanted.resource_names.is_empty() { vec![String::new()] } else { wanted.resource_names.clone() };
@@ -169,7 +172,8 @@ fn the_escalation_check_agrees_with_the_authorizer() {
 
 #[test]
 fn a_subject_that_is_bound_many_times_has_the_rules_once() {
-    let (mut state, rbac) = (State::default(), Rbac::default());
+    let mut state = State::default();
+    let rbac = Rbac::default();
     put(&mut state, "roles", "a", "r", json!({ "rules": [{ "verbs": ["get"] }] }));
     let mut subjects = vec![json!({ "kind": "User", "name": "jane" }); 100];
     subjects.push(json!({ "kind": "Group", "name": "people" }));

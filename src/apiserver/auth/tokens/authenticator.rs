@@ -94,7 +94,8 @@ pub(super) fn validate_bound(
         return Err(format!("the token is only valid for the audiences {:?}", claims.aud));
     }
     let bound = &claims.kubernetes;
-    let (namespace, account) = (bound.namespace.as_str(), &bound.serviceaccount);
+    let namespace = bound.namespace.as_str();
+    let account = &bound.serviceaccount;
     exists(view, "serviceaccounts", namespace, account, now)?;
     let mut user = UserInfo::service_account(namespace, &account.name);
     user.uid.clone_from(&account.uid);

@@ -132,7 +132,8 @@ impl TokenKeys {
     pub(super) fn verify(&self, token: &str) -> Result<TokenClaims, String> {
         let mut validation = Validation::new(Algorithm::ES256);
         validation.required_spec_claims.clear();
-        (validation.validate_exp, validation.validate_aud) = (false, false);
+        validation.validate_exp = false;
+        validation.validate_aud = false;
         let id = token_key_id(token);
         let key = self.others.iter().find(|key| Some(&key.id) == id.as_ref()).unwrap_or(&self.current);
         let decoded = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation);

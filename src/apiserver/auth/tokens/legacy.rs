@@ -24,7 +24,8 @@ impl Api {
 }
 
 pub(super) fn sign(keys: &TokenKeys, account: &Object, secret: &str) -> Option<String> {
-    let (namespace, name) = (account.key.namespace(), account.key.name());
+    let namespace = account.key.namespace();
+    let name = account.key.name();
     let claims = SecretClaims {
         iss: LEGACY_ISSUER.to_owned(),
         namespace: namespace.to_owned(),

@@ -48,7 +48,8 @@ impl Api {
         if !request.is_object() {
             return Err(Status::bad_request("the body must be a TokenRequest"));
         }
-        let (namespace, name) = (target.namespace.as_str(), target.name.as_str());
+        let namespace = target.namespace.as_str();
+        let name = target.name.as_str();
         set(&mut request, "apiVersion", "authentication.k8s.io/v1");
         set(&mut request, "kind", "TokenRequest");
         set(&mut request, "metadata", json!({ "name": name, "namespace": namespace }));
@@ -57,7 +58,8 @@ impl Api {
         let Some(keys) = self.access.tokens() else {
             return Err(Status::unavailable("this master has no service account signing key yet"));
         };
-        let (now, id) = (Timestamp::now().as_second(), uuid::Uuid::new_v4().to_string());
+        let now = Timestamp::now().as_second();
+        let id = uuid::Uuid::new_v4().to_string();
         let credential = format!("JTI={id}");
         // Admission has just made a linearizable read, so this view is current.
         let response = issue(&keys, &self.store.view(), IssueRequest { namespace, name, body: &request, now, id })?;
@@ -100,7 +102,8 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
     };
     let reference = body.at("spec.boundObjectRef");
     if !reference.is_null() {
-        let (kind, bound_name) = (reference.text("kind"), reference.text("name"));
+        let kind = reference.text("kind");
+        let bound_name = reference.text("name");
         let object = match kind {
             "Pod" => find("pods", namespace, bound_name)?,
             "Secret" => find("secrets", namespace, bound_name)?,

@@ -57,7 +57,8 @@ fn authenticate(
 
 #[test]
 fn token_authenticates_service_account_until_expiry() {
-    let (keys, mut state) = (keys(), state());
+    let keys = keys();
+    let mut state = state();
     let response = request_token(&keys, &state, json!({})).unwrap();
     assert_eq!(response.int("spec.expirationSeconds"), Some(3600));
     assert_eq!(response.text("status.expirationTimestamp"), "2027-01-15T09:00:00Z");
@@ -77,7 +78,8 @@ fn token_authenticates_service_account_until_expiry() {
 
 #[test]
 fn tokens_of_an_earlier_period_leave_the_cache_and_stay_valid() {
-    let (keys, state) = (keys(), state());
+    let keys = keys();
+    let state = state();
     let tokens = [1000, 2000, 3000]
         .map(|seconds| request_token(&keys, &state, json!({ "expirationSeconds": seconds })).unwrap());
     let authenticator = ServiceAccountTokens::new(keys.clone());
@@ -90,7 +92,8 @@ fn tokens_of_an_earlier_period_leave_the_cache_and_stay_valid() {
 
 #[test]
 fn pod_bound_token_is_invalid_after_pod_is_replaced() {
-    let (keys, mut state) = (keys(), state());
+    let keys = keys();
+    let mut state = state();
     let bound = json!({ "kind": "Pod", "name": "web-1", "uid": "u2" });
     let response = request_token(&keys, &state, json!({ "expirationSeconds": 3607, "boundObjectRef": bound })).unwrap();
     let authenticator = ServiceAccountTokens::new(keys.clone());
@@ -105,7 +108,8 @@ fn pod_bound_token_is_invalid_after_pod_is_replaced() {
 
 #[test]
 fn legacy_token_requires_its_secret_and_account() {
-    let (keys, mut state) = (keys(), state());
+    let keys = keys();
+    let mut state = state();
     let account = state.view().get(&Key::new(&"serviceaccounts".into(), "a", "web")).unwrap().clone();
     let sign = |keys: &KeyFile| legacy::sign(&keys.keys().unwrap(), &account, "t").unwrap();
     let store_token = |state: &mut State, token: &str| {
@@ -115,7 +119,9 @@ fn legacy_token_requires_its_secret_and_account() {
     let verify = |state: &State, token: &str| {
         authenticate(&authenticator, &json!({ "status": { "token": token } }), &state.view(), i64::MAX).unwrap()
     };
-    let (token, next, foreign) = (sign(&keys), sign(&keys), sign(&self::keys()));
+    let token = sign(&keys);
+    let next = sign(&keys);
+    let foreign = sign(&self::keys());
     assert!(verify(&state, &token).is_err(), "no Secret");
     store_token(&mut state, &token);
     let user = verify(&state, &token).unwrap();
@@ -134,7 +140,8 @@ fn legacy_token_requires_its_secret_and_account() {
 
 #[test]
 fn rejects_expiration_out_of_range() {
-    let (keys, state) = (keys(), state());
+    let keys = keys();
+    let state = state();
     for seconds in [-1, 0, 599, (1 << 32) + 1, i64::MAX, i64::MIN] {
         assert_eq!(
             request_token(&keys, &state, json!({ "expirationSeconds": seconds })).unwrap_err().code,
@@ -146,7 +153,8 @@ fn rejects_expiration_out_of_range() {
 
 #[test]
 fn node_gets_only_tokens_that_its_pods_project() {
-    let (keys, mut state) = (keys(), state());
+    let keys = keys();
+    let mut state = state();
     let source = |audience: &str| json!({ "serviceAccountToken": { "audience": audience, "path": "token" } });
     let volumes = json!([{ "name": "t", "projected": { "sources": [source(""), source("vault")] } }]);
     let spec = json!({ "serviceAccountName": "web", "nodeName": "n1", "volumes": volumes });
@@ -193,7 +201,8 @@ fn token_expires_a_minute_after_deletion_blocked_by_finalizer() {
 
 #[test]
 fn a_token_is_valid_while_its_key_is_in_the_file() {
-    let (file, state) = (tempfile::NamedTempFile::new().unwrap(), state());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let state = state();
     let [old, new] = [(); 2].map(|()| raftsman_pki::generate_token_key().unwrap());
     let keys = Arc::new(KeyFile::new(Some(file.path().to_owned()), "issuer".to_owned()));
     let authenticator = ServiceAccountTokens::new(keys.clone());
@@ -213,7 +222,8 @@ fn a_token_is_valid_while_its_key_is_in_the_file() {
 
 #[test]
 fn a_retired_key_is_not_used_although_it_is_in_the_file() {
-    let (file, state) = (tempfile::NamedTempFile::new().unwrap(), state());
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let state = state();
     let [old, new] = [(); 2].map(|()| raftsman_pki::generate_token_key().unwrap());
     std::fs::write(file.path(), &old).unwrap();
     let keys = Arc::new(KeyFile::new(Some(file.path().to_owned()), "issuer".to_owned()));

@@ -145,7 +145,8 @@ mod tests {
     #[test]
     fn listeners_share_their_series_but_not_the_limit_of_unauthenticated_requests() {
         let master = Metrics::default();
-        let (own, vip) = (master.for_listener(), master.for_listener());
+        let own = master.for_listener();
+        let vip = master.for_listener();
         vip.record_request("get", "", 200, None);
         let admitted = [vip.admit_unauthenticated(1), vip.admit_unauthenticated(1), own.admit_unauthenticated(1)];
         assert_eq!(admitted.each_ref().map(Option::is_some), [true, false, true]);

@@ -167,7 +167,8 @@ impl Requests {
     }
 
     pub(super) fn render(&self, scheme: LabelScheme) -> String {
-        let (mut counts, mut latencies) = (Counts::new(), Latencies::new());
+        let mut counts = Counts::new();
+        let mut latencies = Latencies::new();
         for (labels, RequestStats { codes, durations }) in &*self.series.lock() {
             counts.extend(codes.iter().map(|(code, count)| (*labels, *code, *count)));
             let durations = durations.snapshot();

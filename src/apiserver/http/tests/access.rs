@@ -50,7 +50,8 @@ pub(super) async fn user_with(c: &Client, name: &str, rules: Value) -> UserInfo 
 }
 
 async fn put(store: &dyn Store, table: &str, name: &str, record: Value) {
-    let (meta, body) = (Arc::new(Meta::default()), Body::plain(record.to_string()));
+    let meta = Arc::new(Meta::default());
+    let body = Body::plain(record.to_string());
     let op = Op::Put { key: Key::new(&table.into(), "", name), meta, body };
     store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
 }
@@ -77,7 +78,8 @@ async fn two_nodes() -> Client {
 
 #[tokio::test]
 async fn node_reads_only_its_own_objects() {
-    let (c, node) = (two_nodes().await, UserInfo::named("system:node:n1"));
+    let c = two_nodes().await;
+    let node = UserInfo::named("system:node:n1");
     for (path, expected) in [
         ("nodes/n1", 200),
         ("nodes/n2", 403),
@@ -102,7 +104,8 @@ async fn node_reads_only_its_own_objects() {
 
 #[tokio::test]
 async fn node_writes_only_its_own_objects() {
-    let (c, node) = (two_nodes().await, UserInfo::named("system:node:n1"));
+    let c = two_nodes().await;
+    let node = UserInfo::named("system:node:n1");
     let with = |field: &str, value: Value| {
         let mut object = json!({});
         set(&mut object, field, value);
@@ -113,11 +116,13 @@ async fn node_writes_only_its_own_objects() {
     let tolerated_time = || with("metadata.annotations", json!({ "raftsman.io/tolerated-time": "{}" }));
     let grown = || with("status.capacity.storage", json!("2Mi"));
     let token = |pod: &Value, audiences: Value| {
-        let (name, uid) = (pod.text("metadata.name"), pod.text("metadata.uid"));
+        let name = pod.text("metadata.name");
+        let uid = pod.text("metadata.uid");
         let bound = json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
         json!({ "spec": { "boundObjectRef": bound, "audiences": audiences } })
     };
-    let (own, other) = (c.get(&format!("{CORE}/pods/own")).await, c.get(&format!("{CORE}/pods/other")).await);
+    let own = c.get(&format!("{CORE}/pods/own")).await;
+    let other = c.get(&format!("{CORE}/pods/other")).await;
     let plain_pod = named("new", json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }] }));
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
     let csi_nodes = "/apis/storage.k8s.io/v1/csinodes";
@@ -237,8 +242,8 @@ async fn a_services_proxy_dials_pods_only() {
         "endpoints": [{ "addresses": ["192.0.2.7"] }], "ports": [{ "name": "", "port": 80 }],
     });
     create(&c, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice).await;
-    let (view, named) =
-        (c.store.view(), crate::dialer::TargetRef { plural: "services", namespace: "default", name: "s:80" });
+    let view = c.store.view();
+    let named = crate::dialer::TargetRef { plural: "services", namespace: "default", name: "s:80" };
     assert!(crate::dialer::DialTarget::resolve(&view, 0, &named).is_ok(), "webhooks may be outside the cluster");
     // Checked first, so that no failure of this test ever connects to the address.
     assert!(crate::dialer::DialTarget::resolve_pod(&view, 0, &named).is_err());

@@ -75,7 +75,8 @@ async fn deprecated_version_returns_a_warning() {
     let old = SLAS.replace("/v1/", "/v1beta1/");
     let advice = "example.com/v1beta1 ApiSla is deprecated; use example.com/v1 ApiSla";
     for (warning, expected) in [(Value::Null, advice), (json!("gone in May"), "gone in May")] {
-        let (c, mut crd) = (client().await, sla_crd());
+        let c = client().await;
+        let mut crd = sla_crd();
         crd["spec"]["versions"][1]["deprecated"] = true.into();
         crd["spec"]["versions"][1]["deprecationWarning"] = warning;
         establish(&c, crd).await;
@@ -400,13 +401,15 @@ async fn a_conversion_response_must_be_about_the_objects_that_were_sent() {
 
 #[tokio::test]
 async fn a_scale_needs_replicas_and_no_resource_version_and_a_list_has_the_list_kind() {
-    let (c, mut crd) = (client().await, sla_crd());
+    let c = client().await;
+    let mut crd = sla_crd();
     crd["spec"]["names"]["listKind"] = "ApiSlas".into();
     let spec = &mut crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"];
     spec["properties"]["replicas"] = json!({ "type": "integer" });
     establish(&c, crd).await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
-    let (scale, merge) = (format!("{SLAS}/a/scale"), ("content-type", "application/merge-patch+json"));
+    let scale = format!("{SLAS}/a/scale");
+    let merge = ("content-type", "application/merge-patch+json");
     assert_eq!(c.send("PATCH", &scale, &[merge], "{}").await.code, 400);
     assert_eq!(c.send("PATCH", &scale, &[merge], r#"{"spec":{"replicas":null}}"#).await.code, 200);
     assert_eq!(c.send("PUT", &scale, &[JSON], r#"{"spec":{"replicas":2}}"#).await.code, 200);
@@ -419,7 +422,8 @@ async fn a_field_that_became_selectable_selects_older_objects_too() {
     let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     let patch = json!([{ "op": "add", "path": "/spec/versions/0/selectableFields", "value": [{ "jsonPath": ".spec.replicas" }] }]);
-    let (path, json_patch) = (format!("{CRDS}/apislas.example.com"), ("content-type", "application/json-patch+json"));
+    let path = format!("{CRDS}/apislas.example.com");
+    let json_patch = ("content-type", "application/json-patch+json");
     assert_eq!(c.send("PATCH", &path, &[json_patch], patch.to_string()).await.code, 200);
     assert_eq!(c.send("DELETE", &format!("{SLAS}?fieldSelector=spec.replicas%21%3D1"), &[], "").await.code, 200);
     assert_eq!(names(&c.get(&format!("{SLAS}?fieldSelector=spec.replicas%3D1")).await), ["a"]);

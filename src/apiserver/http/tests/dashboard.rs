@@ -64,7 +64,8 @@ async fn websocket_authenticates_with_subprotocol_token() {
     let key = dir.path().join("sa.key");
     std::fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let server = start_server_with(ApiConfig { token_key: Some(key), ..ApiConfig::default() }).await;
-    let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+    let caller = Caller::system("system:test", "test");
+    let options = WriteOptions::default();
     let account = Target::named("", "v1", "serviceaccounts", "default", "").unwrap();
     server.api.create(&caller, &account, json!({ "metadata": { "name": "web" } }), &options).await.unwrap();
     let c = client_with_api(server.api.clone(), Default::default()).await;
@@ -80,7 +81,8 @@ async fn websocket_authenticates_with_subprotocol_token() {
         tokio_tungstenite::client_async(request, stream).await.unwrap_err().to_string()
     };
     // A valid token without permission gets 403; an invalid token gets 401.
-    let (valid, invalid) = (connect(&token).await, connect("bm9uZQ").await);
+    let valid = connect(&token).await;
+    let invalid = connect("bm9uZQ").await;
     assert!(valid.contains("403") && invalid.contains("401"), "{valid}; {invalid}");
 }
 

@@ -22,7 +22,8 @@ async fn connect(authn: AuthnResult) -> SendRequest<Body> {
     let (client_io, server_io) = tokio::io::duplex(64 * 1024);
     tokio::spawn(async move {
         let service = service_fn(|request: Request<Incoming>| {
-            let (handler, authn) = (handler.clone(), authn.clone());
+            let handler = handler.clone();
+            let authn = authn.clone();
             async move { Ok::<Response<Body>, Infallible>(handler.handle(request, authn).await) }
         });
         hyper::server::conn::http2::Builder::new(TokioExecutor::new())

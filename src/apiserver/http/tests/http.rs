@@ -49,7 +49,8 @@ async fn master_header_changes_only_on_restart() {
         let response = client.open("GET", "/livez", &[], "").await;
         response.headers()["raftsman-master"].to_str().unwrap().to_owned()
     };
-    let (before, after) = (client().await, client().await);
+    let before = client().await;
+    let after = client().await;
     assert_eq!(instance_id(&before).await, instance_id(&before).await);
     assert_ne!(instance_id(&before).await, instance_id(&after).await);
 }

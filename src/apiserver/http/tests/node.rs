@@ -234,7 +234,8 @@ pub(super) async fn node(api: &Api, name: &str, port: u16) {
 
 /// Creates a running pod on `node` and returns its UID.
 async fn pod(api: &Api, name: &str, node: &str) -> String {
-    let (caller, options) = (Caller::system("system:test", "test"), WriteOptions::default());
+    let caller = Caller::system("system:test", "test");
+    let options = WriteOptions::default();
     let pod = json!({ "metadata": { "name": name }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
     let created = api.create(&caller, &target("pods", "default", ""), pod, &options).await.unwrap();
     api.bind(&caller, "default", name, &Binding::to(node), &options).await.unwrap();
@@ -541,7 +542,8 @@ async fn exec_delivers_all_output_despite_unread_input() {
             }
         }
     });
-    let (mut printed, mut status) = (0, None);
+    let mut printed = 0;
+    let mut status = None;
     loop {
         match source.next().await.unwrap().unwrap() {
             Message::Binary(bytes) if bytes[0] == 1 => printed += bytes.len() - 1,

@@ -73,7 +73,8 @@ async fn the_node_proxy_needs_a_cluster_wide_role_and_nodes_log_for_logs() {
     let rules = |resources: &[&str]| json!([{ "apiGroups": [""], "resources": resources, "verbs": ["get"] }]);
     let scraper = user_with(&c, "scraper", rules(&["nodes/proxy"])).await;
     let operator = user_with(&c, "operator", rules(&["nodes/proxy", "nodes/log"])).await;
-    let (group, tenant) = ("rbac.authorization.k8s.io", UserInfo::new("tenant", []));
+    let group = "rbac.authorization.k8s.io";
+    let tenant = UserInfo::new("tenant", []);
     let binding = json!({
         "metadata": { "name": "tenant" }, "roleRef": { "apiGroup": group, "kind": "ClusterRole", "name": "operator" },
         "subjects": [{ "apiGroup": group, "kind": "User", "name": "tenant" }],

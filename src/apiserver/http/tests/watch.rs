@@ -122,7 +122,8 @@ async fn restarted_master_serves_no_reads_before_catching_up() {
     let path = "/api/v1/namespaces/default/configmaps";
     let paths = ["?resourceVersion=0", "/a?resourceVersion=0", "?watch=1&resourceVersion=0"];
     let get = |query: &str| {
-        let (front, path) = (c.handler.clone(), format!("{path}{query}"));
+        let front = c.handler.clone();
+        let path = format!("{path}{query}");
         async move { front.handle(request("GET", &path, &[], ""), Ok(UserInfo::new("admin", [MASTERS.to_owned()]))).await }
     };
     c.store.block_reads(true);

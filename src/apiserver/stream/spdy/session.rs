@@ -65,8 +65,9 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
     });
     let permit = shares::current();
     task::spawn(async move {
-        let (mut headers, mut inputs, mut first) =
-            (HeaderDecoder::new(), HashMap::<u32, mpsc::Sender<Bytes>>::new(), true);
+        let mut headers = HeaderDecoder::new();
+        let mut inputs = HashMap::<u32, mpsc::Sender<Bytes>>::new();
+        let mut first = true;
         while let Ok(read) = frame::read(&mut from).await {
             let (ended, reply) = match read {
                 Frame::Open { id, block, fin } => {

@@ -15,7 +15,8 @@ fn bytes(hex: &str) -> Vec<u8> {
 
 #[test]
 fn dictionary_has_the_expected_adler32() {
-    let (mut low, mut high) = (1_u32, 0_u32);
+    let mut low = 1_u32;
+    let mut high = 0_u32;
     for byte in dictionary() {
         low = (low + u32::from(byte)) % 65521;
         high = (high + low) % 65521;

@@ -148,8 +148,10 @@ fn superseded(txn: &Txn, view: &View) -> Option<Outcome> {
 /// Takes the next batch. No write in it reads or writes a key that an earlier one writes, so the batch is equivalent to
 /// applying them in order. Superseded writes fail here, because a conflict in the store makes the whole batch be proposed again.
 fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<PendingWrite> {
-    let (mut batch, mut deferred) = (Vec::new(), Vec::new());
-    let (mut written, mut bytes) = (HashSet::<Key>::new(), 0);
+    let mut batch = Vec::new();
+    let mut deferred = Vec::new();
+    let mut written = HashSet::<Key>::new();
+    let mut bytes = 0;
     while batch.len() < MAX_BATCH_WRITES
         && deferred.len() < MAX_DEFERRED
         && let Some(next) = pending.pop()

@@ -15,7 +15,8 @@ fn put(name: &str, compares: Vec<Compare>) -> Txn {
 }
 
 fn pending_queue(txns: Vec<Txn>) -> (FairQueue<PendingWrite>, Vec<oneshot::Receiver<ProposeResult>>) {
-    let (mut queue, mut receivers) = (FairQueue::default(), Vec::new());
+    let mut queue = FairQueue::default();
+    let mut receivers = Vec::new();
     for txn in txns {
         let (reply, receiver) = oneshot::channel();
         let key = written_key(&txn.ops[0]).unwrap().clone();
@@ -148,7 +149,8 @@ async fn concurrent_writes_all_commit() {
     let store: Arc<dyn Store> = Arc::new(MemoryStore::default());
     let batcher = Arc::new(WriteBatcher::default());
     let all = (0..1000).map(|n| {
-        let (store, batcher) = (store.clone(), batcher.clone());
+        let store = store.clone();
+        let batcher = batcher.clone();
         async move { batcher.propose(&store, put(&n.to_string(), vec![])).await.unwrap() }
     });
     let revisions = futures::future::join_all(all).await.into_iter().map(|outcome| match outcome {

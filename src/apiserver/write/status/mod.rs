@@ -69,7 +69,8 @@ fn abridge<'a>(target: &Target, stored: &'a Body) -> Option<(Value, Omitted<'a>)
     let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_str(spec.get()).ok()?;
     fields.retain(|name, value| is_needed(target, name, value));
     let short_spec = serde_json::to_string(&fields).ok()?;
-    let (mut ranges, mut field_sets) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut field_sets = Vec::new();
     for Entry { subresource, fields } in metadata.entries {
         if subresource != "status" && !fields.get().contains("\"f:status\"") {
             field_sets.push((format!("{{\"i:{}\":{{}}}}", ranges.len()), fields.get()));

@@ -135,7 +135,8 @@ fn locate<'a>(object: &RawFields<'a>, path: &str) -> Option<&'a RawValue> {
 impl Template {
     /// `None` if copies of this change would be wrong.
     fn new(inputs: CreateInputs, target: &Target, request: &Request, change: &Change) -> Option<Self> {
-        let (draft, json) = (&change.draft, &change.draft.body.json);
+        let draft = &change.draft;
+        let json = &change.draft.body.json;
         let [Compare::Absent(_), compares @ ..] = change.compares.as_slice() else { return None };
         // The claim of an ephemeral volume is named after its pod.
         let indexes_name = draft.meta.index.iter().any(|(_, value)| value.contains(draft.key.name()));

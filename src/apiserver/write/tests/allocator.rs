@@ -97,7 +97,8 @@ async fn node_ports_are_unique_and_freed_with_the_type() {
 async fn racing_services_never_share_a_port() {
     let f = fixture().await;
     let tasks = (0..20).map(|n| {
-        let (api, caller) = (f.api.clone(), f.caller.clone());
+        let api = f.api.clone();
+        let caller = f.caller.clone();
         let json = service(&format!("s{n}"), json!({ "type": "NodePort" }));
         tokio::spawn(async move { api.create(&caller, &target("services", ""), json, &WriteOptions::default()).await })
     });
@@ -126,7 +127,8 @@ async fn pod_cidrs_are_unique_and_freed_with_the_node() {
     f.create("nodes", node("b", json!({}))).await.unwrap();
     f.create("nodes", node("c", json!({}))).await.unwrap();
     let assign = |name: &'static str| {
-        let (api, caller) = (f.api.clone(), f.caller.clone());
+        let api = f.api.clone();
+        let caller = f.caller.clone();
         async move {
             api.modify(&caller, &target("nodes", name), |old| {
                 let mut new = old.clone();
@@ -180,7 +182,8 @@ async fn load_balancer_ips_are_unique_and_freed_with_the_type() {
         f.create("services", service(name, json!({ "type": "LoadBalancer" }))).await.unwrap();
     }
     let assign = |name: &'static str, ip: &'static str| {
-        let (api, caller) = (f.api.clone(), f.caller.clone());
+        let api = f.api.clone();
+        let caller = f.caller.clone();
         async move {
             let ingress = json!({ "ingress": [{ "ip": ip, "ipMode": "VIP" }] });
             let status = target("services", name).with_subresource(Subresource::Status);

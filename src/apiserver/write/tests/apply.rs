@@ -49,7 +49,8 @@ async fn invalid_configurations_get_upstream_errors() {
         let error = f.api.apply(&f.caller, &target(plural, "a"), &config, &as_manager("x")).await.unwrap_err();
         (error.code, error.message)
     };
-    let (c, ports) = ("ConfigMap", json!([{ "port": 80 }, { "port": 80 }]));
+    let c = "ConfigMap";
+    let ports = json!([{ "port": 80 }, { "port": 80 }]);
     for (plural, config, code, message) in [
         (
             "configmaps",
@@ -141,8 +142,8 @@ async fn generation_tracks_changes_that_matter_to_controllers() {
     f.create("services", service("s", json!({}))).await.unwrap();
     let (annotation, label, _) = patched(target("services", "s").with_subresource(Subresource::Status), "3").await;
     assert_eq!((annotation.as_str(), label.as_str()), ("3", "3"));
-    let (status, finalizers) =
-        (target("services", "s").with_subresource(Subresource::Status), json!(["example.com/held"]));
+    let status = target("services", "s").with_subresource(Subresource::Status);
+    let finalizers = json!(["example.com/held"]);
     let patch = json!({ "metadata": { "finalizers": finalizers } });
     let after = f.api.patch(&f.caller, &status, PatchKind::Merge, &patch, &WriteOptions::default()).await.unwrap();
     assert_eq!(value(&after).at("metadata.finalizers"), &finalizers);
@@ -156,7 +157,9 @@ async fn generation_tracks_changes_that_matter_to_controllers() {
 
 #[tokio::test]
 async fn apply_removes_the_last_label_and_finalizer_and_keeps_the_object() {
-    let (f, config_map, options) = (fixture().await, target("configmaps", "c"), as_manager("me"));
+    let f = fixture().await;
+    let config_map = target("configmaps", "c");
+    let options = as_manager("me");
     let config = |metadata: Value| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata });
     let with = config(json!({ "name": "c", "labels": { "a": "b" }, "finalizers": ["example.org/held"] }));
     let (created, _) = f.api.apply(&f.caller, &config_map, &with, &options).await.unwrap();

@@ -68,7 +68,9 @@ async fn write_planned_before_a_quota_existed_conflicts() {
     let f = fixture().await;
     let before = f.store.view();
     f.create("resourcequotas", quota("q", json!({ "hard": { "configmaps": "0" } }))).await.unwrap();
-    let (kinds, request_time, responses) = (f.api.kinds(&before), Api::request_time(), WebhookResponses::default());
+    let kinds = f.api.kinds(&before);
+    let request_time = Api::request_time();
+    let responses = WebhookResponses::default();
     let ctx = WriteContext {
         view: &before,
         kinds: &kinds,
@@ -76,7 +78,8 @@ async fn write_planned_before_a_quota_existed_conflicts() {
         request_uid: "r",
         webhook_responses: &responses,
     };
-    let (options, map) = (WriteOptions::default(), json!({ "metadata": { "name": "c", "namespace": "default" } }));
+    let options = WriteOptions::default();
+    let map = json!({ "metadata": { "name": "c", "namespace": "default" } });
     let ownership = Ownership::Changes;
     let plan = f.api.plan_create(&ctx, &f.caller, &target("configmaps", ""), &map, "u", &options, ownership).unwrap();
     let Plan::Write(change) = plan else { unreachable!("nothing to write") };

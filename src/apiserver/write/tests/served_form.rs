@@ -60,7 +60,8 @@ async fn an_object_stored_without_the_keys_is_not_changed_by_getting_them() {
 #[tokio::test]
 async fn a_scale_is_patched_with_the_workloads_kind_and_applied() {
     let (f, _) = with_deployment().await;
-    let (scale, options) = (target("deployments", "d").with_subresource(Subresource::Scale), WriteOptions::default());
+    let scale = target("deployments", "d").with_subresource(Subresource::Scale);
+    let options = WriteOptions::default();
     for (kind, replicas) in [(PatchKind::Strategic, 3), (PatchKind::Merge, 4)] {
         let patch = json!({ "kind": "Deployment", "metadata": { "name": "d" }, "spec": { "replicas": replicas } });
         let scaled = f.api.patch(&f.caller, &scale, kind, &patch, &options).await.unwrap();

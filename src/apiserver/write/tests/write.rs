@@ -36,7 +36,8 @@ async fn create_defaults_admits_stamps_and_stores() {
 async fn names_are_generated() {
     let f = fixture().await;
     let json = json!({ "metadata": { "generateName": "c-" } });
-    let (a, b) = (f.create("configmaps", json.clone()).await.unwrap(), f.create("configmaps", json).await.unwrap());
+    let a = f.create("configmaps", json.clone()).await.unwrap();
+    let b = f.create("configmaps", json).await.unwrap();
     assert!(a.key.name().starts_with("c-") && a.key.name().len() == 7);
     assert_ne!(a.key, b.key);
 }
@@ -106,7 +107,9 @@ async fn modify_retries_on_conflict() {
         Some(new)
     };
     let writers = (0..20).map(|_| {
-        let (api, caller, c) = (f.api.clone(), f.caller.clone(), c.clone());
+        let api = f.api.clone();
+        let caller = f.caller.clone();
+        let c = c.clone();
         tokio::spawn(async move { api.modify(&caller, &c, add).await.map(|_| ()) })
     });
     for done in futures::future::join_all(writers).await {

@@ -36,7 +36,8 @@ pub(super) struct Agent {
 
 impl Agent {
     pub(super) fn new(host: Arc<Host>, pods: Pods) -> Self {
-        let (digests, held) = (BucketDigests::default(), HeldObjects::default());
+        let digests = BucketDigests::default();
+        let held = HeldObjects::default();
         Self { host, pods, digests, held, epoch: 0, revision: 0, is_registered: false }
     }
 
@@ -44,7 +45,8 @@ impl Agent {
     pub(super) async fn run(mut self) {
         let shared = self.host.shared.clone();
         let masters = shared.masters.len();
-        let (mut master, mut failures) = (self.host.first_master(), 0_usize);
+        let mut master = self.host.first_master();
+        let mut failures = 0_usize;
         loop {
             let mut session = Session::new(master);
             let ended = self.stream(&mut session).await;
@@ -95,7 +97,8 @@ impl Agent {
         send(session.heartbeat(&host));
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
-        let (mut last_received, mut last_registration) = (Instant::now(), None::<Instant>);
+        let mut last_received = Instant::now();
+        let mut last_registration = None::<Instant>;
         let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
         loop {
             if session.is_welcomed
@@ -113,7 +116,8 @@ impl Agent {
                     Output::FetchToken(pod) => tokens.push(Box::pin(host.clone().fetch_token(client.clone(), pod))),
                 }
             }
-            let (next_heartbeat, resend_at) = (session.next_heartbeat, session.resend_at);
+            let next_heartbeat = session.next_heartbeat;
+            let resend_at = session.resend_at;
             tokio::select! {
                 // Messages first: if this process was starved, queued messages must not count as a master's timeout.
                 biased;

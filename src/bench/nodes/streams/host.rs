@@ -39,7 +39,8 @@ pub(super) struct Host {
 
 impl Host {
     pub(super) fn new(number: u32, ca: &CertificateAuthority, shared: Arc<Shared>) -> anyhow::Result<Self> {
-        let (name, address) = (objects::name(number), IpAddr::from(objects::address(number)));
+        let name = objects::name(number);
+        let address = IpAddr::from(objects::address(number));
         let issued = ca.issue_host(&HostProfile {
             name: name.clone(),
             roles: vec![Role::Node],
@@ -122,7 +123,8 @@ impl Host {
 
     /// Renews until a renewal fails, heartbeats take over, or the node has to leave the master.
     async fn renew_at(&self, master: usize, mut client: MastersClient<Channel>) {
-        let (cluster_id, node) = (self.shared.cluster_id.clone(), self.name.clone());
+        let cluster_id = self.shared.cluster_id.clone();
+        let node = self.name.clone();
         let request = RenewRequest { cluster_id, node, address: self.address.to_string(), lineage: None };
         while !self.must_leave(master) && self.renewed_until().is_none() {
             let started = Instant::now();

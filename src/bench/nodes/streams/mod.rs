@@ -86,7 +86,8 @@ pub(super) async fn serve(
         // Issuing all certificates at once would delay the first nodes' heartbeats.
         tokio::task::yield_now().await;
     }
-    let (mut written, temporary) = (Statistics::default(), statistics_file.with_extension("new"));
+    let mut written = Statistics::default();
+    let temporary = statistics_file.with_extension("new");
     loop {
         shared.is_rebalancing.store(rebalance_file.exists(), Ordering::Relaxed);
         let current = shared.statistics.lock().clone();

@@ -34,7 +34,8 @@ impl LocalCluster {
         while self.running.len() != count {
             let line = self.watch.next().await.map_err(anyhow::Error::msg)?.context("the pod watch ended")?;
             let event: Value = serde_json::from_slice(&line)?;
-            let (pod, kind) = (&event["object"], event["type"].as_str());
+            let pod = &event["object"];
+            let kind = event["type"].as_str();
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             if kind == Some("DELETED") {
                 self.running.remove(name);

@@ -95,7 +95,8 @@ impl Containerd {
     }
 
     async fn run_pod(&self, number: u16) -> Result<(Id, Id), tonic::Status> {
-        let (mut client, name) = (self.client.clone(), format!("bench-{number}"));
+        let mut client = self.client.clone();
+        let name = format!("bench-{number}");
         let config = Some(PodSandboxConfig {
             metadata: Some(PodSandboxMetadata {
                 name: name.clone(),

@@ -81,7 +81,8 @@ pub(crate) async fn policies(options: &PoliciesOptions) -> anyhow::Result<()> {
     )
     .await;
     let in_force = measured.context("timed out waiting for a policy change to be enforced")??;
-    let (policy, pod) = (format!("{POLICIES}/app-0"), format!("{PODS}/idle-0"));
+    let policy = format!("{POLICIES}/app-0");
+    let pod = format!("{PODS}/idle-0");
     let relabel = |client| json!({ "metadata": { "labels": objects::labels(1, client) } });
     let report = PoliciesReport {
         machine,
@@ -149,7 +150,8 @@ async fn is_allowed(address: SocketAddr) -> bool {
 }
 
 async fn wait_until_allowed(address: SocketAddr) {
-    let (mut ticker, mut probes) = (tokio::time::interval(PROBE_INTERVAL), FuturesUnordered::new());
+    let mut ticker = tokio::time::interval(PROBE_INTERVAL);
+    let mut probes = FuturesUnordered::new();
     loop {
         tokio::select! {
             _ = ticker.tick() => probes.push(is_allowed(address)),
@@ -164,7 +166,9 @@ async fn measure_enforcement_latency(
     addresses: &[SocketAddr],
     times: u32,
 ) -> anyhow::Result<Measurement> {
-    let (path, start, mut latencies) = (format!("{POLICIES}/app-0"), Instant::now(), Vec::new());
+    let path = format!("{POLICIES}/app-0");
+    let start = Instant::now();
+    let mut latencies = Vec::new();
     for _ in 0..times {
         while join_all(addresses.iter().copied().map(is_allowed)).await.contains(&true) {
             sleep(CHANGE_INTERVAL).await;

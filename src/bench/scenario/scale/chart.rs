@@ -19,7 +19,8 @@ struct Series {
 }
 
 pub(super) fn svg(report: &Report) -> String {
-    let (mut memory, mut failover) = (Vec::new(), Vec::new());
+    let mut memory = Vec::new();
+    let mut failover = Vec::new();
     for results in &report.systems {
         let sizes = results.sizes.iter().map(|size| (f64::from(size.pods), size.rest));
         let rests: Vec<(f64, Rest)> = results.nodes_only.map(|rest| (0.0, rest)).into_iter().chain(sizes).collect();
@@ -35,7 +36,8 @@ pub(super) fn svg(report: &Report) -> String {
             Series { name: "first write", points: probes().map(|(pods, probe)| (pods, probe.written)).collect() },
         ]);
     }
-    let (nodes, width) = (report.nodes, 2.0 * PANEL_WIDTH);
+    let nodes = report.nodes;
+    let width = 2.0 * PANEL_WIDTH;
     let memory = panel(0.0, &format!("Resident memory with {nodes} nodes, MB"), &memory);
     let failover = panel(PANEL_WIDTH, "After the leader is killed, seconds", &failover);
     format!(
@@ -72,7 +74,8 @@ fn panel(offset: f64, title: &str, series: &[Series]) -> String {
     for ((series, color), line) in series.iter().zip(COLORS).zip(0_u8..) {
         let mut path = String::new();
         for (pods, value) in &series.points {
-            let (x, y) = (x(*pods), y(*value));
+            let x = x(*pods);
+            let y = y(*value);
             path.push_str(&format!("{x},{y} "));
             elements.push(format!("<circle cx='{x}' cy='{y}' r='3' fill='{color}'/>"));
         }

@@ -174,7 +174,8 @@ impl Cluster {
         let nodes_cpu = |nodes: &Option<Process>| nodes.as_ref().map(|nodes| nodes.usage().cpu).unwrap_or_default();
         let before: Vec<_> =
             self.servers.processes.iter().map(|process| (process.usage().cpu, process.wake_ups())).collect();
-        let (nodes_before, start) = (nodes_cpu(&self.nodes), Instant::now());
+        let nodes_before = nodes_cpu(&self.nodes);
+        let start = Instant::now();
         self.pause(self.rest_period).await?;
         let seconds = start.elapsed().as_secs_f64();
         let percent = |now: Duration, before: Duration| now.saturating_sub(before).as_secs_f64() * 100.0 / seconds;

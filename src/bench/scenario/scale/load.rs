@@ -69,7 +69,9 @@ pub(super) async fn grow(cluster: &mut Cluster, pods: Range<u32>) -> anyhow::Res
         create_namespace(cluster, &group[0].namespace).await?;
     }
     let meter = Meter::start(cluster);
-    let (mut created, mut rolled_out, mut last_progress) = (0_usize, 0_usize, Instant::now());
+    let mut created = 0_usize;
+    let mut rolled_out = 0_usize;
+    let mut last_progress = Instant::now();
     for batch in deployments.chunks(BATCH_SIZE) {
         try_join_all(batch.iter().map(|deployment| deployment.create(&cluster.api))).await?;
         created += batch.len();
@@ -124,7 +126,8 @@ pub(super) async fn churn(cluster: &mut Cluster, pods: u32, results: &mut Vec<Wo
 /// second namespace, so that the probes meet the backlog in every queue that it passes.
 pub(super) async fn fairness(cluster: &mut Cluster, backlog: u32) -> anyhow::Result<Fairness> {
     create_namespace(cluster, BACKLOG_NAMESPACE).await?;
-    let (deployments, start) = (Deployment::backlog(backlog), Instant::now());
+    let deployments = Deployment::backlog(backlog);
+    let start = Instant::now();
     // Large batches, or the controllers would keep up with the client.
     for batch in deployments.chunks(10 * BATCH_SIZE) {
         try_join_all(batch.iter().map(|deployment| deployment.create(&cluster.api))).await?;

@@ -150,7 +150,8 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
 /// Runs the steps until one fails, and adds their results to the report.
 async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Report) -> anyhow::Result<()> {
     let mut results = Results { system: cluster.servers.name, ..Results::default() };
-    let (index, start) = (report.systems.len(), Instant::now());
+    let index = report.systems.len();
+    let start = Instant::now();
     for step in steps(options, cluster.is_raftsman) {
         eprintln!("{}: {:.0} s: {} ({})", results.system, start.elapsed().as_secs_f64(), step.title(), cluster.pids());
         let limit = step.timeout(options, results.sizes.last().map_or(0, |size| size.pods));
@@ -192,7 +193,8 @@ fn run_step<'a>(
             }
             Step::Grow(target) => {
                 // Not the previous size's memory: masters may have been restarted since.
-                let (resident, term) = (cluster.servers.resident_bytes(), cluster.term().await?);
+                let resident = cluster.servers.resident_bytes();
+                let term = cluster.term().await?;
                 let growth = load::grow(cluster, pods..target).await?;
                 let rest = cluster.rest().await?;
                 let (leader, follower) = cluster.memory_growth(&resident).await?;
@@ -244,7 +246,8 @@ fn save(report: &Report, options: &ScaleOptions) -> anyhow::Result<()> {
 
 /// Child processes inherit the limit. Each node holds up to two connections, and all may end at one master.
 fn raise_descriptor_limit(nodes: u32) -> anyhow::Result<()> {
-    let (maximum, needed) = (getrlimit(Resource::Nofile).maximum, 2 * u64::from(nodes) + SPARE_DESCRIPTORS);
+    let maximum = getrlimit(Resource::Nofile).maximum;
+    let needed = 2 * u64::from(nodes) + SPARE_DESCRIPTORS;
     ensure!(
         maximum.is_none_or(|maximum| maximum >= needed),
         "{nodes} nodes need {needed} open files per process; raise the hard limit (ulimit -Hn)"

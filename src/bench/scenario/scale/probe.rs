@@ -21,7 +21,8 @@ pub(super) async fn probe(cluster: &mut Cluster, start: Instant) -> anyhow::Resu
     cluster.probes += 1;
     let deployment = Deployment::probe(cluster.probes);
     deployment.create(&cluster.api).await?;
-    let (written, mut bound) = (start.elapsed().as_secs_f64(), None);
+    let written = start.elapsed().as_secs_f64();
+    let mut bound = None;
     loop {
         let pod = deployment.any_pod(&cluster.api).await?;
         let now = start.elapsed().as_secs_f64();
@@ -93,7 +94,8 @@ pub(super) async fn dashboard(cluster: &Cluster) -> anyhow::Result<Option<f64>> 
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     client.call(Method::POST, path, "application/json", review.to_string().into()).await?;
-    let (summaries, discovery) = (client.clone().accepting(SUMMARY), client.accepting(DISCOVERY));
+    let summaries = client.clone().accepting(SUMMARY);
+    let discovery = client.accepting(DISCOVERY);
     let responses = try_join_all([
         summaries.get("/api/v1/pods?limit=200"),
         summaries.get("/api/v1/nodes"),

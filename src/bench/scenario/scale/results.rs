@@ -166,7 +166,8 @@ pub(super) fn tables(report: &Report) -> String {
             text.push_str(&format!("\n{}", columns(&rows)));
         }
         if let Some(Fairness { backlog, backlog_seconds, probes }) = &results.fairness {
-            let (count, worst) = (probes.len(), probes.iter().copied().fold(0.0, f64::max));
+            let count = probes.len();
+            let worst = probes.iter().copied().fold(0.0, f64::max);
             let median = median(probes.clone());
             text.push_str(&format!(
                 "\nbehind a backlog of {backlog} pods ({backlog_seconds:.1} s), {count} small Deployments ran after \

@@ -100,7 +100,8 @@ impl Deployment {
 
 /// Whether all pods are of the current template, and available.
 fn is_rolled_out(deployment: &Value) -> bool {
-    let (status, wanted) = (&deployment["status"], &deployment["spec"]["replicas"]);
+    let status = &deployment["status"];
+    let wanted = &deployment["spec"]["replicas"];
     wanted.is_number()
         && status["observedGeneration"] == deployment["metadata"]["generation"]
         && ["replicas", "updatedReplicas", "availableReplicas"].iter().all(|count| status[*count] == *wanted)

@@ -42,12 +42,15 @@ pub(super) fn decision_time_per_pod(nodes: u32, profile: PodProfile, count: u32)
     apply(&mut state, (0..nodes).map(|number| put(&objects::NODES, &node(number))).collect());
     let driver = SchedulerDriver::default();
     let key = driver.all_keys(&state.view()).pop().context("the scheduler has nothing to do")?;
-    let (mut spent, mut cycles) = (Duration::ZERO, 0);
+    let mut spent = Duration::ZERO;
+    let mut cycles = 0;
     let mut plan = |state: &State| {
         cycles += 1;
-        let (time, mono) = (jiff::Timestamp::now(), Duration::from_secs(cycles));
+        let time = jiff::Timestamp::now();
+        let mono = Duration::from_secs(cycles);
         let now = Now { time, mono, seed: cycles, failure: None, since_last_write: None };
-        let (view, start) = (state.view(), thread_cpu_time());
+        let view = state.view();
+        let start = thread_cpu_time();
         let plan = driver.plan(&view, &key, &now);
         (plan, thread_cpu_time().saturating_sub(start))
     };

@@ -84,8 +84,10 @@ async fn measure_scheduling(
     profile: PodProfile,
     options: &SchedulerOptions,
 ) -> anyhow::Result<SchedulerResult> {
-    let (nodes, count) = (options.nodes, options.pods);
-    let (before, start) = (servers.usage(), Instant::now());
+    let nodes = options.nodes;
+    let count = options.pods;
+    let before = servers.usage();
+    let start = Instant::now();
     population.release(profile).await?;
     while let Some(waiting) = population.unscheduled_pod().await? {
         anyhow::ensure!(
@@ -97,7 +99,8 @@ async fn measure_scheduling(
     let seconds = start.elapsed().as_secs_f64();
     let cpu = servers.usage().cpu.checked_sub(before.cpu).context("CPU time ran backwards")?;
     let pod_count = f64::from(count);
-    let (per_second, masters_us_per_pod) = (pod_count / seconds, cpu.as_secs_f64() * 1e6 / pod_count);
+    let per_second = pod_count / seconds;
+    let masters_us_per_pod = cpu.as_secs_f64() * 1e6 / pod_count;
     let decision_time =
         tokio::task::spawn_blocking(move || in_memory::decision_time_per_pod(nodes, profile, count)).await??;
     let scheduler_us_per_pod = decision_time.as_secs_f64() * 1e6;
@@ -109,7 +112,8 @@ fn table(report: &SchedulerReport) -> String {
         vec![["PODS", "COUNT", "SECONDS", "PER SECOND", "MASTERS µS/POD", "SCHEDULER µS/POD"].map(str::to_owned)];
     rows.extend(report.rows.iter().map(|row| {
         let name = format!("{:?}", row.pods).to_lowercase();
-        let (seconds, rate) = (format!("{:.2}", row.seconds), format!("{:.0}", row.per_second));
+        let seconds = format!("{:.2}", row.seconds);
+        let rate = format!("{:.0}", row.per_second);
         let [masters, scheduler] = [row.masters_us_per_pod, row.scheduler_us_per_pod].map(|each| format!("{each:.0}"));
         [name, row.count.to_string(), seconds, rate, masters, scheduler]
     }));

@@ -124,7 +124,9 @@ fn nest_and_chain() {
         for count in [47, 90] {
             for link in ["+a", ".map(x, x)"] {
                 for links in [0, 150, 240] {
-                    let (open, links, close) = (open.repeat(count), link.repeat(links), close.repeat(count));
+                    let open = open.repeat(count);
+                    let links = link.repeat(links);
+                    let close = close.repeat(count);
                     evaluate(&format!("{open}{inner}{links}{close}"), &json!([[[[1]]]]));
                     evaluate(&format!("{open}{inner}{close}{links}"), &json!([[[[1]]]]));
                 }

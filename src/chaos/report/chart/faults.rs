@@ -118,9 +118,14 @@ impl Chart<'_> {
 
     /// Draws a bar with its label inside, or beside it if there is room before the next bar.
     fn fault(&mut self, bar: Bar<'_>, next: f64) {
-        let (span, y) = (bar.span, self.y);
-        let (from, width, fill) = (bar.from, bar.to - bar.from, colour(span.name()));
-        let (description, mark, begun) = (escape(&span.description), bar.mark, span.started.as_secs_f64());
+        let span = bar.span;
+        let y = self.y;
+        let from = bar.from;
+        let width = bar.to - bar.from;
+        let fill = colour(span.name());
+        let description = escape(&span.description);
+        let mark = bar.mark;
+        let begun = span.started.as_secs_f64();
         let duration = span.healed.map_or("never healed".to_owned(), |until| {
             format!("for {:.1} s", until.saturating_sub(span.started).as_secs_f64())
         });

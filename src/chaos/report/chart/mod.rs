@@ -57,7 +57,8 @@ impl Chart<'_> {
 
     /// The x coordinates of a fault's start and end.
     fn x_range(&self, span: &FaultSpan) -> (f64, f64) {
-        let (from, to) = (self.x(span.started), self.x(span.healed.unwrap_or(self.model.end)));
+        let from = self.x(span.started);
+        let to = self.x(span.healed.unwrap_or(self.model.end));
         (from, to.max(from + 3.0))
     }
 
@@ -70,8 +71,11 @@ impl Chart<'_> {
         let y = self.y;
         self.label(y + 12.0, "leader");
         for term in &self.model.leader_terms {
-            let (from, to) = (self.x(term.from), self.x(term.until));
-            let (width, fill, leader) = ((to - from).max(1.0), host_colour(&term.leader), escape(&term.leader));
+            let from = self.x(term.from);
+            let to = self.x(term.until);
+            let width = (to - from).max(1.0);
+            let fill = host_colour(&term.leader);
+            let leader = escape(&term.leader);
             self.draw(format_args!(
                 r#"<rect x="{from:.1}" y="{y:.1}" width="{width:.1}" height="16" fill="{fill}"><title>{leader} in term {} from {:.1} s on</title></rect>"#,
                 term.term,
@@ -147,7 +151,8 @@ impl Chart<'_> {
         let writes = self.model.counts(Stream::Write).0 > 0;
         let (stream, label) = if writes { (Stream::Write, "write latency") } else { (Stream::Probe, "latency") };
         self.label(self.y + 10.0, label);
-        let (height, top) = (90.0, self.y + 22.0);
+        let height = 90.0;
+        let top = self.y + 22.0;
         let y = |duration: Duration| {
             let decades = (duration.as_secs_f64() * 1000.0).max(1.0).log10() / 4.0;
             top + height - height * decades.clamp(0.0, 1.0)
@@ -161,7 +166,8 @@ impl Chart<'_> {
             self.label(at + 4.0, &label);
         }
         for (percent, class) in [(99, "p99"), (50, "p50")] {
-            let (mut path, mut command) = (String::new(), 'M');
+            let mut path = String::new();
+            let mut command = 'M';
             for (number, second) in self.model.seconds.get(&stream).into_iter().flatten().enumerate() {
                 let Some(duration) = second.percentile(percent) else {
                     // Break the line where there were no successful requests.
@@ -179,7 +185,8 @@ impl Chart<'_> {
 
     /// Shades the periods of faults behind all rows.
     fn bands(&mut self) {
-        let (top, height) = (self.rows_top - 4.0, self.y - self.rows_top);
+        let top = self.rows_top - 4.0;
+        let height = self.y - self.rows_top;
         let spans = self.model.record.faults.iter().filter(|span| span.skipped.is_none());
         for span in spans {
             let (from, to) = self.x_range(span);
@@ -191,7 +198,8 @@ impl Chart<'_> {
     }
 
     fn axis(&mut self) {
-        let (y, total) = (self.y, self.model.end.as_secs());
+        let y = self.y;
+        let total = self.model.end.as_secs();
         let step = [5, 10, 15, 30, 60, 120, 300, 600].into_iter().find(|step| total / step <= 16).unwrap_or(900);
         for at in (0..=total).step_by(step as usize) {
             let x = self.x(Duration::from_secs(at));
@@ -222,7 +230,8 @@ pub(super) fn svg(model: &ReportModel<'_>) -> String {
     chart.latency();
     chart.bands();
     chart.axis();
-    let (height, body) = (chart.y, chart.background + &chart.text);
+    let height = chart.y;
+    let body = chart.background + &chart.text;
     format!(
         "<svg xmlns=\"http://www.w3.org/2000/svg\" viewBox=\"0 0 {} {height:.0}\" width=\"{}\" height=\"{height:.0}\">\
          <style>{STYLE}</style>\n{body}</svg>\n",

@@ -45,7 +45,8 @@ async fn flags_reach_the_server() {
     let maps = "/api/v1/namespaces/default/configmaps";
     let writes = async |flags: &str| run_apply(&fake, &server(&fake).await, flags).await.1;
     let parameters = |validate: &str| format!("?fieldManager=raftsman-apply&fieldValidation={validate}");
-    let (patch, post) = (format!("PATCH {maps}/a"), format!("POST {maps}"));
+    let patch = format!("PATCH {maps}/a");
+    let post = format!("POST {maps}");
     assert_eq!(writes("").await, [patch.clone() + &parameters("Strict"), post + &parameters("Strict")]);
     assert_eq!(writes("-l x=z --validate=false").await, [patch + &parameters("Ignore")]);
     let forced = writes("-l x=z --server-side --force-conflicts --field-manager=me").await;

@@ -67,7 +67,9 @@ fn unkeyed_lists_compare_whole_and_sets_merge() {
     assert!(found(&defaulted, &rules(&["list"])).is_empty());
     assert_eq!(found(&rules(&["get", "watch"]), &rules(&["list"])), ["rules"]);
     let finalizers = |names: &[&str]| json!({"metadata": {"finalizers": names}});
-    let (last, live, desired) = (finalizers(&["a/a"]), finalizers(&["b/b"]), finalizers(&["c/c"]));
+    let last = finalizers(&["a/a"]);
+    let live = finalizers(&["b/b"]);
+    let desired = finalizers(&["c/c"]);
     assert!(conflicts(&last, &live, &desired, shape("", "v1", "ConfigMap")).is_empty());
 }
 
@@ -77,6 +79,7 @@ fn ignores_last_applied_annotation_and_null_fields() {
         let annotations = json!({ crate::apply::LAST_APPLIED: last_applied });
         json!({"metadata": {"annotations": annotations, "creationTimestamp": created}})
     };
-    let (live, desired) = (object("old", json!("2026-01-01T00:00:00Z")), object("new", Value::Null));
+    let live = object("old", json!("2026-01-01T00:00:00Z"));
+    let desired = object("new", Value::Null);
     assert!(conflicts(&json!({}), &live, &desired, shape("", "v1", "ConfigMap")).is_empty());
 }

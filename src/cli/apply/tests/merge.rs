@@ -37,7 +37,8 @@ fn items_with_keys_are_removed_one_by_one() {
 #[test]
 fn ports_of_containers_and_of_services_have_their_own_keys() {
     let ports = |ports: Value| json!({ "spec": { "ports": ports } });
-    let (last, desired) = (ports(json!([{"port": 1}])), ports(json!([{"port": 2}])));
+    let last = ports(json!([{"port": 1}]));
+    let desired = ports(json!([{"port": 2}]));
     let service = three_way(&last, &last, &desired, shape("", "v1", "Service"));
     assert_eq!(service, ports(json!([{"port": 2}, {"$patch": "delete", "port": 1}])));
     let container = json!({"containers": [{"name": "a", "ports": [{"containerPort": 1}]}]});
@@ -87,7 +88,8 @@ fn metadata_lists_merge_item_by_item() {
         let owners: Vec<Value> = owners.iter().map(|uid| json!({"uid": uid, "name": uid})).collect();
         json!({"metadata": {"finalizers": finalizers, "ownerReferences": owners}})
     };
-    let (last, desired) = (metadata(&["a/a", "b/b"], &["x", "y"]), metadata(&["b/b"], &["y"]));
+    let last = metadata(&["a/a", "b/b"], &["x", "y"]);
+    let desired = metadata(&["b/b"], &["y"]);
     let expected = json!({"metadata": {
         "$deleteFromPrimitiveList/finalizers": ["a/a"], "finalizers": ["b/b"],
         "ownerReferences": [{"uid": "y", "name": "y"}, {"$patch": "delete", "uid": "x"}],

@@ -41,7 +41,8 @@ async fn output(line: &str, respond: impl Fn(&str) -> FakeResponse + Send + Sync
     let fake = FakeCluster::new();
     let server = fake.server(respond).await;
     let cluster = fake.cluster(&[server.address]).await;
-    let (options, mut out) = (options(line), Vec::new());
+    let options = options(line);
+    let mut out = Vec::new();
     let outcome = search(&cluster, &options, options.query("a").unwrap(), true, &mut out).await.unwrap();
     (String::from_utf8(out).unwrap(), outcome)
 }

@@ -47,7 +47,8 @@ async fn run_search(line: &str) -> (String, bool, Vec<String>) {
         .await;
     let cluster = fake.cluster(&[server.address]).await;
     let pods = [pod("a", "web"), pod("b", "db"), pod("b", "lost")];
-    let (mut text, mut clean) = (String::new(), true);
+    let mut text = String::new();
+    let mut clean = true;
     find(&cluster, &options(line), &pods, |lines| text.push_str(&joined(lines)), |_| clean = false).await;
     let requested = server.requests.lock().unwrap().clone();
     (text, clean, requested)
@@ -102,7 +103,8 @@ async fn reports_unreachable_node_once_without_trying_every_master() {
         servers.push(fake.server(master(FakeResponse::Json(503, status.to_string()))).await);
     }
     let cluster = fake.cluster(&servers.iter().map(|server| server.address).collect::<Vec<_>>()).await;
-    let (mut text, mut errors) = (String::new(), Vec::new());
+    let mut text = String::new();
+    let mut errors = Vec::new();
     let report = |error: anyhow::Error| errors.push(raftsman_client::output::format_error(&error));
     find(&cluster, &options("-A"), &pods_on_two_nodes(), |lines| text.push_str(&joined(lines)), report).await;
     assert_eq!((text.as_str(), errors.len()), ("[a/live/main] hit\n", 1), "{errors:?}");
@@ -116,7 +118,8 @@ async fn lines_of_live_nodes_do_not_wait_for_a_silent_node() {
     let fake = FakeCluster::new();
     let server = fake.server(master(FakeResponse::Stream(String::new()))).await;
     let cluster = fake.cluster(&[server.address]).await;
-    let (options, pods) = (options("-A"), pods_on_two_nodes());
+    let options = options("-A");
+    let pods = pods_on_two_nodes();
     let (sender, mut batches) = tokio::sync::mpsc::unbounded_channel();
     let first = tokio::select! {
         () = find(&cluster, &options, &pods, |lines| sender.send(joined(lines)).unwrap(), drop) => None,

@@ -69,7 +69,9 @@ impl Masters {
             (index, members.map(|(code, body)| (code, json(&body), status)))
         };
         let mut pending: FuturesUnordered<_> = (0..api.masters().count()).map(query).collect();
-        let (mut without_quorum, mut rejection, mut tried) = (None, None, Vec::new());
+        let mut without_quorum = None;
+        let mut rejection = None;
+        let mut tried = Vec::new();
         loop {
             let next = match &without_quorum {
                 None => pending.next().await,

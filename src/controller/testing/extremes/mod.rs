@@ -465,7 +465,8 @@ fn quota(rng: &mut Rng, cluster: &mut Cluster) {
 /// Panics if a plan is larger than the number of existing objects justifies.
 pub fn check_size(cluster: &Cluster, plan: &Plan, context: &str) {
     let object_count: usize = cluster.view().tables().map(|(_, table)| table.len()).sum();
-    let (chains, max) = (plan.all_chains().count(), MAX_BASE_CHAINS + MAX_CHAINS_PER_OBJECT * object_count);
+    let chains = plan.all_chains().count();
+    let max = MAX_BASE_CHAINS + MAX_CHAINS_PER_OBJECT * object_count;
     assert!(chains <= max, "{context}: {chains} chains, and {object_count} objects exist");
     let longest = plan.all_chains().map(Vec::len).max().unwrap_or(0);
     assert!(longest <= 16, "{context}: a chain of {longest} actions");

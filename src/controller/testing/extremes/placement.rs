@@ -20,8 +20,10 @@ pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
     let weight: fn(&mut Rng) -> Value = |rng| rng.choose(&[1, 100]).into();
     for (name, node) in [("a", Some("n0")), ("b", Some("n1")), ("c", None), ("d", None)] {
         let mut pod = template("choosy", "i");
-        (pod["apiVersion"], pod["kind"]) = ("v1".into(), "Pod".into());
-        (pod["metadata"]["name"], pod["metadata"]["namespace"]) = (format!("choosy-{name}").into(), "x".into());
+        pod["apiVersion"] = "v1".into();
+        pod["kind"] = "Pod".into();
+        pod["metadata"]["name"] = format!("choosy-{name}").into();
+        pod["metadata"]["namespace"] = "x".into();
         pod["metadata"]["annotations"] =
             json!({raftsman_api::simulation::RUN_DURATION_ANNOTATION: rng.choose(&["0s", "2562047h", "9000000000h"])});
         let larger = json!({"key": SIZE, "operator": rng.choose(&["Gt", "Lt"]), "values": [rng.choose(&SIZES[..2])]});
@@ -90,7 +92,8 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
             json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim_spec});
         rng.vary(claim, &[("/spec/resources/requests/storage", Rng::quantity)])
     };
-    let (mut bound, waiting) = (claim("bound"), claim("waiting"));
+    let mut bound = claim("bound");
+    let waiting = claim("waiting");
     bound["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
     bound["spec"]["volumeName"] = "driven".into();
     bound["status"] = json!({"phase": "Bound"});

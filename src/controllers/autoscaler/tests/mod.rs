@@ -204,12 +204,14 @@ fn planning_all_hpas_of_a_namespace_takes_linear_work() {
     fixture.set_pods(&[250]);
     let Fixture { mut cluster, controller, key, .. } = fixture;
     for name in (1..100).map(|number| format!("app-{number}")) {
-        let (deployment, pod) = (Key::new(&DEPLOYMENTS, "x", "web"), Key::new(&PODS, "x", "web-0"));
+        let deployment = Key::new(&DEPLOYMENTS, "x", "web");
+        let pod = Key::new(&PODS, "x", "web-0");
         put_copy(&mut cluster, &deployment, &name, |copy| set(copy, "spec.selector.matchLabels.app", &*name));
         put_copy(&mut cluster, &pod, &name, |copy| set(copy, "metadata.labels.app", &*name));
         put_copy(&mut cluster, &key, &name, |copy| set(copy, "spec.scaleTargetRef.name", &*name));
     }
-    let (now, view) = (cluster.now(), cluster.view());
+    let now = cluster.now();
+    let view = cluster.view();
     target::LOOKUPS.set(0);
     for key in controller.all_keys(&view) {
         assert!(!controller.plan(&view, &key, &now).to_string().contains("AmbiguousSelector"));
@@ -226,7 +228,8 @@ fn a_second_hpa_blocks_scaling_only_while_it_selects_the_same_pods() {
         fixture.step();
         fixture.condition("ScalingActive") == "False AmbiguousSelector"
     };
-    let (web, first) = (Key::new(&DEPLOYMENTS, "x", "web"), fixture.key.clone());
+    let web = Key::new(&DEPLOYMENTS, "x", "web");
+    let first = fixture.key.clone();
     let select = |app: &'static str| move |target: &mut Value| set(target, "spec.selector.matchLabels.app", app);
     let target = put_copy(&mut fixture.cluster, &web, "other", select("other"));
     assert!(!is_ambiguous(&mut fixture));

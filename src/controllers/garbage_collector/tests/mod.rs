@@ -55,7 +55,8 @@ fn background_deletion_removes_all_descendants() {
 /// Processes the keys affected by changes after `cursor`, in an order seeded by `random`, until the queue is empty.
 /// Returns the names in order of deletion.
 fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String> {
-    let (mut queue, mut gone) = (Vec::<Key>::new(), Vec::new());
+    let mut queue = Vec::<Key>::new();
+    let mut gone = Vec::new();
     loop {
         let view = cluster.view();
         for change in view.changes_after(&objects::CONFIG_MAPS, cursor).unwrap() {
@@ -289,7 +290,8 @@ fn dependents_of_live_owners_are_never_queued() {
     for number in 0..10 {
         put("x", &format!("settled-{number}"), owned_by(&owner.meta.uid));
     }
-    let (view, expected) = (cluster.view(), [dangling.key.clone(), foreign.key.clone()]);
+    let view = cluster.view();
+    let expected = [dangling.key.clone(), foreign.key.clone()];
     assert_eq!(GarbageCollector.all_keys(&view), expected);
     let changes = view.changes_after(&objects::CONFIG_MAPS, 0).unwrap();
     let affected: Vec<Key> = changes.flat_map(|change| GarbageCollector.affected_keys(change, &view)).collect();

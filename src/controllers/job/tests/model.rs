@@ -201,11 +201,13 @@ proptest! {
             prop_assert_eq!(model.fixture.count("succeeded"), completions, "each index once");
         } else {
             // Every pod that succeeded by itself is counted; deleted pods may or may not be.
-            let (min, max) = (model.succeeded.len(), model.succeeded.len() + model.deleted.len());
+            let min = model.succeeded.len();
+            let max = model.succeeded.len() + model.deleted.len();
             let found = usize::try_from(model.fixture.count("succeeded")).unwrap();
             prop_assert!((min..=max).contains(&found), "{} not in {}..={}", found, min, max);
         }
-        let (min, max) = (model.failed.len(), model.failed.len() + model.deleted.len());
+        let min = model.failed.len();
+        let max = model.failed.len() + model.deleted.len();
         let found = usize::try_from(model.fixture.count("failed")).unwrap();
         prop_assert!((min..=max).contains(&found), "failed: {} not in {}..={}", found, min, max);
     }

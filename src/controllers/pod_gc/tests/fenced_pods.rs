@@ -105,7 +105,8 @@ fn lease_follows_the_policy_declared_by_the_node() {
     let never = node(json!({ "raftsman.io/fencing": "kubernetes" }));
     let silent = node(json!({}));
     let parse = |pod: Value| serde_json::from_value::<Pod>(pod).unwrap();
-    let (running, granted) = (parse(pod("p", false, true)), parse(pod("p", true, true)));
+    let running = parse(pod("p", false, true));
+    let granted = parse(pod("p", true, true));
     let mut unstarted = pod("p", false, true);
     unstarted["status"] = json!({ "phase": "Pending" });
     let unstarted = parse(unstarted);

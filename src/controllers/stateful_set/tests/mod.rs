@@ -276,7 +276,8 @@ fn huge_set_is_created_in_bursts_up_to_the_unscheduled_limit() {
         set(&mut set_, "spec.podManagementPolicy", policy);
         set(&mut set_, "spec.ordinals.start", i32::MAX);
         let mut fixture = Fixture::new(set_);
-        let (mut max_creates, mut rounds) = (0, 0);
+        let mut max_creates = 0;
+        let mut rounds = 0;
         while rounds < 14 {
             let plan = fixture.cluster.step(&StatefulSetController, &fixture.key.clone());
             max_creates = max_creates.max(plan.slow_start.len());

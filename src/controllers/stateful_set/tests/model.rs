@@ -166,7 +166,8 @@ impl Model {
             let pods = plan.actions().filter(|action| action.verb() == verb && action.key().resource == *PODS);
             pods.map(|action| identity::split(action.key().name()).unwrap().1).collect()
         };
-        let (created, deleted) = (ordinals("create"), ordinals("delete"));
+        let created = ordinals("create");
+        let deleted = ordinals("delete");
         assert!(created.len() + deleted.len() <= 1, "{plan}");
         for ordinal in created.iter().flat_map(|created| 0..*created) {
             let pod = self.fixture.cluster.json(&pod_key(&format!("web-{ordinal}")));

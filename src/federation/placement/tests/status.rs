@@ -108,7 +108,8 @@ fn custom_object_shows_the_readiness_and_replicas_of_its_copies() {
 #[test]
 fn policy_is_summed_again_only_for_changes_that_it_shows() {
     let mut hub = Hub::divided("Deployment");
-    let (template, work) = (hub.workload.clone(), work_key("a", &work_name(&hub.workload)));
+    let template = hub.workload.clone();
+    let work = work_key("a", &work_name(&hub.workload));
     for (key, path, expected) in [
         (&work, "status.counts.availableReplicas", false),
         (&work, "status.counts.readyReplicas", true),

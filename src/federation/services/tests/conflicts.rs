@@ -18,7 +18,8 @@ fn assert_conflict(federation: &Federation, reasons: &str) {
 
 #[test]
 fn order_of_ports_is_no_conflict() {
-    let (a, b) = (port("a", 80), port("b", 81));
+    let a = port("a", 80);
+    let b = port("b", 81);
     let federation = exported_twice(json!({"ports": [a, b]}), json!({"ports": [b, a]}));
     assert_eq!(federation.condition(0, &SERVICE_EXPORTS, "Conflict"), "False NoConflicts");
 }

@@ -60,7 +60,8 @@ fn derived_objects_belong_to_the_import_and_slices_name_one_source() {
     let mut federation = Federation::new();
     federation.export(0, json!({}));
     federation.export(2, json!({}));
-    let (import, slices) = (federation.import(0), federation.slices(0));
+    let import = federation.import(0);
+    let slices = federation.slices(0);
     for object in slices.iter().chain([&federation.clusters[0].json(&derived_key())]) {
         assert_eq!(meta::controller(object).unwrap().uid, meta::uid(&import));
         assert_eq!(meta::label(object, "multicluster.kubernetes.io/service-name"), Some("web"));

@@ -163,7 +163,8 @@ impl Federation {
 
     /// Where each port of the derived Service leads, as sorted `PORT ADDRESS:TARGET`.
     fn routes(&self, index: usize) -> Vec<String> {
-        let (service, mut routes) = (self.clusters[index].json(&derived_key()), Vec::new());
+        let service = self.clusters[index].json(&derived_key());
+        let mut routes = Vec::new();
         for slice in self.slices(index) {
             assert_eq!(meta::label(&slice, "kubernetes.io/service-name"), Some(meta::name(&service)));
             for target in slice.list("ports") {

@@ -50,7 +50,8 @@ fn importer_ignores_a_report_of_another_type_or_about_another_service() {
     for (report_type, service, is_imported) in
         [("Export", "web", true), ("Network", "web", false), ("Export", "db", false)]
     {
-        let (mut federation, mut content) = (Federation::new(), content());
+        let mut federation = Federation::new();
+        let mut content = content();
         set(&mut content, "name", service);
         federation.clusters[1].put(json!({
             "apiVersion": "federation.raftsman.io/v1alpha1", "kind": "PeerReport",

@@ -60,7 +60,8 @@ pub fn place(
         }
         Err(problem) => return Placement { pending: Some(problem), ..Placement::default() },
     };
-    let (mut needs_own, mut uses_shared) = (false, false);
+    let mut needs_own = false;
+    let mut uses_shared = false;
     for state in listeners.iter_mut().filter(|state| state.needs_port()) {
         if mode != Mode::Dedicated && state.fits_shared_address(settings) {
             state.sockets.push(ListenerId::from(state.listener.port));
@@ -102,7 +103,8 @@ pub fn place(
     match own {
         Ok(own) => {
             for state in listeners.iter_mut().filter(|state| state.needs_port()) {
-                let (port, local) = (state.listener.port, own.local_ports.get(&state.port()));
+                let port = state.listener.port;
+                let local = own.local_ports.get(&state.port());
                 state.sockets.extend(local.map(|local| ListenerId { port, local_port: Some(*local) }));
             }
             Placement { addresses: own.addresses, selects_pool, copied, ..Placement::default() }

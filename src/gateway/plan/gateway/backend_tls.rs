@@ -88,7 +88,8 @@ impl<'a> BackendTlsPolicies<'a> {
                 let NamespacedName { namespace, name } = gateway.name;
                 (json!({ "group": GROUP, "kind": "Gateway", "namespace": namespace, "name": name }), conditions.clone())
             });
-            let (controller, generation) = (settings.gateway_controller.as_str(), policy.metadata.generation);
+            let controller = settings.gateway_controller.as_str();
+            let generation = policy.metadata.generation;
             let merged = ParentStatuses { key: "ancestorRef", controller, generation, now }.merge(
                 &policy.status["ancestors"],
                 ancestors.collect(),
@@ -110,7 +111,8 @@ impl<'a> BackendTlsPolicies<'a> {
     /// Requests to a port whose name is misspelled in the policy are sent as plain text, which must be visible.
     fn missing_port(&self, state: &PolicyState<'a>) -> Option<Problem> {
         state.targets.iter().find_map(|(service, section)| {
-            let (section, spec) = ((*section)?, self.cache.services.get(service)?.spec.as_ref()?);
+            let section = (*section)?;
+            let spec = self.cache.services.get(service)?.spec.as_ref()?;
             let exists = spec.ports.iter().flatten().any(|port| port.name.as_deref() == Some(section));
             (!exists).then(|| ("TargetNotFound", format!("Service {service} has no port named {section:?}")))
         })

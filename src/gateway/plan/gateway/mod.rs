@@ -101,7 +101,8 @@ fn find<'a>(cache: &'a ObjectCache, settings: &Settings, services: &mut ServiceP
         let mut specs: Vec<_> =
             gateway.spec.listeners.iter().map(|listener| (Owner { kind: "Gateway", name }, listener)).collect();
         for state in &mut sets {
-            let (filter, set) = (&gateway.spec.allowed_listeners.namespaces, state.set);
+            let filter = &gateway.spec.allowed_listeners.namespaces;
+            let set = state.set;
             state.is_allowed = filter.from.is_some() && selects(cache, filter, &name.namespace, &state.name.namespace);
             if state.is_allowed {
                 let owner = Owner { kind: "ListenerSet", name: state.name };

@@ -146,7 +146,8 @@ pub(super) fn plan(
                 attachments.origins.push(Origin::default());
             }
             draft.set_namespace(&route.name.namespace);
-            let (policies, draft) = (&mut *policies, &mut *draft);
+            let policies = &mut *policies;
+            let draft = &mut *draft;
             problems =
                 RulePlanner { cache, route, attachments: &attachments, policies, draft, unresolved: None }.plan();
         }
@@ -174,7 +175,8 @@ fn attach(
 ) -> Result<(), Problem> {
     let hosts = route_hosts(route.object);
     let mut foreign_host = None;
-    let (mut any_selected, mut any_allowed) = (false, false);
+    let mut any_selected = false;
+    let mut any_allowed = false;
     let mut attached = Vec::new();
     for (position, state) in gateway.listeners.iter().enumerate() {
         if state.owner != owner || !state.is_selected_by(parent) {
@@ -239,7 +241,8 @@ fn status(
         }
         entries.push((Value::clone(parent), conditions));
     }
-    let (controller, generation) = (settings.gateway_controller.as_str(), object.metadata.generation);
+    let controller = settings.gateway_controller.as_str();
+    let generation = object.metadata.generation;
     let statuses = ParentStatuses { key: "parentRef", controller, generation, now };
     let merged = statuses.merge(&object.status["parents"], entries, MAX_PARENTS)?;
     StatusChange::if_changed(route.kind.plural(), &object.metadata, &object.status, json!({ "parents": merged }))

@@ -43,7 +43,8 @@ pub struct RulePlanner<'a, 'cache> {
 
 impl RulePlanner<'_, '_> {
     pub fn plan(mut self) -> RuleProblems {
-        let (mut errors, mut valid) = (Vec::new(), 0);
+        let mut errors = Vec::new();
+        let mut valid = 0;
         let object = self.route.object;
         for (index, rule) in object.spec.rules.iter().enumerate() {
             match self.add_rule(index, rule) {

@@ -145,7 +145,8 @@ impl<'a> ServicePlanner<'a> {
         let namespace = settings.service.as_ref().map(|name| &name.namespace);
         let mut existing = BTreeMap::new();
         let mut used_ports: BTreeSet<u16> = settings.listen_ports.iter().copied().collect();
-        let (mut claimed, mut contested) = (used_ports.clone(), BTreeSet::new());
+        let mut claimed = used_ports.clone();
+        let mut contested = BTreeSet::new();
         for (name, service) in cache.services.iter().filter(|(name, _)| Some(&name.namespace) == namespace) {
             let local_ports = forwarded_ports(service);
             used_ports.extend(local_ports.values());

@@ -109,7 +109,9 @@ fn ignored_fields(state: &GatewayState<'_>) -> Vec<String> {
 }
 
 pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<StatusChange> {
-    let (metadata, old, placement) = (&state.gateway.metadata, &state.gateway.status, &state.placement);
+    let metadata = &state.gateway.metadata;
+    let old = &state.gateway.status;
+    let placement = &state.placement;
     let listeners = listeners_of(state, Owner { kind: "Gateway", name: state.name });
     let none_accepted = !state.listeners.iter().any(ListenerState::is_accepted);
     let rejection =
@@ -174,7 +176,8 @@ pub(super) fn listener_set(
     set: &ListenerSetState<'_>,
     now: jiff::Timestamp,
 ) -> Option<StatusChange> {
-    let (metadata, old) = (&set.set.metadata, &set.set.status);
+    let metadata = &set.set.metadata;
+    let old = &set.set.status;
     let listeners = listeners_of(parent, Owner { kind: "ListenerSet", name: set.name });
     let all = match set_rejection(parent, set) {
         Some(problem) => ["Accepted", "Programmed"].map(|kind| Condition::unless(kind, Some(&problem))),

@@ -29,11 +29,9 @@ pub fn read(
 ) -> Result<(), String> {
     let mut source_ranges =
         |name: &str| reader.restriction(name).map(ranges).transpose().map_err(|error| format!("{name}: {error}"));
-    let (whitelist, allowlist, denylist) = (
-        source_ranges("whitelist-source-range"),
-        source_ranges("allowlist-source-range"),
-        source_ranges("denylist-source-range"),
-    );
+    let whitelist = source_ranges("whitelist-source-range");
+    let allowlist = source_ranges("allowlist-source-range");
+    let denylist = source_ranges("denylist-source-range");
     policies.allowed_sources = match (whitelist?, allowlist?) {
         (Some(old), Some(new)) if old != new => {
             return Err("whitelist-source-range and allowlist-source-range differ; keep one".to_owned());

@@ -176,7 +176,8 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn host_policies(&self, host: &HostPattern) -> HostPolicies<'a> {
-        let (options, namespace) = (self.options, self.scope.namespace);
+        let options = self.options;
+        let namespace = self.scope.namespace;
         let has_https = !self.settings.https_ports.is_empty() && self.hosts.has_certificate(namespace, host);
         let clients = self.hosts.client_certificate(namespace, host);
         HostPolicies {
@@ -292,7 +293,10 @@ impl<'a> Planner<'a, '_> {
         let conditions = Conditions { wildcard_domain, ..Conditions::default() };
         let rule = Rule { conditions, route: self.draft.add_route(route), prefix_len: 0, yields_above, gateway: None };
         for port in self.settings.http_ports.iter().chain(&self.settings.https_ports) {
-            let (host, path, rank, rule) = (host.clone(), path.clone(), rank.clone(), rule.clone());
+            let host = host.clone();
+            let path = path.clone();
+            let rank = rank.clone();
+            let rule = rule.clone();
             self.draft.add(Entry { listener: (*port).into(), host, path, rank, rule });
         }
     }

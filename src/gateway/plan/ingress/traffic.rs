@@ -131,8 +131,8 @@ fn limits(reader: &mut Reader<'_>) -> Option<Limits> {
     };
     let per_minute = positive("limit-rpm").map(|requests| rate(requests, 60));
     let per_second = positive("limit-rps").map(|requests| rate(requests, 1));
-    let (rates, connections) =
-        (per_minute.into_iter().chain(per_second).collect::<Vec<_>>(), positive("limit-connections"));
+    let rates = per_minute.into_iter().chain(per_second).collect::<Vec<_>>();
+    let connections = positive("limit-connections");
     if rates.is_empty() && connections.is_none() {
         return None;
     }

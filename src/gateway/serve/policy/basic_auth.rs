@@ -91,6 +91,7 @@ fn credentials(headers: &HeaderMap) -> Option<(String, Vec<u8>)> {
     let (scheme, encoded) = headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
     let decoded = STANDARD.decode(encoded.trim()).ok().filter(|_| scheme.eq_ignore_ascii_case("basic"))?;
     let mut fields = decoded.splitn(2, |byte| *byte == b':');
-    let (user, password) = (fields.next()?.to_vec(), fields.next()?.to_vec());
+    let user = fields.next()?.to_vec();
+    let password = fields.next()?.to_vec();
     Some((String::from_utf8(user).ok()?, password))
 }

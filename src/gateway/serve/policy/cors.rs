@@ -54,7 +54,8 @@ impl Cors {
     }
 
     fn matches(&self, pattern: &str, origin: &str) -> bool {
-        let (pattern, origin) = (without_default_port(pattern), without_default_port(origin));
+        let pattern = without_default_port(pattern);
+        let origin = without_default_port(origin);
         let Some((before, after)) = pattern.split_once('*') else { return pattern == origin };
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-' || (byte == b'.' && !self.nginx);
         let labels = origin.strip_prefix(before).and_then(|rest| rest.strip_suffix(after));

@@ -121,7 +121,8 @@ impl PolicyContext<'_> {
         if !authority.is_empty() && (authority.contains('@') || authority.parse::<Authority>().is_err()) {
             return Err((StatusCode::BAD_REQUEST, "invalid Host header"));
         }
-        let (mut scheme, mut client) = (self.client.scheme, self.client.address.ip());
+        let mut scheme = self.client.scheme;
+        let mut client = self.client.address.ip();
         if self.worker.shared.behind_proxy {
             if let Some(forwarded) = last_item(headers, "x-forwarded-proto") {
                 scheme = if forwarded.eq_ignore_ascii_case("https") { "https" } else { "http" };

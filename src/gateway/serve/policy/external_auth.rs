@@ -93,7 +93,8 @@ impl PolicyContext<'_> {
     fn build_request(&self, auth: &ExternalAuth, request: &Variables<'_>) -> Option<request::Parts> {
         let (mut parts, ()) = Request::new(()).into_parts();
         // As HTTP/2, so that several `Cookie` headers are joined.
-        (parts.headers, parts.version) = (request.headers.clone(), Version::HTTP_2);
+        parts.headers = request.headers.clone();
+        parts.version = Version::HTTP_2;
         parts.headers.insert(header::HOST, HeaderValue::from_str(request.authority).ok()?);
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, false);
         parts.headers.remove(header::CONTENT_LENGTH);
@@ -166,7 +167,9 @@ impl PolicyContext<'_> {
         if !readings(&path, 0).is_empty() || headers::remove_dot_segments(&path).is_some() {
             return Err("the URL's path is ambiguous");
         }
-        let (query, method, headers) = (parts.uri.query(), &parts.method, &parts.headers);
+        let query = parts.uri.query();
+        let method = &parts.method;
+        let headers = &parts.headers;
         let info = RequestInfo { host: &host, path: &path, query, method, headers };
 
         let routing = self.worker.shared.routing();

@@ -57,7 +57,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_flood_delays_others_by_a_few_hashes() {
-        let (queue, served) = (HashQueue::new(1), Mutex::new(Vec::new()));
+        let queue = HashQueue::new(1);
+        let served = Mutex::new(Vec::new());
         let address = |host: u8| IpAddr::from([192, 0, 2, host]);
         let flood = Requester { namespace: "a", client: address(0) };
         // Requesters that share no queue with the flood.
@@ -68,7 +69,8 @@ mod tests {
         let neighbour = (1..9).map(|host| Requester { client: address(host), ..flood }).find(is_apart).unwrap();
         let foreign = ["b", "c", "d", "e"].map(|namespace| Requester { namespace, ..flood });
         let foreign = foreign.into_iter().find(is_apart).unwrap();
-        let (queue, log) = (&queue, &served);
+        let queue = &queue;
+        let log = &served;
         let requests = [flood; 20].into_iter().chain([neighbour, foreign]).enumerate();
         futures::future::join_all(requests.map(|(index, requester)| async move {
             let _turn = queue.wait(requester).await.unwrap();

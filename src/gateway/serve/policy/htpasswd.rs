@@ -56,7 +56,8 @@ impl PasswordHash {
         // A message is many times larger than the shortest invalid line.
         const MAX_PROBLEMS: usize = 16;
 
-        let (mut users, mut problems) = (BTreeMap::new(), Vec::new());
+        let mut users = BTreeMap::new();
+        let mut problems = Vec::new();
         if file.contains(&0) {
             return (users, vec!["the file is not UTF-8 text: convert it if it is UTF-16".to_owned()]);
         }

@@ -118,10 +118,12 @@ mod tests {
     #[test]
     fn a_burst_is_admitted_and_then_the_rate() {
         let rate = Rate { requests: 2, period: Duration::from_secs(1), burst: 3 };
-        let (limits, limiter) = (Limits { rates: vec![rate], ..Limits::default() }, Limiter::default());
+        let limits = Limits { rates: vec![rate], ..Limits::default() };
+        let limiter = Limiter::default();
         let start = Instant::now();
         let admitted = |route: &str, client: u8, millis: u64| {
-            let (client, now) = (IpAddr::from([192, 0, 2, client]), start + Duration::from_millis(millis));
+            let client = IpAddr::from([192, 0, 2, client]);
+            let now = start + Duration::from_millis(millis);
             (0..10).filter(|_| limiter.admit(&limits, "team", route, client, now).is_ok()).count()
         };
         assert_eq!([admitted("a", 1, 0), admitted("a", 1, 499), admitted("a", 1, 1000)], [4, 0, 2]);
@@ -131,7 +133,8 @@ mod tests {
     #[test]
     fn the_number_of_tracked_clients_is_bounded() {
         let rate = Rate { requests: 1, period: Duration::from_secs(60), burst: 0 };
-        let (limits, limiter) = (Limits { rates: vec![rate], ..Limits::default() }, Limiter::default());
+        let limits = Limits { rates: vec![rate], ..Limits::default() };
+        let limiter = Limiter::default();
         let now = Instant::now();
         let other = || limiter.admit(&limits, "other", "b", [192, 0, 2, 1].into(), now);
         assert!(other().is_ok());
@@ -145,9 +148,11 @@ mod tests {
 
     #[test]
     fn a_finished_request_frees_its_connection() {
-        let (limits, limiter) = (Limits { connections: Some(2), ..Limits::default() }, Limiter::default());
+        let limits = Limits { connections: Some(2), ..Limits::default() };
+        let limiter = Limiter::default();
         let admit = || limiter.admit(&limits, "team", "a", [192, 0, 2, 1].into(), Instant::now());
-        let (first, second) = (admit().unwrap(), admit().unwrap());
+        let first = admit().unwrap();
+        let second = admit().unwrap();
         assert!(admit().is_err());
         drop(first);
         assert!(admit().is_ok());

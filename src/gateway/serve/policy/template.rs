@@ -95,7 +95,8 @@ impl Template {
         if text.matches('$').count() > Self::MAX_VARIABLES {
             return Err(format!("has more than {} variables", Self::MAX_VARIABLES));
         }
-        let (mut parts, mut rest) = (Vec::new(), text);
+        let mut parts = Vec::new();
+        let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
             let (name, tail) = match after.strip_prefix('{') {
                 Some(braced) => braced.split_once('}').ok_or("a variable lacks its closing brace")?,

@@ -35,7 +35,8 @@ async fn auth_server() -> FakePod {
 
 /// Protects `/a` behind a proxy. `server` also has open routes, among them a catch-all.
 fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthServer>, url: &str) -> Proxy {
-    let (proxy, mut draft) = (start(true), TableBuilder::default());
+    let proxy = start(true);
+    let mut draft = TableBuilder::default();
     let url = url.strip_prefix("http://").unwrap();
     let (host, path) = url.split_at(url.find('/').unwrap());
     let external_auth = Some(ExternalAuth {
@@ -73,7 +74,8 @@ fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthSe
 
 #[tokio::test]
 async fn the_authentication_server_decides_and_names_the_user() {
-    let (pod, server) = (header_pod().await, auth_server().await);
+    let pod = header_pod().await;
+    let server = auth_server().await;
     let proxy = start_with_external_auth(&pod, &server, None, "http://$host/check");
     let request = |verdict: &str| Request::get("/a?b").header("cookie", verdict);
     assert_eq!(send(&proxy, request("401"), "").await.headers()["location"], "https://a.com/start?rd=%2Fa%3Fb");
@@ -95,7 +97,8 @@ async fn the_authentication_server_decides_and_names_the_user() {
 
 #[tokio::test]
 async fn the_client_cannot_describe_itself_to_the_server() {
-    let (pod, server) = (FakePod::echo().await, auth_server().await);
+    let pod = FakePod::echo().await;
+    let server = auth_server().await;
     let proxy = start_with_external_auth(&pod, &server, None, "http://sso/check/$http_x_realm");
     let request = |name: &str, value: &str| Request::get("/a").header("cookie", "200").header(name, value);
     for name in ["ssl-client-verify", "ssl-client-subject-dn", "x-original-method", "x_original_url", "x-real-ip"] {
@@ -109,7 +112,8 @@ async fn the_client_cannot_describe_itself_to_the_server() {
 
 #[tokio::test]
 async fn an_authentication_url_reaches_only_what_its_author_can() {
-    let (pod, server) = (FakePod::echo().await, auth_server().await);
+    let pod = FakePod::echo().await;
+    let server = auth_server().await;
     let routed = |namespace: &str| AuthServer::Routed { namespace: namespace.to_owned() };
     let named = |own_address: Option<&str>| {
         let served = own_address

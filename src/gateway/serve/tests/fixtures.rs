@@ -70,7 +70,8 @@ pub fn serve(draft: &mut TableBuilder, listener: impl Into<ListenerId>, prefix: 
 
 /// Starts a proxy that sends everything on port 80 to the pods.
 pub fn start_with(policies: Policies, pods: &[&FakePod]) -> Proxy {
-    let (proxy, mut draft) = (start(false), TableBuilder::default());
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     let all = route(&mut draft, Backend::default(), Some(policies));
     serve(&mut draft, 80_u16, "/", all);
     activate(&proxy, draft, pods);

@@ -78,7 +78,8 @@ async fn rejects_requests_without_route_or_endpoints() {
 
 #[tokio::test]
 async fn retries_when_pod_refuses_connections() {
-    let (good, dead) = (FakePod::echo().await, FakePod::dead().await);
+    let good = FakePod::echo().await;
+    let dead = FakePod::dead().await;
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dead, &good]);
     for _ in 0..10 {
         assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
@@ -111,7 +112,8 @@ async fn only_native_grpc_selects_http2() {
 
 #[tokio::test]
 async fn retries_only_idempotent_requests() {
-    let (good, dying) = (FakePod::echo().await, FakePod::crashing().await);
+    let good = FakePod::echo().await;
+    let dying = FakePod::crashing().await;
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dying, &good]);
     for _ in 0..4 {
         assert_eq!(send(&proxy, Request::put("/"), "body").await.status(), StatusCode::OK);
@@ -294,10 +296,13 @@ async fn new_certificate_applies_to_next_handshake() {
 
 #[tokio::test]
 async fn in_flight_request_completes_during_shutdown() {
-    let (started, release) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (notify_started, released) = (Arc::clone(&started), Arc::clone(&release));
+    let started = Arc::new(Notify::new());
+    let release = Arc::new(Notify::new());
+    let notify_started = Arc::clone(&started);
+    let released = Arc::clone(&release);
     let pod = FakePod::start(move |_| {
-        let (notify_started, released) = (Arc::clone(&notify_started), Arc::clone(&released));
+        let notify_started = Arc::clone(&notify_started);
+        let released = Arc::clone(&released);
         async move {
             notify_started.notify_one();
             released.notified().await;

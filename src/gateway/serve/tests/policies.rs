@@ -59,7 +59,8 @@ async fn source_ranges_trust_only_the_proxy_in_front() {
         (true, allowing("192.0.2.0/24"), "192.0.2.1, 10.0.0.1", 403),
         (true, allowing("127.0.0.0/8"), "unknown", 400),
     ] {
-        let (proxy, mut draft) = (start(behind_proxy), TableBuilder::default());
+        let proxy = start(behind_proxy);
+        let mut draft = TableBuilder::default();
         let all = route(&mut draft, backend(&pod), Some(policies));
         serve(&mut draft, 80_u16, "/", all);
         activate(&proxy, draft, &[&pod]);
@@ -71,7 +72,9 @@ async fn source_ranges_trust_only_the_proxy_in_front() {
 
 #[tokio::test]
 async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     for prefix in ["/admin", "/@@manage", "/caf\u{e9}", "/a%20b/v1:keys"] {
         let restricted = route(&mut draft, backend(&pod), Some(allowing("192.0.2.0/24")));
         serve(&mut draft, 80_u16, prefix, restricted);
@@ -169,7 +172,9 @@ async fn redirects_to_https_and_to_the_app_root() {
 
 #[tokio::test]
 async fn redirects_to_a_url_with_hsts_only_over_https() {
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(true), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(true);
+    let mut draft = TableBuilder::default();
     let url_redirect =
         Some(UrlRedirect { location: template("$scheme://b.com$request_uri"), status: StatusCode::FOUND });
     let policies = Policies { url_redirect, hsts: "max-age=1".parse().ok(), ..Policies::default() };
@@ -187,7 +192,8 @@ async fn redirects_to_a_url_with_hsts_only_over_https() {
 #[tokio::test]
 async fn preflights_are_answered_for_allowed_origins_only() {
     let pod = FakePod::echo().await;
-    let (origins, methods) = (vec!["https://b.com".to_owned()], vec!["*".to_owned()]);
+    let origins = vec!["https://b.com".to_owned()];
+    let methods = vec!["*".to_owned()];
     let cors = Cors { origins, methods, credentials: true, ..Cors::default() };
     let proxy = start_with(Policies { cors: Some(cors), ..Policies::default() }, &[&pod]);
     let preflight =
@@ -314,7 +320,9 @@ async fn a_silent_backend_times_out() {
 
 #[tokio::test]
 async fn a_rewrite_cannot_leave_its_target() {
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     let mut all = route(&mut draft, backend(&pod), None);
     let pattern = regex::Regex::new("^/app(.*)").unwrap();
     all.rewrite.path = Some(PathChange::Regex(RegexRewrite { pattern, replacement: "/public/$1".to_owned() }));
@@ -336,7 +344,9 @@ async fn a_mirror_gets_its_fraction() {
         std::future::ready(Response::new(full("")))
     })
     .await;
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     for (prefix, numerator) in [("/never", 0), ("/always", 10)] {
         let mirrors = vec![Mirror { backend: draft.add_backend(backend(&mirror)), numerator, denominator: 10 }];
         let mirrored = Route { mirrors, ..route(&mut draft, backend(&pod), None) };

@@ -73,7 +73,8 @@ async fn tls_pod(key: Arc<CertifiedKey>, clients: Option<ClientCa>) -> FakePod {
 }
 
 fn start_with_client_ca(pod: &FakePod, ca: &Ca, mode: ClientCertificateMode, required: bool) -> Proxy {
-    let (proxy, mut draft) = (start(false), TableBuilder::default());
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     let clients = ClientCa::parse(&ca.pem(), b"").unwrap();
     let subject = (mode == ClientCertificateMode::Required).then(|| regex::Regex::new("^CN=ann$").unwrap());
     let policy = ClientCertificate { ca: clients.clone(), mode, subject, error_page: None, forward_certificate: true };
@@ -90,8 +91,11 @@ fn start_with_client_ca(pod: &FakePod, ca: &Ca, mode: ClientCertificateMode, req
 
 #[tokio::test]
 async fn a_route_admits_only_clients_of_its_ca() {
-    let (pod, ca) = (header_pod().await, Ca::generate());
-    let (ann, bob, foreign) = (ca.issue("ann"), ca.issue("bob"), Ca::generate().issue("ann"));
+    let pod = header_pod().await;
+    let ca = Ca::generate();
+    let ann = ca.issue("ann");
+    let bob = ca.issue("bob");
+    let foreign = Ca::generate().issue("ann");
     let proxy = start_with_client_ca(&pod, &ca, ClientCertificateMode::Required, false);
     for (name, identity, expected) in
         [("a.com", None, 400), ("a.com", Some(&foreign), 400), ("a.com", Some(&bob), 403), ("b.com", Some(&ann), 421)]
@@ -137,7 +141,9 @@ fn activate_hosts(proxy: &Proxy, pod: &FakePod, hosts: &[(&str, Option<ClientCa>
 
 #[tokio::test]
 async fn revocation_lists_and_the_depth_limit_apply() {
-    let (pod, proxy, ca) = (FakePod::echo().await, start(false), Ca::generate());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let ca = Ca::generate();
     let revoking = |year| ClientCa::parse(&ca.pem(), &ca.revoke("bob", year)).unwrap();
     let depth = |limit| ClientCa::parse(&ca.pem(), b"").unwrap().with_max_intermediates(limit);
     let deep = ca.subordinate("one").subordinate("two").issue("ann");
@@ -159,8 +165,10 @@ async fn revocation_lists_and_the_depth_limit_apply() {
 
 #[tokio::test]
 async fn neither_a_shared_connection_nor_a_resumed_session_replaces_a_certificate() {
-    let (pod, proxy) = (FakePod::echo().await, start(false));
-    let (ours, theirs) = (Ca::generate(), Ca::generate());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let ours = Ca::generate();
+    let theirs = Ca::generate();
     let clients = |ca: &Ca| ClientCa::parse(&ca.pem(), b"").ok();
     let mut config = client_config(Trust::SkipVerify, None, &[]).unwrap();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(theirs.issue("ann")));
@@ -201,7 +209,8 @@ async fn a_stream_with_source_ranges_is_closed_behind_a_proxy() {
     let ca = Ca::generate();
     let pod = tls_pod(ca.issue("web"), None).await;
     for (behind_proxy, expected) in [(false, Some("web HTTP/1.1")), (true, None)] {
-        let (proxy, mut draft) = (start(behind_proxy), TableBuilder::default());
+        let proxy = start(behind_proxy);
+        let mut draft = TableBuilder::default();
         let policies = Policies { allowed_sources: Some(vec!["127.0.0.0/8".parse().unwrap()]), ..Policies::default() };
         let tls = Some(Arc::new(BackendTls { server_name: Some("web".to_owned()), ..BackendTls::default() }));
         let found = route(&mut draft, Backend { tls, ..backend(&pod) }, Some(policies));
@@ -216,7 +225,8 @@ async fn a_stream_with_source_ranges_is_closed_behind_a_proxy() {
 
 #[tokio::test]
 async fn backends_are_verified_by_ca_and_name() {
-    let (ca, other) = (Ca::generate(), Ca::generate());
+    let ca = Ca::generate();
+    let other = Ca::generate();
     let pod = tls_pod(ca.issue("web"), ClientCa::parse(&ca.pem(), b"").ok()).await;
     let identity = Some(ClientIdentity(ca.issue("gateway")));
     let verified = |ca: &Ca, name: &str, names: Vec<SubjectAltName>| BackendTls {
@@ -236,7 +246,8 @@ async fn backends_are_verified_by_ca_and_name() {
         (verified(&ca, "web", uri("db")), Protocol::Http, None),
         (BackendTls::default(), Protocol::Http, None),
     ];
-    let (proxy, mut draft) = (start(false), TableBuilder::default());
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     for (index, (tls, protocol, _)) in cases.iter().enumerate() {
         let target = Backend { tls: Some(Arc::new(tls.clone())), protocol: *protocol, ..backend(&pod) };
         let found = route(&mut draft, target, None);
@@ -257,8 +268,10 @@ async fn backends_are_verified_by_ca_and_name() {
 #[tokio::test]
 async fn sni_selects_passthrough_termination_or_https() {
     let ca = Ca::generate();
-    let (secure, plain) = (tls_pod(ca.issue("web"), None).await, FakePod::echo().await);
-    let (proxy, mut draft) = (start(false), TableBuilder::default());
+    let secure = tls_pod(ca.issue("web"), None).await;
+    let plain = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     let restricted = Policies { allowed_sources: Some(vec!["192.0.2.0/24".parse().unwrap()]), ..Policies::default() };
     for (host, pod, terminate, policies) in
         [("*.a.com", &secure, false, None), ("b.com", &plain, true, None), ("c.com", &secure, false, Some(restricted))]
@@ -284,7 +297,9 @@ async fn sni_selects_passthrough_termination_or_https() {
 
 #[tokio::test]
 async fn a_request_for_another_listener_is_misdirected() {
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     draft.add_certificate(443_u16, &HostPattern::Any, &Ca::generate().issue("a.com"));
     for host in ["*.a.com", "www.a.com"] {
         // Of another Gateway than the rule's, so that the rule applies.
@@ -303,7 +318,9 @@ async fn a_request_for_another_listener_is_misdirected() {
 
 #[tokio::test]
 async fn listeners_open_and_close_with_the_table() {
-    let (pod, proxy, mut draft) = (FakePod::echo().await, start(false), TableBuilder::default());
+    let pod = FakePod::echo().await;
+    let proxy = start(false);
+    let mut draft = TableBuilder::default();
     let [http, tcp] = [80, 5432].map(|port| ListenerId { port, local_port: Some(0) });
     let taken = ListenerId { port: 81, local_port: Some(proxy.listener_configs[0].address.port()) };
     for (id, protocol) in

@@ -28,7 +28,9 @@ fn activate(proxy: &Proxy, pods: &[(&UdpSocket, u32)]) -> SocketAddr {
 
 #[tokio::test]
 async fn each_client_gets_only_the_replies_of_its_pod() {
-    let (proxy, pod, other) = (start(false), socket().await, socket().await);
+    let proxy = start(false);
+    let pod = socket().await;
+    let other = socket().await;
     let listener = activate(&proxy, &[(&pod, 1)]);
     let clients = [(socket().await, Vec::new()), (socket().await, vec![7_u8; 60_000])];
     let mut sessions = Vec::new();
@@ -48,7 +50,10 @@ async fn each_client_gets_only_the_replies_of_its_pod() {
 
 #[tokio::test]
 async fn client_follows_weights_and_endpoints() {
-    let (proxy, client, first, second) = (start(false), socket().await, socket().await, socket().await);
+    let proxy = start(false);
+    let client = socket().await;
+    let first = socket().await;
+    let second = socket().await;
     for (weights, expected) in [([1, 0], &first), ([0, 1], &second)] {
         let listener = activate(&proxy, &[(&first, weights[0]), (&second, weights[1])]);
         client.send_to(b"weight", listener).await.unwrap();
@@ -62,7 +67,10 @@ async fn client_follows_weights_and_endpoints() {
 
 #[tokio::test]
 async fn each_proxy_uses_up_one_hop() {
-    let (first, second, client, pod) = (start(false), start(false), socket().await, socket().await);
+    let first = start(false);
+    let second = start(false);
+    let client = socket().await;
+    let pod = socket().await;
     let listener = activate(&first, &[(&pod, 1)]);
     first.shared.routing().pools()[0].set_endpoints(&[activate(&second, &[(&pod, 1)])]);
     for hop_limit in [3_u8, 2, 1, 255] {

@@ -9,7 +9,8 @@ use std::time::{Duration, SystemTime};
 
 #[tokio::test]
 async fn documents_go_to_the_index_of_their_date_and_can_be_read_back() {
-    let ((engine, mut sink), host) = (Engine::start().await, Host::new());
+    let (engine, mut sink) = Engine::start().await;
+    let host = Host::new();
     sink.gzip = true;
     let mut web = info("shop", "web");
     if let Source::Container(source) = &mut web.source {
@@ -32,7 +33,9 @@ async fn documents_go_to_the_index_of_their_date_and_can_be_read_back() {
 
 #[tokio::test]
 async fn a_restart_resumes_at_the_cursor_and_a_lost_cursor_creates_no_duplicates() {
-    let ((engine, sink), host, web) = (Engine::start().await, Host::new(), info("shop", "web"));
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
+    let web = info("shop", "web");
     host.write(&web, &["one"]);
     let running = host.ship(&sink);
     running.until_shipped(1).await;
@@ -51,7 +54,8 @@ async fn a_restart_resumes_at_the_cursor_and_a_lost_cursor_creates_no_duplicates
 
 #[tokio::test]
 async fn a_shutdown_during_an_outage_loses_nothing() {
-    let ((engine, sink), host) = (Engine::start().await, Host::new());
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
     engine.lock().outage = Some(503);
     host.write(&info("shop", "web"), &["one"]);
     let running = host.ship(&sink);
@@ -66,7 +70,8 @@ async fn a_shutdown_during_an_outage_loses_nothing() {
 
 #[tokio::test]
 async fn only_temporary_failures_of_documents_are_sent_again() {
-    let ((engine, sink), host) = (Engine::start().await, Host::new());
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
     engine.lock().item_failures = [
         Some((429, "rejected_execution_exception")),
         None,
@@ -93,7 +98,8 @@ async fn an_archived_index_does_not_hold_up_newer_lines() {
         (now, (400, "index_closed_exception"), false),
         (now, (403, "cluster_block_exception"), false),
     ] {
-        let ((engine, sink), host) = (Engine::start().await, Host::new());
+        let (engine, sink) = Engine::start().await;
+        let host = Host::new();
         engine.lock().item_failures = [Some(failure)].into();
         host.store.append(&info("shop", "web"), [record(time, b"line")]).unwrap();
         let status = host.ship(&sink).until(|status| status.shipped + status.rejected == 1).await;
@@ -103,7 +109,8 @@ async fn an_archived_index_does_not_hold_up_newer_lines() {
 
 #[tokio::test]
 async fn a_request_that_is_too_large_is_split() {
-    let ((engine, sink), host) = (Engine::start().await, Host::new());
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
     engine.lock().max_request_bytes = Some(2_000);
     host.write(&info("shop", "web"), &["a", "b", &"x".repeat(3_000), "c", "d", "e"]);
     assert_eq!(host.ship(&sink).until_shipped(5).await.rejected, 1);
@@ -112,7 +119,9 @@ async fn a_request_that_is_too_large_is_split() {
 
 #[tokio::test]
 async fn what_retention_removes_during_an_outage_is_counted() {
-    let ((engine, sink), host, web) = (Engine::start().await, Host::new(), info("shop", "web"));
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
+    let web = info("shop", "web");
     engine.lock().outage = Some(503);
     host.write(&web, &["in flight"]);
     let running = host.ship(&sink);
@@ -136,7 +145,8 @@ async fn what_retention_removes_during_an_outage_is_counted() {
 
 #[tokio::test]
 async fn excluded_namespaces_are_not_shipped() {
-    let ((engine, mut sink), host) = (Engine::start().await, Host::new());
+    let (engine, mut sink) = Engine::start().await;
+    let host = Host::new();
     sink.exclude_namespaces = vec!["vault".into()];
     host.write(&info("vault", "server"), &["secret"]);
     host.write(&info("shop", "web"), &["public"]);
@@ -146,7 +156,9 @@ async fn excluded_namespaces_are_not_shipped() {
 
 #[tokio::test]
 async fn a_busy_stream_does_not_starve_another() {
-    let ((engine, sink), host, busy) = (Engine::start().await, Host::new(), info("shop", "busy"));
+    let (engine, sink) = Engine::start().await;
+    let host = Host::new();
+    let busy = info("shop", "busy");
     engine.lock().outage = Some(503);
     host.write(&busy, &vec!["x".repeat(16_000).as_str(); 600]);
     let running = host.ship(&sink);
@@ -160,7 +172,9 @@ async fn a_busy_stream_does_not_starve_another() {
 
 #[tokio::test]
 async fn a_master_ships_copies_only_of_lost_hosts_and_without_duplicates() {
-    let ((engine, sink), node, master) = (Engine::start().await, Host::new(), Host::new());
+    let (engine, sink) = Engine::start().await;
+    let node = Host::new();
+    let master = Host::new();
     let web = info("shop", "web");
     node.write(&web, &["shipped"]);
     let running = node.ship(&sink);
@@ -181,7 +195,8 @@ async fn a_master_ships_copies_only_of_lost_hosts_and_without_duplicates() {
 
 #[tokio::test]
 async fn replaced_credentials_are_read_and_never_shown() {
-    let ((engine, mut sink), host) = (Engine::start().await, Host::new());
+    let (engine, mut sink) = Engine::start().await;
+    let host = Host::new();
     engine.lock().authorization = Some("Basic bWU6cGFzcw==".into());
     let path = host.directory.path().join("credentials");
     sink.credentials_file = Some(path.clone());

@@ -14,7 +14,8 @@ fn join(records: &[Record<'_>], pattern: Option<&str>, stops: &[usize]) -> Vec<(
     let mut emit = |entry: Entry<'_>| {
         entries.push((entry.offset, entry.partial, String::from_utf8_lossy(entry.text).into_owned()))
     };
-    let (mut next, mut emitted) = (0, [0; 2]);
+    let mut next = 0;
+    let mut emitted = [0; 2];
     for stop in stops.iter().copied().filter(|stop| *stop < records.len()).chain([records.len()]) {
         let mut joiner = Joiner::new(regex.as_ref(), emitted);
         for (offset, record) in records.iter().enumerate().take(stop).skip(next) {
@@ -76,7 +77,9 @@ proptest! {
 
 #[tokio::test]
 async fn the_last_stack_trace_is_shipped_without_a_following_line() {
-    let ((engine, mut sink), host, web) = (Engine::start().await, Host::new(), info("shop", "web"));
+    let (engine, mut sink) = Engine::start().await;
+    let host = Host::new();
+    let web = info("shop", "web");
     sink.multiline = Some(r"^(\s|Caused by:)".into());
     host.write(&web, &["start", "Exception", "\tat a", "Caused by: b"]);
     host.store.append(&web, [Record { partial: true, channel: Channel::Stderr, ..record(NEW_YEAR, b"cut") }]).unwrap();

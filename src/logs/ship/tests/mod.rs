@@ -54,7 +54,9 @@ impl Host {
         let shipper = Arc::new(Shipper::new(sinks, "c-1", self.directory.path().join("cursors")));
         let stop = CancellationToken::new();
         let task = tokio::spawn({
-            let (shipper, store, stop) = (shipper.clone(), self.store.clone(), stop.clone());
+            let shipper = shipper.clone();
+            let store = self.store.clone();
+            let stop = stop.clone();
             async move { shipper.run(store, stop).await }
         });
         Running { shipper, stop, task }

@@ -22,7 +22,8 @@ type Received = Arc<Mutex<Vec<(String, String)>>>;
 
 /// Returns `responses` in turn, and then success.
 async fn collector(responses: Vec<(u16, Vec<u8>)>) -> (Received, LogSink) {
-    let (received, responses) = (Received::default(), Mutex::new(VecDeque::from(responses)));
+    let received = Received::default();
+    let responses = Mutex::new(VecDeque::from(responses));
     let shared = received.clone();
     let url = serve(move |request| {
         assert_eq!(request.line, "POST /v1/logs");
@@ -56,7 +57,8 @@ async fn otlp_is_sent_again_only_if_nothing_was_stored() {
         (401, Vec::new(), 2, 2, 0),
         (260, Vec::new(), 2, 2, 0),
     ] {
-        let ((received, sink), host) = (collector(vec![(status, body)]).await, Host::new());
+        let (received, sink) = collector(vec![(status, body)]).await;
+        let host = Host::new();
         host.write(&info("shop", "web"), &["one", ""]);
         let result = host.ship(&sink).until(|status| status.shipped + status.rejected == 2).await;
         assert_eq!((result.shipped, result.rejected), (shipped, rejected), "{status}");
@@ -67,7 +69,9 @@ async fn otlp_is_sent_again_only_if_nothing_was_stored() {
 
 #[tokio::test]
 async fn a_sink_that_cannot_deduplicate_gets_only_the_end_of_a_lost_host() {
-    let ((received, sink), node, master) = (collector(Vec::new()).await, Host::new(), Host::new());
+    let (received, sink) = collector(Vec::new()).await;
+    let node = Host::new();
+    let master = Host::new();
     for (pod, time) in [("old", NEW_YEAR), ("recent", NEW_YEAR + 40 * SECOND), ("last", NEW_YEAR + 60 * SECOND)] {
         node.store.append(&info("shop", pod), [record(time, b"line")]).unwrap();
         node.copy_to(&master, &info("shop", pod));
@@ -96,7 +100,9 @@ pub async fn read_frame(stream: &mut BufReader<TcpStream>) -> String {
 
 #[tokio::test]
 async fn syslog_frames_are_escaped_and_of_limited_size() {
-    let ((listener, sink), host, mut web) = (syslog_server().await, Host::new(), info("shop", "web"));
+    let (listener, sink) = syslog_server().await;
+    let host = Host::new();
+    let mut web = info("shop", "web");
     if let Source::Container(source) = &mut web.source {
         source.labels.insert("a".into(), r#""]\"#.into());
     }
@@ -110,7 +116,8 @@ async fn syslog_frames_are_escaped_and_of_limited_size() {
         r#"namespace="shop" pod="web" container="app" restartCount="0" label="a=\"\]\\" offset="0"] failed"#
     );
     assert_eq!(read_frame(&mut stream).await, expected);
-    let (first, second) = (read_frame(&mut stream).await, read_frame(&mut stream).await);
+    let first = read_frame(&mut stream).await;
+    let second = read_frame(&mut stream).await;
     assert!(first.len() <= 8_000);
     let parts = [first.split_once(r#"partial="true"] "#).unwrap().1, second.split_once(r#"offset="1"] "#).unwrap().1];
     assert_eq!(parts.concat(), long);
@@ -118,7 +125,9 @@ async fn syslog_frames_are_escaped_and_of_limited_size() {
 
 #[tokio::test]
 async fn syslog_repeats_a_batch_that_the_server_did_not_read() {
-    let ((listener, sink), host, web) = (syslog_server().await, Host::new(), info("shop", "web"));
+    let (listener, sink) = syslog_server().await;
+    let host = Host::new();
+    let web = info("shop", "web");
     host.write(&web, &["unread"]);
     let running = host.ship(&sink);
     let (first, _) = listener.accept().await.unwrap();
@@ -143,7 +152,8 @@ async fn syslog_keeps_every_batch_that_the_server_has_not_acknowledged() {
     // The first exceeds the server's buffer, and both fit into the client's.
     let texts = ["a".repeat(8_000), "b".to_owned()];
     let [first, second] = texts.clone().map(|text| {
-        let (mut batch, mut group) = (Batch::default(), Group::default());
+        let mut batch = Batch::default();
+        let mut group = Group::default();
         group.push(|out| out.extend(format!("{} {text}", text.len()).bytes()));
         batch.add(group);
         batch
@@ -161,7 +171,8 @@ async fn syslog_keeps_every_batch_that_the_server_has_not_acknowledged() {
 
 #[tokio::test]
 async fn what_retention_removes_while_a_request_hangs_is_counted() {
-    let (listener, host) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), Host::new());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let host = Host::new();
     let sink = LogSink::new("otlp", LogSinkKind::Otlp, &format!("http://{}", listener.local_addr().unwrap()));
     host.write(&info("shop", "web"), &["in flight"]);
     let running = host.ship(&sink);
@@ -176,7 +187,8 @@ async fn what_retention_removes_while_a_request_hangs_is_counted() {
 
 #[tokio::test]
 async fn a_ca_file_without_certificates_is_named() {
-    let ((_listener, mut sink), host) = (syslog_server().await, Host::new());
+    let (_listener, mut sink) = syslog_server().await;
+    let host = Host::new();
     sink.url = sink.url.replace("tcp:", "tls:");
     let path = host.directory.path().join("ca.crt");
     std::fs::write(&path, "not PEM").unwrap();

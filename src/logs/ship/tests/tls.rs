@@ -26,7 +26,8 @@ fn file(host: &Host, name: &str, content: &str) -> Option<PathBuf> {
 
 /// Puts a proxy that requires a client certificate before the sink's server, and configures the sink for it.
 async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
-    let (server, client) = (self_signed(server_name), self_signed("n1"));
+    let server = self_signed(server_name);
+    let client = self_signed("n1");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let roots = Arc::new(root_store(client.0.as_bytes()).unwrap());
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
@@ -35,7 +36,8 @@ async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
         .with_client_cert_verifier(WebPkiClientVerifier::builder_with_provider(roots, provider).build().unwrap())
         .with_single_cert(parse_certificates(server.0.as_bytes()).unwrap(), parse_key(server.1.as_bytes()).unwrap())
         .unwrap();
-    let (acceptor, listener) = (TlsAcceptor::from(Arc::new(config)), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let acceptor = TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let backend = sink.url.split_once("://").unwrap().1.to_owned();
     let scheme = if sink.kind == LogSinkKind::Syslog { "tls" } else { "https" };
     sink.url = format!("{scheme}://{}", listener.local_addr().unwrap());
@@ -44,7 +46,8 @@ async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
     sink.key_file = file(host, "client.key", &client.1);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
-            let (handshake, backend) = (acceptor.accept(stream), backend.clone());
+            let handshake = acceptor.accept(stream);
+            let backend = backend.clone();
             tokio::spawn(async move {
                 let mut client = handshake.await?;
                 tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(backend).await?).await
@@ -55,7 +58,8 @@ async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
 
 #[tokio::test]
 async fn https_verifies_both_sides() {
-    let ((engine, mut sink), host) = (Engine::start().await, Host::new());
+    let (engine, mut sink) = Engine::start().await;
+    let host = Host::new();
     let mut wrong_name = sink.clone();
     host.write(&info("shop", "web"), &["one"]);
     let error_of = async |sink: &LogSink| {
@@ -77,7 +81,8 @@ async fn https_verifies_both_sides() {
 
 #[tokio::test]
 async fn syslog_over_tls_loses_nothing_to_a_rejected_client_certificate() {
-    let ((listener, mut sink), host) = (syslog_server().await, Host::new());
+    let (listener, mut sink) = syslog_server().await;
+    let host = Host::new();
     add_tls(&host, &mut sink, "127.0.0.1").await;
     host.write(&info("shop", "web"), &["one"]);
     let running = host.ship(&LogSink { cert_file: None, key_file: None, ..sink.clone() });
@@ -93,7 +98,8 @@ async fn headers_are_sent_and_never_shown() {
         let has = |name: &str, value: &str| request.headers.get(name).is_some_and(|sent| sent == value);
         (if has("authorization", "Bearer hunter2") && has("x-scope-orgid", "shop") { 204 } else { 401 }, Vec::new())
     });
-    let (mut sink, host) = (LogSink::new("otlp", LogSinkKind::Otlp, &url.await), Host::new());
+    let mut sink = LogSink::new("otlp", LogSinkKind::Otlp, &url.await);
+    let host = Host::new();
     sink.headers_file = file(&host, "headers", "X-Scope-OrgID: shop\nBearer hunter2\n");
     host.write(&info("shop", "web"), &["one"]);
     let running = host.ship(&sink);

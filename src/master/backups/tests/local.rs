@@ -109,7 +109,8 @@ async fn master_without_quorum_neither_writes_nor_deletes_and_becomes_overdue() 
     }
     f.store.block_reads(true);
     let backups = f.backups(json!({ "every": "1h", "keep": 1 }));
-    let (status, _tasks) = (backups.status(), backups.spawn());
+    let status = backups.status();
+    let _tasks = backups.spawn();
     tokio::time::sleep(HOUR).await;
     assert_eq!(f.files(), [name("0000"), name("0100")]);
     let metrics = status.metrics();

@@ -93,7 +93,9 @@ impl Fixture {
 
     fn backups(&self, backup: Value) -> ScheduledBackups {
         let source = BackupSource { cluster: "c".into(), pki: self.path("pki"), ..BackupSource::default() };
-        let (store, tasks, clock) = (self.store.clone(), self.tasks.clone(), self.clock.clone());
+        let store = self.store.clone();
+        let tasks = self.tasks.clone();
+        let clock = self.clock.clone();
         ScheduledBackups::with_clock(&self.config(backup), source, store, self.limits, tasks, clock)
     }
 

@@ -2,7 +2,8 @@ use super::*;
 use raftsman_s3_mock::{BUCKET, Fault, MockS3};
 
 async fn start() -> (Fixture, MockS3, Value) {
-    let (f, mock) = (Fixture::new().await, MockS3::on_loopback().unwrap());
+    let f = Fixture::new().await;
+    let mock = MockS3::on_loopback().unwrap();
     f.write("credentials", &raftsman_s3_mock::credentials());
     let s3 = json!({
         "bucket": BUCKET, "prefix": "p", "endpoint": mock.endpoint(), "region": "us-east-1", "keep": 2,
@@ -116,7 +117,8 @@ async fn hanging_store_does_not_delay_local_backups() {
     let (f, mock, config) = start().await;
     mock.inject(Some(Fault::Hang));
     let backups = f.backups(config);
-    let (status, _tasks) = (backups.status(), backups.spawn());
+    let status = backups.status();
+    let _tasks = backups.spawn();
     wait_until(|| mock.requests() > 0 && status.ages()[0].age_seconds.is_some()).await;
     f.advance(HOUR);
     let overdue: Vec<_> = status.ages().iter().map(|age| (age.destination, age.overdue)).collect();
@@ -128,7 +130,8 @@ async fn only_the_leader_uploads_and_reports() {
     let (f, mock, config) = start().await;
     f.store.set_leadership(FOLLOWER);
     let backups = f.backups(config);
-    let (status, _tasks) = (backups.status(), backups.spawn());
+    let status = backups.status();
+    let _tasks = backups.spawn();
     wait_until(|| status.ages()[0].age_seconds.is_some()).await;
     assert_eq!((mock.requests(), status.ages().len()), (0, 1));
     f.store.set_leadership(Leadership { leading: Some(1), ..FOLLOWER });

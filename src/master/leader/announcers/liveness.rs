@@ -110,7 +110,8 @@ impl Liveness {
         }
         for (name, result, timeout) in probed {
             // A heartbeat may have arrived meanwhile.
-            let (last, heartbeat_age) = (self.heartbeats.last_seen(name), self.heartbeat_age(name));
+            let last = self.heartbeats.last_seen(name);
+            let heartbeat_age = self.heartbeat_age(name);
             if heartbeat_age >= timeout {
                 tracing::warn!(
                     node = name,
@@ -160,7 +161,8 @@ mod tests {
     async fn reachable_machine_gets_a_longer_timeout() {
         let agent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let port = agent.local_addr().unwrap().port();
-        let (heartbeats, clock) = (Arc::new(HeartbeatTable::default()), Arc::new(SystemClock::new()));
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let clock = Arc::new(SystemClock::new());
         let mut liveness = Liveness::new(heartbeats.clone(), clock.clone(), port);
         let store = MemoryStore::default();
         set_quorum(&store, true);
@@ -203,7 +205,8 @@ mod tests {
 
     #[test]
     fn long_interval_extends_timeouts_except_for_an_established_announcer() {
-        let (heartbeats, seconds) = (Arc::new(HeartbeatTable::default()), Duration::from_secs);
+        let heartbeats = Arc::new(HeartbeatTable::default());
+        let seconds = Duration::from_secs;
         let mut liveness = Liveness::new(heartbeats.clone(), Arc::new(SystemClock::new()), 0);
         let nodes: BTreeMap<String, Node> =
             [("announcer".to_owned(), Node { address: None, is_announcer: true })].into();

@@ -57,7 +57,8 @@ impl AnnouncerTask {
     pub async fn run(self) {
         let mut liveness = Liveness::new(self.heartbeats.clone(), self.clock.clone(), self.port);
         let mut events = EventCorrelator::default();
-        let (mut nodes, mut nodes_revision) = (BTreeMap::new(), None);
+        let mut nodes = BTreeMap::new();
+        let mut nodes_revision = None;
         loop {
             #[cfg(test)]
             PASSES.set(PASSES.get() + 1);
@@ -112,7 +113,8 @@ impl AnnouncerTask {
         match self.store.propose(txn).await {
             Ok(Outcome::Committed(_)) => {
                 for Move { key, from, reservation, .. } in moves {
-                    let (address, node) = (key.name(), &reservation.node);
+                    let address = key.name();
+                    let node = &reservation.node;
                     tracing::info!(address, from, node, "moved a load balancer IP to another node");
                 }
                 true
@@ -157,7 +159,8 @@ mod tests {
     fn start(store: &Arc<MemoryStore>) {
         store.set_leadership(Leadership { term: 1, leader: Some(1), leading: None });
         let executor = Arc::new(ApiExecutor::new(Api::new(store.clone(), ApiConfig::default()), None));
-        let (heartbeats, clock) = (Arc::default(), Arc::new(SystemClock::new()));
+        let heartbeats = Arc::default();
+        let clock = Arc::new(SystemClock::new());
         tokio::spawn(AnnouncerTask { store: store.clone(), executor, heartbeats, clock, port: 0, term: 1 }.run());
     }
 

@@ -47,7 +47,8 @@ pub(super) fn nodes(view: &View) -> BTreeMap<String, Node> {
     let announcers: BTreeSet<String> = reservations(view).map(|(_, reservation)| reservation.node).collect();
     let real = view.list(&Resource::from("nodes"), None).filter(|object| object.meta.label(LABEL).is_none());
     let all = real.map(|object| {
-        let (name, address) = (object.key.name(), NodeSummary::of(object).internal_ips.first().copied());
+        let name = object.key.name();
+        let address = NodeSummary::of(object).internal_ips.first().copied();
         (name.to_owned(), Node { address, is_announcer: announcers.contains(name) })
     });
     all.collect()
@@ -102,7 +103,8 @@ fn endpoint_nodes(view: &View, reservation: &Reservation) -> Option<BTreeSet<Str
         return None;
     }
     let slices = Resource::from("discovery.k8s.io/endpointslices");
-    let (mut ready, mut terminating) = (BTreeSet::new(), BTreeSet::new());
+    let mut ready = BTreeSet::new();
+    let mut terminating = BTreeSet::new();
     let is_of_service = |slice: &&Arc<Object>| slice.meta.label(SERVICE_NAME) == Some(reservation.service.as_str());
     for slice in view.list(&slices, Some(&reservation.namespace)).filter(is_of_service) {
         let Ok(slice) = slice.typed(decoded::<EndpointSlice>) else { continue };

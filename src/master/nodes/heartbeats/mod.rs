@@ -63,7 +63,8 @@ struct TermState {
 impl TermState {
     /// Notes which of these nodes are unregistered, and returns the number of all that are.
     fn count_unregistered(&self, nodes: &[String], view: &View) -> usize {
-        let (registered, now) = (view.table(&NODES), self.clock.mono());
+        let registered = view.table(&NODES);
+        let now = self.clock.mono();
         let mut unregistered = self.unregistered.lock();
         for node in nodes {
             if registered.is_some_and(|table| table.get("", node).is_some()) {
@@ -196,7 +197,8 @@ impl Recipient {
             }
             Self::Stream { out, sequence, deadline } => {
                 let Some(out) = out.upgrade().filter(|_| now <= deadline) else { return };
-                let (valid_ms, interval_ms) = (millis(ack.valid_for), millis(ack.interval));
+                let valid_ms = millis(ack.valid_for);
+                let interval_ms = millis(ack.interval);
                 let ack = HeartbeatAck { sequence, term: ack.term, valid_ms, interval_ms };
                 let message = MasterMessage { message: Some(Message::HeartbeatAck(ack)) };
                 if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
@@ -336,7 +338,9 @@ async fn relay(
             in_flight.join_next().await;
         }
         let heartbeats = std::mem::take(&mut batch);
-        let (memory, sender, store) = (memory.clone(), sender.clone(), store.clone());
+        let memory = memory.clone();
+        let sender = sender.clone();
+        let store = store.clone();
         let leadership = leadership.clone();
         match now.leading {
             Some(_) => in_flight.spawn(async move {

@@ -138,7 +138,8 @@ async fn large_cluster(level: u32) -> MemoryStore {
 #[tokio::test]
 async fn interval_follows_size_level_and_configuration() {
     for (level, grace, expected) in [(2, None, 1), (3, None, 3), (3, Some(10), 2), (3, Some(5), 1)] {
-        let (store, memory) = (large_cluster(level).await, LeaderMemory::new(DEADLINE, grace.map(Duration::from_secs)));
+        let store = large_cluster(level).await;
+        let memory = LeaderMemory::new(DEADLINE, grace.map(Duration::from_secs));
         memory.begin(1, &store.view());
         let interval = memory.acknowledge(&["n1".to_owned()], &store).await.unwrap().interval;
         assert_eq!(interval, Duration::from_secs(expected), "level {level}, grace period {grace:?}");
@@ -147,7 +148,8 @@ async fn interval_follows_size_level_and_configuration() {
 
 #[tokio::test]
 async fn interval_grows_while_many_nodes_wait_to_register() {
-    let (store, memory) = (large_cluster(SCALED_HEARTBEATS).await, LeaderMemory::new(DEADLINE, None));
+    let store = large_cluster(SCALED_HEARTBEATS).await;
+    let memory = LeaderMemory::new(DEADLINE, None);
     memory.begin(1, &store.view());
     let names = |numbers: std::ops::Range<u32>| numbers.map(|number| format!("n{number}")).collect::<Vec<_>>();
     for (numbers, expected) in [(0..1000, 3), (1000..2101, 5), (0..2101, 5)] {

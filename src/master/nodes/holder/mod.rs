@@ -86,7 +86,8 @@ impl Holder {
     }
 
     fn conflict(&self, rival: &Rival, reason: &str) -> Status {
-        let (node, own) = (&self.node, self.address.map(|address| address.to_string()).unwrap_or_default());
+        let node = &self.node;
+        let own = self.address.map(|address| address.to_string()).unwrap_or_default();
         Status::already_exists(format!(
             "rejecting the host at {own} as node {node}: the host at {} has that name and {reason}. Give a cloned host its own name and certificate; if the node has moved and its old host is off, run `kubectl delete node {node}`",
             rival.address

@@ -24,7 +24,8 @@ async fn create(api: &Api, group: &str, plural: &str, namespace: &str, object: V
 /// A node `n1` at [`ORIGINAL`] with the pod `x/db`, and that pod's uid.
 async fn node_with_pod() -> (Reports, String) {
     let api = Api::new(Arc::new(MemoryStore::default()), raftsman_apiserver::ApiConfig::default());
-    let (views, executor) = (StoreViews(api.store().clone()), ApiExecutor::new(api.clone(), None));
+    let views = StoreViews(api.store().clone());
+    let executor = ApiExecutor::new(api.clone(), None);
     let recorder = EventRecorder::new(Arc::new(views), Arc::new(executor), Arc::new(SystemClock::new()));
     let reports = Reports::new(api.clone(), "n1", Arc::new(recorder));
     report(&reports, "True").await;
@@ -49,7 +50,9 @@ async fn report(reports: &Reports, ready: &str) {
 }
 
 async fn admit(reports: &Reports, uid: &str) -> String {
-    let (namespace, name, uid) = ("x".to_owned(), "db".to_owned(), uid.to_owned());
+    let namespace = "x".to_owned();
+    let name = "db".to_owned();
+    let uid = uid.to_owned();
     reports.admit(PodAdmission { namespace, name, uid, promise: "epoch 1".to_owned(), sequence: 1 }).await.error
 }
 
@@ -93,7 +96,9 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
         }],
     });
     create(&reports.api, "admissionregistration.k8s.io", "validatingwebhookconfigurations", "", webhook).await;
-    let (namespace, name, status) = ("x".to_owned(), "db".to_owned(), r#"{"phase": "Running"}"#.into());
+    let namespace = "x".to_owned();
+    let name = "db".to_owned();
+    let status = r#"{"phase": "Running"}"#.into();
     let response = reports.pod(PodReport { namespace, name, uid: uid.clone(), status, sequence: 1 }).await;
     assert!(response.error.contains("down.example.org"), "{response:?}");
     assert_eq!(admit(&reports, &uid).await, "");

@@ -145,7 +145,8 @@ impl Catalog {
                 }
             }
         }
-        (bucket.digest, bucket.snapshot) = (None, None);
+        bucket.digest = None;
+        bucket.snapshot = None;
         self.unlogged.entry(number).or_default().insert(key);
     }
 
@@ -231,7 +232,8 @@ impl Catalog {
     /// [`Self::log_end`], which may repeat some of this.
     pub fn snapshot(&mut self, view: &View, digests: &[u64]) -> Vec<MasterMessage> {
         self.refresh(view);
-        let (mut messages, mut unchanged) = (Vec::new(), Vec::new());
+        let mut messages = Vec::new();
+        let mut unchanged = Vec::new();
         for (number, bucket) in self.buckets.iter_mut().filter(|(_, bucket)| !bucket.entries.is_empty()) {
             if digests.get(*number as usize) == Some(&bucket.digest()) {
                 unchanged.push(*number);

@@ -90,7 +90,8 @@ impl SharedObjects {
     pub fn subscribe(&self) -> Subscription<'_> {
         let mut subscribers = self.subscribers.lock();
         subscribers.last_id += 1;
-        let (id, wakeup) = (subscribers.last_id, Arc::new(Notify::new()));
+        let id = subscribers.last_id;
+        let wakeup = Arc::new(Notify::new());
         subscribers.wakeups.insert(id, wakeup.clone());
         Subscription { shared: self, id, wakeup, position: None }
     }

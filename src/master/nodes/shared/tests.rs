@@ -138,7 +138,8 @@ fn node_matches_its_master_after_any_changes_and_interruptions() {
 
 #[test]
 fn reconnecting_node_receives_only_the_buckets_that_differ() {
-    let (mut state, mut node) = (State::default(), Node::default());
+    let mut state = State::default();
+    let mut node = Node::default();
     (0..300).for_each(|number| put(&mut state, &format!("s{number}"), 1));
     let [first, second]: [SharedObjects; 2] = Default::default();
     assert_eq!(node.connect(&mut first.subscribe(), &state.view(), usize::MAX).len(), 300);
@@ -152,7 +153,8 @@ fn reconnecting_node_receives_only_the_buckets_that_differ() {
 
 #[test]
 fn changes_are_coalesced_filtered_and_encoded_once() {
-    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let mut state = State::default();
+    let shared = SharedObjects::default();
     let mut subscriptions = [shared.subscribe(), shared.subscribe()];
     for subscription in &mut subscriptions {
         assert!(subscription.snapshot(&state.view(), &[]).is_empty());
@@ -173,7 +175,8 @@ fn changes_are_coalesced_filtered_and_encoded_once() {
 
 #[test]
 fn batch_is_kept_until_every_stream_has_read_it_or_closed() {
-    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let mut state = State::default();
+    let shared = SharedObjects::default();
     let [mut fast, mut slow, mut closing] = [(); 3].map(|()| shared.subscribe());
     for subscription in [&mut fast, &mut slow, &mut closing] {
         subscription.snapshot(&state.view(), &[]);
@@ -194,7 +197,8 @@ fn batch_is_kept_until_every_stream_has_read_it_or_closed() {
 
 #[test]
 fn stalled_stream_does_not_keep_the_log_above_its_limit() {
-    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let mut state = State::default();
+    let shared = SharedObjects::default();
     let [mut following, mut stalled] = [(); 2].map(|()| shared.subscribe());
     following.snapshot(&state.view(), &[]);
     stalled.snapshot(&state.view(), &[]);
@@ -217,7 +221,8 @@ fn stalled_stream_does_not_keep_the_log_above_its_limit() {
 
 #[test]
 fn services_are_sent_before_a_pod_without_waiting_for_the_publisher() {
-    let (mut state, shared) = (State::default(), SharedObjects::default());
+    let mut state = State::default();
+    let shared = SharedObjects::default();
     let mut subscription = shared.subscribe();
     subscription.snapshot(&state.view(), &[]);
     put(&mut state, "s", 1);
@@ -227,7 +232,8 @@ fn services_are_sent_before_a_pod_without_waiting_for_the_publisher() {
 
 #[tokio::test(start_paused = true)]
 async fn streams_are_woken_in_groups() {
-    let (store, shared) = (MemoryStore::default(), SharedObjects::default());
+    let store = MemoryStore::default();
+    let shared = SharedObjects::default();
     let mut subscriptions: Vec<_> = (0..=WAKE_GROUP_SIZE).map(|_| shared.subscribe()).collect();
     subscriptions[0].snapshot(&store.view(), &[]);
     store.propose(service_txn("s", Some(json!({})))).await.unwrap();
@@ -245,7 +251,8 @@ async fn only_a_pass_of_several_groups_is_followed_by_a_pause() {
     // One step for each group, and as many for the pause.
     for (streams, expected) in [(WAKE_GROUP_SIZE, 0), (3 * WAKE_GROUP_SIZE, 6)] {
         let wakeups: Vec<Arc<Notify>> = (0..streams).map(|_| Arc::default()).collect();
-        let (mut pass, mut steps) = (Box::pin(wake(&wakeups)), 0);
+        let mut pass = Box::pin(wake(&wakeups));
+        let mut steps = 0;
         while futures::poll!(&mut pass).is_pending() {
             tokio::time::sleep(WAKE_GROUP_INTERVAL + Duration::from_millis(2)).await;
             steps += 1;

@@ -336,7 +336,8 @@ fn status_change_does_not_compare_references() {
 fn reconnect(state: &State, node: &str, held: &mut HeldObjects<Put>) -> Vec<String> {
     let messages = Feed::new(node).with_held_objects(held.offer()).full(&state.view());
     held.observe(&Message::Welcome(Welcome::default()), Put::clone);
-    let (mut applied, mut sent) = (Vec::new(), Vec::new());
+    let mut applied = Vec::new();
+    let mut sent = Vec::new();
     for message in messages.into_iter().filter_map(|message| message.message) {
         held.observe(&message, Put::clone);
         match message {
@@ -366,7 +367,8 @@ fn state_with_secret(value: &str) -> State {
 
 #[test]
 fn reconnect_sends_only_what_differs() {
-    let (mut state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    let mut state = state_with_secret("1");
+    let mut held = HeldObjects::default();
     assert_eq!(reconnect(&state, "n1", &mut held), ["a", "mine"]);
     assert!(reconnect(&state, "n1", &mut held).is_empty());
     put(&mut state, "pods", "b", pod("n1", "mine"));
@@ -383,14 +385,16 @@ fn reconnect_after_a_rollback_sends_other_content_of_the_same_revision() {
 
 #[test]
 fn digests_entitle_a_node_to_nothing() {
-    let (state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    let state = state_with_secret("1");
+    let mut held = HeldObjects::default();
     reconnect(&state, "n1", &mut held);
     assert_eq!(texts(Feed::new("n2").with_held_objects(held.offer()).full(&state.view())), ["synced"]);
 }
 
 #[test]
 fn resumed_feed_follows_the_objects_that_it_did_not_send() {
-    let (mut state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    let mut state = state_with_secret("1");
+    let mut held = HeldObjects::default();
     reconnect(&state, "n1", &mut held);
     let mut feed = Feed::new("n1").with_held_objects(held.offer());
     feed.full(&state.view());
@@ -404,7 +408,8 @@ fn resumed_feed_follows_the_objects_that_it_did_not_send() {
 
 #[test]
 fn held_objects_survive_an_interrupted_sync_but_not_an_unknown_digest() {
-    let (state, mut held) = (state_with_secret("1"), HeldObjects::default());
+    let state = state_with_secret("1");
+    let mut held = HeldObjects::default();
     reconnect(&state, "n1", &mut held);
     held.observe(&Message::Welcome(Welcome::default()), Put::clone);
     assert!(reconnect(&state, "n1", &mut held).is_empty());

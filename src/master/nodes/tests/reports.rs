@@ -84,7 +84,8 @@ async fn reregistration_keeps_only_permitted_fields() {
 async fn a_mirror_pod_references_no_api_object() {
     let reports = registered().await;
     let mirror = async |pod: Value| {
-        let (namespace, name) = ("default".to_owned(), "m".to_owned());
+        let namespace = "default".to_owned();
+        let name = "m".to_owned();
         reports.mirror(PodMirror { namespace, name, json: pod.to_string().into(), sequence: 1 }).await.error
     };
     for source in [
@@ -109,7 +110,8 @@ async fn mirror_pod_may_use_objects_sent_to_all_nodes() {
         { "name": "a", "csi": { "driver": "d.example" } },
         { "name": "b", "projected": { "sources": [bundle] } },
     ]);
-    let (namespace, name) = ("default".to_owned(), "m".to_owned());
+    let namespace = "default".to_owned();
+    let name = "m".to_owned();
     let json = mirror_pod("spec.volumes", volumes).to_string().into();
     assert_eq!(reports.mirror(PodMirror { namespace, name, json, sequence: 1 }).await.error, "");
 }
@@ -135,7 +137,8 @@ async fn a_status_report_cannot_claim_devices() {
     let uid = create(&reports, "pods", "default", pod("p")).await;
     let status =
         json!({ "phase": "Running", "resourceClaimStatuses": [{ "name": "d", "resourceClaimName": "other" }] });
-    let (namespace, name) = ("default".to_owned(), "p".to_owned());
+    let namespace = "default".to_owned();
+    let name = "p".to_owned();
     let response =
         reports.pod(PodReport { namespace, name, uid, status: status.to_string().into(), sequence: 1 }).await;
     let pod = stored(&reports, "pods", "default", "p").unwrap();
@@ -146,7 +149,8 @@ async fn a_status_report_cannot_claim_devices() {
 #[tokio::test]
 async fn a_node_resizes_only_claims_of_its_own_pods() {
     let reports = registered().await;
-    let (modes, size) = (json!(["ReadWriteOnce"]), json!({ "storage": "1Gi" }));
+    let modes = json!(["ReadWriteOnce"]);
+    let size = json!({ "storage": "1Gi" });
     let spec = json!({ "accessModes": modes, "resources": { "requests": size }, "volumeName": "v" });
     let claim = json!({ "metadata": { "name": "c" }, "spec": spec });
     let claim = create(&reports, "persistentvolumeclaims", "default", claim).await;
@@ -156,7 +160,8 @@ async fn a_node_resizes_only_claims_of_its_own_pods() {
     } });
     let uid = create(&reports, "persistentvolumes", "", volume).await;
     let resize = async || {
-        let (name, capacity) = ("v".to_owned(), "2Gi".to_owned());
+        let name = "v".to_owned();
+        let capacity = "2Gi".to_owned();
         reports.own_volume(VolumeReport { name, uid: uid.clone(), capacity, ..VolumeReport::default() }).await;
         stored(&reports, "persistentvolumeclaims", "default", "c").unwrap().text("status.capacity.storage").to_owned()
     };
@@ -171,7 +176,9 @@ async fn a_node_resizes_only_claims_of_its_own_pods() {
 async fn only_a_clients_event_has_managed_fields() {
     let reports = registered().await;
     let regarding = json!({ "kind": "Pod", "namespace": "default", "name": "p", "uid": "u", "fieldPath": "spec" });
-    let (r#type, reason, message) = ("Normal".to_owned(), "Started".to_owned(), "m".to_owned());
+    let r#type = "Normal".to_owned();
+    let reason = "Started".to_owned();
+    let message = "m".to_owned();
     let report = EventReport { regarding: regarding.to_string().into(), r#type, reason, message };
     let mut revisions = reports.api.store().revisions();
     let mut name = String::new();

@@ -36,7 +36,8 @@ impl PendingTunnels {
             return None;
         }
         table.last_id += 1;
-        let (id, (sender, arrival)) = (table.last_id, oneshot::channel());
+        let id = table.last_id;
+        let (sender, arrival) = oneshot::channel();
         table.senders.insert((node.to_owned(), id), sender);
         Some(PendingTunnel { table: self, node: node.to_owned(), id, arrival })
     }

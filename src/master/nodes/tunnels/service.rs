@@ -26,7 +26,8 @@ impl Tunnels for TunnelService {
     async fn request_tunnel(&self, request: Request<TunnelRequest>) -> Result<Response<TunnelResponse>, Status> {
         let identity = Identity::from_request(&request)?;
         identity.require_current(&self.0.store.view(), Role::Master)?;
-        let (request, members) = (request.into_inner(), self.0.members.borrow().clone());
+        let request = request.into_inner();
+        let members = self.0.members.borrow().clone();
         let address = request.dial_back.as_ref().map_or("", |dial_back| dial_back.master.as_str());
         if !members.all.iter().any(|member| member.name == identity.host() && member.address == address) {
             return Err(Status::permission_denied(format!("{address:?} is not the address of {}", identity.host())));
@@ -46,7 +47,8 @@ impl Tunnels for TunnelService {
         let sender =
             first.and_then(|first| self.0.pending.take(identity.host(), first.id)).ok_or_else(not_requested)?;
 
-        let (store, router) = (self.0.store.clone(), self.0.router.clone());
+        let store = self.0.store.clone();
+        let router = self.0.router.clone();
         let revoked = async move { until_revoked(&*store, &router, &identity).await };
         let from_node = inbound.take_until(revoked).map_ok(|message| message.data).map_err(io::Error::other).boxed();
         let (writer, to_node) = tokio::io::duplex(BUFFER_SIZE);

@@ -44,7 +44,8 @@ impl Fixture {
             let tls = ServerTlsConfig::new()
                 .identity(Identity::from_pem(&pems.certificate, &pems.key))
                 .client_ca_root(Certificate::from_pem(&pems.ca));
-            let (store, router) = (fixture.store.clone(), router.clone());
+            let store = fixture.store.clone();
+            let router = router.clone();
             let credentials = HostCredentials::from(pems);
             let broker = Arc::new(TunnelBroker::new(member.id, &credentials, members.clone(), store, router));
             let service = TunnelsServer::new(TunnelService(broker.clone()));
@@ -128,7 +129,8 @@ async fn only_the_requested_node_opens_a_tunnel_and_only_once() {
 #[tokio::test]
 async fn a_revoked_node_loses_its_tunnel_and_opens_no_other() {
     let fixture = Fixture::start().await;
-    let ((_registration, mut requests), node) = (fixture.connect_node(true), fixture.issue("n1", Role::Node));
+    let (_registration, mut requests) = fixture.connect_node(true);
+    let node = fixture.issue("n1", Role::Node);
     let requested = fixture.request_tunnel(true);
     let _open = dial_back(&node, &next_dial_back(&mut requests).await).await.unwrap();
     let mut tunnel = requested.await.unwrap().unwrap();
@@ -145,7 +147,8 @@ async fn a_revoked_node_loses_its_tunnel_and_opens_no_other() {
 async fn only_a_master_requests_a_tunnel_and_only_to_itself() {
     let fixture = Fixture::start().await;
     let (_registration, mut requests) = fixture.connect_node(true);
-    let (m1, m2) = (&fixture.members[0].address, &fixture.members[1].address);
+    let m1 = &fixture.members[0].address;
+    let m2 = &fixture.members[1].address;
     for (role, target, allowed) in [(Role::Node, m1, false), (Role::Master, m2, false), (Role::Master, m1, true)] {
         let dial_back = Some(DialBack { master: target.clone(), id: 1 });
         let request = TunnelRequest { node: "n1".to_owned(), dial_back, wait_for_stream: false };

@@ -142,7 +142,8 @@ impl Index {
 
     /// Updates a policy; `None` removes it.
     pub fn set_policy(&mut self, namespace: &str, name: &str, policy: Option<TranslatedPolicy>) {
-        let (namespace, name): (Name, Name) = (self.intern_namespace(namespace), name.into());
+        let namespace: Name = self.intern_namespace(namespace);
+        let name: Name = name.into();
         let entry = policy.map(|TranslatedPolicy { policy, selections, .. }| {
             let json = serde_json::to_vec(&policy).unwrap_or_default().into();
             let sets = selections.keys().cloned().collect();

@@ -19,7 +19,8 @@ impl Index {
     pub(super) fn update_pod_sets(&mut self, namespace: &Name, name: &Name) {
         let Some(ns) = self.namespaces.get(namespace) else { return };
         let Some(entry) = ns.pods.get(name) else { return };
-        let (facts, before) = (entry.facts.clone(), entry.sets.clone());
+        let facts = entry.facts.clone();
+        let before = entry.sets.clone();
         let groups = ns.scopes.iter().filter_map(|scope| self.scopes.get(scope));
         let candidates = groups.flat_map(|group| group.sets.candidates(&facts.labels));
         let selects = |set: &&Name| {
@@ -134,7 +135,8 @@ impl Index {
             return;
         }
         set.users.remove(namespace);
-        let (items, unused) = (set.items(name), set.users.is_empty());
+        let items = set.items(name);
+        let unused = set.users.is_empty();
         self.mark_changed(namespace, &items);
         let Some(set) = unused.then(|| self.sets.remove(name)).flatten() else { return };
         for (namespace, pod) in &set.pods {

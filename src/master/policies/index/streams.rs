@@ -107,7 +107,8 @@ impl Index {
         let pods = ns.nodes.entry(node.clone()).or_default();
         let before = *pods;
         *pods = if add { before.saturating_add(1) } else { before.saturating_sub(1) };
-        let (first, last) = (before == 0 && add, *pods == 0);
+        let first = before == 0 && add;
+        let last = *pods == 0;
         if last {
             ns.nodes.remove(&node);
         }

@@ -67,7 +67,8 @@ impl Objects {
             }
             isolated = true;
             let matches_rule = |peers: &Option<Vec<NetworkPolicyPeer>>, ports: &Option<Vec<NetworkPolicyPort>>| {
-                let (peers, ports) = (peers.as_deref().unwrap_or_default(), ports.as_deref().unwrap_or_default());
+                let peers = peers.as_deref().unwrap_or_default();
+                let ports = ports.as_deref().unwrap_or_default();
                 (peers.is_empty() || peers.iter().any(|peer| self.is_peer(namespace, peer, other)))
                     && (ports.is_empty() || ports.iter().any(|wanted| is_port(wanted, to, port)))
             };
@@ -290,7 +291,9 @@ fn compare(objects: &Objects, nodes: &[Node; 2], seed: u64, steps: &[String]) {
 #[test]
 fn node_rules_match_objects_after_every_change() {
     for seed in 0..60 {
-        let (mut rng, mut objects, mut index) = (TestRng(seed), Objects::default(), Index::default());
+        let mut rng = TestRng(seed);
+        let mut objects = Objects::default();
+        let mut index = Index::default();
         let mut nodes: [Node; 2] = Default::default();
         for namespace in NAMESPACES {
             index.set_namespace(namespace, Some(Vec::new()));

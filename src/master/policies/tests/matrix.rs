@@ -302,7 +302,9 @@ impl Cluster {
 fn connectivity_matches_policies_after_every_change() {
     let mut with_policies = 0;
     for seed in 0..12 {
-        let (mut rng, mut cluster, mut steps) = (TestRng(seed), Cluster::new(), Vec::new());
+        let mut rng = TestRng(seed);
+        let mut cluster = Cluster::new();
+        let mut steps = Vec::new();
         for namespace in NAMESPACES {
             let object = json!({ "metadata": { "name": namespace } });
             cluster.set(("namespaces", String::new(), namespace.to_owned()), Some(object));

@@ -28,7 +28,8 @@ fn small_disk(test: &str) -> Option<PathBuf> {
         .env(MOUNT, mount.path())
         .output()
         .unwrap();
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && out.contains("1 passed"), "{out}\n{err}");
     None
 }
@@ -43,7 +44,8 @@ struct Master {
 impl Master {
     async fn start(mount: &Path) -> Self {
         let ca = CertificateAuthority::generate("c").unwrap();
-        let (name, domain) = ("m1".to_owned(), "cluster.local".to_owned());
+        let name = "m1".to_owned();
+        let domain = "cluster.local".to_owned();
         let profile = HostProfile {
             name,
             roles: vec![Role::Master],

@@ -92,7 +92,9 @@ async fn growth_stops_at_the_smallest_voters_quota_and_resumes_after_a_delete() 
 async fn full_store_completes_deletions_and_accepts_heartbeats() {
     for capacity in [(MIB / 8, false), (16 * MIB, true)] {
         let f = Fixture::new().await;
-        let (held, node, namespace) = (core("configmaps", "held"), core("nodes", "n1"), core("namespaces", "team"));
+        let held = core("configmaps", "held");
+        let node = core("nodes", "n1");
+        let namespace = core("namespaces", "team");
         let mut object = data("x", 900_000);
         object["metadata"] = json!({ "finalizers": ["example.com/a", "example.com/b"] });
         f.create(&held, object).await.unwrap();
@@ -105,7 +107,8 @@ async fn full_store_completes_deletions_and_accepts_heartbeats() {
 
         // Leader tasks' writes are batched: a rejected write must not fail the others.
         let conditions = |kind: &str| json!({ "status": { "conditions": [{ "type": kind, "status": "True" }] } });
-        let (new, status) = (core("configmaps", "new"), node.with_subresource(Subresource::Status));
+        let new = core("configmaps", "new");
+        let status = node.with_subresource(Subresource::Status);
         let (error, reported) = tokio::join!(f.create(&new, json!({})), f.patch(&status, conditions("Ready")));
         assert_eq!((error.unwrap_err().code, reported.is_ok()), (507, true));
         let lease = Target::named("coordination.k8s.io", "v1", "leases", "kube-node-lease", "n1").unwrap();
@@ -143,7 +146,9 @@ async fn the_margin_for_heartbeats_is_bounded() {
 #[tokio::test]
 async fn low_disks_refuse_writes_only_when_they_endanger_the_majority() {
     let f = Fixture::new().await;
-    let (fine, low, map) = ((16 * MIB, false), (16 * MIB, true), core("configmaps", "a"));
+    let fine = (16 * MIB, false);
+    let low = (16 * MIB, true);
+    let map = core("configmaps", "a");
     f.masters(&[fine, low, fine]).await;
     assert_eq!(f.store.usage().low_disks, ["m2"]);
     f.create(&map, data("x", 100_000)).await.unwrap();
@@ -171,7 +176,9 @@ async fn rewrites_wait_for_the_compaction_of_history() {
 #[tokio::test]
 async fn exhausted_allowance_throttles_tenants_but_not_deletes_or_heartbeats() {
     let f = Fixture::new().await;
-    let (map, held, node) = (core("configmaps", "a"), core("configmaps", "held"), core("nodes", "n1"));
+    let map = core("configmaps", "a");
+    let held = core("configmaps", "held");
+    let node = core("nodes", "n1");
     let mut object = data("a", 100_000);
     f.create(&map, object.clone()).await.unwrap();
     object["metadata"] = json!({ "finalizers": ["example.com/a"] });

@@ -38,7 +38,8 @@ pub fn plan(
     peers: &[PeerNode],
 ) -> Plan {
     let mut plan = Plan::default();
-    let (first, others) = (active.get(&desired), active.iter().filter(|name| **name != desired));
+    let first = active.get(&desired);
+    let others = active.iter().filter(|name| **name != desired);
     let mut usable: Vec<BackendName> = first.into_iter().chain(others).copied().collect();
     let is_own = |peer: &&PeerNode| {
         context
@@ -95,7 +96,8 @@ fn choose_path(
     if !reasons.is_empty() {
         return Err(reasons.join("; "));
     }
-    let (local, remote) = (names_text(usable), names_text(&peer.reach.accepts));
+    let local = names_text(usable);
+    let remote = names_text(&peer.reach.accepts);
     let problem = peer.reach.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
     Err(format!("it accepts {remote}{problem}, and this node sends with {local}"))
 }
@@ -151,7 +153,8 @@ pub(super) mod tests {
     }
 
     fn peer_with(n: u8, accepts: &[BackendName], sends: &[BackendName]) -> PeerNode {
-        let (accepts, sends) = (accepts.iter().copied().collect(), sends.iter().copied().collect());
+        let accepts = accepts.iter().copied().collect();
+        let sends = sends.iter().copied().collect();
         PeerNode { reach: Reachability { accepts, sends, ..Reachability::default() }, ..peer(n) }
     }
 
@@ -208,7 +211,8 @@ pub(super) mod tests {
         let plan_for = |sends: &[BackendName]| {
             plan(&context(&own), Cloud, &[Vxlan, Cloud].into(), &[peer_with(2, &[Vxlan, Cloud], sends)])
         };
-        let (used, unused) = (plan_for(&[Vxlan]), plan_for(&[Cloud]));
+        let used = plan_for(&[Vxlan]);
+        let unused = plan_for(&[Cloud]);
         assert_eq!((used.devices.len(), used.mtu), (1, 1450));
         assert_eq!((unused.devices.len(), unused.mtu), (0, 1500));
         assert!(unused.paths["n2"].1.routes.is_empty(), "the default router has the routes");

@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn node_is_gateway_to_its_pods() {
-        let (own, other) = (family_configs(1), family_configs(2));
+        let own = family_configs(1);
+        let other = family_configs(2);
         let path = Vxlan.path_to(&context(&own), &peer(2)).unwrap();
         let neighbour = path.neighbour.unwrap();
         assert_eq!(neighbour.node, "10.89.0.2".parse::<IpAddr>().unwrap());

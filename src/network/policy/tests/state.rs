@@ -136,7 +136,8 @@ fn event() -> impl Strategy<Value = Event> {
 proptest! {
     #[test]
     fn incremental_changes_match_full_rebuild(events in prop::collection::vec(event(), 1..40)) {
-        let (mut state, mut kernel) = (PolicyState::new(IpFamily::V4), FakeKernel::default());
+        let mut state = PolicyState::new(IpFamily::V4);
+        let mut kernel = FakeKernel::default();
         let names = ["s0", "s1", "s2", "s3"];
         for event in events {
             let step = match event {

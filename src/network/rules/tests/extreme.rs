@@ -17,7 +17,9 @@ fn port() -> impl Strategy<Value = u16> {
 }
 
 fn endpoint(number: u32, port: u16) -> Endpoint {
-    let (local, ready, terminating) = (number.is_multiple_of(3), !number.is_multiple_of(5), number.is_multiple_of(7));
+    let local = number.is_multiple_of(3);
+    let ready = !number.is_multiple_of(5);
+    let terminating = number.is_multiple_of(7);
     let ip = match number % 2 {
         0 => IpAddr::V4(Ipv4Addr::from(0x0af4_0000 + number)),
         _ => IpAddr::V6(Ipv6Addr::from((0xfd00_0244_u128 << 96) + u128::from(number))),

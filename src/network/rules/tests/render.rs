@@ -67,8 +67,9 @@ fn service_of_another_proxy_has_no_rules() {
 
 #[test]
 fn every_frontend_gets_its_chain() {
-    let (cluster, external, node) =
-        (tcp_frontend(Some("10.96.1.1"), 80), tcp_frontend(Some("10.99.0.1"), 80), tcp_frontend(None, 30001));
+    let cluster = tcp_frontend(Some("10.96.1.1"), 80);
+    let external = tcp_frontend(Some("10.99.0.1"), 80);
+    let node = tcp_frontend(None, 30001);
     let plain = service(vec![endpoint(1, true), endpoint(2, false), endpoint(3, false)]);
     let mut inner = plain.clone();
     inner.internal_local = true;
@@ -138,7 +139,8 @@ fn falls_back_to_terminating_endpoints() {
     let terminating =
         |last, local, serving| Endpoint { ready: false, serving, terminating: true, ..endpoint(last, local) };
     let starting = |last| Endpoint { ready: false, serving: false, ..endpoint(last, true) };
-    let (cluster, node) = (tcp_frontend(Some("10.96.1.1"), 80), tcp_frontend(None, 30001));
+    let cluster = tcp_frontend(Some("10.96.1.1"), 80);
+    let node = tcp_frontend(None, 30001);
     let backends = |endpoints: Vec<Endpoint>, frontend: Frontend, base: u32| -> Vec<u8> {
         let entry = ServiceEntry { external_local: true, ..service(endpoints) };
         let rules = render(&entry);

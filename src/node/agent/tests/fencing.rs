@@ -57,7 +57,8 @@ async fn witness_extends_lease_without_masters_across_agent_restart() {
     let tls =
         ServerTlsConfig::new().identity(Identity::from_pem(certificate, key)).client_ca_root(Certificate::from_pem(ca));
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (address, witness) = (listener.local_addr().unwrap(), FencingService::new("n2"));
+    let address = listener.local_addr().unwrap();
+    let witness = FencingService::new("n2");
     let ledger = witness.ledger();
     let server = Server::builder().tls_config(tls).unwrap().add_service(FencingServer::new(witness));
     tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener)));

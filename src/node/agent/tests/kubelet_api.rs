@@ -12,7 +12,8 @@ use tokio::net::{TcpListener, TcpStream};
 async fn both_ports_serve_the_api_while_another_port_is_in_use() {
     let mut fixture = Fixture::new();
     let taken = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (api_port, health_port) = (free_port(), free_port());
+    let api_port = free_port();
+    let health_port = free_port();
     fixture.kubelet.port = Some(api_port);
     fixture.kubelet.enable_system_log_handler = Some(false);
     fixture.kubelet.proxy_healthz_port = Some(health_port);
@@ -29,7 +30,8 @@ async fn both_ports_serve_the_api_while_another_port_is_in_use() {
     master.put("pods", "default", "a", pod("a", json!({})));
     fixture.wait_for_phase("a", "Running").await;
 
-    let (pki, admin) = (&fixture.pki, Login::Certificate(&fixture.pki, "system:masters"));
+    let pki = &fixture.pki;
+    let admin = Login::Certificate(&fixture.pki, "system:masters");
     for port in [api_port, agent.port] {
         let address = SocketAddr::from(([127, 0, 0, 1], port));
         let (_, pods) = request(pki, address, admin, "GET /pods").await.unwrap();

@@ -11,7 +11,8 @@ use std::time::Duration;
 #[tokio::test]
 async fn masters_are_known_before_the_stream_starts() {
     let fixture = Fixture::new();
-    let (configured, remembered) = (fixture.start_master().await, fixture.start_master().await);
+    let configured = fixture.start_master().await;
+    let remembered = fixture.start_master().await;
     let config = fixture.configure(&[&configured, &remembered]);
     let (events, _receiver) = tokio::sync::mpsc::unbounded_channel();
     let desired = DesiredState::new(Cache::open(config.data_dir.join("node/desired")).unwrap(), Arc::default(), events);

@@ -7,7 +7,8 @@ use std::net::SocketAddr;
 
 async fn get(fixture: &Fixture, agent: &RunningAgent, path: &str) -> String {
     let address = SocketAddr::from(([127, 0, 0, 1], agent.port));
-    let (login, line) = (Login::Certificate(&fixture.pki, "system:masters"), format!("GET {path}"));
+    let login = Login::Certificate(&fixture.pki, "system:masters");
+    let line = format!("GET {path}");
     let response = tokio::time::timeout(TEST_TIMEOUT, request(&fixture.pki, address, login, &line)).await;
     let (code, body) = response.unwrap().unwrap();
     assert_eq!(code, 200, "{path}: {body}");

@@ -71,7 +71,8 @@ impl Fixture {
         let pki = TestPki::new();
         pki.write(dir.path());
         let (sender, received) = mpsc::unbounded_channel();
-        let (pods, network) = (Arc::new(FakePods::new()), Arc::default());
+        let pods = Arc::new(FakePods::new());
+        let network = Arc::default();
         // The tests share this machine's ports.
         let kubelet = KubeletConfig {
             port: Some(0),

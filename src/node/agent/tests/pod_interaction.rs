@@ -159,8 +159,8 @@ async fn sends_only_changed_services_to_the_network() {
     let master = fixture.start_master().await;
     put_nodes(&master);
     let service = |number: usize| {
-        let (name, spec) =
-            (format!("s{number}"), json!({"clusterIP": format!("10.96.1.{number}"), "ports": [{"port": 80}]}));
+        let name = format!("s{number}");
+        let spec = json!({"clusterIP": format!("10.96.1.{number}"), "ports": [{"port": 80}]});
         master.put(
             "services",
             "default",

@@ -132,7 +132,8 @@ async fn image_removed_before_start_is_resolved_again() {
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "p1", pod("p1", json!({"image": "a:1"})));
     // A `Pulled` event is emitted each time the image is found.
-    let (mut found, mut started) = (0, false);
+    let mut found = 0;
+    let mut started = false;
     while !started {
         bench
             .wait_for(|received| match received {
@@ -183,7 +184,8 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let listen = async || tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let (plain, web) = (listen().await, listen().await);
+    let plain = listen().await;
+    let web = listen().await;
     let port = |listener: &tokio::net::TcpListener| listener.local_addr().unwrap().port();
     let probe = |handler: Value| {
         let mut probe = json!({"periodSeconds": 1, "failureThreshold": 1});
@@ -222,7 +224,8 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
         .await;
     drop(plain);
     healthy.store(false, std::sync::atomic::Ordering::SeqCst);
-    let (mut pending, mut messages) = (std::collections::BTreeSet::from(["tcp", "http"]), Vec::new());
+    let mut pending = std::collections::BTreeSet::from(["tcp", "http"]);
+    let mut messages = Vec::new();
     bench
         .wait_for(|received| {
             pending.retain(|uid| !has_readiness(received, uid, "False"));
@@ -262,7 +265,8 @@ async fn evicts_pod_when_empty_dir_exceeds_size_limit() {
     std::fs::write(dir.join("file"), vec![1; 64 << 10]).unwrap();
     let text = "Usage of EmptyDir volume \"scratch\" exceeds the limit \"16Ki\". ";
     // The event and the status can arrive in either order.
-    let (mut event, mut failed) = (None, None);
+    let mut event = None;
+    let mut failed = None;
     let evicted = bench.wait_for(|received| {
         match received {
             Received::Event(reason, message) if reason == "Evicted" => event = Some(message.clone()),

@@ -23,7 +23,8 @@ async fn a_configured_grace_period_fails_pods_like_the_kubelet() {
     master.put("pods", "default", "p1", pod("p1", json!({})));
     bench.wait_for_phase("p1", "Running").await;
     let stopped = tokio::spawn(agent.stop());
-    let (mut shutting_down, mut failed) = (false, None);
+    let mut shutting_down = false;
+    let mut failed = None;
     let status = bench.wait_for(|received| {
         match received {
             Received::Node(node) => {
@@ -63,7 +64,8 @@ async fn by_default_all_pods_stop_and_those_that_always_restart_run_again() {
             last.insert(uid, status);
         }
     }
-    let (server, job) = (&last["server"], &last["job"]);
+    let server = &last["server"];
+    let job = &last["job"];
     assert_eq!((&job["phase"], &job["reason"]), (&json!("Failed"), &json!("Terminated")));
     assert_eq!(server["phase"], "Running");
     assert_eq!(condition(server, "Ready").unwrap()["status"], "False");

@@ -51,7 +51,8 @@ impl Injection {
         let annotations = response.annotations.iter().filter(|(key, _)| key.starts_with(CDI_ANNOTATION_PREFIX));
         let annotated = annotations.flat_map(|(_, ids)| ids.split(',')).map(|id| id.trim().to_owned());
         let named = response.cdi_devices.into_iter().map(|device| device.name);
-        let (mounts, nodes) = (response.mounts.into_iter(), response.devices.into_iter());
+        let mounts = response.mounts.into_iter();
+        let nodes = response.devices.into_iter();
         Self {
             env: response.envs.into_iter().collect(),
             mounts: mounts
@@ -94,7 +95,8 @@ impl Candidates {
         resource: &str,
         count: usize,
     ) -> Self {
-        let (mut of_own_init, mut in_use) = (BTreeSet::<String>::new(), BTreeSet::<String>::new());
+        let mut of_own_init = BTreeSet::<String>::new();
+        let mut in_use = BTreeSet::<String>::new();
         for allocation in allocations.iter().filter(|allocation| allocation.resource == resource) {
             let holder = if allocation.pod == pod && allocation.is_init { &mut of_own_init } else { &mut in_use };
             holder.extend(allocation.devices.keys().cloned());

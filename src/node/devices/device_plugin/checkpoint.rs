@@ -44,7 +44,8 @@ impl Checkpoint {
     pub async fn write(self, dir: &Path, lock: OwnedMutexGuard<()>) -> Result<(), DeviceError> {
         let path = dir.join(FILE_NAME);
         let json = serde_json::to_vec(&self).map_err(|error| DeviceError::io(&path, error))?;
-        let (dir, target) = (dir.to_owned(), path.clone());
+        let dir = dir.to_owned();
+        let target = path.clone();
         let written = try_catch_blocking(move || {
             let _lock = lock;
             fs::create_dir_all(&dir)?;

@@ -63,7 +63,8 @@ impl PluginClient {
         let allocation_size = i32::try_from(count).unwrap_or(i32::MAX);
         let container =
             ContainerPreferredAllocationRequest { available_device_ids, must_include_device_ids, allocation_size };
-        let (mut client, request) = (self.client(), PreferredAllocationRequest { container_requests: vec![container] });
+        let mut client = self.client();
+        let request = PreferredAllocationRequest { container_requests: vec![container] };
         let response = call_with_timeout("GetPreferredAllocation", client.get_preferred_allocation(request)).await?;
         Ok(response.container_responses.into_iter().next().unwrap_or_default().device_ids)
     }
@@ -77,7 +78,8 @@ impl PluginClient {
     }
 
     pub async fn pre_start(&self, device_ids: Vec<String>) -> Result<(), DeviceError> {
-        let (mut client, request) = (self.client(), PreStartContainerRequest { device_ids });
+        let mut client = self.client();
+        let request = PreStartContainerRequest { device_ids };
         call_with_timeout("PreStartContainer", client.pre_start_container(request)).await.map(drop)
     }
 }

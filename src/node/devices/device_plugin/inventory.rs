@@ -37,7 +37,8 @@ pub(super) struct Resource {
 impl Resource {
     pub fn set_devices(&mut self, devices: Vec<Device>) {
         let by_id: BTreeMap<String, Device> = devices.into_iter().map(|device| (device.id.clone(), device)).collect();
-        (self.total, self.disconnected_at) = (by_id.len(), None);
+        self.total = by_id.len();
+        self.disconnected_at = None;
         let healthy = by_id.into_iter().filter(|(_, device)| device.health == "Healthy");
         self.healthy = healthy
             .map(|(id, device)| (id, device.topology.unwrap_or_default().nodes.iter().map(|node| node.id).collect()))

@@ -84,7 +84,8 @@ impl DevicePluginManager {
     /// Adds the plugins' resources to the Node's capacity and allocatable resources. A resource without a plugin is
     /// reported as 0, because the masters keep the last value of one that is left out.
     pub fn set_node_resources(&self, node: &mut Node) {
-        let (status, now) = (node.status.get_or_insert_default(), Instant::now());
+        let status = node.status.get_or_insert_default();
+        let now = Instant::now();
         for (name, resource) in &self.state.lock().resources {
             status.capacity.get_or_insert_default().insert(name.clone(), quantity(resource.capacity(now)));
             status.allocatable.get_or_insert_default().insert(name.clone(), quantity(resource.healthy.len()));
@@ -95,7 +96,8 @@ impl DevicePluginManager {
     /// agent or the plugin, so that a pod that was scheduled just before waits instead of failing.
     pub fn node_for_admission<'a>(&self, node: &'a Node) -> Cow<'a, Node> {
         let allocatable = node.status.iter().flat_map(|status| status.allocatable.iter().flatten());
-        let (state, mut result) = (self.state.lock(), Cow::Borrowed(node));
+        let state = self.state.lock();
+        let mut result = Cow::Borrowed(node);
         for (name, _) in allocatable.filter(|(name, amount)| amount.0 == "0" && state.resources.contains_key(*name)) {
             result.to_mut().status.get_or_insert_default().allocatable.get_or_insert_default().remove(name);
         }
@@ -146,7 +148,8 @@ impl DevicePluginManager {
             None => self.allocate(request, count).await?,
         };
         if allocation.needs_pre_start {
-            let (client, ids) = (self.client(&allocation.resource)?, Vec::from_iter(allocation.devices.into_keys()));
+            let client = self.client(&allocation.resource)?;
+            let ids = Vec::from_iter(allocation.devices.into_keys());
             client.pre_start(ids).await?;
         }
         Ok(allocation.injection)
@@ -163,7 +166,8 @@ impl DevicePluginManager {
         let _resource = self.resource_locks.lock(&allocation.resource).await;
         let client = self.client(&allocation.resource)?;
         let (candidates, mut healthy) = {
-            let (state, name) = (self.state.lock(), &allocation.resource);
+            let state = self.state.lock();
+            let name = &allocation.resource;
             let healthy = state.resources.get(name).map(|resource| resource.healthy.clone()).unwrap_or_default();
             (Candidates::new(&state.allocations, &healthy, &allocation.pod, name, count), healthy)
         };

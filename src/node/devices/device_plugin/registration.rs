@@ -35,7 +35,8 @@ pub(super) struct RegistrationService(pub Arc<DevicePluginManager>);
 impl RegistrationService {
     async fn connect(&self, request: &RegisterRequest) -> Result<(), DeviceError> {
         validate(&request.resource_name, std::slice::from_ref(&request.version))?;
-        let (dir, endpoint) = (&self.0.dir, Path::new(&request.endpoint));
+        let dir = &self.0.dir;
+        let endpoint = Path::new(&request.endpoint);
         let is_inside = endpoint.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir));
         if request.endpoint.is_empty() || !is_inside {
             return Err(DeviceError(format!("endpoint {endpoint:?} is not the name of a socket in {}", dir.display())));
@@ -113,7 +114,8 @@ impl DevicePluginManager {
         }
         self.changes.send_replace(());
         tracing::info!(resource = name, "device plugin registered");
-        let (manager, name) = (Arc::clone(self), name.to_owned());
+        let manager = Arc::clone(self);
+        let name = name.to_owned();
         task::spawn(async move {
             if let Some(result) = ended.run_until_cancelled(manager.follow(&name, &client, &ended)).await {
                 let error = result.err().map(|status| status.message().to_owned());
@@ -135,9 +137,11 @@ impl DevicePluginManager {
     /// Changes a resource unless the registration has ended. Signals only real changes, because some plugins resend
     /// their list every few seconds.
     fn update(&self, name: &str, ended: &CancellationToken, change: impl FnOnce(&mut Resource)) {
-        let (mut state, now) = (self.state.lock(), Instant::now());
+        let mut state = self.state.lock();
+        let now = Instant::now();
         let Some(resource) = state.resources.get_mut(name).filter(|_| !ended.is_cancelled()) else { return };
-        let (capacity, healthy) = (resource.capacity(now), resource.healthy.clone());
+        let capacity = resource.capacity(now);
+        let healthy = resource.healthy.clone();
         change(resource);
         if capacity != resource.capacity(now) || healthy != resource.healthy {
             self.changes.send_replace(());

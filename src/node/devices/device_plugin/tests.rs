@@ -60,7 +60,8 @@ impl DevicePlugin for FakePlugin {
             return Err(Status::internal("too hot"));
         }
         self.calls.lock().push(format!("allocate {ids}"));
-        let (host_path, container_path) = ("/var/lib/kubelet/shared".to_owned(), "/shared".to_owned());
+        let host_path = "/var/lib/kubelet/shared".to_owned();
+        let container_path = "/shared".to_owned();
         let annotations = [("cdi.k8s.io/x", "x.io/gpu=1,x.io/gpu=2"), ("other", "x.io/gpu=3")];
         let response = ContainerAllocateResponse {
             envs: [("GPUS".to_owned(), ids)].into(),

@@ -24,7 +24,8 @@ impl Fixture {
             "masters": [{ "name": "m1", "id": 1, "address": "10.0.0.1" }],
         }))
         .unwrap();
-        let (masters, cache) = (watch::Sender::new(masters), Arc::default());
+        let masters = watch::Sender::new(masters);
+        let cache = Arc::default();
         let fencing = NodeFencing::new(&config, masters.subscribe(), Arc::clone(&cache));
         Self { cache, masters, fencing }
     }

@@ -374,7 +374,8 @@ impl Simulation {
             return self.delete(term);
         }
         let skipped = if self.bug == Bug::OnlyTheNewestSetIsAsked { self.listed.len() - 1 } else { 0 };
-        let (sets, check) = (self.listed[skipped..].to_vec(), self.checks.len());
+        let sets = self.listed[skipped..].to_vec();
+        let check = self.checks.len();
         for witness in sets.iter().flat_map(|set| &set.members).map(host) {
             self.send(MASTERS, witness, Event::RequestSilence { witness, check });
         }
@@ -387,7 +388,9 @@ impl Simulation {
     }
 
     fn silence(&mut self, witness: usize, check: usize, silent_for: Duration) {
-        let (now, bug, release_delay) = (self.clock(MASTERS), self.bug, self.policy.release_delay());
+        let now = self.clock(MASTERS);
+        let bug = self.bug;
+        let release_delay = self.policy.release_delay();
         let check = &mut self.checks[check];
         if !confirms_silence(silent_for, now - check.requested_at, release_delay) {
             return;
@@ -395,7 +398,8 @@ impl Simulation {
         check.confirming.insert(witness);
         let confirmed =
             check.sets.iter().all(|set| set.is_confirmed(|member| check.confirming.contains(&host(member))));
-        let (term, requested_at) = (check.term, check.requested_at);
+        let term = check.term;
+        let requested_at = check.requested_at;
         if let Some(leader) = self.leading(term).filter(|_| confirmed || bug == Bug::OneConfirmationIsEnough) {
             leader.confirmed = Some(requested_at);
             if requested_at >= leader.last_seen + release_delay {
@@ -460,7 +464,9 @@ impl Simulation {
                 self.send(MASTERS, NODE, Event::Grant { pod, epoch, current: self.pod });
             }
             Event::Grant { current, .. } if current > self.own_pod => {
-                (self.own_pod, self.granted_epoch, self.running_in) = (current, 0, None);
+                self.own_pod = current;
+                self.granted_epoch = 0;
+                self.running_in = None;
                 self.events.retain(|_, event| !matches!(event, Event::Supervise));
             }
             Event::Grant { pod, epoch, .. } if pod == self.own_pod => {
@@ -475,12 +481,15 @@ impl Simulation {
             Event::Silence { witness, check, silent_for } => self.silence(witness, check, silent_for),
             Event::Delete { term, revision } => {
                 if self.leading(term).is_some() && revision == self.pod_revision {
-                    (self.pod, self.pod_revision, self.written_grant) = (self.pod + 1, revision + 1, 0);
+                    self.pod = self.pod + 1;
+                    self.pod_revision = revision + 1;
+                    self.written_grant = 0;
                     self.last_reassigned = self.now;
                 }
             }
             Event::Supervise => {
-                let (lease, now) = (self.tracker.lease(), self.clock(NODE));
+                let lease = self.tracker.lease();
+                let now = self.clock(NODE);
                 self.running_in = self.running_in.filter(|epoch| lease.admits(*epoch, now));
                 if self.running_in.is_some() {
                     self.arm_supervisor();

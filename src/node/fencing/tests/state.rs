@@ -22,7 +22,8 @@ fn open(deadline: Duration) -> (LeaseState, Arc<FakePods>) {
         "timing": { "fencingDeadlineSeconds": deadline.as_secs() },
     }))
     .unwrap();
-    let (pods, ledger) = (Arc::new(FakePods::new()), Arc::new(Mutex::new(VouchLedger::new(boottime()))));
+    let pods = Arc::new(FakePods::new());
+    let ledger = Arc::new(Mutex::new(VouchLedger::new(boottime())));
     (LeaseState::open(&config, pods.clone(), ledger), pods)
 }
 

@@ -28,7 +28,8 @@ fn admit_last(specs: &[Value]) -> String {
 
 #[test]
 fn rejects_pod_exceeding_allocatable() {
-    let (cpu, limit) = (|cpu: &str| with_requests(json!({ "cpu": cpu })), i64::MAX.to_string());
+    let cpu = |cpu: &str| with_requests(json!({ "cpu": cpu }));
+    let limit = i64::MAX.to_string();
     assert_eq!(admit_last(&[cpu("1500m"), cpu("500m")]), "taken");
     assert_eq!(
         admit_last(&[cpu("1500m"), cpu("501m")]),

@@ -116,7 +116,8 @@ impl Generator {
     }
 
     fn worker_state(&mut self) -> PodWorkerState {
-        let (now, grace) = (at(0), self.int64());
+        let now = at(0);
+        let grace = self.int64();
         let mut state = prepared(&["i", "c", "d"]);
         let failed = Retry { failures: u32::MAX, ..Retry::next(None, now, "x", String::new()) };
         for name in ["i", "c", "d"] {
@@ -136,15 +137,16 @@ impl Generator {
             VolumeState::Failed(failed.clone()),
             VolumeState::InProgress { since: jiff::Timestamp::MAX, last: Some(failed.clone()) },
         ]);
-        (state.sandbox_error, state.removal_error) =
-            (self.pick(&[None, Some(failed.clone())]), self.pick(&[None, Some(failed)]));
+        state.sandbox_error = self.pick(&[None, Some(failed.clone())]);
+        state.removal_error = self.pick(&[None, Some(failed)]);
         state.terminating_since = self.pick(&[None, Some(jiff::Timestamp::MIN), Some(jiff::Timestamp::MAX)]);
         state
     }
 }
 
 fn exercise(generator: &mut Generator) {
-    let (pod, state) = (generator.pod(), generator.worker_state());
+    let pod = generator.pod();
+    let state = generator.worker_state();
     let attempt = generator.pick(&[0, 1, u32::MAX - 1, u32::MAX]);
     let end = generator.pick(&[1, 1000, 1 << 40]);
     let runs = match generator.0.random_range(0..4) {
@@ -156,7 +158,8 @@ fn exercise(generator: &mut Generator) {
     let observed = runs.map(sandbox);
     let orphan = generator.0.random();
     let now = generator.pick(&[at(0), at(1 << 30), jiff::Timestamp::MIN, jiff::Timestamp::MAX]);
-    let (observed, state) = (observed.as_ref(), &state);
+    let observed = observed.as_ref();
+    let state = &state;
     let input = PlanInput {
         pod: &pod,
         orphan,
@@ -192,7 +195,8 @@ fn exercise(generator: &mut Generator) {
         let _ = resource_field(&pod, Some(container), field.resource_field_ref.as_ref().unwrap(), &facts);
         for probe in [&container.liveness_probe, &container.readiness_probe, &container.startup_probe] {
             let probe = probe.as_ref().unwrap();
-            let (parameters, _) = (ProbeSettings::from_probe(probe), resolve_target(container, probe));
+            let parameters = ProbeSettings::from_probe(probe);
+            let _ = resolve_target(container, probe);
             let _ = tokio::time::Instant::now() + parameters.initial_delay + parameters.period + parameters.timeout;
             ResultCounter::default().record(&ProbeResult::Success, &parameters);
         }

@@ -46,7 +46,8 @@ fn pod_continues_only_if_it_has_run_since_the_boot() {
 
 #[test]
 fn fenced_pod_waits_only_for_its_grant() {
-    let (pod, state) = (simple_pod("Never"), prepared(&["c"]));
+    let pod = simple_pod("Never");
+    let state = prepared(&["c"]);
     let fence = FenceState { fenced: true, ..FenceState::default() };
     let fenced = PlanInput { unsynced: true, fence, ..input(&pod, None, &state, 60) };
     assert_eq!(summarize(&plan(&fenced)), ["root"]);

@@ -110,13 +110,15 @@ fn crash_backoff_grows() {
 
 #[test]
 fn new_agent_restarts_without_backoff_whatever_the_restart_count() {
-    let (pod, state) = (simple_pod("Always"), prepared(&["c"]));
+    let pod = simple_pod("Always");
+    let state = prepared(&["c"]);
     assert_eq!(plan_with(vec![exited("c", 9, 10, 52, 1)], &state, &pod, 52), ["start c 10"]);
 }
 
 #[test]
 fn reboot_causes_no_backoff() {
-    let (pod, state) = (simple_pod("Always"), prepared(&["c"]));
+    let pod = simple_pod("Always");
+    let state = prepared(&["c"]);
     let rebooted =
         PodStatus { sandbox_created_at: Some(system_time(50)), ..sandbox(vec![exited("c", 8, 10, 52, 137)]) };
     assert_eq!(plan_summary(&pod, Some(&rebooted), &state, 52), ["start c 9"]);
@@ -293,7 +295,8 @@ fn repeated_pull_failure_shows_error_then_backoff() {
     let fail = |last: Option<&Retry>, now| {
         Retry::next_with_delay(last, at(now), "ErrImagePull", String::new(), crate::plan::pull_delay)
     };
-    let (mut last, mut now) = (fail(None, 0), 0);
+    let mut last = fail(None, 0);
+    let mut now = 0;
     let shown = |state: &PodWorkerState, now: u64| {
         let observed = sandbox(vec![]);
         let status = crate::plan::status(&input(&pod, Some(&observed), state, now));
@@ -336,7 +339,8 @@ fn pod_with_node_level_sysctl_is_rejected() {
 
 #[test]
 fn rejected_pod_never_starts() {
-    let (reason, message) = ("NodePorts".to_owned(), "no port".to_owned());
+    let reason = "NodePorts".to_owned();
+    let message = "no port".to_owned();
     let state =
         PodWorkerState { rejected: Some(crate::plan::Rejection { reason, message }), ..PodWorkerState::new(at(0)) };
     let pod = simple_pod("Always");
@@ -379,7 +383,8 @@ fn fenced_pod_runs_only_with_grant() {
     ] {
         let mut observed = sandbox(runs);
         observed.fence = status(admitted);
-        let (pod, state) = (simple_pod("Always"), state(requested, granted));
+        let pod = simple_pod("Always");
+        let state = state(requested, granted);
         let input = PlanInput { fence, ..input(&pod, Some(&observed), &state, 0) };
         assert_eq!(summarize(&plan(&input)), expected, "{case}");
     }

@@ -49,8 +49,10 @@ fn conditions(status: &Value) -> Vec<String> {
 
 #[test]
 fn limits_change_without_restart() {
-    let (old, new) = (sized("1", "64Mi", "NotRequired"), sized("1500m", "32Mi", "NotRequired"));
-    let (observed, mut state) = (started(&old), prepared(&[]));
+    let old = sized("1", "64Mi", "NotRequired");
+    let new = sized("1500m", "32Mi", "NotRequired");
+    let observed = started(&old);
+    let mut state = prepared(&[]);
     assert_eq!(plan(&input(&old, Some(&observed), &state, 1)).actions, []);
     state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
     let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
@@ -82,7 +84,8 @@ fn an_init_container_is_resized_while_it_runs() {
         spec.containers[0].name = "later".to_owned();
         pod
     };
-    let (observed, memory) = (started(&as_init("32Mi")), prepared(&[]));
+    let observed = started(&as_init("32Mi"));
+    let memory = prepared(&[]);
     let actions = plan(&input(&as_init("64Mi"), Some(&observed), &memory, 1)).actions;
     let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
     assert_eq!(resize.containers["c"].memory, Some(64 << 20));
@@ -90,8 +93,10 @@ fn an_init_container_is_resized_while_it_runs() {
 
 #[test]
 fn container_restarts_if_resize_policy_requires() {
-    let (old, new) = (sized("1", "64Mi", "RestartContainer"), sized("1", "32Mi", "RestartContainer"));
-    let (observed, state) = (started(&old), prepared(&[]));
+    let old = sized("1", "64Mi", "RestartContainer");
+    let new = sized("1", "32Mi", "RestartContainer");
+    let observed = started(&old);
+    let state = prepared(&[]);
     let actions = plan(&input(&new, Some(&observed), &state, 1)).actions;
     let stop = |action: &PodAction| match action {
         PodAction::Stop { message, cause: StopCause::Replaced, .. } => Some(message.clone()),
@@ -114,7 +119,8 @@ fn container_with_unknown_limits_is_not_resized() {
 
 #[test]
 fn allocation_is_recovered_from_status() {
-    let (old, new) = (sized("1", "64Mi", "NotRequired"), sized("2", "64Mi", "NotRequired"));
+    let old = sized("1", "64Mi", "NotRequired");
+    let new = sized("2", "64Mi", "NotRequired");
     let mut stored = new.clone();
     stored.status = Some(status(&input(&old, Some(&started(&old)), &prepared(&[]), 1)));
     assert!(
@@ -150,7 +156,8 @@ fn resize_is_limited_by_node_allocatable() {
 #[test]
 fn pending_resize_sets_condition_and_emits_event() {
     let pod = sized("1", "64Mi", "NotRequired");
-    let (observed, mut state) = (started(&pod), prepared(&[]));
+    let observed = started(&pod);
+    let mut state = prepared(&[]);
     let pending =
         PendingResize { reason: ResizeReason::Deferred, message: "no room".to_owned(), requested: "{}".to_owned() };
     state.resizing = ResizeState { pending: Some(pending), allocated: None };
@@ -172,14 +179,17 @@ fn pod_level(memory: &str) -> Pod {
 
 #[test]
 fn pod_level_resize_reaches_containers_without_limits_and_the_status() {
-    let (old, new) = (pod_level("64Mi"), pod_level("32Mi"));
-    let (observed, mut state) = (started(&old), prepared(&[]));
+    let old = pod_level("64Mi");
+    let new = pod_level("32Mi");
+    let observed = started(&old);
+    let mut state = prepared(&[]);
     state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
     let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
     let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
     assert_eq!((resize.pod.memory, resize.containers["c"].memory), (Some(32 << 20), Some(32 << 20)));
     let reported = |observed: &ObservedPod| json!(status(&input(&new, Some(observed), &state, 2)));
-    let (during, after) = (reported(&observed), reported(&started(&new)));
+    let during = reported(&observed);
+    let after = reported(&started(&new));
     assert_eq!(during["allocatedResources"], json!({"cpu": "100m", "memory": "32Mi"}));
     assert_eq!(during["resources"]["limits"], json!({"memory": "64Mi"}));
     assert_eq!(after["resources"], json!({"limits": {"memory": "32Mi"}, "requests": during["allocatedResources"]}));
@@ -187,7 +197,8 @@ fn pod_level_resize_reaches_containers_without_limits_and_the_status() {
 
 #[test]
 fn pod_level_allocation_is_recovered_from_status() {
-    let (old, mut stored) = (pod_level("64Mi"), pod_level("128Mi"));
+    let old = pod_level("64Mi");
+    let mut stored = pod_level("128Mi");
     stored.status = Some(status(&input(&old, Some(&started(&old)), &prepared(&[]), 1)));
     assert!(Allocation::from_status(&stored) == Allocation::from_spec(&old));
     // An earlier release reported no pod-level resources.
@@ -197,7 +208,8 @@ fn pod_level_allocation_is_recovered_from_status() {
 
 #[test]
 fn deferred_resizes_rank_by_priority_then_qos_then_age() {
-    let (guaranteed, burstable) = (sized("1", "64Mi", "NotRequired"), pod_level("64Mi"));
+    let guaranteed = sized("1", "64Mi", "NotRequired");
+    let burstable = pod_level("64Mi");
     let mut important = burstable.clone();
     important.spec.as_mut().unwrap().priority = Some(1);
     let start = Instant::now();

@@ -80,7 +80,8 @@ fn restart_all_pod() -> Pod {
 
 #[test]
 fn restart_all_kills_containers_and_restarts_them_in_order() {
-    let (pod, state) = (restart_all_pod(), prepared(&ALL));
+    let pod = restart_all_pod();
+    let state = prepared(&ALL);
     let restart_status = |runs: &[ContainerStatus]| {
         let status = serde_json::to_value(status(&input(&pod, Some(&sandbox(runs.to_vec())), &state, 1000))).unwrap();
         let conditions = status["conditions"].as_array().unwrap();
@@ -94,7 +95,8 @@ fn restart_all_kills_containers_and_restarts_them_in_order() {
         (outcome(&pod, &runs, &state).as_str(), restart_status(&runs).0),
         ("Running, stop side 0, stop b 0", true)
     );
-    (runs[1], runs[3]) = (exited("side", 0, 2, 11, 137), exited("b", 0, 3, 11, 137));
+    runs[1] = exited("side", 0, 2, 11, 137);
+    runs[3] = exited("b", 0, 3, 11, 137);
     assert_eq!(outcome(&pod, &runs, &state), "Running, start init 1");
     runs.push(running("init", 1, 12));
     assert_eq!(outcome(&pod, &runs, &state), "Running");
@@ -117,7 +119,8 @@ fn restart_all_kills_container_started_after_trigger() {
 
 #[test]
 fn sidecar_stopped_on_completion_triggers_no_restart() {
-    let (pod, mut state) = (restart_all_pod(), prepared(&ALL));
+    let pod = restart_all_pod();
+    let mut state = prepared(&ALL);
     let mut runs =
         [exited("init", 0, 0, 1, 0), running("side", 0, 2), exited("a", 0, 3, 9, 0), exited("b", 0, 3, 9, 0)];
     assert_eq!(outcome(&pod, &runs, &state), "Running, stop side 30");

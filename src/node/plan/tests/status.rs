@@ -72,7 +72,8 @@ fn container_without_process_is_unready_before_exit_is_recorded() {
 
 #[test]
 fn fenced_pod_gets_start_time_with_first_grant() {
-    let (pod, worker_state) = (simple_pod("Always"), prepared(&[]));
+    let pod = simple_pod("Always");
+    let worker_state = prepared(&[]);
     let has_start_time = |pod: &Pod, epoch| {
         let mut observed = sandbox(vec![]);
         observed.fence = Some(FenceStatus { epoch, frozen: epoch == 0, ..FenceStatus::default() });
@@ -101,7 +102,8 @@ fn running_pod_is_ready_and_has_ip() {
 
 #[test]
 fn reports_dual_stack_pod_and_host_ips() {
-    let (pod, worker_state) = (simple_pod("Always"), prepared(&[]));
+    let pod = simple_pod("Always");
+    let worker_state = prepared(&[]);
     let mut observed = sandbox(vec![running("c", 0, 3)]);
     observed.addresses.push("fd00::2".parse().unwrap());
     let mut input = input(&pod, Some(&observed), &worker_state, 10);
@@ -314,7 +316,8 @@ fn container_status_reports_user() {
 
 #[test]
 fn a_failed_pod_keeps_the_reason_why_its_container_did_not_start() {
-    let (mut pod, mut worker_state) = (simple_pod("Never"), prepared(&[]));
+    let mut pod = simple_pod("Never");
+    let mut worker_state = prepared(&[]);
     pod.status = serde_json::from_value(json!({"phase": "Failed"})).unwrap();
     worker_state.container_mut("c").failed_starts.push(crate::plan::FailedStart {
         attempt: 0,

@@ -76,7 +76,8 @@ fn finished_pod_never_restarts() {
 #[test]
 fn finished_pod_is_released_after_terminal_phase_is_stored() {
     let mut pod = simple_pod("Never");
-    let (ended, runs) = (exited("c", 0, 0, 5, 0), running("c", 0, 0));
+    let ended = exited("c", 0, 0, 5, 0);
+    let runs = running("c", 0, 0);
     let mut state = prepared(&[]);
     assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), [""; 0], "the terminal phase is not stored yet");
     pod.status = Some(serde_json::from_value(json!({"phase": "Succeeded"})).unwrap());

@@ -42,10 +42,8 @@ fn resolv_conf_follows_dns_policy() {
 #[test]
 fn host_loopback_servers_are_dropped_for_pod_network() {
     let conf = |host: &str, spec: Value| resolv_conf(&pod(spec), &DnsSettings { host: host.to_owned(), ..resolver() });
-    let (own, hosts) = (
-        json!({"dnsPolicy": "Default", "containers": []}),
-        json!({"dnsPolicy": "Default", "hostNetwork": true, "containers": []}),
-    );
+    let own = json!({"dnsPolicy": "Default", "containers": []});
+    let hosts = json!({"dnsPolicy": "Default", "hostNetwork": true, "containers": []});
     let both = "nameserver 127.0.0.53\nnameserver 9.9.9.9\n";
     assert_eq!(conf(both, own.clone()), "nameserver 9.9.9.9\n");
     assert_eq!(conf(both, hosts), both);

@@ -17,7 +17,8 @@ fn name(name: &str) -> Name {
 }
 
 fn open(dir: &Path) -> (DesiredState, Arc<RwLock<ObjectCache>>, mpsc::UnboundedReceiver<SyncEvent>) {
-    let (objects, (sender, events)) = (Arc::default(), mpsc::unbounded_channel());
+    let objects = Arc::default();
+    let (sender, events) = mpsc::unbounded_channel();
     (DesiredState::new(Cache::open(dir.to_owned()).unwrap(), Arc::clone(&objects), sender), objects, events)
 }
 

@@ -33,7 +33,8 @@ fn summaries(sent: Vec<(String, u64)>) -> Vec<String> {
 
 #[test]
 fn the_newest_report_of_a_pod_is_sent_once_until_it_is_due_again() {
-    let (outbox, now) = (Outbox::default(), Instant::now());
+    let outbox = Outbox::default();
+    let now = Instant::now();
     outbox.report(report("a", "1"));
     outbox.report(report("b", "1"));
     outbox.report(report("a", "2"));
@@ -46,7 +47,8 @@ fn the_newest_report_of_a_pod_is_sent_once_until_it_is_due_again() {
 
 #[test]
 fn responses_settle_matching_reports() {
-    let (outbox, now) = (Outbox::default(), Instant::now());
+    let outbox = Outbox::default();
+    let now = Instant::now();
     outbox.report(report("a", "1"));
     let (_, old) = due(&outbox, now)[0].clone();
     outbox.report(report("a", "2"));
@@ -67,7 +69,8 @@ fn responses_settle_matching_reports() {
 
 #[test]
 fn a_full_stream_loses_nothing() {
-    let (outbox, now) = (Outbox::default(), Instant::now());
+    let outbox = Outbox::default();
+    let now = Instant::now();
     outbox.node("{}".into());
     outbox.report(report("a", "1"));
     outbox.event(EventReport { reason: "E".to_owned(), ..EventReport::default() });

@@ -253,7 +253,8 @@ impl CsiDrivers {
         record: &Record,
         fencing: &PodFencing,
     ) -> Result<FencingOutcome, VolumeError> {
-        let (users, target) = (self.users(record), self.kubelet.remap(&record.target_path));
+        let users = self.users(record);
+        let target = self.kubelet.remap(&record.target_path);
         let inspected_users = users.clone();
         let found = access(target, move |target| file_system::inspect(target, &inspected_users)).await?;
         let reason = match found {
@@ -311,7 +312,8 @@ impl CsiDrivers {
 
     /// Shuts down a file system that its supervisor has failed to, so that it is not flushed by the unmount.
     async fn ensure_shut_down(&self, record: &Record) -> Result<(), VolumeError> {
-        let (users, target) = (self.users(record), self.kubelet.remap(&record.target_path));
+        let users = self.users(record);
+        let target = self.kubelet.remap(&record.target_path);
         access(target, move |target| match file_system::inspect(target, &users)? {
             FileSystem::Exclusive(volume) => raftsman_runtime::shut_down_volume(&volume),
             FileSystem::ShutDown | FileSystem::Unsuitable(_) => Ok(()),

@@ -51,7 +51,8 @@ pub(super) fn inspect(target: &Path, users: &[(String, Record)]) -> io::Result<F
 pub(super) fn is_same(first: &Path, second: &Path) -> io::Result<bool> {
     let table = read_table(Path::new("/proc/self"))?;
     let device = |path: PathBuf| table.iter().rfind(|mount| mount.point == path).map(|mount| mount.device.as_str());
-    let (first, second) = (device(resolve(first)?), device(resolve(second)?));
+    let first = device(resolve(first)?);
+    let second = device(resolve(second)?);
     Ok(first.is_some() && first == second)
 }
 

@@ -21,7 +21,8 @@ pub async fn maintain_volumes(
     cache: &RwLock<ObjectCache>,
     tokens: &IssuedCredentials,
 ) -> (Vec<VolumeReport>, bool) {
-    let (mut reports, mut requeue) = (Vec::new(), false);
+    let mut reports = Vec::new();
+    let mut requeue = false;
     let volumes = claim::csi_volumes(pod, &cache.read());
     for volume in volumes {
         let result = match &volume.expansion {
@@ -51,7 +52,8 @@ async fn republish(
 ) -> Result<(), VolumeError> {
     let driver = drivers.find(&volume.driver).await?;
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
-    let (paths, parameters) = (CsiPaths::new(volume, &driver, uid), volume.context(pod, tokens)?);
+    let paths = CsiPaths::new(volume, &driver, uid);
+    let parameters = volume.context(pod, tokens)?;
     let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
     drivers.check_mounted(uid, &volume.name, pods)?;
     drivers.publish(&driver, volume, &paths, group, parameters).await.map(drop)

@@ -26,7 +26,8 @@ pub(super) struct CsiPaths {
 impl CsiPaths {
     /// Uses the kubelet's layout.
     pub fn new(volume: &CsiVolume, driver: &Driver, uid: &str) -> Self {
-        let (root, name) = (Path::new(DEFAULT_KUBELET_DIR), &volume.name);
+        let root = Path::new(DEFAULT_KUBELET_DIR);
+        let name = &volume.name;
         let stages = driver.capabilities.stage_unstage && !volume.ephemeral;
         if volume.block {
             let devices = root.join("plugins/kubernetes.io/csi/volumeDevices");

@@ -60,7 +60,8 @@ impl Records {
             return Ok(());
         }
         fs::create_dir_all(&dir).map_err(failed)?;
-        let (path, temp_path) = (dir.join(RECORD_FILE), dir.join(".vol_data.new"));
+        let path = dir.join(RECORD_FILE);
+        let temp_path = dir.join(".vol_data.new");
         // After a power loss, the record must keep a fenced volume from being mounted without a grant.
         let durability = if record.fencing.is_some() { Durability::Durable } else { Durability::ContentOnly };
         atomic_file::write_via(&path, &temp_path, &json, DEFAULT_MODE, durability).map_err(failed)

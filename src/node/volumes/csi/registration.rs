@@ -64,9 +64,11 @@ impl CsiDrivers {
             fs::create_dir_all(&present).map_err(|error| VolumeError::io(&present, error))?;
         }
         let watch = DirectoryWatch::new(&dir).map_err(|error| VolumeError::io(&dir, error))?;
-        let (mut states, mut registrations) = (BTreeMap::<Socket, SocketState>::new(), JoinSet::new());
+        let mut states = BTreeMap::<Socket, SocketState>::new();
+        let mut registrations = JoinSet::new();
         loop {
-            let (present, now) = (sockets(&dir), Instant::now());
+            let present = sockets(&dir);
+            let now = Instant::now();
             let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
             for socket in gone {
                 self.devices.plugins.deregister(&socket.0);

@@ -247,7 +247,8 @@ impl CsiVolume {
     ///
     /// A token is missing.
     pub fn context(&self, pod: &Pod, tokens: &IssuedCredentials) -> Result<(StringMap, StringMap), VolumeError> {
-        let (mut context, mut secrets) = (self.attributes.clone(), self.publish_secrets.clone());
+        let mut context = self.attributes.clone();
+        let mut secrets = self.publish_secrets.clone();
         let mut set = |name: &str, value: Option<&str>| {
             context.insert(format!("csi.storage.k8s.io/{name}"), value.unwrap_or_default().to_owned());
         };

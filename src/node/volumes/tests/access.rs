@@ -70,7 +70,8 @@ fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
 
 #[test]
 fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
-    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let dir = tempfile::tempdir().unwrap();
+    let mut binding = binding();
     let ephemeral = || json!([{"name": "d", "ephemeral": {}}]);
     assert!(mount(dir.path(), &binding, ephemeral(), "a").unwrap_err().contains("pod is not owner"));
     let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "a", "controller": true}]);
@@ -81,7 +82,8 @@ fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
 
 #[test]
 fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
-    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let dir = tempfile::tempdir().unwrap();
+    let mut binding = binding();
     set(&mut binding, "volume.spec.accessModes", json!(["ReadWriteOncePod"]));
     // Each call has a new `VolumeHost`, as after an agent restart.
     let try_mount = |uid| mount(dir.path(), &binding, named_claim(), uid);
@@ -94,7 +96,8 @@ fn a_read_write_once_pod_volume_has_one_pod_at_a_time() {
 
 #[test]
 fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
     let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
@@ -119,7 +122,8 @@ fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
 
 #[test]
 fn a_local_volume_is_mounted_with_its_options() {
-    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let dir = tempfile::tempdir().unwrap();
+    let mut binding = binding();
     let disk = dir.path().join("disk");
     std::fs::create_dir_all(disk.join("data")).unwrap();
     set(&mut binding, "volume.spec.local", json!({"path": disk}));
@@ -136,7 +140,8 @@ fn a_local_volume_is_mounted_with_its_options() {
 
 #[test]
 fn pods_share_the_file_system_of_a_local_block_device() {
-    let (dir, mut binding) = (tempfile::tempdir().unwrap(), binding());
+    let dir = tempfile::tempdir().unwrap();
+    let mut binding = binding();
     let image = dir.path().join("image");
     std::fs::File::create(&image).unwrap().set_len(8 << 20).unwrap();
     let losetup = || std::process::Command::new("losetup");

@@ -68,7 +68,8 @@ impl Fixture {
 #[test]
 fn an_order_deletes_the_directory_but_nothing_mounted_in_it() {
     let fixture = Fixture::new(&[ordered_volume()]);
-    let (disk, point) = (fixture.root.path().join("disk"), fixture.directory().join("sub"));
+    let disk = fixture.root.path().join("disk");
+    let point = fixture.directory().join("sub");
     fs::create_dir_all(disk.join("data")).unwrap();
     nix::mount::mount(Some(&disk), &point, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
     let _mounted = Mounted(point);
@@ -95,7 +96,8 @@ fn only_a_current_order_for_this_node_deletes() {
         fixture.delete();
         fixture.assert_kept(path);
     }
-    let (syncing, cached) = (Fixture::new(&[ordered_volume()]), Fixture::new(&[ordered_volume()]));
+    let syncing = Fixture::new(&[ordered_volume()]);
+    let cached = Fixture::new(&[ordered_volume()]);
     syncing.cache.write().freshness.epoch = None;
     cached.cache.write().freshness.volumes.clear();
     for fixture in [syncing, cached] {

@@ -10,7 +10,8 @@ use std::fs;
 
 #[test]
 fn volumes_are_exposed_and_removing_the_paths_deletes_no_data() {
-    let (root, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let root = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     put(&cache, "persistentvolumeclaims", &binding()["claim"]);
     put(&cache, "persistentvolumes", &binding()["volume"]);
     put(&cache, "configmaps", &json!({"metadata": {"name": "map", "namespace": "ns"}, "data": {"file": "settings"}}));
@@ -20,7 +21,8 @@ fn volumes_are_exposed_and_removing_the_paths_deletes_no_data() {
         {"name": "config", "configMap": {"name": "map"}},
         {"name": "host", "hostPath": {"path": root.path()}},
     ]));
-    let (host, tokens) = (host(root.path()), IssuedCredentials::default());
+    let host = host(root.path());
+    let tokens = IssuedCredentials::default();
     let paths =
         set_up(&pod, &downward_info(), &root.path().join("pods/u"), &host, &cache, &tokens, &unfenced()).unwrap();
     fs::write(paths["d"].join("file"), "claimed").unwrap();
@@ -47,7 +49,8 @@ fn volumes_are_exposed_and_removing_the_paths_deletes_no_data() {
 #[test]
 fn pod_without_volumes_has_a_directory_until_it_is_removed() {
     let root = tempfile::tempdir().unwrap();
-    let (host, pod_dir) = (host(root.path()), root.path().join("kubelet/pods/u"));
+    let host = host(root.path());
+    let pod_dir = root.path().join("kubelet/pods/u");
     host.kubelet.expose("u", &[]).unwrap();
     assert!(pod_dir.is_dir());
     assert_eq!(host.kubelet.exposed_pods(), ["u"]);
@@ -69,13 +72,15 @@ fn directory_that_cannot_be_created_does_not_block_removal() {
 #[test]
 fn mount_inside_a_volume_survives_and_does_not_block_removal() {
     let root = tempfile::tempdir().unwrap();
-    let (host, volume) = (host(root.path()), root.path().join("volume"));
+    let host = host(root.path());
+    let volume = root.path().join("volume");
     for dir in [root.path(), host.kubelet.root()] {
         fs::create_dir_all(dir).unwrap();
         raftsman_runtime::share_mounts(dir).unwrap();
     }
     fs::create_dir_all(volume.join("inner")).unwrap();
-    let (pod, paths) = (pod(json!([{"name": "v", "emptyDir": {}}])), [("v".to_owned(), volume.clone())].into());
+    let pod = pod(json!([{"name": "v", "emptyDir": {}}]));
+    let paths = [("v".to_owned(), volume.clone())].into();
     host.kubelet.expose("u", &exposed_volumes(&pod, &paths, &Default::default())).unwrap();
     raftsman_sys::mount_tmpfs(&volume.join("inner"), "size=4k").unwrap();
     let removed = host.kubelet.unexpose("u");

@@ -32,7 +32,8 @@ pub(crate) fn unfenced() -> PodFencing {
 /// Returns the context of volume `name` for the pod directory `dir`.
 pub(crate) fn context(dir: &Path, name: &str) -> VolumeContext {
     let dir = crate::volumes::pod_volume_dir(dir, name);
-    let (host, tokens) = (host(&dir), IssuedCredentials::default());
+    let host = host(&dir);
+    let tokens = IssuedCredentials::default();
     VolumeContext { pod: Arc::default(), downward: downward_info(), dir, host, fs_group: None, tokens, fencing: None }
 }
 
@@ -60,12 +61,14 @@ fn read(path: &Path) -> String {
 
 #[test]
 fn projects_deduplicated_anchors_of_selected_bundles() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::<ObjectCache>::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::<ObjectCache>::default();
     let block = |text: &str| format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
     let bundle = |name: &str, signer: &str, stage: &str, anchors: String| {
         let json =
             json!({"metadata": {"labels": {"stage": stage}}, "spec": {"signerName": signer, "trustBundle": anchors}});
-        let (resource, name) = (raftsman_api::certificates::TRUST_BUNDLES, (String::new(), name.to_owned()));
+        let resource = raftsman_api::certificates::TRUST_BUNDLES;
+        let name = (String::new(), name.to_owned());
         cache.write().put(resource, &name, json.to_string().as_bytes()).unwrap();
     };
     bundle("a", "x.io/a", "live", format!("Ours:\n{}{}", block("BBBB"), block("AAAA")));
@@ -95,7 +98,8 @@ fn projects_deduplicated_anchors_of_selected_bundles() {
 
 #[test]
 fn config_map_volume_updates_atomically() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
     let pod = pod(json!([{"name": "v", "configMap": {"name": "map", "defaultMode": 0o600}}]));
     let paths = set_up(
@@ -124,7 +128,8 @@ fn config_map_volume_updates_atomically() {
 
 #[test]
 fn items_choose_keys_and_paths() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
     let items = json!([{"key": "a", "path": "deep/er/file", "mode": 0o400}]);
     let good = pod(json!([{"name": "v", "configMap": {"name": "map", "items": items}}]));
@@ -166,7 +171,8 @@ fn items_choose_keys_and_paths() {
 
 #[test]
 fn errors_name_missing_or_unsupported_source() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     for (volume, expected) in [
         (json!({"name": "v", "configMap": {"name": "none"}}), "configmap \"none\" not found"),
         (json!({"name": "v", "secret": {"secretName": "none"}}), "secret \"none\" not found"),
@@ -210,7 +216,8 @@ fn errors_name_missing_or_unsupported_source() {
 
 #[test]
 fn empty_dir_survives_repeated_setup() {
-    let (dir, cache) = (tempfile::tempdir().unwrap(), RwLock::default());
+    let dir = tempfile::tempdir().unwrap();
+    let cache = RwLock::default();
     let pod = pod(json!([{"name": "v", "emptyDir": {}}, {"name": "d", "downwardAPI": {"items": [
         {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}]));
     let paths = set_up(
@@ -305,7 +312,8 @@ fn files_of_api_objects_are_never_writable() {
 
 #[test]
 fn never_removes_target_of_tampered_data_link() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let path = dir.path().join("v");
     let content =
         |text: &str| -> Content { [("a".to_owned(), File { data: text.into(), mode: 0o644, user: None })].into() };
@@ -398,7 +406,8 @@ fn only_disk_backed_empty_dirs_have_limits() {
 
 #[test]
 fn usage_counts_blocks_once_and_stays_inside() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let all = |dir: &Path| usage(dir, u64::MAX, 1000).unwrap();
     fs::write(other.path().join("large"), vec![1; 1 << 20]).unwrap();
     fs::create_dir_all(dir.path().join("a/b")).unwrap();
@@ -419,9 +428,12 @@ fn usage_counts_blocks_once_and_stays_inside() {
 
 #[test]
 fn applies_fs_group_to_claimed_volume() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let disk = dir.path().join("disk");
-    let (deep, file, root) = (disk.join("deep"), disk.join("deep/file"), disk.clone());
+    let deep = disk.join("deep");
+    let file = disk.join("deep/file");
+    let root = disk.clone();
     fs::create_dir_all(&deep).unwrap();
     fs::write(&file, "x").unwrap();
     fs::write(other.path().join("far"), "x").unwrap();
@@ -456,7 +468,8 @@ fn applies_fs_group_to_claimed_volume() {
         )
         .unwrap();
     };
-    let (before, applied) = ([(0, 0o755), (0, 0o700), (0, 0o600)], [(2000, 0o2775), (2000, 0o2770), (2000, 0o660)]);
+    let before = [(0, 0o755), (0, 0o700), (0, 0o600)];
+    let applied = [(2000, 0o2775), (2000, 0o2770), (2000, 0o660)];
     let all = || [ownership(&root), ownership(&deep), ownership(&file)];
     reset();
     set_up("reader", true, "Always");
@@ -494,11 +507,13 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         let mut pod = pod(json!([{"name": "v", "projected": {"defaultMode": 0o444, "sources": source}}]));
         let mutable = Arc::make_mut(&mut pod);
         mutable.spec.as_mut().unwrap().security_context = Some(serde_json::from_value(context).unwrap());
-        let (dir, cache) = (dir.path().join(uid), RwLock::default());
+        let dir = dir.path().join(uid);
+        let cache = RwLock::default();
         let paths =
             set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens, &unfenced()).map_err(|error| error.0)?;
         let file = paths["v"].join("deep/token");
-        let (found, text) = (fs::metadata(&file).unwrap(), read(&file));
+        let found = fs::metadata(&file).unwrap();
+        let text = read(&file);
         let _mounted = Mounted(paths["v"].clone());
         Ok::<_, String>((text, found.uid(), found.gid(), found.mode() & 0o777))
     };

@@ -204,7 +204,8 @@ fn validate_params_and_constraints(
 
 fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (api_version, at) = (text_of(&kind.api_version), format!("{path}.apiVersion"));
+    let api_version = text_of(&kind.api_version);
+    let at = format!("{path}.apiVersion");
     let (group, version_name) = api_version.split_once('/').unwrap_or(("", api_version));
     if api_version.is_empty() {
         causes.push(Cause::required(&at, ""));
@@ -222,7 +223,8 @@ fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
             causes.push(Cause::invalid(&at, version_name, errors.join(",")));
         }
     }
-    let (name, at) = (text_of(&kind.kind), format!("{path}.kind"));
+    let name = text_of(&kind.kind);
+    let at = format!("{path}.kind");
     let errors = format::dns_1035_label(&name.to_lowercase());
     if name.is_empty() {
         causes.push(Cause::required(at, ""));

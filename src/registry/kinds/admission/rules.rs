@@ -109,7 +109,8 @@ pub fn validate_rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
         ("apiGroups", &rule.api_groups, "API groups"),
         ("apiVersions", &rule.api_versions, "API versions"),
     ] {
-        let (values, at) = (values.as_deref().unwrap_or_default(), format!("{path}.{field}"));
+        let values = values.as_deref().unwrap_or_default();
+        let at = format!("{path}.{field}");
         if values.is_empty() {
             causes.push(Cause::required(&at, ""));
         }
@@ -136,7 +137,8 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
     if resources.is_empty() {
         causes.push(Cause::required(path, ""));
     }
-    let (mut all_subresources, mut all_resources) = (HashSet::new(), HashSet::new());
+    let mut all_subresources = HashSet::new();
+    let mut all_resources = HashSet::new();
     for (index, name) in resources.iter().enumerate() {
         let at = format!("{path}[{index}]");
         if name.is_empty() {
@@ -186,13 +188,15 @@ pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &s
     let mut names = HashSet::new();
     for (index, condition) in conditions.iter().enumerate() {
         let at = format!("{path}[{index}]");
-        let (text, expression_path) = (condition.expression.trim(), format!("{at}.expression"));
+        let text = condition.expression.trim();
+        let expression_path = format!("{at}.expression");
         if text.is_empty() {
             causes.push(Cause::required(expression_path, ""));
         } else {
             causes.extend(expressions::check(&environment, text, &["bool"], &expression_path));
         }
-        let (name, at) = (condition.name.as_str(), format!("{at}.name"));
+        let name = condition.name.as_str();
+        let at = format!("{at}.name");
         if name.is_empty() {
             causes.push(Cause::required(at, ""));
             continue;

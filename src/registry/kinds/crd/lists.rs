@@ -8,7 +8,8 @@ use std::collections::HashSet;
 
 pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
     let at = |field: &str| format!("{path}.{field}");
-    let (kind, items) = (schema.at(LIST_TYPE).as_str(), schema.at("items"));
+    let kind = schema.at(LIST_TYPE).as_str();
+    let items = schema.at("items");
     if kind != Some("map") && !schema.list(LIST_MAP_KEYS).is_empty() {
         causes.push(Cause::required(at(LIST_TYPE), &format!("must be map if {LIST_MAP_KEYS} is non-empty")));
     }
@@ -37,7 +38,9 @@ pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
 }
 
 fn validate_map_keys(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
-    let (field, keys, items) = (format!("{path}.{LIST_MAP_KEYS}"), schema.list(LIST_MAP_KEYS), schema.at("items"));
+    let field = format!("{path}.{LIST_MAP_KEYS}");
+    let keys = schema.list(LIST_MAP_KEYS);
+    let items = schema.at("items");
     if keys.is_empty() {
         causes.push(Cause::required(&field, &format!("must not be empty if {LIST_TYPE} is map")));
     }

@@ -101,7 +101,8 @@ impl Kind for CsiDriver {
     }
 
     fn validate_update(new: &storage::CSIDriver, old: &storage::CSIDriver, _: Option<Subresource>) -> Vec<Cause> {
-        let (new, old) = (&new.spec, &old.spec);
+        let new = &new.spec;
+        let old = &old.spec;
         // Upstream reports `attachRequired` under this misspelled path.
         let mut causes = immutable("spec.attachedRequired", &new.attach_required, &old.attach_required);
         let path = "spec.volumeLifecycleModes";

@@ -40,7 +40,8 @@ pub fn drop_deallocated_status(object: &mut Value, old: &Value) {
     };
     let allocated_ids =
         |claim: &Value| -> Vec<String> { claim.list("status.allocation.devices.results").iter().map(id).collect() };
-    let (old_ids, new_ids) = (allocated_ids(old), allocated_ids(object));
+    let old_ids = allocated_ids(old);
+    let new_ids = allocated_ids(object);
     let freed = |device: &Value| old_ids.contains(&id(device)) && !new_ids.contains(&id(device));
     let kept: Vec<Value> = object.list("status.devices").iter().filter(|device| !freed(device)).cloned().collect();
     if kept.is_empty() {
@@ -104,7 +105,8 @@ pub fn validate_update(
     old: &Option<resource::ResourceClaimStatus>,
     deleting: bool,
 ) -> Vec<Cause> {
-    let (new, old) = (new.clone().unwrap_or_default(), old.clone().unwrap_or_default());
+    let new = new.clone().unwrap_or_default();
+    let old = old.clone().unwrap_or_default();
     let mut causes = Vec::new();
     if new.allocation.is_some() && old.allocation.is_some() {
         causes.extend(immutable("status.allocation", &new.allocation, &old.allocation));
@@ -163,7 +165,8 @@ fn validate_device_id(driver: &str, pool: &str, device: &str, share: &Option<Str
 
 fn validate_device_status(device: &resource::AllocatedDeviceStatus, path: &str) -> Vec<Cause> {
     let mut causes = validate_device_id(&device.driver, &device.pool, &device.device, &device.share_id, path);
-    let (reported, at) = (device.conditions.as_deref(), format!("{path}.conditions"));
+    let reported = device.conditions.as_deref();
+    let at = format!("{path}.conditions");
     let count = reported.map_or(0, <[_]>::len);
     if count > MAX_CONDITIONS {
         causes.push(Cause::too_many(&at, count, MAX_CONDITIONS));

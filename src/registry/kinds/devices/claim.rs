@@ -74,7 +74,8 @@ impl Kind for ResourceClaim {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (deleted, allocated) = (object.has("metadata.deletionTimestamp"), object.has("status.allocation"));
+        let deleted = object.has("metadata.deletionTimestamp");
+        let allocated = object.has("status.allocation");
         let reserved = allocated && !object.list("status.reservedFor").is_empty();
         let states = [
             (deleted, "deleted"),

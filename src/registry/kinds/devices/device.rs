@@ -25,8 +25,10 @@ pub fn uses_advanced_features(device: &resource::Device) -> bool {
 
 /// Returns the number of values of a list attribute; `None` for a scalar.
 fn list_len(attribute: &resource::DeviceAttribute) -> Option<usize> {
-    let (bools, ints) = (attribute.bools.as_ref().map(Vec::len), attribute.ints.as_ref().map(Vec::len));
-    let (strings, versions) = (attribute.strings.as_ref().map(Vec::len), attribute.versions.as_ref().map(Vec::len));
+    let bools = attribute.bools.as_ref().map(Vec::len);
+    let ints = attribute.ints.as_ref().map(Vec::len);
+    let strings = attribute.strings.as_ref().map(Vec::len);
+    let versions = attribute.versions.as_ref().map(Vec::len);
     [bools, ints, strings, versions].into_iter().flatten().reduce(|sum, count| sum + count)
 }
 
@@ -155,7 +157,8 @@ fn validate_resource_mappings(device: &resource::Device, path: &str) -> Vec<Caus
                 ));
             }
         }
-        let (key, at) = (text(&mapping.capacity_key), format!("{at}.capacityKey"));
+        let key = text(&mapping.capacity_key);
+        let at = format!("{at}.capacityKey");
         if mapping.capacity_key.is_some() && key.is_empty() {
             causes.push(Cause::invalid(at, "", "capacityKey must not be an empty string"));
         } else if !key.is_empty() && !device.capacity.as_ref().is_some_and(|capacity| capacity.contains_key(key)) {

@@ -100,8 +100,8 @@ pub fn uid(text: &str, path: &str) -> Vec<Cause> {
 /// Validates `bindingConditions` and `bindingFailureConditions`: both or neither must be set.
 pub fn binding_conditions(conditions: &[String], failures: &[String], path: &str) -> Vec<Cause> {
     const MAX_CONDITIONS: usize = 4;
-    let (conditions_path, failures_path) =
-        (format!("{path}.bindingConditions"), format!("{path}.bindingFailureConditions"));
+    let conditions_path = format!("{path}.bindingConditions");
+    let failures_path = format!("{path}.bindingFailureConditions");
     let check = |name: &String, at: &str| invalid_each(at, name, format::qualified_name(name));
     let mut causes = super::validate_set(conditions, MAX_CONDITIONS, &conditions_path, |name| name.as_str(), check);
     causes.extend(super::validate_set(failures, MAX_CONDITIONS, &failures_path, |name| name.as_str(), check));

@@ -92,7 +92,8 @@ pub fn default(object: &mut Value, path: &str) {
 /// Validates the claim spec at `path`.
 pub fn validate(spec: &resource::ResourceClaimSpec, path: &str) -> Vec<Cause> {
     let devices = spec.devices.clone().unwrap_or_default();
-    let (request_names, path) = (RequestNames::from_spec(spec), format!("{path}.devices"));
+    let request_names = RequestNames::from_spec(spec);
+    let path = format!("{path}.devices");
     let requests = devices.requests.as_deref().unwrap_or_default();
     let mut causes = validate_set(
         requests,
@@ -171,7 +172,8 @@ fn validate_exact_request(request: &resource::ExactDeviceRequest, path: &str) ->
     let mut causes = subdomain(&format!("{path}.deviceClassName"), &request.device_class_name);
     let selectors = request.selectors.as_deref().unwrap_or_default();
     causes.extend(validate_items(selectors, MAX_SELECTORS, &format!("{path}.selectors"), validate_selector));
-    let (count, at) = (request.count.unwrap_or(0), format!("{path}.count"));
+    let count = request.count.unwrap_or(0);
+    let at = format!("{path}.count");
     match text(&request.allocation_mode) {
         "All" if count != 0 => {
             causes.push(Cause::invalid(at, count, "must not be specified when allocationMode is 'All'"));
@@ -187,7 +189,8 @@ fn validate_exact_request(request: &resource::ExactDeviceRequest, path: &str) ->
 }
 
 fn validate_toleration(toleration: &resource::DeviceToleration, path: &str) -> Vec<Cause> {
-    let (key, value) = (text(&toleration.key), text(&toleration.value));
+    let key = text(&toleration.key);
+    let value = text(&toleration.value);
     let mut causes = Vec::new();
     if !key.is_empty() {
         causes.extend(invalid_each(&format!("{path}.key"), key, format::qualified_name(key)));

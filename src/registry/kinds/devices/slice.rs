@@ -112,7 +112,8 @@ impl Kind for ResourceSlice {
         old: &resource::ResourceSlice,
         _: Option<Subresource>,
     ) -> Vec<Cause> {
-        let (new, old) = (&new.spec, &old.spec);
+        let new = &new.spec;
+        let old = &old.spec;
         let mut causes = immutable("spec.pool.name", &new.pool.name, &old.pool.name);
         causes.extend(immutable("spec.driver", &new.driver, &old.driver));
         causes.extend(immutable("spec.nodeName", &new.node_name, &old.node_name));
@@ -176,7 +177,8 @@ pub struct NodeSelection<'a> {
 impl NodeSelection<'_> {
     /// Returns the names of the fields that are set, and their validation errors.
     pub fn check(&self, path: &str, empty_detail: &str) -> (Vec<&'static str>, Vec<Cause>) {
-        let (mut set_fields, mut causes) = (Vec::new(), Vec::new());
+        let mut set_fields = Vec::new();
+        let mut causes = Vec::new();
         match self.name.as_deref() {
             None => {}
             Some("") => causes.push(Cause::invalid(format!("{path}.nodeName"), "", empty_detail)),

@@ -180,8 +180,9 @@ fn validate_limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Ca
 
 fn validate_queuing(queuing: &flow::QueuingConfiguration, path: &str) -> Vec<Cause> {
     let number = |number: Option<i32>| number.unwrap_or(0);
-    let (queues, hand_size, length) =
-        (number(queuing.queues), number(queuing.hand_size), number(queuing.queue_length_limit));
+    let queues = number(queuing.queues);
+    let hand_size = number(queuing.hand_size);
+    let length = number(queuing.queue_length_limit);
     let mut causes = Vec::new();
     let mut invalid = |field: &str, number: i32, detail: String| {
         causes.push(Cause::invalid(format!("{path}.{field}"), number, detail));

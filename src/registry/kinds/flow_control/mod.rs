@@ -36,7 +36,8 @@ fn validate_condition_types<'a>(types: impl Iterator<Item = &'a Option<String>>)
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, kind) in types.enumerate() {
-        let (kind, at) = (kind.as_deref().unwrap_or(""), format!("status.conditions[{index}].type"));
+        let kind = kind.as_deref().unwrap_or("");
+        let at = format!("status.conditions[{index}].type");
         if !seen.insert(kind) {
             causes.push(Cause::duplicate(&at, kind));
         }

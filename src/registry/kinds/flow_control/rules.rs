@@ -19,8 +19,8 @@ pub fn validate(rule: &PolicyRulesWithSubjects, path: &str) -> Vec<Cause> {
     for (index, found) in rule.subjects.iter().enumerate() {
         causes.extend(validate_subject(found, &format!("{path}.subjects[{index}]")));
     }
-    let (resources, non_resources) =
-        (rule.resource_rules.as_deref().unwrap_or_default(), rule.non_resource_rules.as_deref().unwrap_or_default());
+    let resources = rule.resource_rules.as_deref().unwrap_or_default();
+    let non_resources = rule.non_resource_rules.as_deref().unwrap_or_default();
     if resources.is_empty() && non_resources.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         causes.push(Cause::required(path, detail));
@@ -75,7 +75,8 @@ fn validate_service_account(account: &ServiceAccountSubject, path: &str) -> Vec<
         "*" => Vec::new(),
         name => invalid_each(&format!("{path}.name"), name, format::dns_subdomain(name)),
     };
-    let (namespace, at) = (account.namespace.as_str(), format!("{path}.namespace"));
+    let namespace = account.namespace.as_str();
+    let at = format!("{path}.namespace");
     if namespace.is_empty() {
         causes.push(Cause::required(at, "must specify namespace for service account"));
     } else {
@@ -119,7 +120,8 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
         }
         causes.extend(validate_wildcard(values, &at, others));
     }
-    let (namespaces, at) = (rule.namespaces.as_deref().unwrap_or_default(), format!("{path}.namespaces"));
+    let namespaces = rule.namespaces.as_deref().unwrap_or_default();
+    let at = format!("{path}.namespaces");
     if namespaces.is_empty() && rule.cluster_scope != Some(true) {
         let detail = "resource rules that are not cluster scoped must supply at least one namespace";
         causes.push(Cause::required(&at, detail));
@@ -135,7 +137,8 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
 
 fn validate_non_resource_rule(rule: &NonResourcePolicyRule, path: &str) -> Vec<Cause> {
     let mut causes = validate_verbs(&rule.verbs, path);
-    let (urls, at) = (&rule.non_resource_urls, format!("{path}.nonResourceURLs"));
+    let urls = &rule.non_resource_urls;
+    let at = format!("{path}.nonResourceURLs");
     if urls.is_empty() {
         causes.push(Cause::required(&at, "nonResourceURLs must contain at least one value"));
     }

@@ -68,7 +68,8 @@ impl Kind for FlowSchema {
                 causes.push(Cause::not_supported("spec.distinguisherMethod.type", &method.type_, &known));
             }
         }
-        let (level, path) = (&spec.priority_level_configuration.name, "spec.priorityLevelConfiguration.name");
+        let level = &spec.priority_level_configuration.name;
+        let path = "spec.priorityLevelConfiguration.name";
         if level.is_empty() {
             causes.push(Cause::required(path, "must reference a priority level"));
         } else {

@@ -29,7 +29,8 @@ fn format_target(spec: &Value, status: &Value) -> String {
         "ContainerResource" => ("containerResource", true),
         _ => return "<unknown type>".to_owned(),
     };
-    let (spec, current) = (spec.at(source), status.at(source).at("current"));
+    let spec = spec.at(source);
+    let current = status.at(source).at("current");
     let or_unknown = |text: &str| if text.is_empty() { "<unknown>".to_owned() } else { text.to_owned() };
     let average = spec.text("target.averageValue");
     if by_resource {
@@ -40,7 +41,8 @@ fn format_target(spec: &Value, status: &Value) -> String {
         let percent = |value: Option<i64>, placeholder: &str| {
             value.map_or_else(|| placeholder.to_owned(), |value| format!("{value}%"))
         };
-        let (actual, desired) = (current.int("averageUtilization"), spec.int("target.averageUtilization"));
+        let actual = current.int("averageUtilization");
+        let desired = spec.int("target.averageUtilization");
         return format!("{name}: {}/{}", percent(actual, "<unknown>"), percent(desired, "<auto>"));
     }
     match (average, source) {

@@ -25,7 +25,8 @@ pub(super) fn status(status: &HorizontalPodAutoscalerStatus) -> Vec<Cause> {
 
 pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (min, max) = (spec.min_replicas, spec.max_replicas);
+    let min = spec.min_replicas;
+    let max = spec.max_replicas;
     if let Some(min) = min.filter(|min| *min < 1) {
         causes.push(Cause::invalid("spec.minReplicas", min, "must be greater than or equal to 1"));
     }

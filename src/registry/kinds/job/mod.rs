@@ -164,7 +164,8 @@ fn default_labels(object: &mut Value) {
 
 /// Generates the selector and labels that identify the Job's pods (upstream `generateSelector`).
 fn generate_selector(object: &mut Value) {
-    let (uid, name) = (meta::uid(object).to_owned(), meta::name(object).to_owned());
+    let uid = meta::uid(object).to_owned();
+    let name = meta::name(object).to_owned();
     for (labels, value) in [(UID_LABELS, &uid), (NAME_LABELS, &name)] {
         for label in labels {
             if let Some(all) = raftsman_apimachinery::value::ensure(object, "spec.template.metadata.labels") {

@@ -137,7 +137,8 @@ fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> 
 
 fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (started, ended) = (&new.start_time, &new.completion_time);
+    let started = &new.start_time;
+    let ended = &new.completion_time;
     // Resuming a Job resets its start time.
     let is_resumed = has_condition(old, "Suspended") && has_condition_with(new, "Suspended", "False");
     let may_restart = spec.suspend == Some(true) || is_resumed;
@@ -178,7 +179,8 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
 fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
     let text = |indexes: &Option<String>| indexes.clone().unwrap_or_default();
-    let (completed, failed) = (text(&new.completed_indexes), text(&new.failed_indexes));
+    let completed = text(&new.completed_indexes);
+    let failed = text(&new.failed_indexes);
     let completed_changed = completed != text(&old.completed_indexes);
     let failed_changed = new.failed_indexes != old.failed_indexes;
     let mut reject = |field: &str, value: &str, detail: String| {
@@ -231,7 +233,8 @@ mod tests {
 
     #[test]
     fn enforces_status_invariants() {
-        let (start, end) = ("2026-01-01T00:00:00Z", "2026-01-01T00:01:00Z");
+        let start = "2026-01-01T00:00:00Z";
+        let end = "2026-01-01T00:01:00Z";
         let success = ["SuccessCriteriaMet", "Complete"];
         let failure = ["FailureTarget", "Failed"];
         let done = with_conditions(json!({ "startTime": start, "completionTime": end, "succeeded": 1 }), &success);

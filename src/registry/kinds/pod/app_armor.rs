@@ -122,7 +122,8 @@ pub fn mismatched_fields(annotations: &Annotations, containers: &[PodContainer<'
 }
 
 pub fn validate_update(new: &Pod, old: &Pod) -> Vec<Cause> {
-    let (new, old) = (profiles(new), profiles(old));
+    let new = profiles(new);
+    let old = profiles(old);
     let changed = old.iter().filter(|(name, profile)| new.get(*name) != Some(*profile));
     let changed = changed
         .map(|(name, _)| Cause::forbidden(annotation_path(name), "may not remove or update AppArmor annotations"));
@@ -144,7 +145,9 @@ mod tests {
 
     #[test]
     fn annotation_needs_container_and_profile_and_is_immutable() {
-        let (local, unconfined, none) = (pod("c", "localhost/web"), pod("c", "unconfined"), Pod::default());
+        let local = pod("c", "localhost/web");
+        let unconfined = pod("c", "unconfined");
+        let none = Pod::default();
         let count_causes = |pod: &Pod| {
             validate_annotations(pod.metadata.annotations.as_ref().unwrap(), pod.spec.as_ref().unwrap(), "").len()
         };

@@ -17,7 +17,8 @@ impl File {
 
     /// Whether the paths are equal or one is a parent directory of the other.
     fn overlaps_with(&self, other: &File) -> bool {
-        let (own, other) = (format!("{}/", self.path), format!("{}/", other.path));
+        let own = format!("{}/", self.path);
+        let other = format!("{}/", other.path);
         own.starts_with(&other) || other.starts_with(&own)
     }
 }

@@ -19,7 +19,8 @@ impl Port<'_> {
 
     /// Returns the kind of conflict between two definitions of the same container port, if any.
     fn conflict_with(&self, other: &Port<'_>) -> Option<&'static str> {
-        let ((port, ip), (other_port, other_ip)) = (self.host(), other.host());
+        let (port, ip) = self.host();
+        let (other_port, other_ip) = other.host();
         if (port, ip) == (other_port, other_ip) {
             Some("duplicate")
         } else if port == 0 || other_port == 0 {
@@ -35,7 +36,8 @@ impl Port<'_> {
 /// Returns the port warnings for the pod spec at `path`.
 pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut all: Vec<Port<'_>> = Vec::new();
-    let (mut warnings, mut name_warnings) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut name_warnings = Vec::new();
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (index, container) in spec.list(list).iter().enumerate() {
             for (at, value) in container.list("ports").iter().enumerate() {
@@ -43,7 +45,8 @@ pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
                 if let (0, ip) = port.host()
                     && !ip.is_empty()
                 {
-                    let (name, number) = (value.text("name"), value.int("containerPort").unwrap_or(0));
+                    let name = value.text("name");
+                    let number = value.int("containerPort").unwrap_or(0);
                     let protocol = value.text("protocol");
                     warnings.push(format!(
                         "{}: hostIP set without hostPort: {{Name:{name} HostPort:0 ContainerPort:{number} Protocol:{protocol} HostIP:{ip}}}",

@@ -104,7 +104,8 @@ fn add_init_containers(pod: &Value, summary: &mut PodSummary, count: usize) -> (
         if sidecar {
             sidecar_restarts.add(container);
         }
-        let (terminated, waiting) = (container.at("state.terminated"), container.text("state.waiting.reason"));
+        let terminated = container.at("state.terminated");
+        let waiting = container.text("state.waiting.reason");
         if !terminated.is_null() && terminated.int("exitCode").unwrap_or(0) == 0 {
             continue;
         }
@@ -128,7 +129,8 @@ fn add_containers(pod: &Value, summary: &mut PodSummary) {
     let mut running = false;
     for container in pod.list("status.containerStatuses").iter().rev() {
         summary.restarts.add(container);
-        let (waiting, terminated) = (container.text("state.waiting.reason"), container.at("state.terminated"));
+        let waiting = container.text("state.waiting.reason");
+        let terminated = container.at("state.terminated");
         if !waiting.is_empty() {
             summary.reason = waiting.to_owned();
         } else if !terminated.is_null() {

@@ -53,7 +53,8 @@ fn validate_handler(handler: &Value, path: &str) -> Vec<Cause> {
     let Some(kind) = kinds.next() else {
         return vec![Cause::required(path, "must specify a handler type")];
     };
-    let (action, at) = (handler.at(kind), format!("{path}.{kind}"));
+    let action = handler.at(kind);
+    let at = format!("{path}.{kind}");
     let mut causes = match kind {
         "exec" if action.list("command").is_empty() => vec![Cause::required(format!("{at}.command"), "")],
         "httpGet" => validate_http_get(action, &at),

@@ -143,7 +143,8 @@ fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut names = HashSet::new();
     let all = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
     for (index, sysctl) in all.enumerate() {
-        let (at, name) = (format!("{path}[{index}].name"), sysctl.name.as_str());
+        let at = format!("{path}[{index}].name");
+        let name = sysctl.name.as_str();
         if name.is_empty() {
             causes.push(Cause::required(&at, ""));
         } else if !is_sysctl_name(name) {

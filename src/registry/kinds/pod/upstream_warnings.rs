@@ -147,7 +147,8 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     }
     let null_selector = "a null labelSelector results in matching no pod";
     for (at, spread) in spec.list("topologySpreadConstraints").iter().enumerate() {
-        let (at, key) = (format!("{path}.topologySpreadConstraints[{at}]"), spread.text("topologyKey"));
+        let at = format!("{path}.topologySpreadConstraints[{at}]");
+        let key = spread.text("topologyKey");
         warnings.extend(deprecation_warning(key).map(|detail| format!("{at}.topologyKey: {key} is {detail}")));
         if !spread.has("labelSelector") {
             warnings.push(format!("{at}.labelSelector: {null_selector}"));
@@ -195,7 +196,8 @@ fn fractional_bytes(owner: &Value, field: &str, path: &str) -> Vec<String> {
 fn warn_shadowed_env(container: &Value, path: &str, warnings: &mut Vec<String>) {
     let mut names = HashSet::new();
     for (at, variable) in container.list("env").iter().enumerate() {
-        let (name, value) = (variable.text("name"), variable.text("value"));
+        let name = variable.text("name");
+        let value = variable.text("value");
         let reference = format!("$({name})");
         let extends_previous = value.contains(&reference) && value != reference && !variable.has("valueFrom");
         if !names.insert(name) && !extends_previous {

@@ -149,7 +149,8 @@ mod tests {
 
     #[test]
     fn annotations_that_nodes_act_on_cannot_be_added_later() {
-        let (kind, old) = (registry::by_resource("", "v1", "pods").unwrap(), pod("a", "i", "1"));
+        let kind = registry::by_resource("", "v1", "pods").unwrap();
+        let old = pod("a", "i", "1");
         for (name, value) in [(APP_ARMOR, "unconfined"), (MIRROR, "x"), (fencing::ANNOTATION, fencing::KUBERNETES)] {
             for subresource in [None, Some(Subresource::Status)] {
                 let mut old = old.clone();
@@ -196,7 +197,8 @@ mod tests {
             for (part, _) in [("spec", same_spec), ("metadata", same_metadata)].into_iter().filter(|(_, same)| *same) {
                 new[part] = old[part].clone();
             }
-            let (typed_new, typed_old) = (typed(&new).unwrap(), typed(&old).unwrap());
+            let typed_new = typed(&new).unwrap();
+            let typed_old = typed(&old).unwrap();
             // The third result comes from the cache.
             for _ in 0..3 {
                 prop_assert_eq!(kind.validate(&old), Pod::validate(&typed_old));

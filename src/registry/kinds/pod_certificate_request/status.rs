@@ -73,7 +73,8 @@ fn validate_issued(spec: &Spec, status: &Status) -> Result<(), Cause> {
     if stub::public_key(&spec.stub_pkc_s10_request.0) != Some(leaf.public_key().raw) {
         return Err(invalid("leaf certificate was not issued to the requested public key"));
     }
-    let (begin, end) = (leaf.validity().not_before.timestamp(), leaf.validity().not_after.timestamp());
+    let begin = leaf.validity().not_before.timestamp();
+    let end = leaf.validity().not_after.timestamp();
     let max = spec.max_expiration_seconds.unwrap_or(DAY);
     if end - begin < HOUR.into() {
         return Err(invalid("leaf certificate lifetime must be >= 1 hour"));

@@ -156,7 +156,8 @@ fn validate_load_balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
 
 fn validate_addresses(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let (primary, all) = (text(&spec.cluster_ip), spec.cluster_ips.as_deref().unwrap_or(&[]));
+    let primary = text(&spec.cluster_ip);
+    let all = spec.cluster_ips.as_deref().unwrap_or(&[]);
     if kind == "ExternalName" {
         for (field, is_set) in [
             ("clusterIPs", !primary.is_empty() || !all.is_empty()),
@@ -263,11 +264,14 @@ fn validate_cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
 fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let ports = spec.ports.as_deref().unwrap_or(&[]);
     let mut causes = Vec::new();
-    let (mut names, mut numbers, mut node_ports) = (HashSet::new(), HashSet::new(), HashSet::new());
+    let mut names = HashSet::new();
+    let mut numbers = HashSet::new();
+    let mut node_ports = HashSet::new();
     for (index, port) in ports.iter().enumerate() {
         let at = format!("spec.ports[{index}]");
         causes.extend(validate_port(port, &at, ports.len() > 1));
-        let (name, protocol) = (text(&port.name), text(&port.protocol));
+        let name = text(&port.name);
+        let protocol = text(&port.protocol);
         if !name.is_empty() && !names.insert(name) {
             causes.push(Cause::duplicate(format!("{at}.name"), name));
         }
@@ -333,7 +337,8 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (index, ingress_point) in ingress_points.iter().enumerate() {
         let at = |field: &str| format!("{PATH}[{index}].{field}");
-        let (ip, hostname) = (text(&ingress_point.ip), text(&ingress_point.hostname));
+        let ip = text(&ingress_point.ip);
+        let hostname = text(&ingress_point.hostname);
         if !ip.is_empty() {
             causes.extend(invalid_each(&at("ip"), ip, format::strict_ip(ip)));
         }

@@ -83,7 +83,8 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
 pub fn validate_update(new: &Status, old: &Status, subresource: Option<Subresource>) -> Vec<Cause> {
     let mut causes = Vec::new();
     for kind in ["Approved", "Denied", "Failed"] {
-        let (current, previous) = (of_type(new, kind), of_type(old, kind));
+        let current = of_type(new, kind);
+        let previous = of_type(old, kind);
         let is_protected = APPROVAL_TYPES.contains(&kind) && subresource != Some(Subresource::Approval);
         let change = match current.len().cmp(&previous.len()) {
             std::cmp::Ordering::Less => "remove",

@@ -145,7 +145,8 @@ impl Kind for CertificateSigningRequest {
     }
 
     fn validate_update(new: &Self::Object, old: &Self::Object, subresource: Option<Subresource>) -> Vec<Cause> {
-        let (new, old) = (new.status.clone().unwrap_or_default(), old.status.clone().unwrap_or_default());
+        let new = new.status.clone().unwrap_or_default();
+        let old = old.status.clone().unwrap_or_default();
         let mut causes = conditions::validate_update(&new, &old, subresource);
         let issued = old.certificate.as_ref().is_some_and(|certificate| !certificate.0.is_empty());
         if issued && new.certificate != old.certificate {

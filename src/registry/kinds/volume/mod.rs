@@ -235,7 +235,8 @@ impl Kind for PersistentVolume {
     fn index(object: &Value) -> Vec<(&'static str, String)> {
         let mut index = vec![("volume-class", object.text("spec.storageClassName").to_owned())];
         if object.has("spec.claimRef.name") {
-            let (namespace, name) = (object.text("spec.claimRef.namespace"), object.text("spec.claimRef.name"));
+            let namespace = object.text("spec.claimRef.namespace");
+            let name = object.text("spec.claimRef.name");
             index.push(("volume-claim", format!("{namespace}/{name}")));
         }
         if object.text("spec.csi.driver") == LOCAL_PATH {

@@ -258,7 +258,8 @@ fn validate_csi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
         ["controllerPublishSecretRef", "controllerExpandSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"]
     {
         causes.extend(validate_secret_ref(source, field, path, true));
-        let (name, namespace) = (source.at(field).text("name"), source.at(field).text("namespace"));
+        let name = source.at(field).text("name");
+        let namespace = source.at(field).text("namespace");
         if !name.is_empty() {
             causes.extend(invalid_each(&format!("{path}.{field}.name"), name, format::dns_subdomain(name)));
         }
@@ -310,7 +311,8 @@ fn is_host_and_port(address: &str) -> bool {
 }
 
 fn validate_flocker(source: &Value, path: &str) -> Vec<Cause> {
-    let (name, uuid) = (source.text("datasetName"), source.text("datasetUUID"));
+    let name = source.text("datasetName");
+    let uuid = source.text("datasetUUID");
     let mut causes = match (name, uuid) {
         ("", "") => vec![Cause::required(path, "one of datasetName and datasetUUID is required")],
         ("", _) | (_, "") => Vec::new(),
@@ -331,7 +333,8 @@ fn validate_lun(source: &Value, path: &str) -> Option<Cause> {
 }
 
 fn validate_fibre_channel(source: &Value, path: &str) -> Vec<Cause> {
-    let (names, ids) = (source.list("targetWWNs"), source.list("wwids"));
+    let names = source.list("targetWWNs");
+    let ids = source.list("wwids");
     let at = format!("{path}.targetWWNs");
     if names.is_empty() {
         let detail = "must specify either targetWWNs or wwids, but not both";
@@ -384,7 +387,8 @@ fn validate_iscsi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
 
 fn validate_azure_disk(source: &Value, path: &str) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
-    let (kind, uri) = (source.text("kind"), source.text("diskURI"));
+    let kind = source.text("kind");
+    let uri = source.text("diskURI");
     let mut causes = Vec::new();
     for (field, known) in
         [("cachingMode", ["None", "ReadOnly", "ReadWrite"]), ("kind", ["Dedicated", "Managed", "Shared"])]

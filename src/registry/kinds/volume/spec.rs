@@ -15,7 +15,8 @@ const MAX_NAME_AND_PORTAL_LEN: usize = 64;
 /// Validates the spec of the PersistentVolume `name`.
 pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Cause> {
     let mut causes = validate_access_modes(spec, path);
-    let (capacity, at) = (spec.capacity.clone().unwrap_or_default(), format!("{path}.capacity"));
+    let capacity = spec.capacity.clone().unwrap_or_default();
+    let at = format!("{path}.capacity");
     if capacity.is_empty() {
         causes.push(Cause::required(&at, ""));
     }

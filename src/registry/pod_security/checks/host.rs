@@ -22,7 +22,8 @@ pub(super) fn ports(pod: &Value, _: u64) -> Option<Violation> {
     }
     let ports: BTreeSet<String> = containers(pod).flat_map(host_ports).map(|port| port.to_string()).collect();
     let uses = if bad.len() == 1 { "uses" } else { "use" };
-    let (noun, sorted) = (plural("hostPort", ports.len()), ports.into_iter().collect::<Vec<_>>());
+    let noun = plural("hostPort", ports.len());
+    let sorted = ports.into_iter().collect::<Vec<_>>();
     Some(Violation {
         reason: "hostPort",
         detail: format!("{} {uses} {noun} {}", format_containers(&bad), sorted.join(", ")),

@@ -7,7 +7,8 @@ use serde_json::json;
 fn merge_patches_limit_nesting() {
     let deep = (0..200).fold(json!({}), |inner, _| json!({ "a": inner }));
     assert_eq!(merge(&json!({}), &deep).unwrap_err().code, 422);
-    let (definitions, any) = (crate::registry::definitions(), raftsman_apimachinery::schema::Shape::Any);
+    let definitions = crate::registry::definitions();
+    let any = raftsman_apimachinery::schema::Shape::Any;
     assert_eq!(strategic(definitions, &any, &json!({}), &deep).unwrap_err().code, 422);
 }
 

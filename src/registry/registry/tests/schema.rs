@@ -77,41 +77,35 @@ fn deep_merge_agrees() {
                 .unwrap(),
         )
     };
-    let (a, b) = (
-        json!({
-            "containers": [
-                { "name": "a", "image": "1", "args": ["x"], "env": [{ "name": "A", "value": "1" }],
-                  "volumeMounts": [{ "mountPath": "/a", "name": "v" }] },
-                { "name": "b", "image": "2" },
-            ],
-            "volumes": [{ "name": "v", "emptyDir": {} }],
-            "tolerations": [{ "key": "a" }],
-            "hostAliases": [{ "ip": "1.1.1.1", "hostnames": ["x"] }],
-            "imagePullSecrets": [{ "name": "s" }],
-        }),
-        json!({
-            "containers": [
-                { "name": "b", "image": "3" },
-                { "name": "a", "args": ["y"], "env": [{ "name": "B", "value": "2" }, { "name": "A", "value": "3" }],
-                  "volumeMounts": [{ "mountPath": "/b", "name": "v" }] },
-            ],
-            "volumes": [{ "name": "w", "emptyDir": {} }],
-            "tolerations": [{ "key": "b" }],
-            "hostAliases": [{ "ip": "1.1.1.1", "hostnames": ["y"] }],
-            "imagePullSecrets": [{ "name": "t" }],
-        }),
-    );
+    let a = json!({
+        "containers": [
+            { "name": "a", "image": "1", "args": ["x"], "env": [{ "name": "A", "value": "1" }],
+              "volumeMounts": [{ "mountPath": "/a", "name": "v" }] },
+            { "name": "b", "image": "2" },
+        ],
+        "volumes": [{ "name": "v", "emptyDir": {} }],
+        "tolerations": [{ "key": "a" }],
+        "hostAliases": [{ "ip": "1.1.1.1", "hostnames": ["x"] }],
+        "imagePullSecrets": [{ "name": "s" }],
+    });
+    let b = json!({
+        "containers": [
+            { "name": "b", "image": "3" },
+            { "name": "a", "args": ["y"], "env": [{ "name": "B", "value": "2" }, { "name": "A", "value": "3" }],
+              "volumeMounts": [{ "mountPath": "/b", "name": "v" }] },
+        ],
+        "volumes": [{ "name": "w", "emptyDir": {} }],
+        "tolerations": [{ "key": "b" }],
+        "hostAliases": [{ "ip": "1.1.1.1", "hostnames": ["y"] }],
+        "imagePullSecrets": [{ "name": "t" }],
+    });
     assert_eq!(strategic("io.k8s.api.core.v1.PodSpec", &a, &b), deep::<core::PodSpec>(&a, &b));
-    let (a, b) = (
-        json!({ "conditions": [{ "type": "Ready", "status": "False" }, { "type": "X", "status": "True" }] }),
-        json!({ "conditions": [{ "type": "Ready", "status": "True" }] }),
-    );
+    let a = json!({ "conditions": [{ "type": "Ready", "status": "False" }, { "type": "X", "status": "True" }] });
+    let b = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
     assert_eq!(strategic("io.k8s.api.core.v1.PodStatus", &a, &b), deep::<core::PodStatus>(&a, &b));
     assert_eq!(strategic("io.k8s.api.core.v1.NodeStatus", &a, &b), deep::<core::NodeStatus>(&a, &b));
-    let (a, b) = (
-        json!({ "ports": [{ "port": 80, "protocol": "TCP", "nodePort": 30000 }], "externalIPs": ["1.1.1.1"] }),
-        json!({ "ports": [{ "port": 80, "protocol": "TCP", "name": "http" }], "externalIPs": ["2.2.2.2"] }),
-    );
+    let a = json!({ "ports": [{ "port": 80, "protocol": "TCP", "nodePort": 30000 }], "externalIPs": ["1.1.1.1"] });
+    let b = json!({ "ports": [{ "port": 80, "protocol": "TCP", "name": "http" }], "externalIPs": ["2.2.2.2"] });
     assert_eq!(strategic("io.k8s.api.core.v1.ServiceSpec", &a, &b), deep::<core::ServiceSpec>(&a, &b));
 }
 

@@ -37,7 +37,8 @@ impl<'a> CredentialSources<'a> {
     pub(crate) fn new(registries: &'a Registries, provider_cache: &'a ProviderCache, secrets: &[PullSecret]) -> Self {
         let mut problems = Vec::new();
         let pod = keyring_from_secrets(secrets, &mut problems);
-        let (mut host, mut config) = (Keyring::default(), DockerConfig::default());
+        let mut host = Keyring::default();
+        let mut config = DockerConfig::default();
         for file in &registries.credential_files {
             match read_docker_config(file, &mut host) {
                 Ok(Some(found)) => {

@@ -79,7 +79,8 @@ fn split_location(location: &str) -> (&str, &str, &str) {
 
 /// Whether `key`, whose host may contain wildcards, matches the image.
 pub(crate) fn matches(key: &str, image: &str) -> bool {
-    let ((host, port, path), (image_host, image_port, image_path)) = (split_location(key), split_location(image));
+    let (host, port, path) = split_location(key);
+    let (image_host, image_port, image_path) = split_location(image);
     let label_matches = |(pattern, name): (&str, &str)| {
         pattern == name || Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(name))
     };

@@ -106,7 +106,8 @@ fn implied_directory_inherits_from_lower_layer() {
 fn whiteout_cannot_delete_outside_its_directory() {
     for name in [".wh...", ".wh..", "d/.wh...", "d/.wh.."] {
         let store = tempfile::tempdir().unwrap();
-        let (target, marker) = (store.path().join("tmp/layer"), store.path().join("tmp/marker"));
+        let target = store.path().join("tmp/layer");
+        let marker = store.path().join("tmp/marker");
         fs::create_dir_all(&target).unwrap();
         fs::write(&marker, "").unwrap();
         let mut builder = Builder::new(Vec::new());
@@ -186,7 +187,8 @@ fn long_names_and_sparse_files_are_unpacked() {
 
 #[test]
 fn sizes_owners_and_depth_are_bounded() {
-    let (deep, huge) = ("d/".repeat(MAX_DEPTH + 1) + "file", "x".repeat(2 << 20));
+    let deep = "d/".repeat(MAX_DEPTH + 1) + "file";
+    let huge = "x".repeat(2 << 20);
     for (key, value, expected) in [
         ("comment", huge.as_str(), "1 MiB of metadata"),
         ("size", "1000000000000000000", "free some space"),
@@ -203,7 +205,8 @@ fn sizes_owners_and_depth_are_bounded() {
     }
     // Each link leads 40 directories deeper.
     let (_, result) = run(|tar| {
-        let (step, mut link) = ("d/".repeat(40), String::new());
+        let step = "d/".repeat(40);
+        let mut link = String::new();
         for n in 0..8 {
             add(tar, &format!("{link}{step}"), EntryType::Directory, 0o755, b"");
             add_link(tar, &format!("l{n}"), EntryType::Symlink, &format!("{link}{step}"));
@@ -215,7 +218,8 @@ fn sizes_owners_and_depth_are_bounded() {
 
 #[test]
 fn implied_directory_does_not_inherit_from_host() {
-    let (lower, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let lower = tempfile::tempdir().unwrap();
+    let target = tempfile::tempdir().unwrap();
     symlink("/", lower.path().join("host")).unwrap();
     let mut builder = Builder::new(Vec::new());
     add(&mut builder, "host/tmp/x", EntryType::Regular, 0o644, b"");

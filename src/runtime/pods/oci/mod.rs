@@ -329,7 +329,8 @@ fn namespaces(inputs: &SpecInputs<'_>) -> Value {
 }
 
 fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
-    let (limits, privileged) = (&container.limits, container.security.privileged);
+    let limits = &container.limits;
+    let privileged = container.security.privileged;
     let mut cpu = json!({});
     if let Some(shares) = limits.cpu_shares {
         cpu["shares"] = json!(shares);

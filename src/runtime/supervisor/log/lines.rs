@@ -107,7 +107,8 @@ mod tests {
         let mut whole = Vec::new();
         assert_eq!(format_lines(&bytes, Stream::Stderr, "T", false, &mut whole), bytes.len());
         for step in [1, 7, 4096, MAX_LINE_BYTES, 65_536] {
-            let (mut out, mut from) = (Vec::new(), 0);
+            let mut out = Vec::new();
+            let mut from = 0;
             for end in (0..bytes.len()).step_by(step).skip(1).chain([bytes.len()]) {
                 from += format_lines(&bytes[from..end], Stream::Stderr, "T", false, &mut out);
             }

@@ -97,7 +97,8 @@ impl LogWriter {
     }
 
     fn record(&self, action: Action) -> io::Result<()> {
-        let (inode, length) = (self.file.inode, self.file.length);
+        let inode = self.file.inode;
+        let length = self.file.length;
         self.journal.write(&JournalEntry { inode, length, offsets: self.offsets, action })
     }
 
@@ -153,12 +154,14 @@ impl LogWriter {
     fn write(&mut self, stream: usize, last: bool, buffer: &mut [u8]) -> io::Result<()> {
         let mut out = Vec::new();
         loop {
-            let (from, length) = (self.offsets[stream], self.spools[stream].length);
+            let from = self.offsets[stream];
+            let length = self.spools[stream].length;
             let count = usize::try_from(length - from).unwrap_or(usize::MAX).min(buffer.len());
             let bytes = &mut buffer[..count];
             self.spools[stream].read(from, bytes)?;
             let end = from + count as u64;
-            let (time, last) = (Timestamp::now(), last && end == length);
+            let time = Timestamp::now();
+            let last = last && end == length;
             out.clear();
             let consumed = lines::format_lines(bytes, Stream::ALL[stream], &format_time(time), last, &mut out);
             if consumed == 0 {

@@ -128,7 +128,8 @@ fn interrupted_compaction_loses_nothing() {
             fixture.put(Stdout, line.as_bytes());
         }
         fixture.put(Stdout, format!("{line}the beg").as_bytes());
-        let (from, length) = (fixture.log.offsets[0], fixture.log.spools[0].length);
+        let from = fixture.log.offsets[0];
+        let length = fixture.log.spools[0].length;
         assert!(from > COMPACT_THRESHOLD && length == from + 7);
         let to = fixture.log.spools[0].copy_to_front(from).unwrap();
         if recorded {

@@ -187,7 +187,8 @@ mod tests {
             {"names": ["getpgid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 5,
                 "args": [{"index": 0, "value": 6, "valueTwo": 4, "op": "SCMP_CMP_MASKED_EQ"}]},
         ]});
-        let (sid, group) = (libc::SYS_getsid, libc::SYS_getpgid);
+        let sid = libc::SYS_getsid;
+        let group = libc::SYS_getpgid;
         assert_eq!(
             errors(&profile, [(libc::SYS_getppid, 0), (sid, 0), (sid, 1), (sid, 2), (group, 5), (group, 0)]),
             [Some(Errno::EPERM), None, Some(Errno::ENOSPC), Some(Errno::ENOSPC), Some(Errno::EIO), None]

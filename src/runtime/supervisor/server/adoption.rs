@@ -93,7 +93,8 @@ mod tests {
         let pod = tempfile::tempdir().unwrap();
         let state_file = container_dir(pod.path(), "one").join(STATE_FILE);
         fs::create_dir_all(&state_file).unwrap();
-        let (now, mut containers) = (Instant::now(), BTreeMap::new());
+        let now = Instant::now();
+        let mut containers = BTreeMap::new();
         let mut pending = PendingAdoptions::list(pod.path(), now).unwrap();
         assert!(!pending.attempt(pod.path(), &mut containers, now));
 
@@ -112,7 +113,8 @@ mod tests {
         let pod = tempfile::tempdir().unwrap();
         let state_file = container_dir(pod.path(), "one").join(STATE_FILE);
         fs::create_dir_all(&state_file).unwrap();
-        let (now, mut containers) = (Instant::now(), BTreeMap::new());
+        let now = Instant::now();
+        let mut containers = BTreeMap::new();
         let mut pending = PendingAdoptions::list(pod.path(), now).unwrap();
         let process = ProcessId { pid: i32::MAX, start_time: 1 };
         let other = ProcessId { start_time: 2, ..process };

@@ -77,7 +77,8 @@ impl Server {
         if self.shutdown_since.is_some() || volumes_shut_down || !self.admits() {
             return Ok(Reply::Frozen);
         }
-        let (id, group) = (start.id.clone(), start.cgroup.clone());
+        let id = start.id.clone();
+        let group = start.cgroup.clone();
         let directory = container::container_dir(&self.directory, &id);
         self.set_busy(true);
         let stage = self.users.as_ref().map(|users| Stage::enter(&directory, &start, users)).transpose();

@@ -88,7 +88,8 @@ fn store_with(root: &Path, registries: Registries) -> ImageStore {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn digest_does_not_grant_access_to_private_image() {
-    let (registry, other) = (private_registry(AuthMode::Password), busybox());
+    let registry = private_registry(AuthMode::Password);
+    let other = busybox();
     let directory = tempfile::tempdir().unwrap();
     let images = store(directory.path());
     images.pull(&registry.image(), &[secret("default/good", &registry, VALID_AUTH)]).await.unwrap();
@@ -107,7 +108,8 @@ async fn digest_does_not_grant_access_to_private_image() {
 #[tokio::test(flavor = "multi_thread")]
 async fn tries_mirrors_first() {
     let directory = tempfile::tempdir().unwrap();
-    let (registry, mirror) = (Registry::start(), Registry::start());
+    let registry = Registry::start();
+    let mirror = Registry::start();
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let mirrors = |endpoints: Vec<String>| {
         let mirror = Mirror { endpoints, rewrite: vec![("^proxied/".to_owned(), "library/".to_owned())] };
@@ -165,7 +167,8 @@ async fn downloads_layers_in_parallel() {
     let layer_barrier = Some(std::sync::Barrier::new(2));
     let registry = Registry::serving(busybox(), RegistryOptions { layer_barrier, ..RegistryOptions::default() });
     let directory = tempfile::tempdir().unwrap();
-    let (images, image) = (store(directory.path()), registry.image());
+    let images = store(directory.path());
+    let image = registry.image();
     let pull = tokio::time::timeout(std::time::Duration::from_secs(60), images.pull(&image, &[]));
     pull.await.expect("layers were not requested concurrently").unwrap();
     assert_eq!(registry.blob_requests(), 3, "no download was retried");

@@ -49,7 +49,8 @@ async fn start_and_remove_pods() {
         }
     }
     let pods = machine.agent().await;
-    let (before, start) = (cpu_time(group), Instant::now());
+    let before = cpu_time(group);
+    let start = Instant::now();
     for number in 0..PODS {
         let uid = format!("p{number}");
         pods.create_pod(&pod(&uid)).await.unwrap();
@@ -59,7 +60,8 @@ async fn start_and_remove_pods() {
     let report = |action: &str, used: Duration, elapsed: Duration| {
         println!("{action} a pod: {:?} CPU time, {:?} elapsed", used / PODS, elapsed / PODS);
     };
-    let (middle, started) = (cpu_time(group), start.elapsed());
+    let middle = cpu_time(group);
+    let started = start.elapsed();
     report("start", middle - before, started);
     for number in 0..PODS {
         pods.remove_pod(&format!("p{number}")).await.unwrap();

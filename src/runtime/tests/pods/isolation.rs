@@ -47,7 +47,8 @@ fn cgroup_file(pid: i32, controller: &str, file: &str) -> PathBuf {
     let mut found = Vec::new();
     for line in text.lines() {
         let mut fields = line.splitn(3, ':').skip(1);
-        let (names, group) = (fields.next().unwrap(), fields.next().unwrap().trim_start_matches('/'));
+        let names = fields.next().unwrap();
+        let group = fields.next().unwrap().trim_start_matches('/');
         if names.split(',').any(|name| name == controller) {
             found.push(root.join(names).join(group).join(file));
         } else if names.is_empty() {
@@ -64,7 +65,8 @@ async fn cpu_limit_throttles() {
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut busy = machine.shell("busy", "while :; do :; done");
-    (busy.limits.cpu_quota, busy.limits.cpu_period) = (Some(10_000), Some(100_000));
+    busy.limits.cpu_quota = Some(10_000);
+    busy.limits.cpu_period = Some(100_000);
     pods.start_container("a", &busy).await.unwrap();
     let pid = status(&pods, "a", "busy").await.pid.unwrap();
     let file = cgroup_file(pid, "cpu", "cpu.stat");
@@ -227,7 +229,9 @@ async fn host_namespaces_and_privileges() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     let mut spec = pod("a");
-    (spec.host_network, spec.host_pid, spec.host_ipc) = (true, true, true);
+    spec.host_network = true;
+    spec.host_pid = true;
+    spec.host_ipc = true;
     let created = pods.create_pod(&spec).await.unwrap();
     assert_eq!(created.netns, None);
     let mut main = machine.shell(
@@ -359,7 +363,8 @@ async fn a_bidirectional_dev_keeps_its_submounts_on_the_host() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
-    let (dev, pts) = (machine.directory.join("dev"), machine.directory.join("dev/pts"));
+    let dev = machine.directory.join("dev");
+    let pts = machine.directory.join("dev/pts");
     std::fs::create_dir_all(&pts).unwrap();
     raftsman_runtime::share_mounts(&dev).unwrap();
     nix::mount::mount(Some("tmpfs"), &pts, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
@@ -420,7 +425,8 @@ async fn working_dir_cannot_escape_container() {
     let new = other.join("new").display().to_string();
     for (attempt, dir) in [outside.as_str(), &new, "/proc/self/fd/3"].into_iter().enumerate() {
         let mut spec = machine.shell("main", "pwd; ls");
-        (spec.attempt, spec.working_dir) = (u32::try_from(attempt).unwrap(), Some(dir.to_owned()));
+        spec.attempt = u32::try_from(attempt).unwrap();
+        spec.working_dir = Some(dir.to_owned());
         let error = pods.start_container("a", &spec).await.unwrap_err().to_string();
         assert!(error.contains(dir) && error.contains("lead out of the container"), "{error}");
     }
@@ -509,16 +515,21 @@ async fn resizes_running_container() {
     let size =
         |quota: i64, memory: i64| PodSize { cpu_shares: Some(512), cpu_quota: Some(quota), memory: Some(memory) };
     let mut spec = pod("a");
-    (spec.cpu_shares, spec.cpu_quota, spec.memory) = (Some(512), Some(20_000), Some(64 << 20));
+    spec.cpu_shares = Some(512);
+    spec.cpu_quota = Some(20_000);
+    spec.memory = Some(64 << 20);
     pods.create_pod(&spec).await.unwrap();
     // Its cgroup outlives it, with more CPU than the pod will have.
     let mut init = machine.shell("init", "true");
-    (init.limits.cpu_quota, init.limits.cpu_period) = (Some(20_000), Some(100_000));
+    init.limits.cpu_quota = Some(20_000);
+    init.limits.cpu_period = Some(100_000);
     pods.start_container("a", &init).await.unwrap();
     wait_for_exit(&pods, "a", "init").await;
     // Holds ten megabytes.
     let mut main = machine.shell("main", "x=$(yes | head -c 10000000); echo held; exec sleep 1000");
-    (main.limits.cpu_quota, main.limits.cpu_period, main.limits.memory) = (Some(20_000), Some(100_000), Some(64 << 20));
+    main.limits.cpu_quota = Some(20_000);
+    main.limits.cpu_period = Some(100_000);
+    main.limits.memory = Some(64 << 20);
     pods.start_container("a", &main).await.unwrap();
     let before = status(&pods, "a", "main").await;
     let limit = |file: &str, controller: &str| {

@@ -135,7 +135,8 @@ async fn starts_twenty_pods_concurrently() {
     let pods = machine.agent().await;
     let start = Instant::now();
     let starts = (0..20).map(|number| {
-        let (pods, uid) = (pods.clone(), format!("p{number}"));
+        let pods = pods.clone();
+        let uid = format!("p{number}");
         let spec = machine.shell("main", "sleep 1000");
         async move {
             pods.create_pod(&pod(&uid)).await.unwrap();
@@ -148,7 +149,8 @@ async fn starts_twenty_pods_concurrently() {
     assert_eq!(found.len(), 20);
     assert!(found.iter().all(|pod| matches!(pod.containers[0].phase, ContainerPhase::Running { .. })));
     futures::future::join_all((0..20).map(|number| {
-        let (pods, uid) = (pods.clone(), format!("p{number}"));
+        let pods = pods.clone();
+        let uid = format!("p{number}");
         async move { pods.remove_pod(&uid).await.unwrap() }
     }))
     .await;

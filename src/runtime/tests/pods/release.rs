@@ -213,7 +213,8 @@ async fn propagated_mount_is_unmounted_not_deleted() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
-    let (volume, disk) = (pods.pod_dir("a").join("volumes/v"), machine.directory.join("disk"));
+    let volume = pods.pod_dir("a").join("volumes/v");
+    let disk = machine.directory.join("disk");
     std::fs::create_dir_all(volume.join("deep/er")).unwrap();
     std::fs::create_dir(&disk).unwrap();
     std::fs::write(disk.join("file"), "").unwrap();

@@ -49,7 +49,8 @@ async fn volumes_nest_in_any_order_even_if_read_only() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
-    let (config, claim) = (pods.pod_dir("a").join("volumes/config"), machine.directory.join("claim"));
+    let config = pods.pod_dir("a").join("volumes/config");
+    let claim = machine.directory.join("claim");
     for (volume, text) in [(&config, "config\n"), (&claim, "claim\n")] {
         fs::create_dir_all(volume).unwrap();
         fs::write(volume.join("file"), text).unwrap();
@@ -156,7 +157,8 @@ async fn privileged_non_root_user_opens_devices_and_is_reported() {
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "echo x >/dev/null && grep Groups /proc/self/status");
-    (spec.security.privileged, spec.security.run_as_user) = (true, Some(101));
+    spec.security.privileged = true;
+    spec.security.run_as_user = Some(101);
     spec.security.supplemental_groups = vec![7];
     assert_eq!(output_of(&pods, "a", &spec).await.trim(), "Groups:\t7 102");
     assert_eq!(status(&pods, "a", "main").await.user, Some(ContainerUser { uid: 101, gid: 102, groups: vec![102, 7] }));

@@ -96,7 +96,8 @@ async fn attaches_to_standard_streams() {
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "echo begin; cat; echo end");
-    (spec.stdin, spec.stdin_once) = (true, true);
+    spec.stdin = true;
+    spec.stdin_once = true;
     pods.start_container("a", &spec).await.unwrap();
     let (stdin, receiver) = mpsc::channel(4);
     let (stdout, out) = mpsc::channel(16);
@@ -110,7 +111,8 @@ async fn attaches_to_standard_streams() {
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "begin\nhello\nend\n");
 
     let mut spec = machine.shell("term", "read a; tty; stty size; exit 4");
-    (spec.stdin, spec.tty) = (true, true);
+    spec.stdin = true;
+    spec.tty = true;
     pods.start_container("a", &spec).await.unwrap();
     let (stdin, receiver) = mpsc::channel(4);
     let (stdout, out) = mpsc::channel(16);
@@ -136,7 +138,8 @@ async fn stdin_stays_open_for_next_attach() {
     spec.stdin = true;
     pods.start_container("a", &spec).await.unwrap();
     for line in ["one\n", "two\n"] {
-        let ((stdin, receiver), (stdout, out)) = (mpsc::channel(4), mpsc::channel(16));
+        let (stdin, receiver) = mpsc::channel(4);
+        let (stdout, out) = mpsc::channel(16);
         stdin.send(Bytes::from_static(line.as_bytes())).await.unwrap();
         drop(stdin);
         let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
@@ -167,7 +170,8 @@ async fn delivers_all_input_of_disconnected_client() {
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     let mut spec = machine.shell("main", "wc -c");
-    (spec.stdin, spec.stdin_once) = (true, true);
+    spec.stdin = true;
+    spec.stdin_once = true;
     pods.start_container("a", &spec).await.unwrap();
     let abandoned = |input: Vec<u8>| {
         let (stdin, receiver) = mpsc::channel(1);

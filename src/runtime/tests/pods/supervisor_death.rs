@@ -59,7 +59,8 @@ fn awaits_start(pid: i32) -> bool {
 /// Kills the supervisor of pod `a` while the next process that it forks is frozen in its setup, or else while that
 /// process waits for its start.
 async fn interrupt_start(host: &TestHost, while_frozen: bool) {
-    let (cgroup, old) = (PodCgroup::open(host, "a"), supervisor_pid(host, "a"));
+    let cgroup = PodCgroup::open(host, "a");
+    let old = supervisor_pid(host, "a");
     cgroup.set_frozen(true);
     wait_until("a process is forked", || !cgroup.new_processes().is_empty()).await;
     if !while_frozen {
@@ -113,11 +114,13 @@ async fn pod_with_a_shared_pid_namespace_is_removed_after_an_interrupted_start()
 #[tokio::test(flavor = "multi_thread")]
 async fn creating_a_pod_during_a_restart_starts_no_second_supervisor() {
     let host = TestHost::new().await;
-    let (pods, spec) = (host.agent().await, pod("a"));
+    let pods = host.agent().await;
+    let spec = pod("a");
     pods.create_pod(&spec).await.unwrap();
     // A restart writes the boot file, and then blocks on the log until the FIFO has a reader.
     let directory = host.config.state_dir.join("pods/a");
-    let (boot, log) = (directory.join("boot.json"), directory.join("supervisor.log"));
+    let boot = directory.join("boot.json");
+    let log = directory.join("supervisor.log");
     fs::remove_file(&boot).unwrap();
     fs::remove_file(&log).unwrap();
     mkfifo(&log, Mode::S_IRWXU).unwrap();

@@ -138,7 +138,8 @@ async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
     let binary = machine.directory.join("nurse");
     std::fs::copy(&machine.config.supervisor_exe, &binary).unwrap();
     machine.config.supervisor_exe.clone_from(&binary);
-    let (pods, binary) = (machine.agent().await, binary.to_str().unwrap().to_owned());
+    let pods = machine.agent().await;
+    let binary = binary.to_str().unwrap().to_owned();
     pods.create_pod(&pod("a")).await.unwrap();
     let nursery = find_process([&binary, "nursery"]).unwrap();
     let pod_dir = machine.config.state_dir.join("pods/a");

@@ -14,7 +14,8 @@ async fn busy_pod_uses_more_cpu_than_idle_pod() {
     pods.create_pod(&pod("empty")).await.unwrap();
     let usage = pods.usage().await.unwrap();
     let usage_of = |uid: &str| usage.pods.iter().find(|pod| pod.uid == uid).unwrap();
-    let (busy, idle) = (usage_of("busy"), usage_of("idle"));
+    let busy = usage_of("busy");
+    let idle = usage_of("idle");
     assert_eq!((usage.pods.len(), busy.containers.len(), busy.containers[0].name.as_str()), (2, 1, "main"));
     // At least 1% of a CPU, however loaded the host is.
     assert!(busy.containers[0].usage.cpu_rate > 10_000_000 && busy.usage.cpu_rate > 10_000_000, "{busy:?}");

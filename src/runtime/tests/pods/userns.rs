@@ -58,7 +58,8 @@ async fn root_is_unprivileged_on_host_and_files_keep_owners() {
         pods.create_pod(&PodSpec { sysctls, ..userns_pod(uid) }).await.unwrap();
         pods.start_container(uid, &main).await.unwrap();
     }
-    let (first, other) = (host_uid(&pods, "a", "main").await, host_uid(&pods, "b", "main").await);
+    let first = host_uid(&pods, "a", "main").await;
+    let other = host_uid(&pods, "b", "main").await;
     assert!(first.min(other) >= 65_536 && first.abs_diff(other) >= 65_536, "{first} {other}");
     let run_inside = async |script: &str| run(&pods, "a", "main", script).await;
     assert_eq!(
@@ -83,8 +84,10 @@ async fn root_is_unprivileged_on_host_and_files_keep_owners() {
 
     let mut user = machine.shell("user", "(id -u; cat /data/secret) > /dev/stdout; echo bye > /dev/termination-log");
     user.mounts = main.mounts.clone();
-    (user.security.run_as_user, user.security.supplemental_groups) = (Some(101), vec![2000]);
-    (user.security.read_only_root, user.security.no_new_privileges) = (true, true);
+    user.security.run_as_user = Some(101);
+    user.security.supplemental_groups = vec![2000];
+    user.security.read_only_root = true;
+    user.security.no_new_privileges = true;
     assert_eq!(run_to_completion(&pods, &user).await.trim_end(), "101\nkept");
     assert_eq!(wait_for_exit(&pods, "a", "user").await.message, "bye\n");
     let mut privileged = ContainerSpec { tty: true, ..machine.shell("wide", "tty; cat /proc/self/uid_map") };
@@ -130,7 +133,8 @@ async fn user_namespace_survives_agent_and_supervisor_restart() {
     assert!(before.ends_with(" pause"), "{before}");
     drop(pods);
     let pods = machine.agent().await;
-    let (old, mut events) = (supervisor_pid(&machine, "a"), pods.events());
+    let old = supervisor_pid(&machine, "a");
+    let mut events = pods.events();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(old), nix::sys::signal::Signal::SIGKILL).unwrap();
     while supervisor_pid(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
         tokio::time::timeout(Duration::from_secs(30), events.recv()).await.unwrap().unwrap();

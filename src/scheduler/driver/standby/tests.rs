@@ -51,7 +51,8 @@ fn new_leader_reads_only_the_pods_that_changed() {
 #[test]
 fn leader_with_an_older_view_waits_for_a_newer_one() {
     let mut cluster = cluster(vec![node("n1", json!({})), pod("a", json!({}))]);
-    let (standby, old) = (standby(), cluster.view());
+    let standby = standby();
+    let old = cluster.view();
     cluster.put(app("b", "web", "n1"));
     standby.follow(&cluster.view());
     let driver = leader(&standby);
@@ -65,7 +66,8 @@ fn leader_with_an_older_view_waits_for_a_newer_one() {
 fn overlapping_leaderships_do_not_share_state() {
     let mut cluster = cluster(vec![node("n1", json!({})), pod("a", json!({}))]);
     let standby = standby();
-    let (old, new) = (leader(&standby), leader(&standby));
+    let old = leader(&standby);
+    let new = leader(&standby);
     for driver in [&old, &new] {
         assert!(plan(&mut cluster, driver).to_string().starts_with("bind pods x/a to n1\n"));
     }
@@ -86,7 +88,8 @@ fn standby_that_missed_changes_rebuilds() {
     let missed = vec![delete, put(app("new", "web", "n2")), put(pod("a", json!({})))];
     let compaction = StoreOp::Compact { resource: objects::PODS.clone(), floor: 6 };
     for history_loss in [compaction, StoreOp::BeginEpoch { revision: 1000, epoch: 1 }] {
-        let (mut store, standby) = (StoreState::default(), standby());
+        let mut store = StoreState::default();
+        let standby = standby();
         store.apply(1, &Txn { ops: initial.clone(), ..Txn::default() });
         standby.follow(&store.view());
         for ops in [missed.clone(), vec![history_loss]] {

@@ -54,7 +54,8 @@ pub fn score(config: AffinityWeights, pod: &PodInfo, index: &Index, nodes: &[&No
         weights.values().filter_map(weight_of).sum()
     };
     let sums: Vec<i64> = nodes.iter().map(sum).collect();
-    let (min, max) = (*sums.iter().min()?, *sums.iter().max()?);
+    let min = *sums.iter().min()?;
+    let max = *sums.iter().max()?;
     let range = max.saturating_sub(min);
     (range > 0)
         .then(|| sums.into_iter().map(|sum| sum.saturating_sub(min).saturating_mul(MAX_NODE_SCORE) / range).collect())

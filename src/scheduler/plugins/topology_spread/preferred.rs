@@ -26,7 +26,8 @@ pub fn score(
     for constraint in &all {
         let domains =
             (constraint.key() != HOSTNAME).then(|| index.domains.get(&index.nodes, constraint, &keys, placement));
-        let (terms, key) = (slice::from_ref(&constraint.term), constraint.key());
+        let terms = slice::from_ref(&constraint.term);
+        let key = constraint.key();
         let pod_count = index.count_pods(&PodCountQuery { terms, key, for_spreading: true, nodes: domains.as_ref() });
         let topology = &pod_count.counts.topology;
         let counted = nodes.iter().zip(&eligible).filter(|(_, eligible)| **eligible);
@@ -41,7 +42,8 @@ pub fn score(
     }
     let sums: Vec<i64> = sums.into_iter().map(|sum| sum.round() as i64).collect();
     let counted = || sums.iter().zip(&eligible).filter(|(_, eligible)| **eligible).map(|(sum, _)| *sum);
-    let (min, max) = (counted().min()?, counted().max()?);
+    let min = counted().min()?;
+    let max = counted().max()?;
     let normalize = |(sum, eligible): (&i64, &bool)| match (eligible, max) {
         (false, _) => 0,
         (true, ..=0) => MAX_NODE_SCORE,

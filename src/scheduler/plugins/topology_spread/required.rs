@@ -28,7 +28,8 @@ pub fn all(constraints: &[SpreadConstraint], pod: &PodInfo, index: &Index) -> Ve
     let keys: Vec<&str> = required.iter().map(|constraint| constraint.key()).collect();
     let build = |constraint: &&SpreadConstraint| {
         let domains = index.domains.get(&index.nodes, constraint, &keys, placement);
-        let (terms, key) = (slice::from_ref(&constraint.term), constraint.key());
+        let terms = slice::from_ref(&constraint.term);
+        let key = constraint.key();
         let pod_count = index.count_pods(&PodCountQuery { terms, key, for_spreading: true, nodes: Some(&domains) });
         let self_match = i64::from(constraint.selects(&pod.meta));
         let SpreadConstraint { max_skew, min_domains, .. } = **constraint;
@@ -41,7 +42,8 @@ pub fn all(constraints: &[SpreadConstraint], pod: &PodInfo, index: &Index) -> Ve
 
 impl Required {
     fn update_min_count(&mut self) {
-        let (counts, domains) = (&self.pod_count.counts, self.domains.count);
+        let counts = &self.pod_count.counts;
+        let domains = self.domains.count;
         let count = i64::try_from(domains).unwrap_or(i64::MAX);
         let some_are_empty = counts.len() < domains || count < self.min_domains;
         self.min_count = if some_are_empty { 0 } else { counts.iter().map(|(_, pods)| pods).min().unwrap_or(0) };

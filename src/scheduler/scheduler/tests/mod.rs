@@ -125,7 +125,8 @@ fn sampled_search_spreads_pods_over_many_nodes() {
 #[test]
 fn deleted_node_is_forgotten_with_its_last_pod() {
     let mut cluster = cluster(vec![node("a", json!({})), app("p", "web", "a")]);
-    let (mut index, mut pending) = (Index::default(), crate::SchedulingQueue::default());
+    let mut index = Index::default();
+    let mut pending = crate::SchedulingQueue::default();
     let keys: Vec<_> = [(&objects::NODES, "", "a"), (&objects::PODS, "x", "p")]
         .map(|(resource, namespace, name)| raftsman_state::Key::new(resource, namespace, name))
         .into();

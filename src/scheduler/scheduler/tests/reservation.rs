@@ -54,7 +54,8 @@ fn nominated_pod_is_bound_although_an_identical_pod_was_rejected() {
     let replica = |name: &str, status: Value| {
         pod(name, json!({"spec": {"priority": 10, "containers": [container("c", "4")]}, "status": status}))
     };
-    let (first, nominated) = (replica("a", json!({})), replica("b", json!({"nominatedNodeName": "n1"})));
+    let first = replica("a", json!({}));
+    let nominated = replica("b", json!({"nominatedNodeName": "n1"}));
     let mut cluster = cluster(vec![node("n1", json!({})), first, nominated]);
     cluster.step(&SchedulerDriver::default(), &Key::new(&objects::PODS, "", ""));
     assert_eq!(cluster.json(&Key::new(&objects::PODS, "x", "b")).text("spec.nodeName"), "n1");

@@ -85,7 +85,8 @@ async fn loaded_state_equals_applied_state() {
     let mut live = Fixture::at(directory.path());
     for round in 0..6 {
         live.apply(round * 40..(round + 1) * 40).await;
-        let (state, progress) = (observable_state(&live.state), live.progress.clone());
+        let state = observable_state(&live.state);
+        let progress = live.progress.clone();
         live.close();
         live = Fixture::at(directory.path());
         assert_eq!(observable_state(&live.state), state);
@@ -99,7 +100,8 @@ async fn crash_leaves_an_earlier_consistent_state() {
     let mut live = Fixture::at(directory.path());
     live.apply(0..100).await;
     let flushed = live.disk.snapshot().await.unwrap();
-    let (state, progress) = (observable_state(&live.state), live.progress.clone());
+    let state = observable_state(&live.state);
+    let progress = live.progress.clone();
     live.apply(100..150).await;
     // What is on disk now is what a crash would leave: the rest is in memory only.
     let crashed = tempfile::tempdir().unwrap();
@@ -149,7 +151,8 @@ async fn applying_does_not_block_on_a_snapshot() {
 
 #[tokio::test]
 async fn a_snapshot_replaces_another_state() {
-    let (one, two) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let one = tempfile::tempdir().unwrap();
+    let two = tempfile::tempdir().unwrap();
     let mut source = Fixture::at(one.path());
     source.apply(0..120).await;
     let snapshot = source.disk.snapshot().await.unwrap();

@@ -183,7 +183,8 @@ impl Engine for CrashingEngine {
     }
 
     fn maintenance(&self) -> Maintenance {
-        let (Maintenance { checkpoint, compact, defragment }, crash_point) = (self.0.maintenance(), self.1.clone());
+        let Maintenance { checkpoint, compact, defragment } = self.0.maintenance();
+        let crash_point = self.1.clone();
         let checkpoint = move |name: &str| {
             crash_point.step();
             checkpoint(name)?;
@@ -215,7 +216,8 @@ async fn crashing_child() {
         opened.directory.verify(&arrived).unwrap();
         let (loaded, _current) = opened.disk.install(arrived).await.unwrap();
         report_durable(INSTALLED);
-        (opened.state, opened.progress) = (loaded.state, loaded.progress);
+        opened.state = loaded.state;
+        opened.progress = loaded.progress;
         opened.apply(INSTALLED + 1..INSTALLED + 20).await;
         drop(opened.disk.snapshot().await.unwrap());
         report_durable(INSTALLED + 19);
@@ -238,7 +240,8 @@ fn crash_at_every_operation(name: &str, installs: bool, prepare: impl Fn(&Path))
             Some(observable_state(state))
         })
         .collect();
-    let (mut at, mut ahead) = (0, 0);
+    let mut at = 0;
+    let mut ahead = 0;
     loop {
         at += 1;
         assert!(at < 1_000, "{name}: the child never ran to completion");
@@ -283,7 +286,8 @@ fn crash_during_snapshot_leaves_a_consistent_state() {
 
 #[tokio::test]
 async fn crash_during_install_leaves_the_old_or_the_new_state() {
-    let (old, new) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let old = tempfile::tempdir().unwrap();
+    let new = tempfile::tempdir().unwrap();
     let mut opened = Fixture::at(old.path());
     opened.apply(0..OLD + 1).await;
     opened.close();

@@ -340,7 +340,8 @@ fn detects_bit_flips_in_live_data() {
             let size = files.open(&name).unwrap().size().unwrap();
             for _ in 0..300 {
                 let copy = files.after_crash(Loss::Nothing, &mut rng);
-                let (at, bit) = (rng.below(size) as usize, rng.below(8));
+                let at = rng.below(size) as usize;
+                let bit = rng.below(8);
                 copy.corrupt(&name, |bytes| bytes[at] ^= 1u8 << bit);
                 rejected +=
                     u32::from(rejected_or_intact(&copy, &model, &format!("seed {seed}: {name} byte {at} bit {bit}")));

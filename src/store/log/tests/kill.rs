@@ -63,7 +63,8 @@ fn synced_batches_survive_sigkill() {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let mut rng = Rng(seconds);
     let mut model = read_model(&open(directory.path()));
-    let (mut round, mut synced) = (0u64, 0);
+    let mut round = 0u64;
+    let mut synced = 0;
     while round < MIN_ROUNDS || Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())

@@ -54,7 +54,8 @@ impl Log {
         let (done, flushed) = <TypeConfig as openraft::type_config::TypeConfigExt>::oneshot();
         self.storage.append(entries.clone(), IOFlushed::signal(done)).await.unwrap();
         // Readable before it is on disk.
-        let (first, last) = (entries[0].index(), entries[entries.len() - 1].index());
+        let first = entries[0].index();
+        let last = entries[entries.len() - 1].index();
         assert_eq!(self.read(first, last + 1).await, entries);
         flushed.await.unwrap().unwrap();
     }

@@ -46,7 +46,8 @@ mod tests {
     fn key_counts_as_removed_until_it_joins_again() {
         let mut state = State::default();
         let mut save = |id: u64, key: &str, wants: DesiredRole| {
-            let (name, address) = (format!("m{id}"), format!("10.0.0.{id}:6444"));
+            let name = format!("m{id}");
+            let address = format!("10.0.0.{id}:6444");
             let record = Record { id, name, address, wants, replaces: None, key: key.to_owned() };
             let before = records(&state.view()).get(&id).map(|(_, revision)| *revision);
             state.apply(1, &write(&record, before, 1).unwrap());

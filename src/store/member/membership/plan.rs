@@ -282,7 +282,8 @@ impl Roster {
         let next = || self.records.keys().chain(self.members.keys()).max().map_or(1, |highest| highest + 1);
         let id = known.map_or_else(next, |record| record.id);
         let wants = if voter { DesiredRole::Voter } else { DesiredRole::Learner };
-        let (name, address) = (name.to_owned(), address.to_owned());
+        let name = name.to_owned();
+        let address = address.to_owned();
         let member = Member { name: name.clone(), address: address.clone() };
         let record = Record { id, name, address, wants, replaces, key: key.to_owned() };
         let write = (known != Some(&record)).then_some(Step::WriteRecord(record));

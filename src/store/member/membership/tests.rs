@@ -22,7 +22,8 @@ fn roster(voters: &[u64], learners: &[u64], unresponsive: &[u64]) -> Roster {
 }
 
 fn record(id: u64, wants: DesiredRole, replaces: Option<u64>) -> (u64, (Record, u64)) {
-    let (name, address) = (format!("m{id}"), format!("10.0.0.{id}:6444"));
+    let name = format!("m{id}");
+    let address = format!("10.0.0.{id}:6444");
     (id, (Record { id, name, address, wants, replaces, key: "k".into() }, 7))
 }
 
@@ -62,7 +63,8 @@ fn promote(member: u64) -> MemberChange {
 
 #[test]
 fn a_founder_gets_a_record_before_a_host_of_its_name_joins() {
-    let (name, address) = ("m2".into(), "10.0.0.9:6444".into());
+    let name = "m2".into();
+    let address = "10.0.0.9:6444".into();
     let add = MemberChange::Add { name, address, voter: true, replaces: Some(2), key: "k".into() };
     assert_eq!(describe_plan(&roster(&[1, 2, 3], &[], &[]), &add), "write 2 Voter write 4 Voter learn 4");
 }

@@ -67,7 +67,8 @@ impl Core {
             return result;
         }
         let reason = probe_error.unwrap_or_else(|| {
-            let (name, limit) = (roster.name(id), max_delay.as_millis());
+            let name = roster.name(id);
+            let limit = max_delay.as_millis();
             format!("{name} takes more than {limit} ms to store new log entries; check its disk, CPU and network")
         });
         Err(ChangeError::NotYet(format!("leadership was not transferred: {reason}")))

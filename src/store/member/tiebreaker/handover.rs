@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn repeated_transfers_back_off_until_leadership_is_stable() {
-        let (mut backoff, mut now) = (Backoff::default(), Instant::now());
+        let mut backoff = Backoff::default();
+        let mut now = Instant::now();
         let mut transfer_after = |pause: Duration| {
             now += pause;
             assert!(backoff.allows(now));

@@ -73,7 +73,8 @@ impl PeerAcceptor {
                     }
                     let handshake = tokio::spawn(tls_handshake(self.config.clone(), self.timeout, connection));
                     handshakes.push_back(handshake.abort_handle());
-                    let (acceptor, log) = (self.clone(), log.clone());
+                    let acceptor = self.clone();
+                    let log = log.clone();
                     tokio::spawn(async move {
                         if let Err(error) = acceptor.route(handshake).await {
                             log.failed(from.ip(), &error);
@@ -182,7 +183,8 @@ mod tests {
 
     #[tokio::test]
     async fn new_connections_use_replaced_credentials() {
-        let (server, client) = (tls(), tls());
+        let server = tls();
+        let client = tls();
         let (acceptor, mut peers_rx, _others_rx) = PeerAcceptor::new(&server, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };

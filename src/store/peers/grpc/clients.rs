@@ -118,7 +118,9 @@ impl Transport for PeerClients {
         let raft = || self.client(member, PeerConnector::new).map_err(PeerError::Unreachable);
         let snapshot = self.client(member, PeerConnector::for_snapshots).map_err(PeerError::Unreachable)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
-        let (cluster, own, lineage) = (self.cluster.clone(), self.member.clone(), self.lineage.clone());
+        let cluster = self.cluster.clone();
+        let own = self.member.clone();
+        let lineage = self.lineage.clone();
         let rejections = self.rejections.clone();
         let heartbeats = HeartbeatStream::new();
         let peer =

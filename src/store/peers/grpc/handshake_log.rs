@@ -52,7 +52,8 @@ mod tests {
 
     #[test]
     fn each_address_is_warned_about_once_per_interval() {
-        let (log, now) = (HandshakeLog::default(), Instant::now());
+        let log = HandshakeLog::default();
+        let now = Instant::now();
         let address = |n: u32| IpAddr::from(n.to_be_bytes());
         assert!(log.is_due(address(0), now) && !log.is_due(address(0), now));
         assert_eq!((1..1000).filter(|n| log.is_due(address(*n), now)).count(), MAX_ADDRESSES - 1);

@@ -75,7 +75,8 @@ mod tests {
 
     /// An idle stream, and the member's ends of it.
     fn opened() -> (Fake, mpsc::Receiver<RaftMessage>, mpsc::Sender<Response>) {
-        let ((requests, received), (respond, responses)) = (mpsc::channel(1), mpsc::channel::<Response>(1));
+        let (requests, received) = mpsc::channel(1);
+        let (respond, responses) = mpsc::channel::<Response>(1);
         let stream = Fake::new();
         respond.try_send(Ok(message("first"))).unwrap();
         let first = stream.receive(requests, ReceiverStream::new(responses)).now_or_never();
@@ -111,7 +112,8 @@ mod tests {
 
     #[test]
     fn unsupported_stream_is_retried_after_a_delay() {
-        let (stream, now) = (Fake::new(), Instant::now());
+        let stream = Fake::new();
+        let now = Instant::now();
         assert!(stream.is_supported(now));
         stream.record_unsupported(now);
         assert!(!stream.is_supported(now + UNSUPPORTED_RETRY_DELAY / 2));

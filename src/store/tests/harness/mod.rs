@@ -200,7 +200,8 @@ impl Cluster {
         let MemberAddress { name, address, .. } = self.addresses[old as usize - 1].clone();
         self.add_named_host(id, name.clone());
         self.addresses[id as usize - 1].address = address;
-        let (address, key) = (address.to_string(), format!("key of member {id}"));
+        let address = address.to_string();
+        let key = format!("key of member {id}");
         self.change(MemberChange::Add { name, address, voter: false, replaces: Some(old), key }).await;
         self.run(id).await;
         id

@@ -36,7 +36,8 @@ fn power_cut(world: &World, id: u64, at: Option<(u64, Loss)>) {
 /// ready.
 fn run_rejoin(by_snapshot: bool, at: Option<(u64, Loss)>, seed: u64) -> u64 {
     let result = sim::run(seed, async move {
-        let (world, context) = (world(seed, 3), format!("failed at {at:?}"));
+        let world = world(seed, 3);
+        let context = format!("failed at {at:?}");
         form_cluster(&world).await;
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         let leader_client = leader(&world).unwrap();
@@ -75,7 +76,8 @@ fn rejoining_member_relies_on_no_unsynced_data_after_disk_error() {
 /// A single member writes, snapshots and purges its log. Returns the number of disk operations.
 fn run_single_member(at: Option<(u64, Loss)>, seed: u64) -> u64 {
     let result = sim::run(seed, async move {
-        let (world, context) = (world(seed, 1), format!("failed at {at:?}"));
+        let world = world(seed, 1);
+        let context = format!("failed at {at:?}");
         if let Some((at, loss)) = at {
             world.set_disk_faults(1, DiskFaults { error_at: Some(at), loss, ..DiskFaults::default() });
         }

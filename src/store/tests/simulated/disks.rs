@@ -10,9 +10,12 @@ use std::time::Duration;
 /// Starts four clients that write through all members in turn. Returns a stop flag and the count of acknowledged
 /// writes. Panics if a write is rejected as overloaded.
 fn start_load(world: &Arc<World>, interval: Duration) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(AtomicU64::new(0));
     for client in 0..4 {
-        let (world, stop, written) = (world.clone(), stop.clone(), written.clone());
+        let world = world.clone();
+        let stop = stop.clone();
+        let written = written.clone();
         sim::spawn(async move {
             for n in 0u64.. {
                 if stop.load(Ordering::Relaxed) {
@@ -49,7 +52,8 @@ fn slow_disk_delays_no_heartbeat_and_keeps_leader() {
         let (stop, written) = start_load(&world, Duration::from_secs(1));
         for slow in [leader_client.member(), follower] {
             world.set_disk_faults(slow, DiskFaults { sync: Duration::from_secs(2), ..DiskFaults::default() });
-            let (start, before) = (sim::elapsed(), written.load(Ordering::Relaxed));
+            let start = sim::elapsed();
+            let before = written.load(Ordering::Relaxed);
             let mut longest = 0;
             while sim::elapsed() - start < Duration::from_secs(60) {
                 sim::sleep(Duration::from_millis(10)).await;
@@ -159,7 +163,8 @@ fn snapshot_on_slow_disk_does_not_delay_writes() {
             leader_client.member(),
             DiskFaults { sync: Duration::from_millis(500), ..DiskFaults::default() },
         );
-        let (start, mut longest) = (sim::elapsed(), Duration::ZERO);
+        let start = sim::elapsed();
+        let mut longest = Duration::ZERO;
         for n in 0u64.. {
             let before = sim::elapsed();
             if before - start > Duration::from_secs(12) {
@@ -191,7 +196,8 @@ fn run_hung_disk(seed: u64, on_leader: bool) -> (Duration, Duration) {
         sim::sleep(Duration::from_secs(1)).await;
         world.set_disk_faults(victim_id, DiskFaults { sync: Duration::from_secs(3600), ..DiskFaults::default() });
         let start = sim::elapsed();
-        let (mut elected, mut probed) = (None, false);
+        let mut elected = None;
+        let mut probed = false;
         let mut last_progress = (sim::elapsed(), written.load(Ordering::Relaxed));
         let stopped_after = loop {
             sim::sleep(Duration::from_millis(10)).await;

@@ -214,7 +214,8 @@ fn sole_voter_does_not_suspend_heartbeats_while_its_learner_is_unreachable() {
             let world = World::new(seed, 1, |_| {});
             form_cluster(&world).await;
             let voter = leader(&world).unwrap();
-            let (name, address) = ("m2".to_owned(), "127.0.0.1:10002".to_owned());
+            let name = "m2".to_owned();
+            let address = "127.0.0.1:10002".to_owned();
             let change = MemberChange::Add { key: name.clone(), name, address, voter: false, replaces: None };
             assert_eq!(voter.change_members(change).await.unwrap().member, 2);
             world.add(2, "m2");

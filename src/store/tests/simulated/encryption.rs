@@ -180,7 +180,8 @@ fn run_random_faults(seed: u64) -> u64 {
                 6 => sim::sleep(Duration::from_millis(rng.range(1..3_000))).await,
                 _ => {
                     let Some(client) = world.client(id) else { continue };
-                    let (name, text) = (format!("s{}", step % 20), format!("{SECRET_TEXT} {step}"));
+                    let name = format!("s{}", step % 20);
+                    let text = format!("{SECRET_TEXT} {step}");
                     match client.propose(put("secrets", &name, &text)).await {
                         Ok(Outcome::Committed(_)) => drop(written.insert(name, text)),
                         // Unknown outcome: the write may still commit later.

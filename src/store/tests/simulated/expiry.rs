@@ -22,7 +22,8 @@ fn a_deleted_object_expires_despite_a_leader_change_and_idle_watches_resume() {
     let run = sim::run(1, async {
         let world = World::new(1, 3, |_| {});
         form_cluster(&world).await;
-        let (first, resource) = (leader(&world).unwrap(), key("a").resource);
+        let first = leader(&world).unwrap();
+        let resource = key("a").resource;
         let created = commit(&first, put("a", "confidential")).await;
         let deleted = commit(&first, delete("a")).await;
         let mut other = put("b", "x");
@@ -50,7 +51,8 @@ fn history_stays_for_a_whole_period_after_a_restart() {
     let run = sim::run(1, async {
         let world = World::new(1, 1, |_| {});
         form_cluster(&world).await;
-        let (client, resource) = (leader(&world).unwrap(), key("a").resource);
+        let client = leader(&world).unwrap();
+        let resource = key("a").resource;
         let created = commit(&client, put("a", "x")).await;
         commit(&client, delete("a")).await;
         world.crash(1, Crash::Process);

@@ -11,7 +11,8 @@ fn join_with_partition(cut_after: Duration) {
         let world = World::new(1, 1, |_| {});
         form_cluster(&world).await;
         let leader_client = leader(&world).unwrap();
-        let (name, address) = ("m2".to_owned(), "127.0.0.1:10002".to_owned());
+        let name = "m2".to_owned();
+        let address = "127.0.0.1:10002".to_owned();
         let change = MemberChange::Add { name: name.clone(), address, voter: true, replaces: None, key: name.clone() };
         assert_eq!(leader_client.change_members(change).await.unwrap().member, 2);
         world.add(2, &name);

@@ -26,7 +26,8 @@ fn reads_that_wait_for_a_quorum_are_bounded() {
             }
             sim::sleep(Duration::from_millis(50)).await;
         }
-        let (mut rejected, mut late) = (0, 0);
+        let mut rejected = 0;
+        let mut late = 0;
         for read in reads {
             match read.join().await {
                 Some(Err(StoreError::Overloaded(_))) => rejected += 1,
@@ -53,7 +54,8 @@ async fn propose_in_waves(client: &Client, per_wave: usize) -> (usize, usize) {
         }
         sim::sleep(Duration::from_millis(50)).await;
     }
-    let (mut rejected, mut others) = (0, 0);
+    let mut rejected = 0;
+    let mut others = 0;
     for write in writes {
         match write.join().await {
             Some(Err(StoreError::Overloaded(_))) => rejected += 1,

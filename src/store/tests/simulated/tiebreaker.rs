@@ -68,7 +68,8 @@ fn an_ordinary_member_campaigns_first() {
 fn it_wins_with_the_newest_entries_and_hands_over_without_starting_leader_tasks() {
     for seed in 0..20 {
         sim::run(seed, async move {
-            let (world, mut acknowledged) = (cluster(seed, &[TIEBREAKER]).await, Vec::new());
+            let world = cluster(seed, &[TIEBREAKER]).await;
+            let mut acknowledged = Vec::new();
             let behind = leave_newest_write_to_tiebreaker(&world, &mut acknowledged).await;
             let term = client(&world, TIEBREAKER).leadership().term;
             world.start(behind).await.unwrap();
@@ -86,7 +87,8 @@ fn it_wins_with_the_newest_entries_and_hands_over_without_starting_leader_tasks(
 fn it_leads_until_an_ordinary_member_returns_even_with_an_empty_disk() {
     for seed in 0..10 {
         sim::run(seed, async move {
-            let (world, mut acknowledged) = (cluster(seed, &[2, 3]).await, Vec::new());
+            let world = cluster(seed, &[2, 3]).await;
+            let mut acknowledged = Vec::new();
             wait_until("the ordinary member leads", || leads(&world, 1)).await;
             world.wipe(1);
             wait_until("a tiebreaker leads", || leader(&world).is_some()).await;
@@ -114,7 +116,8 @@ fn it_leads_until_an_ordinary_member_returns_even_with_an_empty_disk() {
 fn a_successor_that_crashes_during_the_handover_stalls_nothing() {
     for seed in 0..40 {
         sim::run(seed, async move {
-            let (world, mut acknowledged) = (cluster(seed, &[TIEBREAKER]).await, Vec::new());
+            let world = cluster(seed, &[TIEBREAKER]).await;
+            let mut acknowledged = Vec::new();
             let behind = leave_newest_write_to_tiebreaker(&world, &mut acknowledged).await;
             world.start(behind).await.unwrap();
             let tiebreaker = client(&world, TIEBREAKER);

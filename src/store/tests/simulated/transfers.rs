@@ -9,8 +9,11 @@ use std::time::Duration;
 
 /// Starts a writer of objects of `size` bytes. Returns a stop flag and the count of writes.
 fn start_writer(world: &Arc<World>, size: usize, interval: Duration) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
-    let (stop, written) = (Arc::new(AtomicBool::new(false)), Arc::new(AtomicU64::new(0)));
-    let (world, stopped, count) = (world.clone(), stop.clone(), written.clone());
+    let stop = Arc::new(AtomicBool::new(false));
+    let written = Arc::new(AtomicU64::new(0));
+    let world = world.clone();
+    let stopped = stop.clone();
+    let count = written.clone();
     sim::spawn(async move {
         while !stopped.load(Ordering::Relaxed) {
             sim::sleep(interval).await;
@@ -64,7 +67,8 @@ fn slow_transfer_completes_under_writes() {
         let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         world.wipe(victim);
         world.start(victim).await.unwrap();
-        let (start, before) = (sim::elapsed(), written.load(Ordering::Relaxed));
+        let start = sim::elapsed();
+        let before = written.load(Ordering::Relaxed);
         wait_ready(&world, victim, Duration::from_secs(60)).await;
         let took = sim::elapsed() - start;
         let meanwhile = written.load(Ordering::Relaxed) - before;

@@ -52,7 +52,8 @@ fn access(jwt: Vec<JwtAuthenticator>) -> Access {
 
 #[tokio::test]
 async fn authenticates_users_of_several_issuers_from_the_first_request() {
-    let (first, second) = (MockIssuer::start().await, MockIssuer::start().await);
+    let first = MockIssuer::start().await;
+    let second = MockIssuer::start().await;
     let key = SigningKey::new("a");
     first.set_keys(&[&key]);
     second.set_keys(&[&key]);
@@ -88,10 +89,12 @@ async fn authenticates_users_of_several_issuers_from_the_first_request() {
 #[tokio::test]
 async fn unknown_key_triggers_refresh_and_old_keys_are_dropped() {
     let issuer = MockIssuer::start().await;
-    let (old, new) = (SigningKey::new("old"), SigningKey::new("new"));
+    let old = SigningKey::new("old");
+    let new = SigningKey::new("new");
     issuer.set_keys(&[&old]);
     let access = access(vec![config(&issuer)]);
-    let (before, after) = (old.sign(&claims(&issuer)), new.sign(&claims(&issuer)));
+    let before = old.sign(&claims(&issuer));
+    let after = new.sign(&claims(&issuer));
     assert!(authenticate(&access, &before).await.is_ok());
     issuer.set_keys(&[&new]);
     assert!(authenticate(&access, &before).await.is_ok(), "the keys have not been refreshed yet");
@@ -102,7 +105,8 @@ async fn unknown_key_triggers_refresh_and_old_keys_are_dropped() {
 #[tokio::test]
 async fn unreachable_issuer_does_not_delay_requests() {
     let issuer = MockIssuer::start().await;
-    let (known, unknown) = (SigningKey::new("known"), SigningKey::new("unknown"));
+    let known = SigningKey::new("known");
+    let unknown = SigningKey::new("unknown");
     issuer.set_keys(&[&known]);
     let config = config(&issuer);
     let issuers = Issuers::new(std::slice::from_ref(&config)).unwrap();

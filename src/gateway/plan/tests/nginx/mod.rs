@@ -36,7 +36,8 @@ fn plan_objects(objects: &[Value]) -> Plan {
     let objects: Vec<String> = objects.iter().map(|object| serde_yaml::to_string(object).unwrap()).collect();
     let mut cache = cache_from_yaml(&format!("{BASE_OBJECTS}{NGINX_CLASS}---\n{}", objects.join("---\n")));
     let generated = rcgen::generate_simple_self_signed(vec!["a.com".to_owned()]).unwrap();
-    let (pem, key) = (generated.cert.pem(), generated.signing_key.serialize_pem());
+    let pem = generated.cert.pem();
+    let key = generated.signing_key.serialize_pem();
     let secrets: [(&str, Vec<(&str, &str)>); 4] = [
         ("users", vec![("auth", "\u{feff}ann:{PLAIN}one\r\nbob:{PLAIN}two\r\n")]),
         ("map", vec![("eve", "{PLAIN}three")]),

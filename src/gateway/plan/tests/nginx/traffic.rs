@@ -16,7 +16,8 @@ fn reads_sizes_timeouts_limits_and_redirects() {
     ]);
     assert_eq!(found.max_body_bytes, Some(8 << 20));
     assert_eq!((found.timeouts.read, found.timeouts.send), (Some(Duration::from_secs(600)), None));
-    let (limits, redirect) = (found.limits.unwrap(), found.url_redirect.unwrap());
+    let limits = found.limits.unwrap();
+    let redirect = found.url_redirect.unwrap();
     assert_eq!(limits.rates, [Rate { requests: 10, period: Duration::from_secs(1), burst: 50 }]);
     assert_eq!(limits.exempt.len(), 1);
     assert_eq!((render(&redirect.location).as_str(), redirect.status.as_u16()), ("https://b.com/x", 308));

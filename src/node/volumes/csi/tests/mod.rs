@@ -86,8 +86,11 @@ impl Fixture {
         tokens: &IssuedCredentials,
         fencing: PodFencing,
     ) -> Result<PathBuf, String> {
-        let (pod, host, cache) = (Arc::clone(pod), Arc::clone(&self.host), Arc::clone(&self.cache));
-        let (dir, tokens) = (self.dir.path().join(pod.metadata.uid.clone().unwrap()), tokens.clone());
+        let pod = Arc::clone(pod);
+        let host = Arc::clone(&self.host);
+        let cache = Arc::clone(&self.cache);
+        let dir = self.dir.path().join(pod.metadata.uid.clone().unwrap());
+        let tokens = tokens.clone();
         let task = tokio::task::spawn_blocking(move || {
             let downward = volumes_tests::downward_info();
             let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens, &fencing)?;
@@ -141,7 +144,8 @@ async fn volume_is_unstaged_after_its_last_pod() {
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     driver.calls();
     fixture.volume("Filesystem");
-    let (first, second) = (pod("a", &claimed()), pod("b", &claimed()));
+    let first = pod("a", &claimed());
+    let second = pod("b", &claimed());
     let path = fixture.set_up(&first, &IssuedCredentials::default()).await.unwrap();
     assert_eq!(path, fixture.host.kubelet.root().join("pods/a/volumes/kubernetes.io~csi/pv/mount"));
     fixture.set_up(&second, &IssuedCredentials::default()).await.unwrap();

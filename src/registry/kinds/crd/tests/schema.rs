@@ -81,7 +81,8 @@ fn rejects_invalid_rules() {
 
 #[test]
 fn rejects_expensive_rules_unless_values_are_bounded() {
-    let (pairs, search) = ("self.all(s, self.exists(t, t == s))", "self.all(s, s.matches('^a'))");
+    let pairs = "self.all(s, self.exists(t, t == s))";
+    let search = "self.all(s, s.matches('^a'))";
     for (schema, rule, expected) in [
         ("items: {type: integer}", "self.all(s, s > 1)", ""),
         ("items: {type: integer}", pairs, "by factor of more than 100x"),

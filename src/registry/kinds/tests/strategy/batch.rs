@@ -276,7 +276,8 @@ fn only_the_built_in_storage_class_can_change_its_provisioner() {
         let head = "apiVersion: storage.k8s.io/v1, kind: StorageClass";
         create(&yaml(&format!("{{{head}, metadata: {{name: {name}}}, provisioner: {provisioner}}}"))).unwrap()
     };
-    let (ours, rancher) = (raftsman_api::volumes::LOCAL_PATH, "rancher.io/local-path");
+    let ours = raftsman_api::volumes::LOCAL_PATH;
+    let rancher = "rancher.io/local-path";
     let can_change = |name, from, to| update(&class(name, to), &class(name, from), None).is_ok();
     assert!(can_change("local-path", ours, rancher));
     assert!(!can_change("local-path", rancher, ours) && !can_change("fast", ours, rancher));

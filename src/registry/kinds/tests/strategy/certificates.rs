@@ -12,7 +12,8 @@ use serde_json::{Value, json};
 fn certificate(key: &KeyPair, is_ca: bool, days: u8) -> String {
     let mut params = CertificateParams::default();
     params.is_ca = if is_ca { IsCa::Ca(BasicConstraints::Unconstrained) } else { IsCa::NoCa };
-    (params.not_before, params.not_after) = (date_time_ymd(2026, 3, 1), date_time_ymd(2026, 3, 1 + days));
+    params.not_before = date_time_ymd(2026, 3, 1);
+    params.not_after = date_time_ymd(2026, 3, 1 + days);
     params.self_signed(key).unwrap().pem()
 }
 
@@ -30,7 +31,8 @@ fn assert_error_ends_with(outcome: Result<Value, Vec<Cause>>, expected: &str) {
 #[test]
 fn trust_bundle_needs_unique_cas_and_signer_prefix() {
     let key = KeyPair::generate().unwrap();
-    let (anchor, leaf) = (certificate(&key, true, 1), certificate(&key, false, 1));
+    let anchor = certificate(&key, true, 1);
+    let leaf = certificate(&key, false, 1);
     let bundle = |name: &str, signer: &str, anchors: &str| {
         json!({
             "apiVersion": "certificates.k8s.io/v1beta1", "kind": "ClusterTrustBundle", "metadata": {"name": name},

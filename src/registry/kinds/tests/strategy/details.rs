@@ -46,7 +46,8 @@ fn rejects_unrunnable_pods() {
 
 #[test]
 fn validates_pod_status_ips_and_generation() {
-    let (mut created, status) = (create(&yaml(&pod("", ""))).unwrap(), Some(Subresource::Status));
+    let mut created = create(&yaml(&pod("", ""))).unwrap();
+    let status = Some(Subresource::Status);
     assert_eq!(rejected_fields(&created, "status.podIP", "x", status), ["status.podIPs[0]"]);
     assert_eq!(rejected_fields(&created, "status.observedGeneration", -1, status), ["status.observedGeneration"]);
     set(&mut created, "status.podIP", "x");

@@ -160,7 +160,8 @@ fn exercise_strategy(strategy: &dyn Strategy, generator: &mut Generator) {
         object
     };
     let time = RequestTime { now: NOW.to_owned() };
-    let (mut old, new) = (generate(), generate());
+    let mut old = generate();
+    let new = generate();
     strategy.prepare_create(&mut old, &time);
     managed_fields::update(strategy, &mut old, None, "a", "", NOW);
     for object in [&old, &new] {

@@ -130,7 +130,9 @@ fn every_kind_resolves_by_all_its_names() {
 
 #[test]
 fn update_and_delete_semantics_match_upstream() {
-    let (mut returns_deleted, mut conditional_update, mut created) = (Vec::new(), Vec::new(), Vec::new());
+    let mut returns_deleted = Vec::new();
+    let mut conditional_update = Vec::new();
+    let mut created = Vec::new();
     for kind in registry::all() {
         let name = kind.info().plural;
         returns_deleted.extend(kind.returns_deleted().then_some(name));
