@@ -139,13 +139,16 @@ fn main() -> ExitCode {
         let _ = raftsman_sys::purge_heap_on_free();
         return ExitCode::from(u8::try_from(raftsman_runtime::supervisor::main(&args[2..])).unwrap_or(1));
     }
+
     raftsman_sys::disable_nss_modules();
     if args.get(1).is_some_and(|arg| arg == raftsman_network::resolver::COMMAND) {
         return serve::run_resolver(&args[2..]);
     }
+
     if let Some(result) = envtest::run_if_linked(&args) {
         return result.unwrap_or_else(|error| report_error(&error));
     }
+
     raftsman_cli::completion::complete_if_requested(command_line, raftsman_local::candidates);
     if let Some(handover) = raftsman_cli::kubectl::KubectlDelegation::from_args(&args) {
         raftsman_sys::restore_transparent_huge_pages();
@@ -154,10 +157,12 @@ fn main() -> ExitCode {
             Err(error) => report_error(&error),
         };
     }
+
     let command = match parse(args) {
         Ok(line) => line.command,
         Err(error) => error.exit(),
     };
+
     if !matches!(
         command,
         Command::Serve { .. }
@@ -168,6 +173,7 @@ fn main() -> ExitCode {
         // Other commands start programs that would inherit the setting: editors, benchmark baselines and older releases.
         raftsman_sys::restore_transparent_huge_pages();
     }
+
     let result = match command {
         Command::Serve { config, level_at_most, join } => serve::run(config, level_at_most, &join),
         Command::ServeMaster { config, level_at_most } => serve::run_master(&config, level_at_most),
@@ -208,6 +214,7 @@ fn main() -> ExitCode {
             raftsman_cli::help::write_man_pages(CommandLine::command(), &directory).map(|()| ExitCode::SUCCESS)
         }
     };
+
     result.unwrap_or_else(|error| report_error(&error))
 }
 
@@ -227,11 +234,13 @@ fn report_error(error: &anyhow::Error) -> ExitCode {
 fn parse(args: Vec<String>) -> Result<CommandLine, clap::Error> {
     let args = raftsman_cli::flags::move_leading_flags(args, &command_line());
     let lenient = raftsman_cli::flags::with_boolean_values(command_line());
-    let parsed = lenient.try_get_matches_from(&args).and_then(|found| CommandLine::from_arg_matches(&found));
+    let parsed = lenient.try_get_matches_from(&args).and_then(|matches| CommandLine::from_arg_matches(&matches));
+
     parsed.map_err(|error| {
         // Prefer the plain parser's help and errors, which show flags in their usual form.
         let plain = command_line().try_get_matches_from(&args).err();
         let error = plain.filter(|plain| plain.kind() == error.kind()).unwrap_or(error);
+
         let verb = args.get(1).map_or("", String::as_str);
         raftsman_cli::help::with_suggestion(error, verb, &command_line())
     })

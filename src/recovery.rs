@@ -8,6 +8,7 @@ pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::R
     let passphrases = config.as_ref().map(raftsman_master::ScheduledBackups::passphrases).unwrap_or_default();
     let backup = options.unlock(config.as_ref().and_then(|config| config.backup.as_ref()), passphrases).await?;
     options.extract_keys(&backup)?;
+
     if let Some(config) = config {
         let restored = raftsman_master::restore(&config, &mut backup.open()?).await?;
         raftsman_client::outln!(
@@ -18,6 +19,7 @@ pub async fn restore(options: raftsman_cli::backup::RestoreOptions) -> anyhow::R
             restored.epoch
         );
     }
+
     Ok(ExitCode::SUCCESS)
 }
 

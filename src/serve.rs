@@ -259,13 +259,16 @@ async fn run_roles(
 
 fn cancel_on_signal(shutdown: CancellationToken, systemd: Notifier) -> anyhow::Result<impl Future<Output = ()>> {
     use tokio::signal::unix::{SignalKind, signal};
+
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
+
     Ok(async move {
         tokio::select! {
             _ = term.recv() => {}
             _ = int.recv() => {}
         }
+
         tracing::info!("stopping");
         systemd.stopping();
         shutdown.cancel();

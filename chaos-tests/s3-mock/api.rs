@@ -45,20 +45,24 @@ impl State {
             Some(Fault::Redirect) => return Err((StatusCode::TEMPORARY_REDIRECT, "TemporaryRedirect")),
             _ => {}
         }
+
         if !signature::is_valid(request, &body) {
             return Err((StatusCode::FORBIDDEN, "SignatureDoesNotMatch"));
         }
         if matches!(method, "PUT" | "POST") && !request.headers.contains_key("content-length") {
             return Err((StatusCode::LENGTH_REQUIRED, "MissingContentLength"));
         }
+
         let path = decode(request.uri.path().trim_start_matches('/'));
         let (bucket, key) = path.split_once('/').unwrap_or((&path, ""));
         if bucket != BUCKET {
             return Err((StatusCode::NOT_FOUND, "NoSuchBucket"));
         }
+
         let query = signature::query(request);
         let parameter = |name: &str| query.get(name).map(String::as_str);
         let no_upload = (StatusCode::NOT_FOUND, "NoSuchUpload");
+
         match (method, key, parameter("uploadId")) {
             ("GET", "", _) if parameter("list-type") == Some("2") => {
                 return Ok(self.list(parameter("prefix").unwrap_or_default(), parameter("continuation-token")));
@@ -72,6 +76,7 @@ impl State {
             ("POST", _, None) if parameter("uploads").is_some() => {
                 let id = format!("id+/={}", self.requests);
                 self.uploads.insert(id.clone(), BTreeMap::new());
+
                 return Ok(text(format!(
                     "<InitiateMultipartUploadResult><UploadId>{id}</UploadId></InitiateMultipartUploadResult>"
                 )));
@@ -80,6 +85,7 @@ impl State {
                 let response = Response::builder().header("etag", etag(&body)).body(Bytes::new());
                 let number = parameter("partNumber").unwrap_or_default().to_owned();
                 self.uploads.get_mut(id).ok_or(no_upload)?.insert(number, body);
+
                 return response.map_err(|_| (StatusCode::INTERNAL_SERVER_ERROR, "InternalError"));
             }
             ("POST", _, Some(_)) if self.fault == Some(Fault::FailCompletion) => {
@@ -89,11 +95,13 @@ impl State {
                 let content = assemble(self.uploads.get(id).ok_or(no_upload)?, &body);
                 self.store(key, content.ok_or((StatusCode::BAD_REQUEST, "InvalidPart"))?);
                 self.uploads.remove(id);
+
                 return Ok(text("<CompleteMultipartUploadResult/>".to_owned()));
             }
             ("DELETE", _, Some(id)) => drop(self.uploads.remove(id).ok_or(no_upload)?),
             _ => return Err((StatusCode::NOT_IMPLEMENTED, "NotImplemented")),
         }
+
         Ok(Response::default())
     }
 
@@ -107,15 +115,18 @@ impl State {
     fn list(&self, prefix: &str, after: Option<&str>) -> Response<Bytes> {
         let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
         let mut matching = self.objects.iter().filter(|(key, _)| key.starts_with(prefix) && Some(key.as_str()) > after);
+
         let mut xml = String::new();
         let mut last = String::new();
         for (key, content) in matching.by_ref().take(PAGE_SIZE) {
             last = escape(key);
             xml += &format!("<Contents><Key>{last}</Key><Size>{}</Size></Contents>", content.len());
         }
+
         if matching.next().is_some() {
             xml += &format!("<IsTruncated>true</IsTruncated><NextContinuationToken>{last}</NextContinuationToken>");
         }
+
         text(format!(r#"<ListBucketResult xmlns="http://s3.amazonaws.com/doc/2006-03-01/">{xml}</ListBucketResult>"#))
     }
 }
@@ -131,6 +142,7 @@ fn etag(content: &[u8]) -> String {
 /// Joins the parts that a completion request names. Returns `None` if one is unknown or, unless last, too small.
 fn assemble(parts: &BTreeMap<String, Bytes>, request: &[u8]) -> Option<Bytes> {
     let document = roxmltree::Document::parse(std::str::from_utf8(request).ok()?).ok()?;
+
     let mut content = Vec::new();
     let mut previous = MIN_PART_BYTES;
     for node in document.root_element().children() {
@@ -139,8 +151,10 @@ fn assemble(parts: &BTreeMap<String, Bytes>, request: &[u8]) -> Option<Bytes> {
         if field("ETag")? != etag(part) || previous < MIN_PART_BYTES {
             return None;
         }
+
         content.extend_from_slice(part);
         previous = part.len();
     }
+
     Some(content.into())
 }

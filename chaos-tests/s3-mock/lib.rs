@@ -120,13 +120,16 @@ async fn serve(listener: std::net::TcpListener, state: Arc<Mutex<State>>) -> io:
 async fn handle(state: Arc<Mutex<State>>, request: Request<Incoming>) -> hyper::Result<Response<Body>> {
     let (request, body) = request.into_parts();
     let body = body.collect().await?.to_bytes();
+
     let fault = state.lock().fault;
     if fault == Some(Fault::Hang) {
         state.lock().requests += 1;
         return std::future::pending().await;
     }
+
     let (mut response, mut content) = state.lock().respond(&request, body).into_parts();
     response.headers.insert("content-length", content.len().into());
+
     let is_download = request.method == "GET" && request.uri.query().is_none();
     let rest = match fault.filter(|_| is_download) {
         Some(Fault::InterruptDownloads) => Some(stream::iter([Err(io::Error::other("interrupted"))]).boxed()),
@@ -136,6 +139,7 @@ async fn handle(state: Arc<Mutex<State>>, request: Request<Incoming>) -> hyper::
     if rest.is_some() {
         content.truncate(content.len() / 2);
     }
+
     let frames = stream::iter([Ok(Frame::data(content))]).chain(stream::iter(rest).flatten());
     Ok(Response::from_parts(response, StreamBody::new(frames.boxed())))
 }

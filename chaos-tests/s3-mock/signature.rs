@@ -30,18 +30,22 @@ fn hex(bytes: &[u8]) -> String {
 pub(crate) fn is_valid(request: &Parts, body: &[u8]) -> bool {
     let header = |name: &str| request.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
+
     let names = request.headers.keys().map(|name| name.as_str());
     let mut signed: Vec<&str> = names.filter(|name| *name == "host" || name.starts_with("x-amz-")).collect();
     signed.sort_unstable();
+
     let path: Vec<String> = decode(request.uri.path()).split('/').map(encode).collect();
     let query: Vec<String> = query(request).iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
     let headers: Vec<String> = signed.iter().map(|name| format!("{name}:{}\n", header(name))).collect();
+
     let signed = signed.join(";");
     let payload = sha256(body);
     let path = path.join("/");
     let query = query.join("&");
     let headers = headers.concat();
     let canonical = format!("{}\n{path}\n{query}\n{headers}\n{signed}\n{payload}", request.method);
+
     let time = header("x-amz-date");
     let scope = format!("{}/us-east-1/s3/aws4_request", time.get(..8).unwrap_or_default());
     let text = format!("AWS4-HMAC-SHA256\n{time}\n{scope}\n{}", sha256(canonical.as_bytes()));
@@ -49,6 +53,7 @@ pub(crate) fn is_valid(request: &Parts, body: &[u8]) -> bool {
         scope.split('/').chain([text.as_str()]).fold(format!("AWS4{SECRET_KEY}").into_bytes(), |key, data| {
             hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), data.as_bytes()).as_ref().to_vec()
         });
+
     let expected = format!(
         "AWS4-HMAC-SHA256 Credential={ACCESS_KEY}/{scope}, SignedHeaders={signed}, Signature={}",
         hex(&signature)

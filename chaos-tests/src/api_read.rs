@@ -63,10 +63,12 @@ pub(crate) fn field(c: &Cluster, context: Option<String>, object: &str, path: &s
         ensure!(at + 1 < args.len(), "{object}: -n without a namespace");
         namespace = args.drain(at..=at + 1).next_back().unwrap_or_default();
     }
+
     let catalog = catalog(c, &args)?;
     let selections = parse_arguments(&catalog, &args)?;
     let [selection] = &*selections else { bail!("{object}: expected exactly one kind") };
     let [name] = &*selection.names else { bail!("{object}: expected exactly one name") };
+
     let object = read(c, context, &selection.resource.object_path(&namespace, name), Duration::from_secs(8))?;
     Ok(Template::parse(&format!("{{{path}}}")).context("invalid JSONPath")?.render(&object))
 }

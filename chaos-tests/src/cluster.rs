@@ -235,10 +235,12 @@ impl Cluster {
             }
             self.host("heal", host)?;
         }
+
         self.raftsman(&format!("up --name {} --no-sample", self.name))?.ok()?;
         for extra in ["m4", "m5"].iter().filter(|host| exists(host)) {
             self.host("remove", extra)?;
         }
+
         self.k(&format!("uncordon {}", self.nodes().join(" ")))?;
         for node in self.k("get nodes -ojsonpath={.items[*].metadata.name}")?.split_whitespace() {
             if self.nodes().contains(&node) {
@@ -248,11 +250,13 @@ impl Cluster {
                 self.k(&format!("delete node {node} --timeout=60s"))?;
             }
         }
+
         let namespaces = self.k("get namespaces -oname")?;
         let created = namespaces.lines().filter(|name| !name.ends_with("/default") && !name.contains("/kube-"));
         for namespace in created {
             self.k(&format!("delete {namespace} --timeout=60s"))?;
         }
+
         // Delete owners before their dependents.
         for kinds in ["deploy,sts,job,rc,rs,svc", "pod", "cm,secret,pvc,sa", "pv"] {
             let listed = self.k(&format!("get {kinds} -oname"))?;
@@ -261,6 +265,7 @@ impl Cluster {
                 self.k(&format!("delete {} --ignore-not-found --timeout=60s", left.join(" ")))?;
             }
         }
+
         Ok(())
     }
 
@@ -293,6 +298,7 @@ impl Cluster {
                 self.masters().into_iter().map(|master| scope.spawn(move || self.status(master))).collect();
             handles.into_iter().filter_map(|handle| handle.join().ok()?.ok()).collect()
         });
+
         let name = |status: &serde_json::Value| {
             let leader = status["leader"].as_u64()?;
             let member = status["members"].as_array()?.iter().find(|member| member["id"] == leader)?;
@@ -342,6 +348,7 @@ impl Cluster {
             if timed_out {
                 bail!("{description}: timed out after {timeout:?}{last}");
             }
+
             // A poll usually runs kubectl, which costs 100 ms of CPU time, so poll less often as the wait goes on.
             std::thread::sleep((start.elapsed() / 20).clamp(Duration::from_millis(50), Duration::from_millis(250)));
         }

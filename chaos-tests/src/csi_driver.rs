@@ -51,6 +51,7 @@ impl CsiDriver {
     pub fn start(nodes: &[(&str, PathBuf)], data: PathBuf) -> Result<Self> {
         let runtime = Runtime::new()?;
         fs::create_dir_all(&data)?;
+
         let mut sockets = Vec::new();
         for (node, kubelet) in nodes {
             let socket = kubelet.join("plugins_registry/e2e-reg.sock");
@@ -59,6 +60,7 @@ impl CsiDriver {
                 let _guard = runtime.enter();
                 UnixListener::bind(&socket).with_context(|| socket.display().to_string())?
             };
+
             let plugin = NodePlugin { node: (*node).to_owned(), kubelet: kubelet.clone(), data: data.clone() };
             let server = Server::builder()
                 .add_service(NodeServer::new(plugin.clone()))
@@ -66,6 +68,7 @@ impl CsiDriver {
             runtime.spawn(server.serve_with_incoming(UnixListenerStream::new(listener)));
             sockets.push(socket);
         }
+
         Ok(Self { _runtime: runtime, sockets, data })
     }
 }
@@ -118,8 +121,8 @@ impl NodePlugin {
     /// The loop device of a volume on this machine, if it has one.
     fn device(&self, id: &str) -> Result<Option<String>, Status> {
         let file = self.volume(id).display().to_string();
-        let found = run("losetup", &["--noheadings", "--output", "NAME", "--associated", &file])?;
-        Ok(found.lines().next().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()))
+        let devices = run("losetup", &["--noheadings", "--output", "NAME", "--associated", &file])?;
+        Ok(devices.lines().next().map(|name| name.trim().to_owned()).filter(|name| !name.is_empty()))
     }
 
     fn publish(&self, request: &csi::NodePublishVolumeRequest) -> Result<(), Status> {
@@ -134,6 +137,7 @@ impl NodePlugin {
                 if !target.exists() {
                     File::create(&target).map_err(internal_error)?;
                 }
+
                 match self.device(&request.volume_id)? {
                     Some(device) => PathBuf::from(device),
                     None => run("losetup", &["--find", "--show", &volume.display().to_string()])?.into(),
@@ -148,12 +152,13 @@ impl NodePlugin {
                 volume
             }
         };
+
         mount_once(&source, &target, None, MsFlags::MS_BIND)
     }
 
     fn unpublish(&self, request: &csi::NodeUnpublishVolumeRequest) -> Result<(), Status> {
         let target = self.host_path(&request.target_path);
-        let device = fs::metadata(&target).is_ok_and(|found| found.file_type().is_block_device());
+        let device = fs::metadata(&target).is_ok_and(|metadata| metadata.file_type().is_block_device());
         unmount(&target)?;
         if let Some(name) = self.device(&request.volume_id)?.filter(|_| device) {
             run("losetup", &["--detach", &name])?;
@@ -239,12 +244,14 @@ impl Node for NodePlugin {
     ) -> Result<Response<csi::NodeExpandVolumeResponse>, Status> {
         let request = request.into_inner();
         let capacity_bytes = request.capacity_range.map_or(0, |range| range.required_bytes);
+
         if let Some(device) = self.device(&request.volume_id)? {
             let length = u64::try_from(capacity_bytes).map_err(internal_error)?;
             let file = File::options().write(true).open(self.volume(&request.volume_id)).map_err(internal_error)?;
             file.set_len(length).map_err(internal_error)?;
             run("losetup", &["--set-capacity", &device])?;
         }
+
         Ok(Response::new(csi::NodeExpandVolumeResponse { capacity_bytes }))
     }
 

@@ -27,6 +27,7 @@ impl Measurements {
                 at(sorted.len().saturating_sub(1))
             )
         };
+
         self.series.iter().map(line).collect()
     }
 }

@@ -62,6 +62,7 @@ impl RecoveryCheck {
                 let list = c.get_from_any_master("/api/v1/nodes").await?;
                 let nodes: Vec<&Value> = list["items"].as_array().into_iter().flatten().collect();
                 ensure!(nodes.len() >= c.cluster.nodes().len(), "there are {} nodes", nodes.len());
+
                 for node in nodes {
                     ensure!(is_ready(node), "node {} is not ready", node["metadata"]["name"]);
                     ensure!(
@@ -70,6 +71,7 @@ impl RecoveryCheck {
                         node["metadata"]["name"]
                     );
                 }
+
                 Ok(())
             }
             Self::Available(kind, name, field, count) => {
@@ -84,6 +86,7 @@ impl RecoveryCheck {
             Self::Outside(stream) => external::probe(c, *stream).await,
             Self::Job => {
                 let jobs_path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs");
+
                 match c.get_from_any_master(&format!("{jobs_path}/service")).await {
                     Ok(job) => {
                         let done = job["status"]["succeeded"].as_u64().unwrap_or(0);
@@ -138,6 +141,7 @@ pub(crate) async fn is_operational(lab: &Lab, c: &Context, host: &str) -> bool {
         if let Some(at) = master {
             return c.api.get(at, "/readyz").await.is_ok();
         }
+
         let Ok(address) = lab.cluster.address(host) else {
             // Not one of the permanent hosts.
             return true;
@@ -145,6 +149,7 @@ pub(crate) async fn is_operational(lab: &Lab, c: &Context, host: &str) -> bool {
         let serves = tokio::net::TcpStream::connect(format!("{address}:{NODE_PORT}")).await.is_ok();
         serves && c.get_from_any_master(&format!("/api/v1/nodes/{host}")).await.is_ok_and(|node| is_ready(&node))
     };
+
     tokio::time::timeout(PROBE_TIMEOUT, probe).await.unwrap_or(false)
 }
 
@@ -164,6 +169,7 @@ fn checks(c: &Context) -> Vec<RecoveryCheck> {
     checks.push(RecoveryCheck::Available("statefulset", "owner", "readyReplicas", 2));
     checks.extend([RecoveryCheck::Job, RecoveryCheck::Cli]);
     checks.extend(external::ENTRY_POINTS.map(RecoveryCheck::Outside));
+
     for node in c.cluster.nodes() {
         checks.extend([
             RecoveryCheck::Web(node),
@@ -171,6 +177,7 @@ fn checks(c: &Context) -> Vec<RecoveryCheck> {
             RecoveryCheck::FromPod(node, Stream::Dns),
         ]);
     }
+
     checks
 }
 
@@ -185,12 +192,14 @@ pub async fn wait_for_full_recovery(c: &Context, healed: Duration) {
                 }
                 Err(error) => format!("{error:#}"),
             };
+
             if c.now() > healed + PROBE_TIMEOUT {
                 return RecoveryResult { name: check.describe(c), after: None, last_error };
             }
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
     };
+
     let results = futures::future::join_all(checks(c).into_iter().map(wait)).await;
     c.record.lock().recovery_checks.extend(results);
 }

@@ -29,6 +29,7 @@ pub fn remove_previous_results(out: &Path) -> Result<()> {
     for round in (1..).map(|number| out.join(round_dir(number))).take_while(|round| round.is_dir()) {
         remove_previous_results(&round)?;
     }
+
     for name in [REPORT, RECORD_FILE, FAILED_REQUESTS, POD_STATES, USAGE] {
         let file = out.join(name);
         match std::fs::remove_file(&file) {
@@ -36,6 +37,7 @@ pub fn remove_previous_results(out: &Path) -> Result<()> {
             _ => {}
         }
     }
+
     let logs = out.join(LOGS);
     match std::fs::remove_dir_all(&logs) {
         Err(error) if error.kind() != ErrorKind::NotFound => Err(error).context(logs.display().to_string()),
@@ -73,11 +75,13 @@ pub fn write_report(
 ) -> Result<Vec<CheckResult>> {
     let mut results = check_all(record);
     results.extend(check_disk_stalls(&schedule.scenario, record));
+
     let model = ReportModel::new(record, schedule, &results, rerun_command);
     let report = out.join(REPORT);
     std::fs::write(&report, page(&model))?;
     std::fs::write(out.join(RECORD_FILE), serde_json::to_string_pretty(&SavedRun::from_model(&model))?)?;
     log(&format!("\n{}\nreport: {}", summary(&model), report.display()));
+
     std::fs::write(out.join(POD_STATES), pod_states_log(record))?;
     std::fs::write(out.join(FAILED_REQUESTS), failed_requests_log(record))?;
     Ok(results)

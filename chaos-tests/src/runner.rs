@@ -51,27 +51,32 @@ pub async fn run_schedule(
     let mut context = Context::new(api, lab.cluster.clone(), journal.clone(), schedule.seed.unwrap_or(0))?;
     context.think_time_factor = load.think_time_factor;
     context.request_pause_factor = load.request_pause_factor;
+
     create_namespace(&lab.cluster)?;
     let mut workloads = all(&journal, schedule.loses_writes());
     workloads.extend(load.extra);
     for workload in &workloads {
         workload.prepare(&context).await.with_context(|| format!("prepare {}", workload.name()))?;
     }
+
     context.record.lock().masters = context.api.names().len();
     context.record.lock().loses_writes = schedule.loses_writes();
     let url = format!("https://{}:6443", lab.cluster.address("m1")?);
     context.reset_clock()?;
     context.record.lock().dashboard = Some(Dashboard { url, run_start: UNIX_EPOCH.elapsed()? });
+
     // Host logs have wall-clock times, the report has seconds since this moment.
     let started = format!("workloads are running; time 0 is {}", jiff::Timestamp::now());
     log(&started);
     context.note(started);
+
     let mut running = [Vec::new(), Vec::new()];
     for workload in &workloads {
         let task = tokio::spawn(run_workload(Arc::clone(workload), context.clone()));
         running[usize::from(workload.is_watcher())].push(task);
     }
     let [working, watching] = running;
+
     run_faults(&lab, schedule, &context, &stop, log).await;
     // A run that was stopped early is not held to the schedule's expectations.
     if !stop.load(Ordering::Relaxed) {
@@ -79,19 +84,23 @@ pub async fn run_schedule(
         record.must_move = schedule.must_move();
         record.isolated_faults = schedule.isolated_faults();
     }
+
     let healing = Arc::clone(&lab);
     let healed = tokio::task::spawn_blocking(move || healing.heal_everything()).await?;
     if let Err(error) = healed {
         context.record.lock().workload_errors.push(format!("failed to heal all faults: {error:#}"));
     }
+
     let healed_at = context.now();
     context.record.lock().healed = Some(healed_at);
     log("all faults are healed");
     recovery::wait_for_full_recovery(&context, healed_at).await;
+
     context.stop();
     for task in working {
         task.await.context("a workload task failed")?;
     }
+
     // No more writes happen from here on.
     let end = context.now() + CATCH_UP_TIMEOUT;
     while context.now() < end && !caught_up(&context.record.lock().events) {
@@ -99,15 +108,18 @@ pub async fn run_schedule(
     }
     // Command-line watchers see a change about as soon as these do.
     tokio::time::sleep(Duration::from_secs(1)).await;
+
     context.close();
     for task in watching {
         task.await.context("a watcher task failed")?;
     }
+
     for workload in &workloads {
         if let Err(error) = workload.finish(&context).await {
             context.record.lock().workload_errors.push(format!("{}: {error:#}", workload.name()));
         }
     }
+
     let record = std::mem::take(&mut *context.record.lock());
     Ok(record)
 }
@@ -147,6 +159,7 @@ async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop
             tokio::time::sleep(Duration::from_millis(20).min(at.saturating_sub(context.now()))).await;
         }
     };
+
     let mut tasks = Vec::new();
     let run_end = Duration::from_secs(schedule.seconds);
     for (number, step) in schedule.steps.iter().enumerate() {
@@ -154,6 +167,7 @@ async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop
         if stopped() {
             break;
         }
+
         let lab = Arc::clone(lab);
         let context = context.clone();
         let stop = Arc::clone(stop);
@@ -161,6 +175,7 @@ async fn run_faults(lab: &Arc<Lab>, schedule: &Schedule, context: &Context, stop
         let work = move || run_step(&lab, number, &step, &context, &stop, run_end, log);
         tasks.push(tokio::task::spawn_blocking(work));
     }
+
     until(run_end).await;
     for task in tasks {
         if task.await.is_err() {
@@ -222,10 +237,12 @@ fn prepare(lab: &Lab, number: usize, step: &Step, context: &Context, run_end: Du
         let resolve_host = |target: &HostSelector| {
             resolve(target, leader.as_deref(), masters).with_context(|| format!("no host matches {target}"))
         };
+
         let fault = build(&step.fault, number, &resolve_host)?;
         let timeout = fault.claim_timeout().unwrap_or(Duration::from_millis(step.for_ms));
         let end = *end.get_or_insert((context.now() + timeout).min(run_end));
         let claim = lab.claims.acquire(fault.resources(), end.saturating_sub(context.now()));
+
         let now = self::leader(&context.record.lock());
         let other = |target: &HostSelector| {
             resolve(target, now.as_deref(), masters).with_context(|| format!("no host matches {target}"))
@@ -254,6 +271,7 @@ fn run_step(
             return;
         }
     };
+
     let impact = fault.impact();
     let parts = fault.resources();
     let host_parts = parts.iter().filter(|(_, part)| *part != HostResource::Replacement);
@@ -261,6 +279,7 @@ fn run_step(
     let masters_hit = impact.hosts.iter().filter(|host| masters.contains(host)).count();
     let hits_leader =
         leader.as_ref().is_some_and(|leader| impact.hosts.contains(leader)) && masters_hit < masters.len();
+
     let kind = step.fault.kind();
     let description = fault.describe();
     let started = context.now();
@@ -277,11 +296,13 @@ fn run_step(
         targets,
         ..FaultSpan::default()
     };
+
     let at = {
         let mut record = context.record.lock();
         record.faults.push(span);
         record.faults.len() - 1
     };
+
     let skip = |reason: String| {
         log(&format!("{:6.1} s  {description}: skipped, {reason}", context.now().as_secs_f64()));
         if let Some(span) = context.record.lock().faults.get_mut(at) {
@@ -297,30 +318,35 @@ fn run_step(
         Ok(claim) => claim,
         Err(reason) => return skip(reason),
     };
+
     log(&format!("{:6.1} s  {description}{}", started.as_secs_f64(), if hits_leader { " (the leader)" } else { "" }));
     let injected = inject(fault.as_mut(), lab, context, at);
     let from = context.now();
     if let Some(span) = context.record.lock().faults.get_mut(at) {
         span.injected = from;
     }
+
     let is_no_target = |error: &&anyhow::Error| error.downcast_ref::<NoTarget>().is_some();
     let skipped = injected.as_ref().err().filter(is_no_target).map(|error| format!("{error:#}"));
     // A request that the cluster rejects during another fault may still have taken partial effect, and so may disturb
     // it too.
     let rejected =
         injected.is_err() && fault.is_cluster_request() && is_disturbed(&context.record.lock(), at, context.now());
+
     let end = (started + Duration::from_millis(step.for_ms)).min(run_end);
     if injected.is_ok() && fault.lasts_until_healed() {
         while context.now() < end && !stop.load(Ordering::Relaxed) {
             std::thread::sleep(Duration::from_millis(20));
         }
     }
+
     let healed = heal(fault.as_mut(), lab, context, at);
     drop(claim);
     let until = context.now();
     if let (Some(reason), Ok(())) = (skipped, &healed) {
         return skip(reason);
     }
+
     let inject_error = injected.err().filter(|_| !rejected || healed.is_err());
     if rejected && inject_error.is_none() {
         context.note(format!("{description}: rejected while other faults disturbed the masters"));
@@ -330,6 +356,7 @@ fn run_step(
     if let Some(error) = &error {
         log(&format!("{:6.1} s  fault failed: {error}", until.as_secs_f64()));
     }
+
     let hosts = {
         let mut record = context.record.lock();
         let Some(span) = record.faults.get_mut(at) else { return };
@@ -337,6 +364,7 @@ fn run_step(
         span.error = error;
         span.impact.hosts.clone()
     };
+
     let work = wait_until_operational(lab, context, at, &hosts, until);
     tokio::runtime::Handle::current().block_on(work);
     let now = context.now();
@@ -352,6 +380,7 @@ async fn wait_until_operational(lab: &Lab, context: &Context, at: usize, hosts: 
         let later = record.faults.iter().skip(at + 1).filter(|span| span.skipped.is_none() && span.started >= until);
         later.flat_map(|span| &span.targets).any(|host| hosts.contains(host))
     };
+
     for host in hosts {
         while context.now() < until + HOST_STARTUP_TIMEOUT
             && !hit_again()
@@ -381,12 +410,14 @@ fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Resul
     let started = context.now();
     let Err(first) = fault.heal(lab) else { return Ok(()) };
     let first = format!("{first:#}");
+
     // Marks the fault for `explains_failed_heal` until `run_step` records the final result.
     if fault.is_cluster_request()
         && let Some(span) = context.record.lock().faults.get_mut(at)
     {
         span.error = Some(first.clone());
     }
+
     loop {
         std::thread::sleep(HEAL_RETRY_DELAY);
         let healed = fault.heal(lab);
@@ -397,6 +428,7 @@ fn heal(fault: &mut dyn Fault, lab: &Lab, context: &Context, at: usize) -> Resul
             context.note(format!("{description}: healed after {seconds:.1} s of retries; first error: {first}"));
             return Ok(());
         };
+
         let should_retry = fault.is_cluster_request()
             && elapsed < fault.heal_timeout()
             && explains_failed_heal(&context.record.lock(), at, context.now());
@@ -422,10 +454,13 @@ mod tests {
                 event(Observation::Watched { watcher, member, revision, key, value }),
             ]
         };
+
         let mut events: Vec<Event> = (0..2).map(|watcher| event(Observation::Watching { watcher, after: 5 })).collect();
         assert!(caught_up(&events));
+
         events.extend(delivered(0, 7));
         assert!(!caught_up(&events));
+
         events.extend(delivered(1, 7));
         assert!(caught_up(&events));
     }

@@ -41,6 +41,7 @@ fn record() -> RunRecord {
         leader: Some(leader.to_owned()),
         term,
     };
+
     RunRecord {
         faults: vec![kill],
         requests: vec![
@@ -68,13 +69,16 @@ fn report_aggregates_per_second() {
     let schedule = schedule();
     let results = check_all(&record);
     let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
+
     let fifth = &model.seconds[&Stream::Write][5];
     assert_eq!((fifth.succeeded, fifth.excused, fifth.failed), (2, 1, 0));
     assert_eq!(model.seconds[&Stream::Write][20].failed, 1);
     assert_eq!(fifth.percentile(99), Some(s(0.4)));
+
     // A late report from an old leader is ignored.
     let terms: Vec<_> = model.leader_terms.iter().map(|term| (term.leader.as_str(), term.from)).collect();
     assert_eq!(terms, [("m1", s(0.0)), ("m2", s(5.3))]);
+
     let recovery = model.recoveries.iter().find(|recovery| recovery.name.contains("write")).unwrap();
     assert_eq!(
         (recovery.name.as_str(), recovery.times.len()),
@@ -91,12 +95,14 @@ fn html_report_is_self_contained_and_complete() {
     let results = check_all(&record);
     let model = ReportModel::new(&record, &schedule, &results, "scripts/chaos.sh --seed 3".to_owned());
     let page = page(&model);
+
     for text in
         ["SIGKILL to the master on m1 &lt;&amp;&gt;", "scripts/chaos.sh --seed 3", "BROKEN", "<svg", "atMs: 5000"]
     {
         assert!(page.contains(text), "{text}");
     }
     assert!(!page.contains("<script") && !page.contains("href=") && !page.contains("src="));
+
     let summary = summary(&model);
     assert!(summary.contains("rerun:  scripts/chaos.sh --seed 3") && summary.contains("BROKEN  every workload worked"));
 }
@@ -119,13 +125,16 @@ fn summary_table_aggregates_runs() {
     let schedule = schedule();
     let results = check_all(&record);
     let run = SavedRun::from_model(&ReportModel::new(&record, &schedule, &results, "again".to_owned()));
+
     let text = serde_json::to_string(&run).unwrap();
     assert_eq!(serde_json::from_str::<SavedRun>(&text).unwrap(), run);
     assert_eq!((run.leader_kills, run.leader_hits, run.node_losses, run.faults), (1, 1, 0, 1));
+
     let mut good = SavedRun { scenario: "power".to_owned(), ..run.clone() };
     good.verdicts.iter_mut().for_each(|verdict| verdict.holds = true);
     let table = overall(&[run.clone(), run, good]);
     let line = |prefix: &str| table.lines().find(|line| line.starts_with(prefix)).unwrap_or_default().to_owned();
+
     assert!(line("leader-kills").split_whitespace().take(4).eq(["leader-kills", "2", "0.7", "2"]), "{table}");
     assert!(line("leader-kills").contains("BROKEN (seed 3)") && line("power").contains("hold"), "{table}");
     assert_eq!(line("1 of 3 runs passed"), "1 of 3 runs passed, 1.0 minutes, 3 faults");

@@ -46,16 +46,19 @@ impl Writer {
     pub fn start(cluster: &Cluster, namespace: &str, prefix: &str, masters: &[&str]) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let completed = Arc::new(Mutex::new(Vec::new()));
+
         let stopping = stop.clone();
         let log = completed.clone();
         let cluster = cluster.clone();
         let path = format!("/api/v1/namespaces/{namespace}/configmaps");
         let prefix = prefix.to_owned();
         let masters: Vec<String> = masters.iter().map(|master| (*master).to_owned()).collect();
+
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(send_requests(&cluster, &path, &prefix, &masters, &stopping, &log))
         });
+
         Self { stop, completed, thread: Some(thread) }
     }
 
@@ -107,6 +110,7 @@ async fn send_requests(
     let mut ticker = tokio::time::interval(REQUEST_INTERVAL);
     let mut in_flight = tokio::task::JoinSet::new();
     let mut number = 0u64;
+
     while !stopping.load(Ordering::Relaxed) {
         ticker.tick().await;
         for (at, master) in api.names().iter().enumerate().filter(|(_, name)| masters.contains(name)) {
@@ -117,6 +121,7 @@ async fn send_requests(
                 let path = path.to_owned();
                 let master = master.clone();
                 let name = format!("{prefix}-{number}");
+
                 in_flight.spawn(async move {
                     let started_at = Instant::now();
                     let response = match verb {
@@ -129,14 +134,17 @@ async fn send_requests(
                                 .await
                         }
                     };
+
                     if matches!(response, ApiResult::Response(200..=299, _)) {
                         log.lock().push(CompletedRequest { master, verb, name, started_at, ended: Instant::now() });
                     }
                 });
             }
         }
+
         while in_flight.try_join_next().is_some() {}
     }
+
     // Writes that are acknowledged while stopping count too.
     while in_flight.join_next().await.is_some() {}
     Ok(())

@@ -168,9 +168,11 @@ mod tests {
             problem: Some("this kernel has no WireGuard: use tunnel".to_owned()),
         };
         assert_eq!(Reachability::from(reachability.to_string().as_str()), reachability);
+
         for reachability in [Reachability::default(), Reachability::host_gw_only()] {
             assert_eq!(Reachability::from(reachability.to_string().as_str()), reachability);
         }
+
         let newer = Reachability::from("accepts=vxlan,carrier-pigeon more=x sends= key=short");
         assert_eq!(newer, Reachability { accepts: [BackendName::Vxlan].into(), ..Reachability::default() });
     }

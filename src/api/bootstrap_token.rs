@@ -62,6 +62,7 @@ impl BootstrapToken {
         if secret.text("type") != SECRET_TYPE || !name_matches || !is_token_part(&id, 6) || key.is_empty() {
             return None;
         }
+
         let expiration = entry(secret, "expiration");
         Some(Self {
             id,
@@ -93,6 +94,7 @@ impl BootstrapToken {
             }
             all.push(group.to_owned());
         }
+
         all.sort();
         all.dedup();
         Ok(all)
@@ -117,9 +119,11 @@ mod tests {
     fn parses_usages_groups_and_expiration() {
         let name = secret_name("abcdef");
         let token_with = |entries: &[(&str, &str)]| BootstrapToken::from_secret(&secret(&name, entries));
+
         let plain = token_with(&[]).unwrap();
         assert!(!plain.allows_authentication && !plain.allows_signing && !plain.is_expired(Timestamp::MAX));
         assert_eq!(plain.groups().unwrap(), [GROUP]);
+
         let full = token_with(&[
             ("expiration", "2026-01-02T03:04:05Z"),
             ("usage-bootstrap-authentication", "true"),
@@ -135,11 +139,13 @@ mod tests {
                 && !full.is_expired(Timestamp::MIN)
         );
         assert_eq!(full.groups().unwrap(), [GROUP, "system:bootstrappers:a", "system:bootstrappers:x:y-1"]);
+
         for wrong in
             ["system:masters", "system:bootstrappers:", "system:bootstrappers:a-", "system:bootstrappers:A", "a,"]
         {
             assert!(token_with(&[("auth-extra-groups", wrong)]).unwrap().groups().is_err(), "{wrong}");
         }
+
         assert!(token_with(&[("expiration", "soon")]).unwrap().is_expired(Timestamp::UNIX_EPOCH));
         assert_eq!(BootstrapToken::from_secret(&secret("bootstrap-token-other1", &[])), None);
         assert_eq!(token_with(&[("token-secret", "")]), None);

@@ -95,8 +95,10 @@ pub fn bootstrap_objects() -> Vec<BootstrapObject> {
         });
         (*name, false, json!({ "type": "Limited", "limited": limited }))
     });
+
     let mandatory_schema_entry = |name| (name, true, mandatory_schema(name).unwrap_or_default());
     let schemas = SUGGESTED_SCHEMAS.iter().map(|schema| (schema.0, false, suggested_schema(*schema)));
+
     let levels = [mandatory_level_entry(EXEMPT), mandatory_level_entry(CATCH_ALL)].into_iter().chain(levels);
     let schemas = [mandatory_schema_entry(EXEMPT), mandatory_schema_entry(CATCH_ALL)].into_iter().chain(schemas);
     let levels = levels.map(|entry| bootstrap_object(PRIORITY_LEVELS, "PriorityLevelConfiguration", entry));
@@ -112,11 +114,13 @@ fn bootstrap_object(
         // Initial values of the fields that an administrator may change.
         spec["exempt"] = json!({ "nominalConcurrencyShares": 0, "lendablePercent": 0 });
     }
+
     let object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind,
         "metadata": { "name": name, "annotations": { AUTO_UPDATE_ANNOTATION: "true" } },
         "spec": spec,
     });
+
     BootstrapObject { resource, name, mandatory, object }
 }
 
@@ -151,6 +155,7 @@ fn rule(subjects: &[Value], scope: RuleScope) -> Value {
         rule["clusterScope"] = true.into();
         rule
     };
+
     match scope {
         RuleScope::Everything => json!({
             "subjects": subjects,
@@ -181,6 +186,7 @@ pub fn mandatory_schema(name: &str) -> Option<Value> {
         let subjects: Vec<Value> = groups.iter().filter_map(|group| subject(group)).collect();
         rule(&subjects, RuleScope::Everything)
     };
+
     match name {
         EXEMPT => Some(json!({
             "priorityLevelConfiguration": { "name": EXEMPT }, "matchingPrecedence": 1,

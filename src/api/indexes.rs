@@ -15,10 +15,12 @@ impl IndexSet {
         if text.is_empty() {
             return Ok(set);
         }
+
         let number = |text: &str| {
             let number = text.parse::<u32>().map_err(|_| format!("cannot convert {text:?} to an index"))?;
             if number < count { Ok(number) } else { Err(format!("index {number} is not below {count}")) }
         };
+
         for part in text.split(',') {
             let (first, last) = match part.split_once('-') {
                 Some((first, last)) => (number(first)?, number(last)?),
@@ -30,8 +32,10 @@ impl IndexSet {
             if set.intervals.last().is_some_and(|(_, end)| first <= *end) {
                 return Err(format!("{part:?} is not in increasing order"));
             }
+
             set.push(first, last);
         }
+
         Ok(set)
     }
 
@@ -49,6 +53,7 @@ impl IndexSet {
             }
         }
         all.sort_unstable();
+
         let mut set = Self::default();
         all.into_iter().for_each(|(first, last)| set.push(first, last));
         set
@@ -104,6 +109,7 @@ impl IndexSet {
         let mut a = 0;
         let mut b = 0;
         let mut count = 0;
+
         while let (Some(left), Some(right)) = (self.intervals.get(a), other.intervals.get(b)) {
             let first = left.0.max(right.0);
             let last = left.1.min(right.1);
@@ -112,6 +118,7 @@ impl IndexSet {
             }
             if left.1 < right.1 { a += 1 } else { b += 1 }
         }
+
         count
     }
 }

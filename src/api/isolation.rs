@@ -168,6 +168,7 @@ impl Isolation {
                 }
             }
         }
+
         isolation
     }
 }
@@ -176,6 +177,7 @@ impl AllowRule {
     /// Replaces port names with the pod's port numbers. `None` if no port remains.
     fn resolve_named_ports(&self, pod_ports: &[(String, Protocol, u16)]) -> Option<Self> {
         let Ports::Any(ports) = &self.ports else { return Some(self.clone()) };
+
         let mut numbers = Vec::new();
         for port in ports {
             match port {
@@ -183,11 +185,12 @@ impl AllowRule {
                 Port::Named(protocol, name) => {
                     let matching = pod_ports
                         .iter()
-                        .filter(|(pod_ports, port_protocol, _)| pod_ports == name && port_protocol == protocol);
+                        .filter(|(port_name, port_protocol, _)| port_name == name && port_protocol == protocol);
                     numbers.extend(matching.map(|(_, _, number)| Port::Range(*protocol, *number, *number)));
                 }
             }
         }
+
         (!numbers.is_empty()).then(|| Self { peers: self.peers.clone(), ports: Ports::Any(numbers) })
     }
 }
@@ -214,7 +217,9 @@ mod tests {
         let isolation = |app: &'static str, policies: &[&CompiledPolicy]| {
             Isolation::from_policies(|key| (key == "app").then_some(app), &ports, policies.iter().copied())
         };
+
         assert_eq!(isolation("db", &[&web]), Isolation::default());
+
         let both = isolation("web", &[&web, &all]);
         let numbers = Ports::Any(vec![Port::Range(Protocol::Tcp, 8080, 8080), Port::Range(Protocol::Udp, 1, 9)]);
         let block = Peer::Block { cidr: "10.0.0.0/8".parse().unwrap(), except: Vec::new() };

@@ -29,17 +29,18 @@ pub fn term_matches(term: &NodeSelectorTerm, name: &str, labels: &Labels) -> boo
     !(expressions.is_empty() && fields.is_empty()) && expressions.iter().all(label) && fields.iter().all(field)
 }
 
-fn requirement_matches(requirement: &NodeSelectorRequirement, found: Option<&str>) -> bool {
+fn requirement_matches(requirement: &NodeSelectorRequirement, actual: Option<&str>) -> bool {
     let values = requirement.values.as_deref().unwrap_or_default();
-    let listed = found.is_some_and(|found| values.iter().any(|value| value == found));
-    let numbers = || Some((found?.parse::<i64>().ok()?, values.first()?.parse::<i64>().ok()?));
+    let listed = actual.is_some_and(|actual| values.iter().any(|value| value == actual));
+    let numbers = || Some((actual?.parse::<i64>().ok()?, values.first()?.parse::<i64>().ok()?));
+
     match requirement.operator.as_str() {
         "In" => listed,
         "NotIn" => !listed,
-        "Exists" => found.is_some(),
-        "DoesNotExist" => found.is_none(),
-        "Gt" => numbers().is_some_and(|(found, bound)| found > bound),
-        "Lt" => numbers().is_some_and(|(found, bound)| found < bound),
+        "Exists" => actual.is_some(),
+        "DoesNotExist" => actual.is_none(),
+        "Gt" => numbers().is_some_and(|(number, bound)| number > bound),
+        "Lt" => numbers().is_some_and(|(number, bound)| number < bound),
         _ => false,
     }
 }

@@ -48,6 +48,7 @@ pub fn container_totals(spec: &Value, field: &str) -> Resources {
     for container in spec.list("containers") {
         add(&mut running, &resource_list(container, field));
     }
+
     // Init containers run sequentially, alongside the sidecars that started before them.
     let mut sidecars = Resources::new();
     let mut init_peak = Resources::new();
@@ -63,6 +64,7 @@ pub fn container_totals(spec: &Value, field: &str) -> Resources {
             max_into(&mut init_peak, &in_use);
         }
     }
+
     max_into(&mut running, &init_peak);
     running
 }
@@ -109,15 +111,18 @@ pub fn qos_class(spec: &Value) -> &'static str {
     let requests_and_limits = |owner: &Value| {
         (cpu_and_memory(resource_list(owner, "requests")), cpu_and_memory(resource_list(owner, "limits")))
     };
+
     let pod_level = requests_and_limits(spec);
     let all: Vec<(Resources, Resources)> = if pod_level.0.is_empty() && pod_level.1.is_empty() {
         spec.list("containers").iter().chain(spec.list("initContainers")).map(requests_and_limits).collect()
     } else {
         vec![pod_level]
     };
+
     if all.iter().all(|(requests, limits)| requests.is_empty() && limits.is_empty()) {
         return "BestEffort";
     }
+
     let guaranteed = all.iter().all(|(requests, limits)| {
         ["cpu", "memory"].iter().all(|name| limits.contains_key(*name) && requests.get(*name) == limits.get(*name))
     });
@@ -131,6 +136,7 @@ pub fn host_ports(spec: &Value) -> Vec<(String, String, i64)> {
         .iter()
         .chain(spec.list("initContainers").iter().filter(|container| is_sidecar(container)))
         .flat_map(|container| container.list("ports"));
+
     ports
         .filter_map(|port| {
             let number = port.int("hostPort").filter(|number| *number > 0)?;
@@ -158,10 +164,12 @@ mod tests {
             "initContainers": [container("1", "10Mi"), sidecar, container("900m", "10Mi")],
             "overhead": { "cpu": "10m" },
         });
+
         let requests = requests(&spec);
         // Running: 300m and the sidecar; starting: 1, then 950m.
         assert_eq!(requests["cpu"].milli_value(), 1010);
         assert_eq!(requests["memory"].to_string(), "138Mi");
+
         let mut pod_level = spec;
         pod_level["resources"] = json!({ "requests": { "cpu": "2" } });
         let requests = super::requests(&pod_level);
@@ -171,11 +179,13 @@ mod tests {
     #[test]
     fn qos_classes() {
         let both = |requests: Value, limits: Value| json!({ "containers": [{ "resources": { "requests": requests, "limits": limits } }] });
+
         assert_eq!(qos_class(&json!({ "containers": [{}] })), "BestEffort");
         assert_eq!(qos_class(&both(json!({ "cpu": "1" }), json!({}))), "Burstable");
         let full = json!({ "cpu": "1", "memory": "1Gi" });
         assert_eq!(qos_class(&both(full.clone(), full.clone())), "Guaranteed");
         assert_eq!(qos_class(&both(json!({ "cpu": "500m", "memory": "1Gi" }), full.clone())), "Burstable");
+
         // Pod-level resources take precedence.
         let mut pod_level = both(json!({ "cpu": "500m" }), json!({}));
         pod_level["resources"] = json!({ "requests": full, "limits": full });

@@ -84,6 +84,7 @@ mod tests {
             let conditions = json!([{ "type": "Initialized", "status": "True" }, { "type": "Ready", "status": ready }]);
             let json = json!({ "metadata": {}, "status": { "phase": phase, "conditions": conditions } });
             let typed: Pod = serde_json::from_value(json.clone()).unwrap();
+
             assert_eq!((is_ready(&json), is_terminal(&json)), expected, "{phase}");
             assert_eq!((is_ready(&typed), is_terminal(&typed)), expected, "{phase}");
         }

@@ -41,16 +41,19 @@ impl References {
         for volume in spec.volumes.iter().flatten() {
             self.add_config_map(volume.config_map.as_ref().map(|v| v.name.as_str()));
             self.add_secret(volume.secret.as_ref().and_then(|v| v.secret_name.as_deref()));
+
             let csi = volume.csi.as_ref().and_then(|csi| csi.node_publish_secret_ref.as_ref());
             self.add_secret(csi.map(|secret| secret.name.as_str()));
             let claim = volume.persistent_volume_claim.as_ref().map(|claim| claim.claim_name.clone());
             self.0.extend(claim.map(|name| ("persistentvolumeclaims", name)));
+
             let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
             for source in sources {
                 self.add_config_map(source.config_map.as_ref().map(|v| v.name.as_str()));
                 self.add_secret(source.secret.as_ref().map(|v| v.name.as_str()));
             }
         }
+
         for secret in spec.image_pull_secrets.iter().flatten() {
             self.add_secret(Some(&secret.name));
         }

@@ -32,8 +32,10 @@ pub fn node(name: &str, number: u32, value: &str, tainted: bool) -> Value {
             "conditions": [{ "type": "Ready", "status": "True", "reason": "Simulated" }],
         },
     });
+
     if tainted {
         set(&mut node, "spec.taints", json!([{ "key": LABEL, "effect": "NoSchedule" }]));
     }
+
     node
 }

@@ -17,6 +17,7 @@ impl Priority {
     pub fn from_version(version: &str) -> Self {
         let other = Self(3, Reverse(0), Reverse(0));
         let Some(rest) = version.strip_prefix('v') else { return other };
+
         let digits = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
         let (major, stage) = rest.split_at(digits);
         let (Ok(major), class) =
@@ -24,6 +25,7 @@ impl Priority {
         else {
             return other;
         };
+
         match (class, stage.trim_start_matches(|c: char| c.is_ascii_lowercase()).parse()) {
             (Some(0), _) if stage.is_empty() => Self(0, Reverse(major), Reverse(0)),
             (Some(class @ 1..), Ok(minor)) => Self(class as u8, Reverse(major), Reverse(minor)),

@@ -26,7 +26,8 @@ impl Cause {
         if rendered.chars().count() > 120 {
             rendered = rendered.chars().take(117).chain("...".chars()).collect();
         }
-        let found = match value {
+
+        let actual = match value {
             Value::Null => "null",
             Value::Bool(_) => "a boolean",
             Value::Number(_) => "a number",
@@ -34,7 +35,8 @@ impl Cause {
             Value::Array(_) => "a list",
             Value::Object(_) => "an object",
         };
-        cause("FieldValueTypeInvalid", field, format!("Invalid value: {rendered}: must be {expected}, not {found}"))
+
+        cause("FieldValueTypeInvalid", field, format!("Invalid value: {rendered}: must be {expected}, not {actual}"))
     }
 
     /// `Unsupported value: "x": supported values: "a", "b"`.

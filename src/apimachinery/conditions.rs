@@ -112,14 +112,17 @@ mod tests {
             let since = format!("{year}-01-01T00:00:00Z");
             json!({ "type": kind, "status": value, "reason": reason, "message": "", LAST_TRANSITION_TIME: since })
         };
+
         let existing = json!([condition("A", "True", "Old", 2020), condition("B", "True", "Old", 2020)]);
         let new = [
             condition("C", "True", "New", 2026),
             condition("B", "False", "New", 2026),
             condition("A", "True", "New", 2026),
         ];
+
         let expected = json!([condition("A", "True", "New", 2020), new[1], new[0]]);
         assert_eq!(with(&json!({ "status": { "conditions": existing } }), new.clone()), expected);
+
         let mut typed: Option<Vec<meta::Condition>> = serde_json::from_value(existing).unwrap();
         new.into_iter().for_each(|new| set(&mut typed, serde_json::from_value(new).unwrap()));
         assert_eq!(json!(typed), expected);

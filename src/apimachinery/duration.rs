@@ -107,6 +107,7 @@ pub fn parse_schema_nanos(text: &str) -> Option<i64> {
     if let Some(nanos) = parse_nanos(text) {
         return Some(nanos);
     }
+
     let lookup = |unit: &str| unit_nanos(GO_UNITS, unit).or_else(|| unit_nanos(SCHEMA_UNITS, unit));
     let mut total = 0_i128;
     for (number, unit) in terms(text.trim()) {
@@ -117,6 +118,7 @@ pub fn parse_schema_nanos(text: &str) -> Option<i64> {
         let unit = lookup(unit).or_else(|| lookup(unit.strip_suffix('s')?))?;
         total = total.checked_add(to_nanos(number, unit)?)?;
     }
+
     i64::try_from(total).ok()
 }
 
@@ -148,6 +150,7 @@ pub fn human(seconds: i64) -> String {
     if seconds < -1 {
         return "<invalid>".to_owned();
     }
+
     let seconds = seconds.max(0);
     let minutes = seconds / 60;
     let hours = seconds / 3600;
@@ -155,6 +158,7 @@ pub fn human(seconds: i64) -> String {
     let pair = |big: i64, unit: &str, small: i64, sub: &str| {
         if small == 0 { format!("{big}{unit}") } else { format!("{big}{unit}{small}{sub}") }
     };
+
     if seconds < 120 {
         format!("{seconds}s")
     } else if minutes < 10 {

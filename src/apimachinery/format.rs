@@ -40,6 +40,7 @@ pub fn dns_label(text: &str) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     errors
 }
 
@@ -124,6 +125,7 @@ pub fn qualified_name(text: &str) -> Vec<String> {
             name
         }
     };
+
     if name.is_empty() {
         errors.push("name part must be non-empty".to_owned());
     } else if name.len() > MAX_LABEL_LENGTH {
@@ -135,6 +137,7 @@ pub fn qualified_name(text: &str) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     errors
 }
 
@@ -150,12 +153,14 @@ pub fn config_key(text: &str) -> Vec<String> {
                 .to_owned(),
         );
     }
+
     match text {
         "." => errors.push("must not be '.'".to_owned()),
         ".." => errors.push("must not be '..'".to_owned()),
         _ if text.starts_with("..") => errors.push("must not start with '..'".to_owned()),
         _ => {}
     }
+
     errors
 }
 
@@ -195,6 +200,7 @@ pub fn port_name(text: &str) -> Vec<String> {
     if text.starts_with('-') || text.ends_with('-') {
         errors.push("must not begin or end with a hyphen".to_owned());
     }
+
     errors
 }
 
@@ -215,10 +221,12 @@ pub fn non_special_ip(text: &str) -> Vec<String> {
     let Ok(ip) = text.parse::<IpAddr>() else {
         return ip(text);
     };
+
     let (link_local, link_local_multicast) = match ip {
         IpAddr::V4(ip) => (ip.is_link_local(), ip.octets().starts_with(&[224, 0, 0])),
         IpAddr::V6(ip) => (ip.is_unicast_link_local(), ip.segments()[0] & 0xff0f == 0xff02),
     };
+
     [
         (ip.is_unspecified(), "may not be unspecified (0.0.0.0 or ::)"),
         (ip.is_loopback(), "may not be in the loopback range (127.0.0.0/8, ::1/128)"),

@@ -39,10 +39,12 @@ pub fn template_hash(template: &serde_json::Value, collisions: Option<i64>) -> S
             hash = hash.wrapping_mul(0x0100_0193);
         }
     };
+
     mix(template.to_string().as_bytes());
     if let Some(count) = collisions {
         mix(&count.to_le_bytes());
     }
+
     safe_encode(&hash.to_string())
 }
 

@@ -6,6 +6,7 @@ use std::fmt::Write;
 pub fn quote(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
+
     for ch in text.chars() {
         let code = u32::from(ch);
         let _ = match ch {
@@ -23,6 +24,7 @@ pub fn quote(text: &str) -> String {
             _ => write!(out, "\\U{code:08x}"),
         };
     }
+
     out.push('"');
     out
 }

@@ -47,8 +47,8 @@ impl At for Value {
         // Paths are short, so a plain byte loop is faster than `find`, which has alignment overhead.
         let dot = path.bytes().position(|byte| byte == b'.');
         let (segment, rest) = dot.and_then(|dot| path.split_at_checked(dot)).unwrap_or((path, ""));
-        let found = self.as_object().and_then(|map| map.get(segment)).unwrap_or(&NULL);
-        if rest.is_empty() { found } else { found.at(rest.get(1..).unwrap_or("")) }
+        let child = self.as_object().and_then(|map| map.get(segment)).unwrap_or(&NULL);
+        if rest.is_empty() { child } else { child.at(rest.get(1..).unwrap_or("")) }
     }
 }
 
@@ -61,12 +61,14 @@ pub fn ensure<'a>(value: &'a mut Value, path: &str) -> Option<&'a mut Map<String
         if !map.contains_key(segment) {
             map.insert(segment.to_owned(), Value::Null);
         }
+
         let next = map.get_mut(segment)?;
         if next.is_null() {
             *next = Value::Object(Map::new());
         }
         current = next;
     }
+
     current.as_object_mut()
 }
 
@@ -111,8 +113,8 @@ pub fn copy(value: &mut Value, from: &Value, path: &str) {
             remove(value, path);
         }
         // Comparing is much cheaper than cloning.
-        found if found == value.at(path) => {}
-        found => set(value, path, found.clone()),
+        source if source == value.at(path) => {}
+        source => set(value, path, source.clone()),
     }
 }
 

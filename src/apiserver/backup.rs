@@ -74,6 +74,7 @@ pub(crate) fn stream(manifest: Manifest, view: View, keys: Vec<KeyFile>) -> mpsc
     let (chunks, queue) = mpsc::channel(MAX_QUEUED_CHUNKS);
     let runtime = tokio::runtime::Handle::current();
     let span = tracing::Span::current();
+
     tokio::task::spawn_blocking(move || {
         let _entered = span.enter();
         let out = ChannelWriter { chunks, runtime, pending: Vec::with_capacity(CHUNK_BYTES) };
@@ -83,6 +84,7 @@ pub(crate) fn stream(manifest: Manifest, view: View, keys: Vec<KeyFile>) -> mpsc
             Err(error) => tracing::error!(%error, "backup failed"),
         }
     });
+
     queue
 }
 

@@ -40,6 +40,7 @@ pub(crate) fn check_system_namespaces(view: &View) -> Result<(), String> {
 pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status> {
     let key = |resource: &str, namespace: &str, name: &str| Key::new(&Resource::from(resource), namespace, name);
     let mut objects = Vec::new();
+
     for name in NAMESPACES {
         let mut namespace = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
         if *name == "kube-system" {
@@ -48,6 +49,7 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
         }
         objects.push((key("namespaces", "", name), namespace));
     }
+
     for (name, value, description) in PRIORITY_CLASSES {
         let class = json!({
             "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
@@ -55,12 +57,14 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
         });
         objects.push((key("scheduling.k8s.io/priorityclasses", "", name), class));
     }
+
     let cidrs: Vec<String> = config.service_cidr.iter().map(ToString::to_string).collect();
     let range = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR",
         "metadata": { "name": "kubernetes" }, "spec": { "cidrs": cidrs },
     });
     objects.push((key("networking.k8s.io/servicecidrs", "", "kubernetes"), range));
+
     let ip = config
         .kubernetes_ip()
         .ok_or_else(|| Status::internal(format!("serviceCidr {} holds no address", config.service_cidr)))?;
@@ -76,6 +80,7 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
         },
     });
     objects.push((key("services", "default", "kubernetes"), service));
+
     let class = json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
         "metadata": { "name": LOCAL_PATH_CLASS, "annotations": { DEFAULT_CLASS_ANNOTATION: "true" } },
@@ -85,6 +90,7 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
     if config.has_local_path_class {
         objects.push((key("storage.k8s.io/storageclasses", "", LOCAL_PATH_CLASS), class));
     }
+
     if !config.dns.is_empty() {
         let text = serde_yaml::to_string(&config.dns).map_err(|error| Status::internal(error.to_string()))?;
         let (namespace, name) = DNS_CONFIG_MAP;
@@ -94,6 +100,7 @@ pub fn bootstrap_objects(config: &ApiConfig) -> Result<Vec<(Key, Value)>, Status
         });
         objects.push((key("configmaps", namespace, name), map));
     }
+
     Ok(objects)
 }
 
@@ -105,6 +112,7 @@ fn dns_service(config: &ApiConfig, view: &View) -> Option<(Key, Value)> {
     if view.get(&Key::new(&Resource::from("networking.k8s.io/ipaddresses"), "", &ip)).is_some() {
         return None;
     }
+
     // With `service-proxy-name`, nodes of every release leave the address to their resolver.
     let labels = json!({ "k8s-app": "kube-dns", "service.kubernetes.io/service-proxy-name": "raftsman-dns" });
     let ports =
@@ -114,6 +122,7 @@ fn dns_service(config: &ApiConfig, view: &View) -> Option<(Key, Value)> {
         "metadata": { "name": "kube-dns", "namespace": "kube-system", "labels": labels },
         "spec": { "clusterIP": ip, "ports": ports },
     });
+
     Some((Key::new(&Resource::from("services"), "kube-system", "kube-dns"), service))
 }
 
@@ -130,6 +139,7 @@ pub async fn bootstrap(api: &Api, caller: &Caller) -> Result<(), Status> {
         if api.store().view().get(&key).is_some() {
             continue;
         }
+
         let group = key.resource.group();
         let plural = key.resource.plural();
         let target = Target::named(group, "v1", plural, key.namespace(), "")
@@ -139,5 +149,6 @@ pub async fn bootstrap(api: &Api, caller: &Caller) -> Result<(), Status> {
             _ => {}
         }
     }
+
     Ok(())
 }

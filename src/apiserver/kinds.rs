@@ -25,10 +25,12 @@ impl ServedKinds {
     pub(crate) fn at(&self, view: &View) -> Arc<Kinds> {
         let crds = view.table(&Resource::from(CRDS));
         let newest = crds.map_or(0, Table::newest_revision);
+
         let mut cached = self.0.lock();
         if let Some(cached) = cached.as_ref().filter(|cached| cached.newest == newest) {
             return cached.kinds.clone();
         }
+
         let mut previous = cached.take().map(|cached| cached.by_crd).unwrap_or_default();
         let mut by_crd = HashMap::new();
         for object in crds.into_iter().flat_map(|table| table.list(None, None)) {
@@ -39,11 +41,13 @@ impl ServedKinds {
             });
             by_crd.insert(key, kinds);
         }
+
         // Sort by name, so that the order does not depend on the hash map.
         let mut names: Vec<_> = by_crd.keys().collect();
         names.sort_unstable();
         let custom: Vec<Arc<dyn Strategy>> =
             names.into_iter().flat_map(|name| by_crd.get(name)).flatten().cloned().collect();
+
         let kinds = Arc::new(Kinds::built_in().with(custom));
         *cached = Some(Cached { newest, kinds: kinds.clone(), by_crd });
         kinds

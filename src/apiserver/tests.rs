@@ -30,6 +30,7 @@ fn random_op(rng: &mut StdRng) -> Op {
         }),
     };
     object["metadata"] = json!({ "name": name });
+
     let key = Key::new(&Resource::from(resource), "", name);
     match rng.random_range(0..5) {
         0 => Op::Delete { key },
@@ -45,6 +46,7 @@ fn caches_agree_with_a_fresh_computation() {
         served.at(view).all().iter().map(|kind| (kind.info().plural, kind.info().version)).collect()
     };
     let jane = UserInfo::named("jane");
+
     for seed in 0..10 {
         let mut rng = StdRng::seed_from_u64(seed);
         let cache = RevisionCache::new(ROLES);
@@ -52,6 +54,7 @@ fn caches_agree_with_a_fresh_computation() {
         let rbac = Rbac::default();
         let mut state = State::default();
         let mut views = Vec::new();
+
         for _ in 0..60 {
             state.apply(1, &Txn { ops: vec![random_op(&mut rng)], ..Txn::default() });
             views.push(state.view());

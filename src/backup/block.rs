@@ -41,18 +41,22 @@ pub(crate) fn write(
     if content.len() > MAX_BLOCK_BYTES / 2 {
         return Err(BackupError::Unwritable(format!("a block of {} bytes", content.len())));
     }
+
     let mut compressed = lz4_flex::compress_prepend_size(content);
     if let Some(cipher) = cipher {
         cipher.encrypt(number, kind as u8, &mut compressed)?;
     }
+
     let mut head = [kind as u8, 0, 0, 0, 0];
     head[1..].copy_from_slice(&(compressed.len() as u32).to_le_bytes());
     let mut crc = crc32fast::Hasher::new();
     crc.update(&head);
     crc.update(&compressed);
+
     for part in [&head[..], &compressed, &crc.finalize().to_le_bytes()] {
         out.write_all(part).map_err(BackupError::io("write the backup"))?;
     }
+
     Ok(())
 }
 
@@ -61,6 +65,7 @@ impl RawBlock {
     pub(crate) fn read(input: &mut impl Read, number: u64) -> Result<Self, BackupError> {
         let truncated = || BackupError::Truncated { block: number };
         let corrupt = |reason: &str| BackupError::Corrupt { block: number, what: reason.into() };
+
         let mut head = [0; 5];
         read_exact_or(input, &mut head, truncated())?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
@@ -68,12 +73,14 @@ impl RawBlock {
         if length > MAX_BLOCK_BYTES {
             return Err(corrupt("block is too large"));
         }
+
         // Grow as data arrives, so that a corrupt length allocates nothing.
         let mut content = Vec::new();
         input.take(length as u64).read_to_end(&mut content).map_err(BackupError::io("read the backup"))?;
         if content.len() < length {
             return Err(truncated());
         }
+
         let mut stored = [0; 4];
         read_exact_or(input, &mut stored, truncated())?;
         let mut crc = crc32fast::Hasher::new();
@@ -82,6 +89,7 @@ impl RawBlock {
         if crc.finalize().to_le_bytes() != stored {
             return Err(corrupt("block checksum mismatch"));
         }
+
         Ok(Self { kind, content })
     }
 
@@ -91,17 +99,20 @@ impl RawBlock {
             Some(cipher) => cipher.decrypt(number, self.kind as u8, self.content)?,
             None => self.content,
         };
+
         let corrupt = |reason: String| BackupError::Corrupt { block: number, what: reason };
         let (size, rest) = lz4_flex::block::uncompressed_size(&compressed)
             .map_err(|error| corrupt(format!("failed to decompress: {error}")))?;
         if size > MAX_BLOCK_BYTES {
             return Err(corrupt("block is too large".into()));
         }
+
         let content =
             lz4_flex::decompress(rest, size).map_err(|error| corrupt(format!("failed to decompress: {error}")))?;
         if content.len() != size {
             return Err(corrupt("decompressed length mismatch".into()));
         }
+
         Ok((self.kind, content))
     }
 }

@@ -70,16 +70,19 @@ impl KdfParams {
         if self.memory_kib > MAX_MEMORY_KIB || self.passes > MAX_PASSES || self.lanes > MAX_LANES {
             return Err(kdf_error(&"the file's memory or time parameters exceed the limits"));
         }
+
         let params =
             Params::new(self.memory_kib, self.passes, self.lanes, Some(64)).map_err(|error| kdf_error(&error))?;
         let mut out = [0; 64];
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
             .hash_password_into(passphrase.bytes(), &self.salt, &mut out)
             .map_err(|error| kdf_error(&error))?;
+
         let (key, rest) = out.split_at(32);
         let key = UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| kdf_error(&"invalid key length"))?;
         let mut verifier = [0; 16];
         verifier.copy_from_slice(&Sha256::digest(rest)[..16]);
+
         Ok((FileKey(LessSafeKey::new(key)), verifier))
     }
 }

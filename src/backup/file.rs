@@ -31,20 +31,23 @@ pub fn write_file(
     let pending =
         AtomicFile::create_via(path, &temp_path, PRIVATE_MODE).map_err(BackupError::io("create the backup file"))?;
     let file = pending.file().try_clone().map_err(BackupError::io("create the backup file"))?;
+
     let (out, totals) = write_content(BufWriter::with_capacity(1 << 20, file))?;
     let file =
         out.into_inner().map_err(|error| BackupError::Io { what: "write the backup", source: error.into_error() })?;
     file.sync_all().map_err(BackupError::io("write the backup"))?;
     drop(file);
+
     let file = File::open(&temp_path).map_err(BackupError::io("read the backup back"))?;
     let mut reader = Reader::open(BufReader::with_capacity(1 << 20, file), passphrase)?;
-    let found = reader.drain()?;
-    if found != totals {
+    let read_back = reader.drain()?;
+    if read_back != totals {
         return Err(BackupError::Corrupt {
             block: 0,
             what: "the content read back differs from what was written".into(),
         });
     }
+
     pending.commit(Durability::Durable).map_err(BackupError::io("move the backup file into place"))?;
     Ok(WrittenBackup { manifest: reader.manifest().clone(), totals, bytes: reader.bytes() })
 }

@@ -45,16 +45,19 @@ impl Header {
         if !bytes.starts_with(MAGIC) {
             return Err(BackupError::NotABackup);
         }
+
         let number = |at: usize| u16::from_le_bytes([bytes[at], bytes[at + 1]]);
         let version = number(MAGIC.len());
         let length = usize::from(number(MAGIC.len() + 2));
         if version > VERSION {
             return Err(BackupError::Version { found: version, supported: VERSION });
         }
+
         let corrupt = |what: &str| BackupError::Corrupt { block: 0, what: format!("the header {what}") };
         if length > MAX_HEADER_BYTES {
             return Err(corrupt("is too long"));
         }
+
         let start = bytes.len();
         bytes.resize(start + length + 4, 0);
         read_exact_or(input, &mut bytes[start..], BackupError::Truncated { block: 0 })?;
@@ -62,6 +65,7 @@ impl Header {
         if crc32fast::hash(head).to_le_bytes() != *sum {
             return Err(corrupt("has a wrong checksum"));
         }
+
         let header = postcard::from_bytes(&head[start..]).map_err(|_| corrupt("cannot be decoded"))?;
         Ok((header, Sha256::digest(&bytes).into()))
     }

@@ -44,6 +44,7 @@ impl BackupNames {
         if self.at(time) != name[..name.len() - rest.len()] {
             return None;
         }
+
         // The backup writer names unfinished files `NAME.PID.part`.
         let pid = rest.strip_prefix('.').and_then(|rest| rest.strip_suffix(".part"));
         let is_partial = pid.is_some_and(|id| !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_digit()));
@@ -119,10 +120,12 @@ mod tests {
         let first = BackupSeries { cluster: "prod-eu", cluster_id: "c-1", uid: "a", epoch: 0 };
         let series = [first, BackupSeries { epoch: 7, ..first }, BackupSeries { uid: "b", ..first }];
         let keys = series.map(|series| format!("x/{}{name}", series.directory()));
+
         let [original, restored, recreated] = keys.each_ref().map(|key| UploadedBackup::parse(key).unwrap());
         assert!(keys[0] != keys[1] && original == restored && original.time == time);
         assert_ne!(original.cluster_prefix, recreated.cluster_prefix);
         assert_eq!(keys[0], format!("{}epoch-0/{name}", original.cluster_prefix));
+
         assert_eq!(UploadedBackup::parse(&format!("x/{name}")).unwrap().cluster_prefix, "x/raftsman-prod-eu-");
         for other in ["", "x/", "x/all.backup", "raftsman-é-20260131T235959Z.backup", &format!("{name}.1.part")] {
             assert_eq!(UploadedBackup::parse(other), None, "{other}");
@@ -134,10 +137,12 @@ mod tests {
         let names = BackupNames::new("prod.eu");
         let time: Timestamp = "2026-01-31T23:59:59Z".parse().unwrap();
         let name = names.at(time);
+
         assert_eq!(name, "raftsman-prod_eu-20260131T235959Z.backup");
         assert_eq!(names.parse(&name), Some(BackupFile::Complete(time)));
         assert_eq!(names.parse(&format!("{name}.4711.part")), Some(BackupFile::Partial(time)));
         assert_eq!(BackupNames::new("prod").parse(&name), None);
+
         for other in [
             "raftsman-prod_eu-.backup",
             "raftsman-prod_eu-20260131T235959Z.backup.gz",

@@ -44,10 +44,12 @@ impl<R: Read> Reader<R> {
             (Some(_), None) => return Err(BackupError::NeedsPassphrase),
             (Some(encryption), Some(passphrase)) => Some(FileKey::derive(encryption, passphrase)?.bind(digest)),
         };
+
         let (kind, content) = RawBlock::read(&mut input, 0)?.decode(cipher.as_ref(), 0)?;
         if kind != BlockKind::Manifest {
             return Err(BackupError::Corrupt { block: 0, what: "the first block is not the manifest".into() });
         }
+
         Ok(Self {
             input,
             seal: cipher,
@@ -92,10 +94,12 @@ impl<R: Read> Reader<R> {
             if self.ended {
                 return Ok(None);
             }
+
             let block_number = self.block_number;
             let (kind, content) =
                 RawBlock::read(&mut self.input, block_number)?.decode(self.seal.as_ref(), block_number)?;
             self.block_number += 1;
+
             match kind {
                 BlockKind::Manifest => return Err(corrupt(block_number, "duplicate manifest")),
                 BlockKind::KeyFile => {
@@ -132,6 +136,7 @@ impl<R: Read> Reader<R> {
                 format!("{}: resourceVersion offset is out of bounds", record.key),
             ));
         }
+
         self.offset += length;
         self.totals.objects += 1;
         self.totals.bytes += length as u64;
@@ -139,24 +144,29 @@ impl<R: Read> Reader<R> {
             Some(count) => *count += 1,
             None => drop(self.counts.insert(record.key.resource.as_str().to_owned(), 1)),
         }
+
         Ok(record)
     }
 
     fn verify_end(&mut self, block_number: u64, declared: &Totals) -> Result<(), BackupError> {
         self.ended = true;
+
         let computed = self.input.digest();
         let mut stored = [0; DIGEST_LEN];
         read_exact_or(&mut self.input, &mut stored, BackupError::Truncated { block: block_number + 1 })?;
         if computed != stored {
             return Err(corrupt(block_number, "file checksum mismatch"));
         }
+
         let mut more = [0];
         if self.input.read(&mut more).map_err(BackupError::io("read the backup"))? != 0 {
             return Err(corrupt(block_number, "trailing data after the end block"));
         }
+
         if *declared != self.totals || self.counts != self.manifest.counts {
             return Err(corrupt(block_number, "the object counts do not match the contents"));
         }
+
         Ok(())
     }
 }

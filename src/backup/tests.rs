@@ -14,6 +14,7 @@ fn state(objects: u64) -> State {
         let op = Op::Put { key: Key::new(&resource, "default", &format!("o{n}")), meta, body };
         state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
     }
+
     state.apply(
         1,
         &Txn { ops: vec![Op::Delete { key: Key::new(&Resource::from("pods"), "default", "o3") }], ..Txn::default() },
@@ -58,11 +59,13 @@ fn view_round_trips() {
     let state = state(6000);
     let view = state.view();
     let (bytes, totals) = write_view(Vec::new(), manifest(), &view, &keys(), None).unwrap();
+
     let (manifest, items) = read(&bytes, None).unwrap();
     assert_eq!((manifest.revision, manifest.object_count()), (6001, 5999));
     assert_eq!(manifest.counts["secrets"], 2000);
     assert_eq!(manifest.keys, ["ca.key"]);
     assert_eq!((totals.objects, totals.keys), (5999, 1));
+
     assert_eq!(items[0], Item::Key(keys().remove(0)));
     let expected: Vec<Item> = view
         .tables()
@@ -70,6 +73,7 @@ fn view_round_trips() {
         .map(|object| Item::Object(Record::from(&**object)))
         .collect();
     assert_eq!(items[1..], expected);
+
     let outline = verify_checksums(&bytes[..]).unwrap();
     assert_eq!((outline.encrypted, outline.bytes), (false, bytes.len() as u64));
     assert!(outline.blocks > 4, "{outline:?}");
@@ -117,6 +121,7 @@ fn detects_wrong_manifest_counts() {
     let mut manifest = manifest();
     manifest.update_from_view(&view);
     manifest.counts.insert("pods".into(), 7);
+
     let mut writer = Writer::begin(Vec::new(), &manifest, None).unwrap();
     for (_, table) in view.tables() {
         for object in table.list(None, None) {
@@ -124,6 +129,7 @@ fn detects_wrong_manifest_counts() {
         }
     }
     let (bytes, _) = writer.finish().unwrap();
+
     assert!(matches!(read(&bytes, None), Err(BackupError::Corrupt { .. })));
 }
 
@@ -132,17 +138,20 @@ fn write_file_is_atomic() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("b");
     let view = state(50).view();
+
     let good = |out| write_view(out, manifest(), &view, &[], None);
     let done = write_file(&path, None, good).unwrap();
     assert_eq!((done.totals.objects, done.manifest.revision), (49, 51));
     assert_eq!(done.bytes, std::fs::metadata(&path).unwrap().len());
     let before = std::fs::read(&path).unwrap();
+
     // An aborted write keeps the old file and leaves no temporary file.
     let failed = write_file(&path, None, |mut out| {
         std::io::Write::write_all(&mut out, b"half").unwrap();
         Err(BackupError::Unwritable("the rest".into()))
     });
     assert!(failed.is_err());
+
     // Reading back detects a corrupt write.
     let wrong = write_file(&path, None, |out| {
         let (mut out, totals) = write_view(out, manifest(), &view, &[], None)?;
@@ -150,6 +159,7 @@ fn write_file_is_atomic() {
         Ok((out, totals))
     });
     assert!(wrong.is_err());
+
     assert_eq!(std::fs::read(&path).unwrap(), before);
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
 }
@@ -197,11 +207,13 @@ fn encrypted_blocks_cannot_be_dropped_or_modified() {
     let manifest = header..header + length(&file, header);
     let key = manifest.end..manifest.end + length(&file, manifest.end);
     let objects = key.end..key.end + length(&file, key.end);
+
     // Drop the key block.
     let mut dropped = [&file[..manifest.end], &file[objects.start..file.len() - 32]].concat();
     append_digest(&mut dropped);
     assert!(verify_checksums(&dropped[..]).is_ok());
     assert!(matches!(read(&dropped, Some(&passphrase())), Err(BackupError::Corrupt { block: 1, .. })));
+
     // Change a byte of the manifest and fix its checksum.
     file[manifest.start + 8] ^= 1;
     let end = manifest.end - 4;

@@ -24,6 +24,7 @@ pub struct FileSummary {
 pub fn verify_checksums(input: impl Read) -> Result<FileSummary, BackupError> {
     let mut input = Hashing::new(input);
     let (header, _) = Header::read(&mut input)?;
+
     let mut blocks = 0;
     loop {
         let raw = RawBlock::read(&mut input, blocks)?;
@@ -32,6 +33,7 @@ pub fn verify_checksums(input: impl Read) -> Result<FileSummary, BackupError> {
             break;
         }
     }
+
     let computed = input.digest();
     let mut stored = [0; DIGEST_LEN];
     read_exact_or(&mut input, &mut stored, BackupError::Truncated { block: blocks })?;
@@ -40,5 +42,6 @@ pub fn verify_checksums(input: impl Read) -> Result<FileSummary, BackupError> {
     if computed != stored || has_trailing_data {
         return Err(BackupError::Corrupt { block: blocks - 1, what: "file checksum mismatch".into() });
     }
+
     Ok(FileSummary { encrypted: header.encryption.is_some(), blocks, bytes: input.bytes })
 }

@@ -118,6 +118,7 @@ pub fn write_view<W: Write>(
 ) -> Result<(W, Totals), BackupError> {
     manifest.update_from_view(view);
     manifest.keys = keys.iter().map(|file| file.name.clone()).collect();
+
     let mut writer = Writer::begin(out, &manifest, passphrase)?;
     for file in keys {
         writer.add_key(file)?;
@@ -127,5 +128,6 @@ pub fn write_view<W: Write>(
             writer.add_object(&Record::from(&**object))?;
         }
     }
+
     writer.finish()
 }

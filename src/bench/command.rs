@@ -68,6 +68,7 @@ pub fn run(command: Command) -> LocalBoxFuture<'static, anyhow::Result<ExitCode>
 async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
     let mut term = signal(SignalKind::terminate())?;
     let mut int = signal(SignalKind::interrupt())?;
+
     let work = async {
         match command {
             Command::Store(options) => store(&options).await,
@@ -87,6 +88,7 @@ async fn run_until_signal(command: Command) -> anyhow::Result<ExitCode> {
             Command::Member { settings } => return member::serve(&settings).await,
         }
     };
+
     // Dropping the future kills all members and removes their directories. A member handles SIGTERM itself.
     tokio::select! {
         biased;

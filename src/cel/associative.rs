@@ -25,15 +25,17 @@ pub(super) fn same_items<'a>(
     kind: ListType<'a>,
 ) -> Result<bool, EvalError> {
     let by_identity: BTreeMap<_, _> = right.iter().filter_map(|item| Some((identity(&item, kind)?, item))).collect();
+
     for item in left.iter() {
-        let found = match identity(&item, kind).and_then(|identity| by_identity.get(&identity)) {
+        let is_present = match identity(&item, kind).and_then(|identity| by_identity.get(&identity)) {
             Some(other) => values_equal(budget, &item, other)?,
             None => contains(budget, right, &item)?,
         };
-        if !found {
+        if !is_present {
             return Ok(false);
         }
     }
+
     Ok(true)
 }
 
@@ -47,13 +49,15 @@ pub(super) fn union<'a>(
     let mut items: Vec<Value<'a>> = left.iter().collect();
     let positions = items.iter().enumerate().filter_map(|(at, item)| Some((identity(item, kind)?, at)));
     let mut positions: BTreeMap<_, _> = positions.collect();
+
     for item in right.iter() {
         let identity = identity(&item, kind);
-        let found = identity.as_ref().and_then(|identity| positions.get(identity)).copied();
-        if let Some(found) = found.and_then(|at| items.get_mut(at)) {
-            *found = item;
+        let position = identity.as_ref().and_then(|identity| positions.get(identity)).copied();
+        if let Some(existing) = position.and_then(|at| items.get_mut(at)) {
+            *existing = item;
             continue;
         }
+
         match identity {
             Some(identity) => {
                 positions.insert(identity, items.len());
@@ -64,6 +68,7 @@ pub(super) fn union<'a>(
         }
         items.push(item);
     }
+
     Ok(items)
 }
 

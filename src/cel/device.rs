@@ -10,10 +10,15 @@ use std::sync::Arc;
 type Entries<'a> = BTreeMap<Key<'a>, Value<'a>>;
 
 pub(super) fn to_value<'a>(driver: &'a str, device: &'a Device) -> Value<'a> {
-    let attributes = device.attributes.iter().flatten().filter_map(|(name, found)| Some((name, attribute(found)?)));
-    let capacity = device.capacity.iter().flatten().filter_map(|(name, found)| {
-        Some((name, Value::Opaque(Opaque::Quantity(Arc::new(found.value.0.parse().ok()?)))))
+    let attributes = device
+        .attributes
+        .iter()
+        .flatten()
+        .filter_map(|(name, device_attribute)| Some((name, attribute(device_attribute)?)));
+    let capacity = device.capacity.iter().flatten().filter_map(|(name, device_capacity)| {
+        Some((name, Value::Opaque(Opaque::Quantity(Arc::new(device_capacity.value.0.parse().ok()?)))))
     });
+
     let fields = [
         ("driver", Value::Text(driver.into())),
         ("allowMultipleAllocations", Value::Bool(device.allow_multiple_allocations == Some(true))),
@@ -34,11 +39,13 @@ fn by_domain<'a>(driver: &'a str, values: impl Iterator<Item = (&'a String, Valu
     Value::Map(Map::Domains(Arc::new(domains.collect())))
 }
 
-fn attribute(found: &DeviceAttribute) -> Option<Value<'_>> {
+fn attribute(device_attribute: &DeviceAttribute) -> Option<Value<'_>> {
     fn version<'a>(text: &str) -> Option<Value<'a>> {
         Some(Value::Opaque(Opaque::Semver(Arc::new(semver::Version::parse(text).ok()?))))
     }
-    let DeviceAttribute { bool, bools, int, ints, string, strings, version: single_version, versions } = found;
+
+    let DeviceAttribute { bool, bools, int, ints, string, strings, version: single_version, versions } =
+        device_attribute;
     let single = bool.map(Value::Bool).or(int.map(Value::Int));
     let single = single.or(string.as_deref().map(|text| Value::Text(text.into())));
     single.or_else(|| version(single_version.as_deref()?)).or_else(|| {
@@ -62,11 +69,13 @@ mod tests {
             "attributes": {"model": {"string": "a"}, "pci.io/root": {"int": 3}, "firmware": {"version": "1.10.0"}},
         }))
         .unwrap();
+
         let evaluate = |text: &str| {
             let expression = Environment::for_devices().compile(text)?;
             let inputs = Inputs::new().with_device("x.io", &device);
             expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|error| error.to_string())
         };
+
         for text in [
             "device.driver == 'x.io' && !device.allowMultipleAllocations",
             "device.attributes['x.io'].model == 'a' && device.attributes['pci.io'].root == 3",
@@ -78,6 +87,7 @@ mod tests {
             assert_eq!(evaluate(text), Ok(json!(true)), "{text}");
             assert!(Environment::for_typed_devices().compile(text).is_ok(), "{text}");
         }
+
         assert!(Environment::for_typed_devices().compile("device.driver == 1").is_err());
         assert_eq!(evaluate("device.attributes['other.io'].model == 'a'"), Err("no such key: model".to_owned()));
         assert!(

@@ -40,6 +40,7 @@ impl<'s> Environment<'s> {
             .with_variable("oldObject", object)
             .with_variable("request", request_type())
             .with_variable("namespaceObject", namespace_type());
+
         if let Some(params) = params {
             environment = environment.with_variable("params", params);
         }
@@ -49,6 +50,7 @@ impl<'s> Environment<'s> {
                 .with_variable("authorizer", named("Authorizer"))
                 .with_variable("authorizer.requestResource", named("ResourceCheck"));
         }
+
         environment
     }
 
@@ -130,6 +132,7 @@ fn user_type<'s>() -> Type<'s> {
 fn request_type<'s>() -> Type<'s> {
     let kind = || string_record("kubernetes.GroupVersionKind", ["group", "version", "kind"]);
     let resource = || string_record("kubernetes.GroupVersionResource", ["group", "version", "resource"]);
+
     let fields = vec![
         ("kind", kind()),
         ("resource", resource()),
@@ -163,6 +166,7 @@ fn namespace_type<'s>() -> Type<'s> {
         ("resourceVersion", Type::Text),
         ("finalizers", Type::list(Type::Text)),
     ];
+
     let condition = vec![
         ("status", Type::Text),
         ("type", Type::Text),
@@ -172,6 +176,7 @@ fn namespace_type<'s>() -> Type<'s> {
     ];
     let conditions = Type::list(record("kubernetes.NamespaceCondition", condition));
     let status = vec![("conditions", conditions), ("phase", Type::Text)];
+
     let fields = vec![
         ("metadata", record("kubernetes.NamespaceMetadata", metadata)),
         ("spec", record("kubernetes.NamespaceSpec", vec![("finalizers", Type::list(Type::Text))])),

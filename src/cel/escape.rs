@@ -35,6 +35,7 @@ pub fn escape(name: &str) -> Option<String> {
     if RESERVED.contains(&name) {
         return Some(format!("__{name}__"));
     }
+
     let mut out = String::with_capacity(name.len());
     let mut rest = name;
     while let Some(next) = rest.chars().next() {
@@ -48,6 +49,7 @@ pub fn escape(name: &str) -> Option<String> {
             return None;
         }
     }
+
     Some(out)
 }
 
@@ -56,6 +58,7 @@ pub fn unescape(name: &str) -> Option<String> {
     let mut out = String::with_capacity(name.len());
     let mut rest = name;
     let mut changed = false;
+
     while let Some((before, after)) = rest.split_once("__") {
         let (word, remainder) = after.split_once("__")?;
         out.push_str(before);
@@ -70,9 +73,11 @@ pub fn unescape(name: &str) -> Option<String> {
             }
             None => return None,
         }
+
         rest = remainder;
         changed = true;
     }
+
     out.push_str(rest);
     changed.then_some(out)
 }
@@ -101,6 +106,7 @@ mod tests {
                 assert_eq!(unescape(escaped).as_deref(), Some(name));
             }
         }
+
         for plain in ["a", "__", "__nothing__", "a__if__", "__dot", ""] {
             assert_eq!(unescape(plain), None, "{plain}");
         }

@@ -67,16 +67,17 @@ impl Expression {
     /// Checks that the result has one of these types: `bool` for conditions, `string` for messages, `Object` and
     /// `list(JSONPatch)` for mutations. `dyn` matches none of them. The error uses upstream's wording.
     pub fn check_result_type(&self, types: &[&str]) -> Result<(), String> {
-        let found = match &self.0.result {
+        let actual = match &self.0.result {
             Type::Null => "null_type".to_owned(),
             Type::Timestamp => "google.protobuf.Timestamp".to_owned(),
             Type::Duration => "google.protobuf.Duration".to_owned(),
             other => other.to_string(),
         };
+
         match types {
-            _ if types.contains(&&*found) => Ok(()),
-            [expected] => Err(format!("must evaluate to {expected} but got {found}")),
-            _ => Err(format!("must evaluate to one of [{}] but got {found}", types.join(" "))),
+            _ if types.contains(&&*actual) => Ok(()),
+            [expected] => Err(format!("must evaluate to {expected} but got {actual}")),
+            _ => Err(format!("must evaluate to one of [{}] but got {actual}", types.join(" "))),
         }
     }
 

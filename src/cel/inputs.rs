@@ -74,11 +74,11 @@ impl<'a> Inputs<'a> {
     }
 
     pub(super) fn cached(&self, defined: &Arc<CompositeVariable>) -> Option<Result<Value<'a>, EvalError>> {
-        self.composite_cache.borrow().get(&Self::address(defined)).map(|(_, found)| found.clone())
+        self.composite_cache.borrow().get(&Self::address(defined)).map(|(_, outcome)| outcome.clone())
     }
 
-    pub(super) fn cache(&self, defined: &Arc<CompositeVariable>, found: Result<Value<'a>, EvalError>) {
-        self.composite_cache.borrow_mut().insert(Self::address(defined), (Arc::clone(defined), found));
+    pub(super) fn cache(&self, defined: &Arc<CompositeVariable>, outcome: Result<Value<'a>, EvalError>) {
+        self.composite_cache.borrow_mut().insert(Self::address(defined), (Arc::clone(defined), outcome));
     }
 
     fn address(defined: &Arc<CompositeVariable>) -> usize {

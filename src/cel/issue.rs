@@ -34,13 +34,16 @@ pub(super) fn format_issues(source: &str, mut issues: Vec<Issue>) -> String {
     issues.sort_by_key(|issue| (issue.line, issue.column));
     issues.dedup();
     let omitted = issues.len().saturating_sub(MAX_REPORTED_ISSUES);
+
     let mut out = String::new();
     for issue in issues.iter().take(MAX_REPORTED_ISSUES) {
         if !out.is_empty() {
             out.push('\n');
         }
+
         let Issue { line, column, message } = issue;
         let _ = write!(out, "ERROR: <input>:{line}:{}: {message}", column + 1);
+
         let snippet = source.split('\n').nth(line.saturating_sub(1)).unwrap_or("").trim_end_matches('\r');
         if snippet.len() <= MAX_SNIPPET_BYTES && !source.is_empty() {
             let mut chars = snippet.chars();
@@ -49,9 +52,11 @@ pub(super) fn format_issues(source: &str, mut issues: Vec<Issue>) -> String {
             let _ = write!(out, "\n | {}\n | {dots}{mark}", snippet.replace('\t', " "));
         }
     }
+
     if omitted > 0 {
         let _ = write!(out, "\n{omitted} more errors were truncated");
     }
+
     out
 }
 

@@ -24,6 +24,7 @@ impl Writer<'_> {
     /// `path` is the type name that an object literal at this position must have.
     fn value(&mut self, value: &Value<'_>, path: Option<&str>) -> Result<Json, EvalError> {
         self.budget.spend(1)?;
+
         Ok(match value {
             Value::Null => Json::Null,
             Value::Bool(flag) => Json::Bool(*flag),
@@ -52,6 +53,7 @@ impl Writer<'_> {
                     let message = format!("type mismatch: unexpected type name {name:?}, expected {path:?}, {rule}");
                     return Err(EvalError::Failed(message.into()));
                 }
+
                 let fields = self.nested(|writer| {
                     let mut out = serde_json::Map::new();
                     for (name, value) in &object.fields {
@@ -62,6 +64,7 @@ impl Writer<'_> {
                     }
                     Ok(out)
                 });
+
                 Json::Object(fields?)
             }
         })

@@ -30,6 +30,7 @@ pub(super) fn format_grouped(number: f64, precision: usize) -> String {
     let text = format!("{number:.precision$}");
     let (sign, text) = text.strip_prefix('-').map_or(("", text.as_str()), |text| ("-", text));
     let (whole, fraction) = text.split_once('.').map_or((text, None), |(whole, fraction)| (whole, Some(fraction)));
+
     let mut out = sign.to_owned();
     for (at, digit) in whole.chars().enumerate() {
         if at > 0 && (whole.len() - at) % 3 == 0 {
@@ -41,6 +42,7 @@ pub(super) fn format_grouped(number: f64, precision: usize) -> String {
         out.push('.');
         out.push_str(fraction);
     }
+
     out
 }
 
@@ -78,6 +80,7 @@ mod tests {
         ] {
             assert_eq!(format_general(number), text);
         }
+
         assert_eq!(format_grouped(1_234_567.5, 2), "1,234,567.50");
         assert_eq!(format_grouped(-123.0, 0), "-123");
         assert_eq!(format_scientific(2.5), "2.500000×10⁰⁰");

@@ -14,12 +14,13 @@ const OVERFLOW: &str = "integer overflow";
 const UNSIGNED_OVERFLOW: &str = "unsigned integer overflow";
 const TIMESTAMP_OVERFLOW: &str = "timestamp overflow";
 
-fn checked<'a, T>(found: Option<T>, value: fn(T) -> Value<'a>, error: &'static str) -> EvalResult<'a> {
-    found.map(value).ok_or(EvalError::Failed(error.into()))
+fn checked<'a, T>(computed: Option<T>, value: fn(T) -> Value<'a>, error: &'static str) -> EvalResult<'a> {
+    computed.map(value).ok_or(EvalError::Failed(error.into()))
 }
 
 pub(super) fn add<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [left, right] = arguments else { return no_such_overload() };
+
     match (left, right) {
         (Value::Int(left), Value::Int(right)) => checked(left.checked_add(*right), Value::Int, OVERFLOW),
         (Value::Uint(left), Value::Uint(right)) => checked(left.checked_add(*right), Value::Uint, UNSIGNED_OVERFLOW),
@@ -148,7 +149,7 @@ pub(super) fn index<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> E
         Value::Optional(None) => Ok(Value::Optional(None)),
         Value::Optional(Some(value)) => Ok(Value::Optional(find(value, key)?.map(Arc::new))),
         _ => match find(value, key)? {
-            Some(found) => Ok(found),
+            Some(element) => Ok(element),
             None if matches!(value, Value::List(_)) => failed(format!("index out of bounds: {}", display_key(key))),
             None => failed(format!("no such key: {}", display_key(key))),
         },

@@ -10,16 +10,19 @@ pub(super) const MAX_EXPRESSION_DEPTH: usize = 250;
 
 pub(super) fn parse(text: &str) -> Result<(IdedExpr, SourceInfo), Vec<Issue>> {
     let reject = |message: String| Err(vec![Issue::at(text, 0, message)]);
+
     let length = text.chars().count();
     if length > MAX_EXPRESSION_CHARS {
         return reject(format!(
             "expression code point size exceeds limit: size: {length}, limit {MAX_EXPRESSION_CHARS}"
         ));
     }
+
     // The parser recurses into chains such as `a.b.c` without a limit of its own.
     if estimate_depth(text) > 2 * MAX_EXPRESSION_DEPTH {
         return reject(too_deep_message(MAX_EXPRESSION_DEPTH));
     }
+
     let parser = cel::Env::default().parser();
     // The parser is not known to panic. If it does, fail the expression, not the server.
     match panic_guard::try_catch(|| parser.parse_with_source_info(text)) {
@@ -35,9 +38,11 @@ pub(super) fn too_deep_message(limit: usize) -> String {
 
 fn issues(parse_errors: &cel::ParseErrors) -> Vec<Issue> {
     const SYNTAX: &str = "Syntax error: ";
+
     // If there are syntax errors, the other errors are only their consequences.
     let has_syntax_error = parse_errors.errors.iter().any(|error| error.msg.starts_with(SYNTAX));
     let reported = parse_errors.errors.iter().filter(|error| !has_syntax_error || error.msg.starts_with(SYNTAX));
+
     reported
         .map(|error| {
             let position = |at: isize| usize::try_from(at).unwrap_or(0);
@@ -86,6 +91,7 @@ fn estimate_depth(text: &str) -> usize {
                 } else {
                     end
                 };
+
                 if &rest[..end] == "in" {
                     add_link(&mut levels);
                 }
@@ -117,6 +123,7 @@ fn estimate_depth(text: &str) -> usize {
             _ => after,
         };
     }
+
     levels.iter_mut().rev().fold(0, |inner, level| {
         level.inner = level.inner.max(inner);
         level.end_chain();
@@ -138,11 +145,13 @@ fn skip_string(text: &str, raw: bool) -> &str {
         if let Some(remainder) = rest.strip_prefix(quote) {
             return remainder;
         }
+
         rest = &rest[next.len_utf8()..];
         if next == '\\' && !raw {
             rest = rest.chars().next().map_or("", |escaped| &rest[escaped.len_utf8()..]);
         }
     }
+
     rest
 }
 

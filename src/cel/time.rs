@@ -44,6 +44,7 @@ impl OffsetTime {
                 (local, Offset::from_seconds(sign * seconds).ok()?)
             }
         };
+
         let (whole, fraction) = local.split_at_checked(19)?;
         let well_formed = whole.bytes().zip(*b"0000-00-00T00:00:00").all(|(byte, shape)| match shape {
             b'0' => byte.is_ascii_digit(),
@@ -53,12 +54,14 @@ impl OffsetTime {
         if !well_formed || whole.ends_with(":60") || whole.get(11..13) == Some("24") {
             return None;
         }
+
         let fraction = match fraction.strip_prefix(['.', ',']) {
             Some(digits) if !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()) => digits,
             None if fraction.is_empty() => "0",
             _ => return None,
         };
         let fraction = fraction.get(..fraction.len().min(9))?;
+
         let local: DateTime = format!("{whole}.{fraction}").parse().ok()?;
         let utc = local.checked_sub(SignedDuration::from_secs(offset.seconds().into())).ok()?;
         Self::new(utc, offset)
@@ -163,6 +166,7 @@ mod tests {
                 assert_eq!(format_duration(nanos), expected);
             }
         }
+
         assert_eq!(parse_schema_nanos("3 days"), Some(3 * 86_400_000_000_000));
         assert_eq!(parse_schema_nanos("1w2d"), Some(9 * 86_400_000_000_000));
         assert_eq!(parse_schema_nanos("3 moons"), None);
@@ -179,6 +183,7 @@ mod tests {
         ] {
             assert_eq!(OffsetTime::parse(text).map(|at| at.to_string()).as_deref(), Some(expected));
         }
+
         for invalid in [
             "2023-01-01",
             "2023-01-01 00:00:00Z",
@@ -196,6 +201,7 @@ mod tests {
         ] {
             assert!(OffsetTime::parse(invalid).is_none(), "{invalid}");
         }
+
         assert!(OffsetTime::parse_date("2023-01-01").is_some() && OffsetTime::parse_date("2023-1-1").is_none());
         assert_eq!(OffsetTime::from_unix_seconds(-5).map(OffsetTime::unix_seconds), Some(-5));
     }

@@ -63,14 +63,15 @@ impl<'a> Value<'a> {
 
     /// A string that violates its format stays a string: schema validation has already reported it.
     fn string(text: &'a str, kind: Kind) -> Self {
-        let found = match kind {
+        let parsed = match kind {
             Kind::Timestamp => OffsetTime::parse(text).map(Self::Timestamp),
             Kind::Date => OffsetTime::parse_date(text).map(Self::Timestamp),
             Kind::Duration => duration::parse_schema_nanos(text).map(Self::Duration),
             Kind::Bytes => STANDARD.decode(text).ok().map(|bytes| Self::Bytes(bytes.into())),
             _ => None,
         };
-        found.unwrap_or(Self::Text(text.into()))
+
+        parsed.unwrap_or(Self::Text(text.into()))
     }
 
     pub fn text(text: impl Into<String>) -> Self {

@@ -145,6 +145,7 @@ pub fn series(samples: &[UsageSample], resource: Resource) -> BTreeMap<&str, Vec
 pub fn check_usage(samples: &[UsageSample], spared: &[&str]) -> Vec<CheckResult> {
     let name = format!("{} keep their processes", spared.join(" and "));
     let mut results = vec![CheckResult { name, outcome: check_not_restarted(samples, spared) }];
+
     for resource in Resource::ALL {
         let label = resource.name();
         results.push(match resource.tolerance() {
@@ -160,6 +161,7 @@ pub fn check_usage(samples: &[UsageSample], spared: &[&str]) -> Vec<CheckResult>
             },
         });
     }
+
     results
 }
 
@@ -195,12 +197,14 @@ fn check_growth(
     let mut within = Vec::new();
     let mut exceeded = Vec::new();
     let mut is_measured = false;
+
     for (host, values) in series(samples.get(WARMUP_SAMPLES..).unwrap_or_default(), resource) {
         if resource.is_freed_by_restart() && !spared.contains(&host) {
             continue;
         }
         let Some((first, last)) = quarter_medians(&values) else { continue };
         is_measured |= values.iter().any(|(_, amount)| *amount > 0);
+
         let change = format!("{host}: {} to {}", resource.format(first), resource.format(last));
         if last > limit(first) {
             exceeded.push(format!("{change}, more than {}", resource.format(limit(first))));
@@ -208,17 +212,20 @@ fn check_growth(
             within.push(change);
         }
     }
+
     if !exceeded.is_empty() {
         return Err(exceeded.join("; "));
     }
     if !within.is_empty() && !is_measured {
         return Err("every sample is 0, so the measurement does not work".to_owned());
     }
+
     Ok(if within.is_empty() { format!("{NOT_EXERCISED}: too few rounds") } else { within.join("; ") })
 }
 
 fn check_disk_share(samples: &[UsageSample], resource: Resource, percent: u64) -> Result<String, String> {
     let mut largest = None;
+
     for sample in samples {
         for (host, usage) in &sample.hosts {
             let Some(amount) = usage.amounts.get(&resource).copied() else { continue };
@@ -227,9 +234,11 @@ fn check_disk_share(samples: &[UsageSample], resource: Resource, percent: u64) -
                 let disk = resource.format(usage.disk_bytes);
                 return Err(format!("{host}: {amount} of {disk} in minute {}", sample.at.as_secs() / 60));
             }
+
             largest = largest.max(Some(amount));
         }
     }
+
     Ok(largest.map_or_else(|| NOT_EXERCISED.to_owned(), |amount| format!("at most {}", resource.format(amount))))
 }
 
@@ -263,8 +272,11 @@ mod tests {
     fn leak_of_each_resource_breaks_its_check_and_no_other() {
         for resource in Resource::ALL {
             let step = if resource.format(1).ends_with("MiB") { 25 * MIB } else { 25 };
-            let found = violations(&samples("m1", resource, |round| 100 + round * step));
-            assert!(matches!(&found[..], [one] if one.contains(resource.name()) && one.contains("m1")), "{found:?}");
+            let broken_checks = violations(&samples("m1", resource, |round| 100 + round * step));
+            assert!(
+                matches!(&broken_checks[..], [one] if one.contains(resource.name()) && one.contains("m1")),
+                "{broken_checks:?}"
+            );
         }
     }
 

@@ -109,6 +109,7 @@ async fn dispatch(command: Command) -> anyhow::Result<ExitCode> {
             Ok(ExitCode::SUCCESS)
         }
     };
+
     match result {
         // Print server errors verbatim.
         Err(error) if error.downcast_ref::<raftsman_client::connect::ClientError>().is_some() => {
@@ -134,6 +135,7 @@ mod tests {
     #[test]
     fn parses_common_command_lines() {
         <TestCli as clap::CommandFactory>::command().debug_assert();
+
         for line in [
             "get pods -A -o wide",
             "encryption status -o json",
@@ -211,6 +213,7 @@ mod tests {
             let args = std::iter::once("raftsman").chain(line.split(' '));
             assert!(TestCli::try_parse_from(args).is_ok(), "{line}");
         }
+
         for line in [
             "members update m3",
             "members token create --ttl 1x",
@@ -264,6 +267,7 @@ mod warning_tests {
                 stream.write_all(RESPONSE.as_bytes()).await.unwrap();
             }
         });
+
         let file = tempfile::NamedTempFile::new().unwrap();
         let context = json!({"name": "c", "context": {"cluster": "c", "user": "c"}});
         let kubeconfig = json!({
@@ -271,14 +275,17 @@ mod warning_tests {
             "clusters": [{"name": "c", "cluster": cluster}], "users": [{"name": "c", "user": {}}],
         });
         std::fs::write(file.path(), kubeconfig.to_string()).unwrap();
+
         let run = async |flags: &str| {
             let line = format!("x get --raw /x --kubeconfig {} {flags}", file.path().display());
             let command = Cli::try_parse_from(line.split_whitespace()).unwrap().command;
             crate::run(command).await
         };
+
         assert!(run("").await.is_ok());
         let error = run("--warnings-as-errors").await.unwrap_err().to_string();
         assert_eq!(error, "2 warnings received", "the count covers the whole process");
+
         server.abort();
     }
 }

@@ -72,8 +72,10 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         raftsman_client::outln!("The agent of {} reports no frozen pods; nothing was changed.", host.name);
         return Ok(ExitCode::SUCCESS);
     }
+
     let request = thaw_request_path(&host.data_dir);
     std::fs::write(&request, "").with_context(|| format!("cannot write {}", request.display()))?;
+
     let thawed = async {
         while !read_report(&host.data_dir)?.pods.is_empty() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -81,6 +83,7 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         anyhow::Ok(())
     };
     let result = tokio::time::timeout(THAW_TIMEOUT, thawed).await;
+
     // An agent that has seen the request has removed it.
     let unseen = std::fs::remove_file(&request).is_ok();
     match result {
@@ -88,6 +91,7 @@ pub async fn thaw(options: ThawOptions) -> anyhow::Result<ExitCode> {
         Err(_) if unseen => bail!("the agent of {} does not respond: start raftsman on this host first", host.name),
         Err(_) => bail!("some pods of {} are still frozen: see the agent's log", host.name),
     }
+
     raftsman_client::outln!("Thawed {}. Fencing resumes when a leader responds.", frozen.join(", "));
     Ok(ExitCode::SUCCESS)
 }

@@ -42,20 +42,24 @@ const GROUPS: [(&str, &[&str]); 5] = [
 pub fn grouped(root: Command) -> Command {
     let title = *root.get_styles().get_header();
     let literal = *root.get_styles().get_literal();
+
     let shown = || root.get_subcommands().filter(|command| !command.is_hide_set());
     let width = shown().map(|command| command.get_name().len()).max().unwrap_or(0);
     let line = |command: &Command| {
         let about = command.get_about().map(ToString::to_string).unwrap_or_default();
         format!("  {literal}{:width$}{literal:#}  {about}\n", command.get_name())
     };
+
     let mut groups = String::new();
     for (name, commands) in GROUPS {
         groups.push_str(&format!("{title}{name}:{title:#}\n"));
         groups.extend(commands.iter().filter_map(|name| shown().find(|command| command.get_name() == *name)).map(line));
         groups.push('\n');
     }
+
     let others = shown().filter(|command| !GROUPS.iter().any(|(_, names)| names.contains(&command.get_name())));
     groups.insert_str(groups.len().saturating_sub(1), &others.map(line).collect::<String>());
+
     root.help_template(format!(
         "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{groups}{title}Options:{title:#}\n{{options}}{{after-help}}"
     ))
@@ -75,6 +79,7 @@ pub fn with_suggestion(mut error: clap::Error, verb: &str, root: &Command) -> cl
             error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![name.to_owned()]));
         }
     }
+
     error
 }
 

@@ -93,8 +93,10 @@ impl KubectlDelegation {
                 self.verb
             );
         };
+
         let mut command = Command::new(&kubectl);
         command.args(&args);
+
         let has_flag =
             |flag: &str| args.iter().take_while(|arg| *arg != "--").any(|arg| arg.to_string_lossy().starts_with(flag));
         if !has_flag("--kubeconfig") {
@@ -109,6 +111,7 @@ impl KubectlDelegation {
                 Err(error) => return Err(error.into()),
             }
         }
+
         Err(command.exec()).with_context(|| format!("failed to run {}", kubectl.display()))
     }
 }
@@ -145,6 +148,7 @@ mod tests {
                 "{line}"
             );
         }
+
         let root = <crate::Command as clap::Subcommand>::augment_subcommands(clap::Command::new("x"));
         assert_eq!(
             VERBS.iter().find(|verb| root.find_subcommand(verb).is_some()),
@@ -160,6 +164,7 @@ mod tests {
         for name in ["ours", "none", "real"] {
             std::fs::create_dir(at(name)).unwrap();
         }
+
         let own_path = at("raftsman");
         for file in [&own_path, &at("real/kubectl"), &at("none/kubectl")] {
             std::fs::write(file, "").unwrap();
@@ -167,6 +172,7 @@ mod tests {
             std::fs::set_permissions(file, std::fs::Permissions::from_mode(mode)).unwrap();
         }
         symlink(&own_path, at("ours/kubectl")).unwrap();
+
         let path = |names: &[&str]| std::env::join_paths(names.iter().map(|name| at(name))).unwrap();
         assert_eq!(find_kubectl(&path(&["ours", "none", "real"]), &own_path), Some(at("real/kubectl")));
         assert_eq!(find_kubectl(&path(&["ours", "none"]), &own_path), None);

@@ -53,13 +53,16 @@ pub async fn grant(options: &GrantOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.choice.open().await?;
     let name = &options.granted;
     let role = &options.cluster_role;
+
     let role_path = format!("/apis/{RBAC_GROUP}/v1/clusterroles/{role}");
     cluster.read(&role_path).await.with_context(|| format!("cannot read the ClusterRole {role}"))?;
+
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
     match cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &namespace).await {
         Err(error) if error.code() != Some(409) => return Err(error.into()),
         _ => {}
     }
+
     for (plural, object) in grant_objects(name, role) {
         let object_name = object["metadata"]["name"].as_str().unwrap_or_default();
         let path =
@@ -67,6 +70,7 @@ pub async fn grant(options: &GrantOptions) -> anyhow::Result<ExitCode> {
         let applied = cluster.write(Method::PATCH, &path, "application/apply-patch+yaml", &object).await;
         applied.with_context(|| format!("cannot write {plural}/{object_name}; to change a grant, delete it first"))?;
     }
+
     raftsman_client::outln!("The hub may now place objects in namespace {name}, with the permissions of {role}.");
     Ok(ExitCode::SUCCESS)
 }
@@ -83,6 +87,7 @@ fn grant_objects(namespace: &str, cluster_role: &str) -> [(&'static str, Value);
             "subjects": [{"apiGroup": RBAC_GROUP, "kind": "User", "name": user_name(namespace)}],
         })
     };
+
     let verbs = ["create", "patch", "delete"];
     let exports = json!({
         "apiVersion": api_version,
@@ -90,6 +95,7 @@ fn grant_objects(namespace: &str, cluster_role: &str) -> [(&'static str, Value);
         "metadata": {"name": EXPORTS_GRANT_NAME},
         "rules": [{"apiGroups": ["multicluster.x-k8s.io"], "resources": ["serviceexports"], "verbs": verbs}],
     });
+
     [
         ("rolebindings", binding(GRANT_NAME, "ClusterRole", cluster_role)),
         ("roles", exports),

@@ -38,17 +38,20 @@ pub async fn workload_pods(cluster: &Cluster, selection: &Selection) -> anyhow::
     let Selection { resource, names, .. } = selection;
     let name = names.first().map(String::as_str).unwrap_or_default();
     let namespace = selection.namespace(cluster);
+
     let object = cluster.read(&resource.object_path(namespace, name)).await?;
     if resource.kind == "Pod" {
         return Ok(vec![object]);
     }
+
     let selector = selector_of(&object).with_context(|| format!("{} have no pod selector", resource.plural))?;
-    let mut found = list_by_selector(cluster, namespace, &selector).await?;
-    if found.is_empty() {
+    let mut pods = list_by_selector(cluster, namespace, &selector).await?;
+    if pods.is_empty() {
         bail!("no pods found; see `raftsman describe {}/{name}`", resource.plural);
     }
-    found.sort_by_cached_key(rank);
-    Ok(found)
+
+    pods.sort_by_cached_key(rank);
+    Ok(pods)
 }
 
 /// Lists the pods that match a label selector.
@@ -87,10 +90,12 @@ pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
         .flatten()
         .filter_map(|container| container["name"].as_str())
         .collect();
+
     let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
     if let Some(name) = annotated.filter(|name| names.contains(name)) {
         return Some(name.to_owned());
     }
+
     if let [first, _, ..] = &names[..]
         && !quiet
     {
@@ -148,9 +153,11 @@ mod tests {
             })
             .await;
         let cluster = fake.cluster(&[server.address]).await;
-        let found = resolve_pods(&cluster, "deploy/web").await.unwrap();
-        let names: Vec<&str> = found.iter().filter_map(|pod| pod["metadata"]["name"].as_str()).collect();
+
+        let pods = resolve_pods(&cluster, "deploy/web").await.unwrap();
+        let names: Vec<&str> = pods.iter().filter_map(|pod| pod["metadata"]["name"].as_str()).collect();
         assert_eq!(names, ["serves", "ails", "starts", "ends"]);
+
         assert!(resolve_pods(&cluster, "nothing/web").await.is_err());
     }
 }

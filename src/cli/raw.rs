@@ -18,18 +18,22 @@ pub async fn send(target: &Target, method: Method, path: &str, sources: &Manifes
     if !path.starts_with('/') {
         bail!("--raw {path}: the path must begin with a slash, such as /api/v1/nodes");
     }
+
     let body = match &sources.files[..] {
         [] => Vec::new(),
         [file] => read(file)?,
         _ => bail!("--raw accepts only one -f, whose content is sent verbatim"),
     };
     let request = Request::builder().method(method).uri(path).body(body).with_context(|| format!("--raw {path}"))?;
+
     let cluster = Cluster::open(target).await?;
     let response = cluster.send(request).await?.into_body().collect_bytes().await.with_context(|| path.to_owned())?;
+
     let mut out = std::io::stdout().lock();
     if let Err(error) = out.write_all(&response).and_then(|()| out.flush()) {
         raftsman_client::output::exit_on_write_error(&error);
     }
+
     Ok(ExitCode::SUCCESS)
 }
 

@@ -60,10 +60,12 @@ impl ScaleOptions {
 
 pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
     validate(options)?;
+
     let mut printer = options.printing.printer()?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut outcome = ErrorReporter::default();
+
+    let mut errors = ErrorReporter::default();
     let selections = if options.sources.is_specified() {
         select_from_manifests(
             &options.sources,
@@ -71,11 +73,12 @@ pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
             &catalog,
             &cluster,
             &options.target,
-            &mut outcome,
+            &mut errors,
         )?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
+
     for mut selection in selections {
         if !selection.resource.subresources.iter().any(|sub| sub == "scale") {
             bail!("{} cannot be scaled: they have no scale subresource", selection.resource.plural);
@@ -83,6 +86,7 @@ pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
         if selection.names.is_empty() {
             selection.names = list_names(&cluster, options, &selection).await?;
         }
+
         for name in &selection.names {
             let path = selection.resource.object_path(selection.namespace(&cluster), name);
             match scale(&cluster, options, &selection.resource, name, &path).await {
@@ -93,11 +97,12 @@ pub async fn run(options: &ScaleOptions) -> anyhow::Result<ExitCode> {
                         None => raftsman_client::outln!("{qualified} scaled{}", options.dry_run.suffix()),
                     }
                 }
-                Err(error) => outcome.report(&error),
+                Err(error) => errors.report(&error),
             }
         }
     }
-    Ok(outcome.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 fn validate(options: &ScaleOptions) -> anyhow::Result<()> {
@@ -119,11 +124,13 @@ async fn list_names(cluster: &Cluster, options: &ScaleOptions, selection: &Selec
     if !options.all && !is_selective(options.selector.as_deref()) {
         bail!("specify which {plural} to scale: `raftsman scale {plural}/NAME --replicas N`, -l SELECTOR, or --all");
     }
+
     let query = query(&[("labelSelector", options.selector.clone())]);
     let list =
         cluster.read(&format!("{}{query}", selection.resource.collection_path(Some(cluster.namespace())))).await?;
     let items = list["items"].as_array().into_iter().flatten();
     let names: Vec<String> = items.filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect();
+
     if names.is_empty() {
         bail!("no objects passed to scale: there are no such {plural} in {}", cluster.namespace());
     }
@@ -140,11 +147,13 @@ async fn scale(
     let parameters =
         query(&[("fieldManager", Some("raftsman-scale".to_owned())), ("dryRun", options.dry_run.parameter())]);
     let target = format!("{path}/scale{parameters}");
+
     loop {
         let patch = build_patch(cluster, options, resource, name, path).await?;
         if options.dry_run == DryRun::Client {
             return Ok(());
         }
+
         let patched = cluster.write(Method::PATCH, &target, "application/merge-patch+json", &patch).await;
         match patched {
             // The object changed since it was read, perhaps only in its status: check the precondition again.
@@ -153,6 +162,7 @@ async fn scale(
             patched => break drop(patched?),
         }
     }
+
     if !options.timeout.is_zero() && options.dry_run == DryRun::None {
         wait_for_replicas(cluster, options, &resource.qualified(name), path).await?;
     }
@@ -170,17 +180,19 @@ async fn build_patch(
     let mut patch = json!({"spec": {"replicas": options.replicas}});
     if options.has_precondition() {
         let scale = cluster.read(&format!("{path}/scale")).await?;
-        let found = scale["spec"]["replicas"].as_i64().unwrap_or(0);
+        let actual = scale["spec"]["replicas"].as_i64().unwrap_or(0);
         let expected = options.current_replicas;
-        if found != expected {
-            bail!("{}: expected {expected} replicas, there are {found}", resource.qualified(name));
+        if actual != expected {
+            bail!("{}: expected {expected} replicas, there are {actual}", resource.qualified(name));
         }
         // Fail if the object changes between this read and the write.
         patch["metadata"] = json!({"resourceVersion": scale["metadata"]["resourceVersion"]});
     }
+
     if let Some(version) = &options.resource_version {
         patch["metadata"] = json!({"resourceVersion": version});
     }
+
     Ok(patch)
 }
 
@@ -193,6 +205,7 @@ async fn wait_for_replicas(cluster: &Cluster, options: &ScaleOptions, name: &str
         if current == u64::from(options.replicas) {
             return Ok(());
         }
+
         if start.elapsed() >= options.timeout {
             let timeout = options.timeout.as_secs_f64();
             bail!(
@@ -200,6 +213,7 @@ async fn wait_for_replicas(cluster: &Cluster, options: &ScaleOptions, name: &str
                 options.replicas
             );
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -233,9 +247,11 @@ mod tests {
                 discovery_response(line).unwrap_or_else(|| FakeResponse::Json(200, body.to_string()))
             })
             .await;
+
         let mut options = options(line);
         options.target = fake.target(&[server.address]);
         let code = run(&options).await;
+
         let requests =
             server.requests.lock().unwrap().iter().filter(|line| line.starts_with("PATCH")).cloned().collect();
         let bodies = server.bodies.lock().unwrap().clone();
@@ -284,6 +300,7 @@ mod tests {
                 }
             })
             .await;
+
         for (line, code, versions) in [
             ("deployment/a --replicas=3 --current-replicas=2", ExitCode::SUCCESS, ["7", "8"].as_slice()),
             // An explicit resource version is sent as given.
@@ -293,6 +310,7 @@ mod tests {
             let mut options = options(line);
             options.target = fake.target(&[server.address]);
             assert_eq!(run(&options).await.unwrap(), code, "{line}");
+
             let bodies = server.bodies.lock().unwrap().clone();
             let sent: Vec<&str> =
                 bodies.iter().filter_map(|body| body["metadata"]["resourceVersion"].as_str()).collect();

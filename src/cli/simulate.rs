@@ -83,25 +83,30 @@ async fn node_names(cluster: &Cluster, selector: &str, limit: Option<String>) ->
 pub async fn scale_nodes(cluster: &Cluster, count: u32, shape: &NodeShape) -> anyhow::Result<SimulationResult> {
     let existing = node_names(cluster, LABEL, None).await?;
     let tainted = !node_names(cluster, &format!("!{LABEL}"), Some("1".to_owned())).await?.is_empty();
+
     let missing: Vec<Value> = (0..count)
         .map(|number| (number, format!("{PREFIX}{number}")))
         .filter(|(_, name)| !existing.contains(name))
         .map(|(number, name)| node(&name, number, tainted, shape))
         .collect();
+
     let surplus = |name: &&String| {
         name.strip_prefix(PREFIX).and_then(|number| number.parse::<u32>().ok()).is_some_and(|number| number >= count)
     };
     let surplus: Vec<&String> = existing.iter().filter(surplus).collect();
     let result = SimulationResult { created: missing.len(), removed: surplus.len(), tainted };
+
     let created = missing.into_iter().map(|node| async move {
         cluster.write(Method::POST, NODES, "application/json", &node).await.context("failed to create a simulated node")
     });
     stream::iter(created).buffer_unordered(MAX_CONCURRENT_WRITES).try_for_each(|_| async { Ok(()) }).await?;
+
     let removed = surplus.into_iter().map(|name| async move {
         let path = format!("{NODES}/{name}");
         cluster.write(Method::DELETE, &path, "application/json", &json!({})).await.with_context(|| name.clone())
     });
     stream::iter(removed).buffer_unordered(MAX_CONCURRENT_WRITES).try_for_each(|_| async { Ok(()) }).await?;
+
     Ok(result)
 }
 
@@ -111,12 +116,14 @@ fn node(name: &str, number: u32, tainted: bool, shape: &NodeShape) -> Value {
     for field in ["lastHeartbeatTime", "lastTransitionTime"] {
         node["status"]["conditions"][0][field] = now.as_str().into();
     }
+
     for list in ["capacity", "allocatable"] {
         let resources = &mut node["status"][list];
         resources["cpu"] = shape.cpu.as_str().into();
         resources["memory"] = shape.memory.as_str().into();
         resources["pods"] = shape.pods.to_string().into();
     }
+
     node
 }
 

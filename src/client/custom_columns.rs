@@ -47,8 +47,8 @@ impl CustomColumns {
 
     fn row(&self, object: &Value) -> Vec<String> {
         let cell = |template: &Template| {
-            let found: Vec<String> = template.all(object).into_iter().map(format_like_go).collect();
-            if found.is_empty() { "<none>".to_owned() } else { found.join(",") }
+            let matches: Vec<String> = template.all(object).into_iter().map(format_like_go).collect();
+            if matches.is_empty() { "<none>".to_owned() } else { matches.join(",") }
         };
         self.0.iter().map(|(_, template)| cell(template)).collect()
     }
@@ -80,6 +80,7 @@ mod tests {
         let other = json!({"metadata": {"name": "longer-name"}});
         let columns =
             CustomColumns::parse("NAME:.metadata.name,IMAGES:.spec.containers[*].image,L:{.metadata.labels}").unwrap();
+
         let golden = "\
 NAME          IMAGES   L
 web           x,y      map[a:b]
@@ -87,6 +88,7 @@ longer-name   <none>   <none>
 ";
         assert_eq!(columns.table(&[&pod, &other], true), golden);
         assert_eq!(columns.table(&[&other], false), "longer-name   <none>   <none>\n");
+
         assert_eq!(CustomColumns::parse_file("A B\n.a .b\n").unwrap(), CustomColumns::parse("A:.a,B:.b").unwrap());
         for bad in ["NAME", "NAME:", ":.a", "A:.a,B", "A:.x[1:"] {
             assert!(CustomColumns::parse(bad).is_err(), "{bad}");

@@ -70,6 +70,7 @@ impl AuditConfig {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         let paths = [
             ("policyFile", Some(&self.policy_file)),
             ("log.path", self.log.as_ref().map(|log| &log.path)),
@@ -80,12 +81,14 @@ impl AuditConfig {
                 problems.push(format!("audit.{name}: {} must be an absolute path", path.display()));
             }
         }
+
         if self.log.is_none() && self.webhook.is_none() {
             problems.push("audit: log or webhook is required".to_owned());
         }
         if self.webhook.as_ref().is_some_and(|webhook| !(1..=10_000).contains(&webhook.batch_max_size)) {
             problems.push("audit.webhook.batchMaxSize: must be between 1 and 10000".to_owned());
         }
+
         problems
     }
 }

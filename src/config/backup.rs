@@ -87,15 +87,18 @@ impl BackupConfig {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         if let Some(every) = self.every.filter(|every| every.0 < MIN_BACKUP_INTERVAL) {
             problems.push(format!("backup.every: {} is less than a minute", String::from(every)));
         }
+
         let s3 = self.s3.as_ref();
         for (name, keep) in [("keep", self.keep), ("s3.keep", s3.and_then(|s3| s3.keep))] {
             if let Some(keep) = keep.filter(|keep| !(1..=MAX_KEPT_BACKUPS).contains(keep)) {
                 problems.push(format!("backup.{name}: {keep} must be between 1 and {MAX_KEPT_BACKUPS}"));
             }
         }
+
         let paths = [
             ("dir", self.dir.as_ref()),
             ("passphraseFile", self.passphrase_file.as_ref()),
@@ -107,6 +110,7 @@ impl BackupConfig {
                 problems.push(format!("backup.{name}: {} must be an absolute path", path.display()));
             }
         }
+
         if let Some(s3) = s3 {
             problems.extend(s3.problems().into_iter().map(|problem| format!("backup.s3.{problem}")));
             if self.passphrase_file.is_none() && !s3.allow_unencrypted {
@@ -117,6 +121,7 @@ impl BackupConfig {
                 );
             }
         }
+
         problems
     }
 }
@@ -136,6 +141,7 @@ impl S3Config {
             text.starts_with(|c: char| c.is_ascii_alphanumeric())
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || punctuation.contains(c))
         };
+
         let mut problems = Vec::new();
         if !is_name(&self.bucket, "-._") {
             problems.push(format!("bucket: {:?} is not a bucket name; give it without s3:// or a path", self.bucket));
@@ -143,12 +149,14 @@ impl S3Config {
         if let Some(region) = self.region.as_ref().filter(|region| !is_name(region, "-_")) {
             problems.push(format!("region: {region:?} is not a region such as eu-central-1"));
         }
+
         let prefix = self.key_prefix();
         if prefix.contains(char::is_control) || prefix.split_terminator('/').any(|part| matches!(part, "" | "." | ".."))
         {
             problems
                 .push(format!("prefix: {prefix:?} must not contain //, control characters, or . or .. as a segment"));
         }
+
         let is_endpoint = |url: url::Url| {
             let has_extras = url.query().is_some() || url.fragment().is_some() || url.authority().contains('@');
             matches!(url.scheme(), "http" | "https") && !has_extras
@@ -157,6 +165,7 @@ impl S3Config {
             // Not quoted, because it may contain a password.
             problems.push("endpoint: must be a URL such as https://s3.example.com, without a user or query".to_owned());
         }
+
         problems
     }
 }
@@ -238,6 +247,7 @@ mod tests {
             assert!(problems.len() == 1 && problems[0].starts_with(&format!("backup.s3.{field}: ")), "{problems:?}");
             assert!(!problems[0].contains("hunter2"));
         }
+
         assert_eq!(S3Config { prefix: Some("/a/b".into()), ..S3Config::default() }.key_prefix(), "a/b/");
     }
 

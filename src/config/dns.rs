@@ -109,6 +109,7 @@ impl DnsConfig {
     /// Returns validation errors, with `prefix` before each field name.
     pub fn validate(&self, prefix: &str) -> Vec<String> {
         let mut problems = Vec::new();
+
         let mut name = |field: &str, name: &str| {
             let normalized = name.trim_end_matches('.').to_ascii_lowercase().replace('_', "x");
             if !format::dns_subdomain(&normalized).is_empty() {
@@ -117,18 +118,21 @@ impl DnsConfig {
         };
         self.stub_domains.keys().for_each(|domain| name("stubDomains", domain));
         self.hosts.keys().for_each(|host| name("hosts", host));
+
         for (domain, _) in self.stub_domains.iter().filter(|(_, servers)| servers.is_empty()) {
             problems.push(format!("{prefix}stubDomains: {domain} has no name server"));
         }
         for (host, _) in self.hosts.iter().filter(|(_, addresses)| addresses.is_empty()) {
             problems.push(format!("{prefix}hosts: {host} has no address"));
         }
+
         let cache = &self.cache;
         if cache.min_seconds > cache.max_seconds {
             let min = cache.min_seconds;
             let max = cache.max_seconds;
             problems.push(format!("{prefix}cache: minSeconds {min} exceeds maxSeconds {max}"));
         }
+
         problems
     }
 }

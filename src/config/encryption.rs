@@ -39,15 +39,18 @@ impl EncryptionConfig {
             let is_label_char = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
             !label.is_empty() && label.bytes().all(is_label_char)
         };
+
         let invalid = self.resources.iter().filter(|name| !name.split('.').all(is_label));
         let mut problems: Vec<String> = invalid
             .map(|name| {
                 format!("encryption.resources: {name:?} is not a resource such as secrets or widgets.example.com")
             })
             .collect();
+
         if let Some(path) = self.key_file.as_ref().filter(|path| !path.is_absolute()) {
             problems.push(format!("encryption.keyFile: {} must be an absolute path", path.display()));
         }
+
         problems
     }
 }

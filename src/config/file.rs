@@ -93,12 +93,14 @@ fn describe_duplicate(text: &str, error: &serde_yaml::Error) -> Option<String> {
     let message = error.to_string();
     let (path, rest) = message.split_once("duplicate field `")?;
     let (field, _) = rest.split_once('`')?;
+
     let (start, column) = error.location().map_or((1, 1), |location| (location.line(), location.column()));
     let is_field = |line: &str| {
         let key = line.trim_start_matches([' ', '-']);
         line.len() - key.len() + 1 == column && key.split_once(':').is_some_and(|(key, _)| key.trim_end() == field)
     };
     let mut lines = (1_usize..).zip(text.lines()).filter(|(number, line)| *number >= start && is_field(line));
+
     Some(match (lines.next(), lines.next()) {
         (Some((first, _)), Some((second, _))) => {
             format!("{path}duplicate field `{field}` at lines {first} and {second}")

@@ -184,12 +184,14 @@ impl HostConfig {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         if self.roles.is_empty() {
             problems.push("roles: at least one of master, node is required".to_owned());
         }
         if self.tiebreaker && !self.has_role(Role::Master) {
             problems.push("tiebreaker: requires the role master".to_owned());
         }
+
         if self.masters.is_empty() {
             problems.push("masters: at least one is required".to_owned());
         }
@@ -204,10 +206,12 @@ impl HostConfig {
                 problems.push(format!("masters[{index}]: id {} or name {:?} is used twice", master.id, master.name));
             }
         }
+
         if let Some(second) = self.second_address.filter(|second| second.is_ipv4() == self.address.is_ipv4()) {
             problems.push(format!("secondAddress: {second} has the same IP family as address {}", self.address));
         }
         problems.extend(self.vip.and_then(|vip| self.validate_vip(vip)));
+
         let own = std::iter::once(self.address).chain(self.second_address);
         let hosts = self.masters.iter().map(|master| master.address).chain(own).chain(self.vip);
         let mut seen: Vec<IpAddr> = Vec::new();
@@ -218,6 +222,7 @@ impl HostConfig {
             }));
             seen.push(address);
         }
+
         if self.pod_pids_limit == Some(0) {
             problems.push("podPidsLimit: must be at least 1; omit it for no limit".to_owned());
         }
@@ -230,6 +235,7 @@ impl HostConfig {
         if !self.has_role(Role::Node) && (!self.taints.is_empty() || self.provider_id.is_some()) {
             problems.push("taints, providerID: require the role node".to_owned());
         }
+
         problems.extend(crate::registration::validate_taints(&self.taints));
         problems.extend(self.kubelet.validate());
         problems.extend(self.kubelet.validate_max_pods(&self.network).filter(|_| self.has_role(Role::Node)));
@@ -242,6 +248,7 @@ impl HostConfig {
         problems.extend(self.backup.iter().flat_map(BackupConfig::validate));
         problems.extend(self.encryption.validate());
         problems.extend(self.logs.iter().flat_map(LogsConfig::validate));
+
         problems
     }
 

@@ -267,6 +267,7 @@ impl KubeletConfig {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         for (field, amounts) in [("systemReserved", &self.system_reserved), ("kubeReserved", &self.kube_reserved)] {
             let invalid =
                 amounts.iter().filter(|(_, text)| text.parse::<Quantity>().map_or(true, Quantity::is_negative));
@@ -274,6 +275,7 @@ impl KubeletConfig {
                 invalid.map(|(name, text)| format!("kubelet.{field}.{name}: {text:?} is not a valid quantity")),
             );
         }
+
         let thresholds = [
             ("evictionHard", self.eviction_hard.as_ref()),
             ("evictionSoft", Some(&self.eviction_soft)),
@@ -290,12 +292,14 @@ impl KubeletConfig {
                 problems.push(format!("kubelet.{field}.{signal}: {text:?} is neither a quantity nor a percentage"));
             }
         }
+
         for signal in self.eviction_soft.keys() {
             if self.eviction_soft_grace_period.get(signal).is_none_or(|text| duration::parse(text).is_none()) {
                 problems
                     .push(format!("kubelet.evictionSoftGracePeriod.{signal}: a duration such as 1m30s is required"));
             }
         }
+
         let durations = [
             ("evictionPressureTransitionPeriod", &self.eviction_pressure_transition_period),
             ("shutdownGracePeriod", &self.shutdown_grace_period),
@@ -308,12 +312,15 @@ impl KubeletConfig {
                 problems.push(format!("kubelet.{field}: {text:?} is not a duration such as 1m30s"));
             }
         }
+
         let handlers =
             self.runtime_handlers.iter().filter(|name| !raftsman_apimachinery::format::dns_label(name).is_empty());
         problems.extend(handlers.map(|name| format!("kubelet.runtimeHandlers: {name:?} is not a valid DNS label")));
+
         if self.max_pods == Some(0) {
             problems.push("kubelet.maxPods: must be at least 1; omit it for the default of 110".to_owned());
         }
+
         for pattern in self.allowed_unsafe_sysctls.iter().flatten() {
             let name = pattern.strip_suffix('*').unwrap_or(pattern);
             if name.contains('*')
@@ -324,6 +331,7 @@ impl KubeletConfig {
                 ));
             }
         }
+
         let images = self.image_gc_policy();
         if images.high > 100 || images.low >= images.high {
             problems.push(format!(
@@ -334,12 +342,14 @@ impl KubeletConfig {
         if images.max_age.is_some_and(|limit| limit <= images.min_age) {
             problems.push("kubelet.imageMaximumGCAge: must be longer than imageMinimumGCAge".to_owned());
         }
+
         if self.max_parallel_image_pulls == Some(0) {
             problems.push("kubelet.maxParallelImagePulls: must be at least 1; omit it for no limit".to_owned());
         }
         if self.serialize_image_pulls == Some(true) && self.max_parallel_image_pulls.is_some_and(|limit| limit > 1) {
             problems.push("kubelet.maxParallelImagePulls: cannot be more than 1 with serializeImagePulls".to_owned());
         }
+
         problems
     }
 }
@@ -362,8 +372,10 @@ mod tests {
     fn validation_errors_name_their_field() {
         let parse = |text: &str| serde_yaml::from_str::<KubeletConfig>(text).unwrap().validate();
         assert_eq!(KubeletConfig::default().validate(), Vec::<String>::new());
+
         let good = "{evictionHard: {memory.available: 5%}, systemReserved: {cpu: 100m}, shutdownGracePeriod: 30s}";
         assert_eq!(parse(good), Vec::<String>::new());
+
         let bad = "{evictionHard: {disk: 5%}, evictionSoft: {memory.available: much}, kubeReserved: {cpu: few}, shutdownGracePeriod: 30, runtimeHandlers: [No]}";
         let problems = parse(bad).join("\n");
         for field in [
@@ -384,8 +396,10 @@ mod tests {
         let defaults = KubeletConfig::default().image_gc_policy();
         let minutes = |minutes: u64| Duration::from_secs(60 * minutes);
         assert_eq!(defaults, ImageGcPolicy { high: 85, low: 80, min_age: minutes(2), max_age: None });
+
         let custom = parse("{imageGCHighThresholdPercent: 50, imageGCLowThresholdPercent: 0, imageMaximumGCAge: 1h}");
         assert_eq!((custom.validate(), custom.image_gc_policy().max_age), (Vec::new(), Some(minutes(60))));
+
         for (text, field) in [
             ("{imageGCHighThresholdPercent: 80}", "imageGCLowThresholdPercent"),
             ("{imageGCHighThresholdPercent: 101}", "imageGCLowThresholdPercent"),
@@ -397,6 +411,7 @@ mod tests {
             let problems = parse(text).validate();
             assert!(problems.len() == 1 && problems[0].contains(field), "{text}: {problems:?}");
         }
+
         let pulls = ["{}", "{serializeImagePulls: true}", "{maxParallelImagePulls: 3}"]
             .map(|text| parse(text).parallel_pulls());
         assert_eq!(pulls, [None, Some(1), Some(3)]);
@@ -411,9 +426,11 @@ mod tests {
             );
             serde_yaml::from_str::<crate::HostConfig>(&text).unwrap().validate().join("\n")
         };
+
         assert_eq!(problems(253, "{}"), "");
         assert!(problems(254, "{}").starts_with("kubelet.maxPods: 254 is more than the 253 pod addresses"));
         assert_eq!(problems(509, "{nodePrefix: 23}"), "");
+
         let dual = "podCidr: '10.244.0.0/16,fd00:1::/56', serviceCidr: '10.96.0.0/16,fd00:2::/112'";
         assert_eq!(problems(253, &format!("{{{dual}}}")), "");
         assert!(problems(253, &format!("{{{dual}, nodePrefix: '24,121'}}")).contains("125 pod addresses"));
@@ -430,11 +447,13 @@ mod tests {
             };
             config.shutdown_grace_periods().map(|(ordinary, critical)| (ordinary.as_secs(), critical.as_secs()))
         };
+
         assert_eq!(
             [periods("30s", "10s"), periods("5s", "10s"), periods("0", "10s")],
             [Some((20, 10)), Some((0, 5)), None]
         );
         assert_eq!(periods("30s", ""), Some((30, 0)));
+
         let by_default = KubeletConfig::default().shutdown_grace_periods();
         assert_eq!(by_default, Some((Duration::from_secs(90), Duration::from_secs(30))));
     }

@@ -138,19 +138,23 @@ impl FromStr for AddressRange {
         let address = |part: &str| {
             part.trim().parse::<IpAddr>().map_err(|_| format!("{text:?}: {:?} is not an IP address", part.trim()))
         };
+
         if text.contains('/') {
             let block = text.trim().parse::<IpNet>().map_err(|_| format!("{text:?} is not a valid CIDR"))?;
             return Ok(Self::Block(block.trunc()));
         }
+
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         let first = address(first)?;
         let last = address(last)?;
+
         if first.is_ipv4() != last.is_ipv4() {
             return Err(format!("{text:?}: both addresses must have the same IP family"));
         }
         if first > last {
             return Err(format!("{text:?}: the first address must not be greater than the last"));
         }
+
         Ok(Self::Span(first, last))
     }
 }
@@ -182,6 +186,7 @@ impl LoadBalancerConfig {
     pub(super) fn validate(&self, cluster_cidrs: &[IpNet]) -> Vec<String> {
         let mut problems = Vec::new();
         let mut seen: Vec<&AddressRange> = Vec::new();
+
         for (at, pool) in self.pools.iter().enumerate() {
             let field = format!("network.loadBalancer.pools[{at}]");
             if pool.addresses.is_empty() {
@@ -190,6 +195,7 @@ impl LoadBalancerConfig {
             if !pool.name.is_empty() && self.pools[..at].iter().any(|other| other.name == pool.name) {
                 problems.push(format!("{field}: the name {:?} is used twice", pool.name));
             }
+
             for range in &pool.addresses {
                 if let Some(other) = seen.iter().find(|other| other.overlaps(range)) {
                     problems.push(format!("{field}: {range} and {other} overlap"));
@@ -202,6 +208,7 @@ impl LoadBalancerConfig {
                 seen.push(range);
             }
         }
+
         problems
     }
 }
@@ -222,13 +229,16 @@ mod tests {
             assert!(range.contains(last) && range.nth(range.size()).is_none());
             format!("{} {} {last}", range.size(), range.nth(0).unwrap())
         };
+
         assert_eq!(bounds("192.0.2.200 - 192.0.2.250"), "51 192.0.2.200 192.0.2.250");
         assert_eq!(bounds("192.0.2.7"), "1 192.0.2.7 192.0.2.7");
         assert_eq!(bounds("192.0.2.192/29"), "6 192.0.2.193 192.0.2.198");
         assert_eq!(bounds("192.0.2.192/31"), "2 192.0.2.192 192.0.2.193");
         assert_eq!(bounds("2001:db8::/126"), "3 2001:db8::1 2001:db8::3");
+
         assert_eq!(range("::/0").size(), u128::MAX);
         assert!(!range("::/0").contains("192.0.2.1".parse().unwrap()));
+
         for invalid in ["", "192.0.2.9-192.0.2.1", "192.0.2.9-::1", "192.0.2.0/33", "a-b"] {
             assert!(invalid.parse::<AddressRange>().is_err(), "{invalid}");
         }
@@ -250,12 +260,13 @@ mod tests {
         let text =
             "pools: [10.0.0.0/29, { name: a, addresses: [10.0.0.6] }, { name: a, addresses: [10.96.0.1-10.96.0.2] }]";
         let config: LoadBalancerConfig = serde_yaml::from_str(text).unwrap();
+
         let problems = config.validate(&["10.96.0.0/16".parse().unwrap()]);
-        let found: Vec<bool> = ["10.0.0.6 and 10.0.0.0/29 overlap", "\"a\" is used twice", "pod or Service CIDR"]
+        let as_expected: Vec<bool> = ["10.0.0.6 and 10.0.0.0/29 overlap", "\"a\" is used twice", "pod or Service CIDR"]
             .iter()
             .zip(&problems)
             .map(|(expected, problem)| problem.contains(expected))
             .collect();
-        assert_eq!(found, [true; 3], "{problems:?}");
+        assert_eq!(as_expected, [true; 3], "{problems:?}");
     }
 }

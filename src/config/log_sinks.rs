@@ -123,22 +123,26 @@ impl LogSink {
             problems.push(format!("logs.sinks: {} sinks exceed the limit of {MAX_SINKS}", sinks.len()));
             return problems;
         }
+
         for (position, sink) in sinks.iter().enumerate() {
-            let mut found = sink.problems();
+            let mut sink_problems = sink.problems();
             if sinks[..position].iter().any(|earlier| earlier.name == sink.name) {
-                found.push(format!("name: {:?} is used by another sink", sink.name));
+                sink_problems.push(format!("name: {:?} is used by another sink", sink.name));
             }
-            problems.extend(found.into_iter().map(|problem| format!("logs.sinks[{position}].{problem}")));
+            problems.extend(sink_problems.into_iter().map(|problem| format!("logs.sinks[{position}].{problem}")));
         }
+
         problems
     }
 
     fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         if !is_dns_label(&self.name) {
             problems.push(format!("name: {:?} must be a DNS label (a-z, 0-9 and '-')", self.name));
         }
         problems.extend(self.url_problem());
+
         let is_index_character = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || "-_.".contains(c);
         let index = self.index_prefix();
         if index.len() > 200 || !index.starts_with(char::is_alphanumeric) || !index.chars().all(is_index_character) {
@@ -146,6 +150,7 @@ impl LogSink {
                 "index: {index:?} must be at most 200 of a-z, 0-9, '-', '_' and '.', starting with a letter or digit"
             ));
         }
+
         for (field, patterns) in [("namespaces", &self.namespaces), ("excludeNamespaces", &self.exclude_namespaces)] {
             for pattern in patterns {
                 let example = pattern.strip_suffix('*').map_or_else(|| pattern.clone(), |prefix| format!("{prefix}a"));
@@ -154,9 +159,11 @@ impl LogSink {
                 }
             }
         }
+
         if let Some(Err(error)) = self.multiline.as_deref().map(regex::bytes::Regex::new) {
             problems.push(format!("multiline: not a valid regular expression: {error}"));
         }
+
         if self.cert_file.is_some() != self.key_file.is_some() {
             problems.push("certFile: certFile and keyFile must be set together".to_owned());
         }
@@ -171,6 +178,7 @@ impl LogSink {
                 problems.push(format!("{field}: {} must be an absolute path", path.display()));
             }
         }
+
         let is_syslog = self.kind == LogSinkKind::Syslog;
         let is_plaintext = Url::parse(&self.url).is_ok_and(|url| matches!(url.scheme(), "http" | "tcp"));
         for (field, has_no_effect, requirement) in [
@@ -185,6 +193,7 @@ impl LogSink {
                 problems.push(format!("{field}: requires {requirement}"));
             }
         }
+
         problems
     }
 
@@ -195,12 +204,14 @@ impl LogSink {
             LogSinkKind::Otlp => (["http", "https"], "https://collector.example.com:4318/v1/logs"),
             LogSinkKind::Syslog => (["tcp", "tls"], "tls://syslog.example.com:6514 or tcp://syslog.example.com:514"),
         };
+
         let is_valid = Url::parse(&self.url).is_ok_and(|url| {
             let has_extras = url.query().is_some() || url.fragment().is_some() || url.authority().contains('@');
             let has_stray_path = self.kind == LogSinkKind::Syslog && !matches!(url.path(), "" | "/");
             let has_host = url.host_str().is_some_and(|host| !host.is_empty());
             schemes.contains(&url.scheme()) && has_host && !has_extras && !has_stray_path
         });
+
         (!is_valid).then(|| format!("url: must be a URL such as {example}, without a user or query"))
     }
 }
@@ -241,6 +252,7 @@ mod tests {
             assert!(problems.len() == 1 && problems[0].starts_with(&prefix), "{fields}: {problems:?}");
             assert!(!problems[0].contains("hunter2"));
         }
+
         let sink = parse("type: syslog, url: 'tcp://host'");
         assert!(LogSink::validate_all(&[sink.clone(), sink])[0].starts_with("logs.sinks[1].name: "));
     }

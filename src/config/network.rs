@@ -153,6 +153,7 @@ impl NetworkConfig {
 
     pub(super) fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         for (range, prefix) in self.pod_ranges() {
             if prefix <= range.prefix_len() || prefix > range.max_prefix_len() - 2 {
                 problems.push(format!(
@@ -160,12 +161,14 @@ impl NetworkConfig {
                 ));
             }
         }
+
         if self.node_prefix.is_dual() && !self.pod_cidr.is_dual() {
             problems.push(format!(
                 "network.nodePrefix: {} has two values, but there is only one pod CIDR",
                 self.node_prefix
             ));
         }
+
         for (field, ranges) in [("podCidr", &self.pod_cidr), ("serviceCidr", &self.service_cidr)] {
             if ranges.second.is_some_and(|second| is_v4(&second) == is_v4(&ranges.first)) {
                 problems.push(format!(
@@ -179,9 +182,11 @@ impl NetworkConfig {
                 self.pod_cidr, self.service_cidr
             ));
         }
+
         if self.cluster_dns_ip().is_none_or(|ip| !self.service_cidr.first.contains(&ip)) {
             problems.push(format!("network.dnsIp: must lie within serviceCidr {}", self.service_cidr.first));
         }
+
         for (pods, services) in self
             .pod_cidr
             .iter()
@@ -191,15 +196,18 @@ impl NetworkConfig {
                 problems.push(format!("network: podCidr {pods} and serviceCidr {services} overlap"));
             }
         }
+
         let cluster_cidrs: Vec<IpNet> = self.pod_cidr.iter().chain(self.service_cidr.iter()).copied().collect();
         problems.extend(self.load_balancer.validate(&cluster_cidrs));
         problems.extend(self.dns.validate("network.dns."));
         problems.extend(self.overlay.validate());
         problems.extend(self.cloud.iter().flat_map(CloudConfig::validate));
+
         if self.backend == Some(BackendName::Cloud) && self.cloud.is_none() {
             let message = "network.backend: cloud requires network.cloud with a route provider: aws or exec";
             problems.push(message.to_owned());
         }
+
         if let Some(mtu) = self.mtu.filter(|mtu| !(1280..=65535).contains(mtu)) {
             problems.push(format!("network.mtu: {mtu} must be between 1280 and 65535"));
         }
@@ -216,6 +224,7 @@ impl NetworkConfig {
             problems
                 .push("network.nodePorts: the first port must be non-zero and not greater than the last".to_owned());
         }
+
         problems
     }
 }

@@ -131,6 +131,7 @@ impl Registries {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         for (registry, mirror) in &self.mirrors {
             let prefix = format!("registries.mirrors.{registry}");
             for address in &mirror.endpoint {
@@ -144,23 +145,27 @@ impl Registries {
                     ));
                 }
             }
+
             for pattern in mirror.rewrite.keys() {
                 if let Err(error) = Regex::new(pattern) {
                     problems.push(format!("{prefix}.rewrite: {pattern:?} is not a valid regular expression: {error}"));
                 }
             }
         }
+
         for (host, config) in &self.configs {
             let prefix = format!("registries.configs.{host}");
             let tls = config.tls.clone().unwrap_or_default();
             if tls.cert_file.is_some() != tls.key_file.is_some() {
                 problems.push(format!("{prefix}.tls: cert_file and key_file must be set together"));
             }
+
             let files = [("ca_file", tls.ca_file), ("cert_file", tls.cert_file), ("key_file", tls.key_file)];
             for (field, file) in files.into_iter().filter_map(|(field, file)| Some((field, file?))) {
                 problems.extend(require_absolute(&format!("{prefix}.tls.{field}"), &file));
             }
         }
+
         let providers = self.credential_providers.as_ref();
         for (field, path) in [
             ("credentialsFile", self.credentials_file.as_ref()),
@@ -169,6 +174,7 @@ impl Registries {
         ] {
             problems.extend(path.and_then(|path| require_absolute(&format!("registries.{field}"), path)));
         }
+
         problems
     }
 }
@@ -227,6 +233,7 @@ configs:
         let bad = "{mirrors: {a: {endpoint: ['ftp://x', 'https://'], rewrite: {'(': ''}}}, credentialsFile: c.json,
             configs: {b: {tls: {cert_file: /c}}, c: {tls: {ca_file: ca.crt}}}}";
         let problems = serde_yaml::from_str::<Registries>(bad).unwrap().validate();
+
         let fields = [
             "mirrors.a.endpoint: \"ftp",
             "mirrors.a.endpoint: \"https",
@@ -239,6 +246,7 @@ configs:
         for (problem, field) in problems.iter().zip(fields) {
             assert!(problem.starts_with(&format!("registries.{field}")), "{problem}");
         }
+
         assert!(serde_yaml::from_str::<Registries>("{mirror: {}}").is_err());
     }
 }

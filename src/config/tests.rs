@@ -82,16 +82,20 @@ fn accepts_single_and_dual_stack_cidrs() {
     let pods = "10.244.0.0/16,fd00:10:244::/56";
     let text = format!("{{ podCidr: '{pods}', serviceCidr: [10.96.0.0/16, 'fd00:10:96::/112'] }}");
     let both = network(&text).unwrap();
+
     assert_eq!(both.validate(), Vec::<String>::new());
     assert_eq!(both.pod_cidr.to_string(), pods);
     let prefixes: Vec<u8> = both.pod_ranges().iter().map(|(_, prefix)| *prefix).collect();
     assert_eq!(prefixes, [24, 64]);
     assert_eq!(both.kubernetes_ip(), NetworkConfig::default().kubernetes_ip());
+
     for serialized in [serde_yaml::to_string(&both).unwrap(), serde_json::to_string(&both).unwrap()] {
         assert_eq!(network(&serialized).unwrap(), both, "{serialized}");
     }
+
     let six = network("{ podCidr: 'fd00:10:244::/56', nodePrefix: 64, serviceCidr: 'fd00:10:96::/112' }").unwrap();
     assert_eq!(six.validate(), Vec::<String>::new());
+
     let own = network(&text.replace("serviceCidr", "nodePrefix: [25, 72], serviceCidr")).unwrap();
     assert_eq!(own.pod_ranges()[1].1, 72);
 }
@@ -121,6 +125,7 @@ fn rejects_inconsistent_cidrs() {
         let problems = network(text).unwrap().validate();
         assert!(problems.iter().any(|problem| problem.contains(expected)), "{text}: {problems:?}");
     }
+
     for (text, expected) in [
         ("{ podCidr: 10.244.0.0 }", "10.244.0.0"),
         ("{ podCidr: '10.244.0.0/16,fd00::/56,fd01::/56' }", "at most two"),

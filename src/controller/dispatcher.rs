@@ -42,11 +42,13 @@ impl Dispatcher {
         let mut revisions = self.views.revisions();
         loop {
             revisions.borrow_and_update();
+
             let view = self.views.view();
             let revision = view.revision();
             let changes = new_changes(&view, self.cursor.load(Ordering::Relaxed), |resource| self.is_watched(resource));
             self.deliver(changes, view).await;
             self.cursor.store(revision, Ordering::Relaxed);
+
             if revisions.changed().await.is_err() {
                 return;
             }
@@ -103,6 +105,7 @@ fn new_changes(view: &View, cursor: u64, is_watched: impl Fn(&Resource) -> bool)
             all.push((resource.clone(), changes));
         }
     }
+
     all
 }
 

@@ -55,12 +55,14 @@ impl Drop for Permit<'_> {
                 return;
             }
         }
+
         let mut permits = self.semaphore.0.lock();
         while let Some(waiter) = permits.waiters.pop() {
             if waiter.send(()).is_ok() {
                 return;
             }
         }
+
         permits.available += 1;
     }
 }
@@ -75,15 +77,18 @@ mod tests {
         let semaphore = FairSemaphore::new(1);
         let busy = "busy";
         let small = "small";
+
         let held = semaphore.acquire(busy).now_or_never().unwrap();
         let mut backlog: Vec<_> = (0..100).map(|_| Box::pin(semaphore.acquire(busy))).collect();
         assert!(backlog.iter_mut().all(|waiter| waiter.as_mut().now_or_never().is_none()));
         let mut late = Box::pin(semaphore.acquire(small));
         assert!(late.as_mut().now_or_never().is_none());
+
         drop(held);
         // Granted, but cancelled before it noticed.
         drop(backlog.remove(0));
         let held = late.as_mut().now_or_never().unwrap();
+
         drop(backlog);
         assert_eq!(semaphore.0.lock().available, 0);
         drop(held);

@@ -111,14 +111,18 @@ mod tests {
     fn follows_a_queue_until_it_is_dropped() {
         let key = |name: &str| WorkKey::new(&"pods".into(), "default", name);
         let mut queue = WorkQueue::with_metrics("metered-controller");
+
         ["a", "b", "a"].into_iter().for_each(|name| queue.add(key(name)));
         assert_eq!([value("workqueue_adds_total"), value("workqueue_depth")], [2, 2]);
+
         queue.pop().unwrap();
         assert_eq!([value("workqueue_queue_duration_seconds_count"), value("workqueue_depth")], [1, 1]);
+
         queue.add(key("a"));
         queue.done(&key("a"), Outcome::Failed(None), Duration::ZERO);
         assert_eq!([value("workqueue_work_duration_seconds_count"), value("workqueue_retries_total")], [1, 1]);
         assert_eq!(value("workqueue_depth"), 2);
+
         drop(queue);
         assert_eq!([value("workqueue_adds_total"), value("workqueue_depth")], [3, 0]);
     }

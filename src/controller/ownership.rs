@@ -71,6 +71,7 @@ pub fn claim_pods<'a>(
     let mut owned = Vec::new();
     let mut changes = Vec::new();
     let is_member = |object: &Object| selector::matches(selector, object) && is_member(object);
+
     for object in controlled(view, &owner.object, &PODS) {
         if is_member(object) {
             owned.push((object, PodSummary::of(object)));
@@ -79,6 +80,7 @@ pub fn claim_pods<'a>(
             changes.extend(pod.and_then(|pod| release(object, &pod.metadata, owner.uid())));
         }
     }
+
     if !owner.is_deleting() {
         let orphans = view.by_index(POD_ORPHAN, owner.namespace());
         let orphans = orphans.filter(|pod| !pod.meta.deleting && is_member(pod) && can_adopt(PodSummary::of(pod)));
@@ -87,6 +89,7 @@ pub fn claim_pods<'a>(
             changes.extend(pod.and_then(|pod| adopt(object, &pod.metadata, owner.reference())));
         }
     }
+
     (owned, changes)
 }
 
@@ -112,6 +115,7 @@ pub fn affected_owners(
     if view.table(resource).is_none_or(|table| table.is_empty()) {
         return keys;
     }
+
     // Potential adopters have already seen the object, unless its labels or owners changed.
     let is_unchanged = change.previous.as_ref().is_some_and(|old| {
         old.meta.labels == change.object.meta.labels && old.meta.owners == change.object.meta.owners
@@ -126,6 +130,7 @@ pub fn affected_owners(
             keys.extend(all.filter(|owner| selects(owner, object)).map(|owner| owner.key.clone()));
         }
     }
+
     keys.sort_unstable();
     keys.dedup();
     keys
@@ -144,6 +149,7 @@ mod tests {
             cluster.put(json!({"apiVersion": "v1", "kind": kind, "metadata": metadata}))
         };
         let owner = put("ReplicationController", "owner");
+
         let mut reads = 0;
         for number in 0..100 {
             let is_selected = selects(&owner, &put("Pod", &number.to_string()), || {
@@ -152,6 +158,7 @@ mod tests {
             });
             assert_eq!(is_selected, number == 7);
         }
+
         assert_eq!(reads, 1);
     }
 }

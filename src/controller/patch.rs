@@ -15,9 +15,11 @@ pub fn diff(old: &Value, new: &Value) -> Option<Value> {
                 };
                 patch.extend(changed.map(|changed| (key.clone(), changed)));
             }
+
             for key in old.keys().filter(|key| !new.contains_key(*key)) {
                 patch.insert(key.clone(), Value::Null);
             }
+
             (!patch.is_empty()).then_some(Value::Object(patch))
         }
         _ if old == new => None,

@@ -80,10 +80,12 @@ impl Action {
         if matches!(self, Self::Event(_) | Self::Query { .. }) || *resource == *EVENTS {
             return true;
         }
+
         // Templates can be of any kind.
         if controller == "federation-summary-controller" {
             return matches!(self, Self::Patch { subresource: Some(Subresource::Status), .. });
         }
+
         match writable_resources(controller) {
             // These controllers only scale, release and delete existing objects.
             ANY => !matches!(self, Self::Create { .. } | Self::Bind { .. }),

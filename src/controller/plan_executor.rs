@@ -86,6 +86,7 @@ impl PlanExecutor {
                 self.recorder.emit(event, EventSource::controller(controller));
                 continue;
             }
+
             let _permit = self.permits.acquire(action.key().namespace()).await;
             match self.executor.execute(controller, &action).await {
                 Ok(()) => tracing::debug!(%action, "action succeeded"),
@@ -106,6 +107,7 @@ impl PlanExecutor {
                 }
             }
         }
+
         Outcome::Succeeded(None)
     }
 }

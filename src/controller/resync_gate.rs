@@ -35,17 +35,20 @@ impl ResyncGate {
     pub fn request(&self) -> oneshot::Receiver<Turn> {
         let semaphore = self.0.clone();
         let (mut grant, granted) = oneshot::channel();
+
         task::spawn(async move {
             let _permit = tokio::select! {
                 permit = semaphore.acquire() => permit,
                 // A term can end before its gate opens.
                 () = grant.closed() => return,
             };
+
             let (turn, ended) = oneshot::channel::<()>();
             if grant.send(turn).is_ok() {
                 let _ = tokio::time::timeout(MAX_TURN_DURATION, ended).await;
             }
         });
+
         granted
     }
 }

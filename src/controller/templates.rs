@@ -53,9 +53,11 @@ mod tests {
             let metadata = json!({"namespace": namespace, "name": "web"});
             cluster.put(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata})).key.clone()
         };
+
         let template = deployment_in("shop", json!({TEMPLATE_LABEL: ""}));
         let plain = deployment_in("plain", json!({}));
         let view = cluster.view();
+
         assert_eq!(target_namespace(&view, "shop"), Some("shop"));
         assert!(is_suspended("deployment-controller", &view, &template));
         assert!(!is_suspended("deployment-controller", &view, &plain));

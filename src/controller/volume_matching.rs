@@ -25,6 +25,7 @@ pub fn spec_mismatch(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -
     let claim_spec = claim.spec.as_ref()?;
     let modes = volume_spec.access_modes.as_deref().unwrap_or_default();
     let requested = storage(claim_spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()));
+
     if storage(volume_spec.capacity.as_ref()) < requested {
         Some("requested PV is too small")
     } else if volume_spec.volume_mode.as_deref().unwrap_or("Filesystem")
@@ -94,21 +95,21 @@ pub fn bind_volume(volume: &Object, claim: &Object) -> Action {
 pub fn prebound(view: &View, object: &Object, claim: &PersistentVolumeClaim) -> Option<Arc<Object>> {
     let name = format!("{}/{}", object.key.namespace(), object.key.name());
     let mut candidates = view.by_index(VOLUME_CLAIM_INDEX, &name).filter(|volume| !volume.meta.deleting);
-    let found = candidates.find(|candidate| {
+    let prebound_volume = candidates.find(|candidate| {
         objects::decode::<PersistentVolume>(candidate).is_some_and(|volume| {
             let fits = is_bound_to(&volume, &object.meta.uid) || spec_mismatch(&volume, claim).is_none();
             references_claim(&volume, object) && fits
         })
     });
-    found.cloned()
+    prebound_volume.cloned()
 }
 
 /// The smallest unclaimed volume of the class that fits and is reachable from `node`, if one was selected.
 pub fn available(view: &View, class: &str, claim: &PersistentVolumeClaim, node: Option<&str>) -> Option<Arc<Object>> {
     let node = node.and_then(|node| objects::get::<Node>(view, &Key::new(&NODES, "", node)));
     let mut fitting = matching_volumes(view, class, claim).into_iter();
-    let found = fitting.find(|(_, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
-    found.map(|(object, _)| object)
+    let reachable = fitting.find(|(_, volume)| node.as_ref().is_none_or(|(_, node)| is_reachable_from(volume, node)));
+    reachable.map(|(object, _)| object)
 }
 
 /// A stored volume and its decoded form.

@@ -93,6 +93,7 @@ impl Worker {
     pub fn enqueue_changes(&self, changes: &[ResourceChanges], view: &View) {
         let mut keys = Vec::new();
         let mut unknown = false;
+
         for (_, changes) in changes.iter().filter(|(resource, _)| self.controller.watches(resource)) {
             if changes.is_none() {
                 self.request_resync();
@@ -104,9 +105,11 @@ impl Worker {
                 }
             }
         }
+
         if keys.is_empty() && !unknown {
             return;
         }
+
         keys.dedup();
         let mut queue = self.queue.lock();
         keys.into_iter().for_each(|key| queue.add(key));
@@ -114,6 +117,7 @@ impl Worker {
             queue.request_resync(self.executor.clock.mono() + FULL_RESYNC_DELAY);
         }
         drop(queue);
+
         self.wakeup.notify_one();
     }
 
@@ -123,25 +127,30 @@ impl Worker {
             // A restart after a panic: the keys that were running will never be done.
             *self.queue.lock() = WorkQueue::with_metrics(self.name()).with_limit(self.max_concurrent_plans);
         }
+
         self.request_resync();
         let mut in_flight = InFlight::default();
         let mut next_turn: Fuse<oneshot::Receiver<Turn>> = Fuse::terminated();
+
         loop {
             while let Some(outcome) = in_flight.tasks.try_join_next_with_id() {
                 self.on_plan_done(&mut in_flight, outcome);
             }
+
             let (ready, resync, due) = {
                 let mut queue = self.queue.lock();
                 let now = self.executor.clock.mono();
                 queue.promote(now);
                 (queue.has_ready(), queue.has_resync_work(), queue.next_due().map(|due| due.saturating_sub(now)))
             };
+
             if ready {
                 self.process_batch(Origin::Trigger, &mut in_flight).await;
             }
             if resync && next_turn.is_terminated() {
                 next_turn = self.resync_gate.request().fuse();
             }
+
             tokio::select! {
                 biased; // A steady flow of ready keys must not starve the resync.
                 turn = &mut next_turn => {
@@ -167,6 +176,7 @@ impl Worker {
                 Err(_) => Vec::new(), // The runtime is shutting down.
             },
         };
+
         for (key, plan, span) in plans {
             let task = in_flight.tasks.spawn(self.executor.clone().execute(plan).instrument(span));
             in_flight.keys.insert(task.id(), key);
@@ -177,21 +187,25 @@ impl Worker {
     fn plan_batch(&self, origin: Origin) -> Vec<(WorkKey, Plan, Span)> {
         let start = Instant::now();
         let mut plans = Vec::new();
+
         let must_list = origin == Origin::Resync && self.queue.lock().take_resync_request();
         if must_list {
             self.list_keys();
         }
+
         while start.elapsed() < PLANNING_TIME_SLICE {
             let next = match origin {
                 Origin::Trigger => self.queue.lock().pop(),
                 Origin::Resync => self.queue.lock().pop_resync(),
             };
             let Some((key, failure)) = next else { break };
+
             // The error level keeps the span enabled at every log level.
             let span = tracing::error_span!("reconcile", controller = self.name(), %key);
             let plan = span.in_scope(|| self.plan(&key, failure));
             plans.extend(plan.map(|plan| (key, plan, span)));
         }
+
         plans
     }
 
@@ -214,6 +228,7 @@ impl Worker {
         let mono = clock.mono();
         let since_last_write = self.queue.lock().last_write(key).map(|at| mono.saturating_sub(at));
         let now = Now { time: clock.time(), mono, seed: clock.seed(), failure, since_last_write };
+
         // Take a fresh View for every plan, so that a controller sees its own writes.
         let view = self.executor.views.view();
         let outcome = if templates::is_suspended(self.name(), &view, key) {
@@ -226,12 +241,14 @@ impl Worker {
                 let end = clock.mono();
                 self.queue.lock().record_cost(key, end.saturating_sub(mono), end);
             }
+
             match plan {
                 Some(plan) if !plan.is_empty() => return Some(plan),
                 Some(plan) => Outcome::Succeeded(plan.requeue_after),
                 None => Outcome::Failed(None),
             }
         };
+
         self.queue.lock().done(key, coalesce(outcome, mono), mono);
         None
     }

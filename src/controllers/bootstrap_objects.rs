@@ -53,10 +53,12 @@ mod tests {
         };
         let key = Key::new(&SERVICES, "default", "kubernetes");
         let controller = BootstrapObjects { objects: vec![(key.clone(), service(443))] };
+
         let mut cluster = Cluster::default();
         cluster.put(service(8443));
         cluster.settle(&[&controller]);
         assert_eq!(cluster.json(&key)["spec"], service(8443)["spec"]);
+
         let before = cluster.state.revision();
         cluster.remove(&key);
         let view = cluster.view();
@@ -67,6 +69,7 @@ mod tests {
             .flat_map(|change| controller.affected_keys(change, &view))
             .collect();
         assert_eq!(wanted, std::slice::from_ref(&key));
+
         cluster.step(&controller, &key);
         assert_eq!(cluster.json(&key)["spec"], service(443)["spec"]);
     }

@@ -94,6 +94,7 @@ impl Controller for BootstrapSigner {
         let map: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         let data = map.at("data");
         let Some(content) = data.get(KUBECONFIG_KEY).and_then(Value::as_str) else { return plan };
+
         // Remove stale signatures; the loop below puts the valid ones back.
         let existing = data.as_object().into_iter().flatten().filter(|(name, _)| name.starts_with(SIGNATURE_PREFIX));
         let mut changes: Map<String, Value> = existing.map(|(name, _)| (name.clone(), Value::Null)).collect();
@@ -101,6 +102,7 @@ impl Controller for BootstrapSigner {
             changes.insert(format!("{SIGNATURE_PREFIX}{}", token.id), sign(content, &token).into());
         }
         changes.retain(|name, wanted| data.get(name).unwrap_or(&Value::Null) != wanted);
+
         if !changes.is_empty() {
             plan.push(Action::patch(object, json!({ "data": changes })));
         }
@@ -150,6 +152,7 @@ mod tests {
             "data": { KUBECONFIG_KEY: "content", "jws-kubeconfig-old111": "x", "other": "y" },
         });
         let map = cluster.put(map);
+
         cluster.settle(&[&BootstrapSigner]);
         // Computed independently from the same content, ID and secret.
         let signature = "eyJhbGciOiJIUzI1NiIsImtpZCI6ImFiY2RlZiJ9..psz1NayrXM3IaFzKZGsb5n_mBl7MjtlsZ1xE8MRmF_4";
@@ -157,6 +160,7 @@ mod tests {
             cluster.json(&map.key)["data"],
             json!({ KUBECONFIG_KEY: "content", "jws-kubeconfig-abcdef": signature, "other": "y" })
         );
+
         cluster.remove(&signing.key);
         cluster.settle(&[&BootstrapSigner]);
         assert_eq!(cluster.json(&map.key)["data"], json!({ KUBECONFIG_KEY: "content", "other": "y" }));

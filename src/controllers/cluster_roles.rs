@@ -37,27 +37,31 @@ impl Controller for ClusterRoleAggregation {
     fn plan(&self, view: &View, _key: &WorkKey, _now: &Now) -> Plan {
         let roles = view.list(&CLUSTER_ROLES, None).filter_map(|object| Some((object, decode::<ClusterRole>(object)?)));
         let roles: Vec<_> = roles.collect();
+
         let mut plan = Plan::none();
         for (object, role) in &roles {
             let Some(aggregation) = &role.aggregation_rule else { continue };
             let selectors = aggregation.cluster_role_selectors.iter().flatten();
             let selectors: Vec<Selector> =
                 selectors.filter_map(|selector| Selector::from_label_selector(selector).ok()).collect();
+
             let mut rules: Vec<&PolicyRule> = Vec::new();
-            for (other, found) in &roles {
-                let label = |key: &str| found.metadata.labels.as_ref()?.get(key).map(String::as_str);
+            for (other, other_role) in &roles {
+                let label = |key: &str| other_role.metadata.labels.as_ref()?.get(key).map(String::as_str);
                 if other.key != object.key && selectors.iter().any(|selector| selector.matches(label)) {
-                    for rule in found.rules.iter().flatten() {
+                    for rule in other_role.rules.iter().flatten() {
                         if !rules.contains(&rule) {
                             rules.push(rule);
                         }
                     }
                 }
             }
+
             if !role.rules.iter().flatten().eq(rules.iter().copied()) {
                 plan.push(Action::patch(object, json!({ "rules": rules })));
             }
         }
+
         plan
     }
 }
@@ -83,15 +87,17 @@ mod tests {
             }
             cluster.put(role);
         };
+
         let rule = |resource: &str| json!({ "verbs": ["get"], "apiGroups": [""], "resources": [resource] });
         role("a-admin", "x", json!({ "aggregationRule": selects("to-admin") }));
         role("edit", "to-admin", json!({ "aggregationRule": selects("to-edit") }));
         role("pods", "to-edit", json!({ "rules": [rule("pods")] }));
         role("other", "y", json!({ "rules": [rule("secrets")] }));
+
         cluster.settle(&[&ClusterRoleAggregation]);
         for name in ["a-admin", "edit"] {
-            let found = cluster.json(&Key::new(&CLUSTER_ROLES, "", name));
-            assert_eq!(found.at("rules"), &json!([rule("pods")]), "{name}");
+            let aggregated = cluster.json(&Key::new(&CLUSTER_ROLES, "", name));
+            assert_eq!(aggregated.at("rules"), &json!([rule("pods")]), "{name}");
         }
     }
 }

@@ -37,9 +37,11 @@ impl Controller for CrdController {
             }
             return keys;
         }
+
         if !change.deleted || !key.resource.group().contains('.') {
             return Vec::new();
         }
+
         // This may have been the last object of a terminating CRD.
         let crd = crd_key(&key.resource);
         view.get(&crd).filter(|object| object.meta.deleting).map(|_| crd).into_iter().collect()
@@ -98,8 +100,10 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
         .filter(|other| other.text("spec.group") == group)
         .map(|other| other.at("status.acceptedNames").clone())
         .collect();
+
     let built_in = registry::all().iter().map(|kind| kind.info()).filter(|info| info.group == group);
     let built_in: Vec<(&str, &str)> = built_in.map(|info| (info.plural, info.kind)).collect();
+
     let is_resource = |name: &str| {
         others.iter().any(|names| claimed_names(names).0.contains(&name))
             || built_in.iter().any(|(plural, _)| *plural == name)
@@ -109,6 +113,7 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
         others.iter().any(|names| claimed_names(names).1.contains(&name))
             || built_in.iter().any(|(_, kind)| *kind == name)
     };
+
     let wanted = crd.at("spec.names");
     let mut accepted = Value::Object(crd.map("status.acceptedNames").cloned().unwrap_or_default());
     let mut conflict = None;
@@ -125,12 +130,14 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
             set(&mut accepted, field, name);
         }
     }
+
     let short: Vec<&str> = wanted.list("shortNames").iter().filter_map(Value::as_str).collect();
     match short.iter().find(|name| is_resource(name)) {
         Some(name) => drop(conflict.get_or_insert(("ShortNamesConflict", format!("{name:?} is already in use")))),
         None => set(&mut accepted, "shortNames", if short.is_empty() { Value::Null } else { short.into() }),
     }
     set(&mut accepted, "categories", wanted.at("categories").clone());
+
     let mut conditions = vec![match &conflict {
         None => condition("NamesAccepted", true, "NoConflicts", "no conflicts found"),
         Some((reason, message)) => condition("NamesAccepted", false, reason, message),
@@ -142,6 +149,7 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
             Some(_) => condition("Established", false, "NotAccepted", "not all names are accepted"),
         });
     }
+
     let mut plan = Plan::none();
     plan.chain(with_status(object, crd, json!({ "acceptedNames": accepted }), &conditions, now).into_iter().collect());
     plan
@@ -170,6 +178,7 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     if !finalizers.contains(&CLEANUP) {
         return Plan::none();
     }
+
     let resource = Resource::new(crd.text("spec.group"), crd.text("spec.names.plural"));
     let mut plan = Plan::none();
     let mut remaining = view.list(&resource, None).peekable();
@@ -184,12 +193,14 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
         plan.chain(with_status(object, crd, json!({}), &[terminating], now).into_iter().collect());
         return plan;
     }
+
     // Once the kind is unknown, the garbage collector can no longer tell that these owners are gone.
     let deleted_at = meta::deletion_timestamp(crd).and_then(time::parse);
     if deleted_at.is_some_and(|at| now.since(at) < COLLECTION_TIMEOUT) && has_uncollected_dependents(view, &resource) {
         plan.requeue(COLLECTION_RECHECK_INTERVAL);
         return plan;
     }
+
     let rest: Vec<&str> = finalizers.into_iter().filter(|name| *name != CLEANUP).collect();
     let rest = if rest.is_empty() { Value::Null } else { json!(rest) };
     plan.push(Action::patch(object, json!({ "metadata": { "finalizers": rest } })));
@@ -242,12 +253,14 @@ mod tests {
         let first = cluster.put(crd("slas", "Sla")).key.clone();
         cluster.settle(&[&CrdController]);
         assert!(meta::condition_is_true(&cluster.json(&first), "Established"));
+
         let second = cluster.put(crd("others", "Sla")).key.clone();
         cluster.settle(&[&CrdController]);
         let waiting = cluster.json(&second);
         assert!(!meta::condition_is_true(&waiting, "Established"));
         let reason = meta::condition(&waiting, "NamesAccepted").map(|condition| condition.text("reason").to_owned());
         assert_eq!(reason.as_deref(), Some("SingularConflict"));
+
         cluster.remove(&first);
         cluster.settle(&[&CrdController]);
         assert!(meta::condition_is_true(&cluster.json(&second), "Established"));

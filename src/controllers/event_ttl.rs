@@ -104,12 +104,14 @@ impl Controller for EventTtl {
             plan.requeue(FIRST_SWEEP_DELAY - now.mono);
             return plan;
         }
+
         let mut sweep = self.sweep.lock();
         let cursor = sweep.cursor.take();
         if cursor.is_none() {
             sweep.open_block = view.revision() / REVISIONS_PER_BLOCK;
             sweep.current.clear();
         }
+
         let is_expired = |seen: Timestamp| now.since(seen) >= self.ttl;
         let events = view.table(&EVENTS).into_iter().flat_map(|table| table.list(None, cursor.as_ref()));
         let mut parsed = 0;
@@ -122,17 +124,20 @@ impl Controller for EventTtl {
             if let Some(seen) = seen.filter(|_| block < sweep.open_block) {
                 sweep.current.entry(block).and_modify(|oldest| *oldest = seen.min(*oldest)).or_insert(seen);
             }
+
             if seen.is_some_and(is_expired) {
                 let key = event.key.clone();
                 let uid = event.meta.uid.clone();
                 plan.push(Action::Delete { key, uid, revision: Some(event.revision), grace: None, propagation: None });
             }
+
             if parsed >= MAX_PARSED_PER_PLAN || index >= MAX_VISITED_PER_PLAN {
                 sweep.cursor = Some(event.key.object.clone());
                 plan.requeue(STEP_DELAY);
                 return plan;
             }
         }
+
         sweep.previous = std::mem::take(&mut sweep.current);
         plan.requeue(SWEEP_INTERVAL);
         plan
@@ -178,8 +183,10 @@ mod tests {
             cluster.put(event(&format!("e{number}")));
             cluster.advance(1);
         }
+
         assert_eq!(sweep(&mut cluster, &controller), 2200_usize.div_ceil(MAX_PARSED_PER_PLAN));
         assert_eq!(sweep(&mut cluster, &controller), 1);
+
         let renewed = WorkKey::new(&EVENTS, "x", "e0");
         let now = raftsman_apimachinery::time::format_seconds(cluster.time);
         cluster.edit(&renewed, |event| event["lastTimestamp"] = now.into());

@@ -224,6 +224,7 @@ mod tests {
         let lost = node("Unknown", json!([]));
         let alive_out = node("True", out.clone());
         let lost_out = node("Unknown", out);
+
         let lease = FencingLease { renewed: secs(100), deadline: secs(30), margin: secs(5), may_be_vouched: false };
         let at = |mono| Now {
             time: "2026-01-02T03:04:05Z".parse().unwrap(),
@@ -232,6 +233,7 @@ mod tests {
             failure: None,
             since_last_write: None,
         };
+
         for (case, pod, node, mono, lease, expected) in [
             ("never scheduled", &unscheduled, None, 0, None, ReleaseDecision::Now),
             ("node deleted", &scheduled, None, 0, None, ReleaseDecision::Now),

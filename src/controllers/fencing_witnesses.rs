@@ -63,12 +63,14 @@ impl<'a> Rings<'a> {
             let others = after.iter().chain(before).map(|(_, witness)| witness).filter(|witness| witness.name != name);
             others.take(MAX_WITNESSES).cloned().collect()
         };
+
         let (before, after) = self.0.split_at(self.0.partition_point(|(other, _)| *other <= zone));
         let foreign = after.iter().chain(before).filter(|(other, _)| *other != zone).take(MAX_WITNESSES);
         let foreign: Vec<Vec<Witness>> = foreign.map(|(_, ring)| successors(ring)).collect();
         let round_robin =
             (0..MAX_WITNESSES).flat_map(|rank| foreign.iter().filter_map(move |ring| ring.get(rank).cloned()));
         let local = before.last().filter(|(other, _)| *other == zone).map(|(_, ring)| successors(ring));
+
         let mut chosen: Vec<Witness> = round_robin.chain(local.into_iter().flatten()).take(MAX_WITNESSES).collect();
         chosen.sort();
         chosen
@@ -108,6 +110,7 @@ impl Controller for FencingWitnesses {
         } else {
             resource.as_str() == CLUSTER
         };
+
         if is_relevant { vec![all_nodes()] } else { Vec::new() }
     }
 
@@ -120,8 +123,10 @@ impl Controller for FencingWitnesses {
         if cluster_level(view) < FENCING_WITNESSES {
             return plan;
         }
+
         let candidates: Vec<_> =
             view.list(&NODES, None).filter_map(|object| Some((network_of(object), candidate(object)?))).collect();
+
         // Only a node with a recent heartbeat gets a new set: for a dead one, it would be one more quorum that has to
         // confirm.
         let max_heartbeat_age = heartbeat::overdue_after(self.heartbeats.interval());
@@ -130,18 +135,21 @@ impl Controller for FencingWitnesses {
             let node = NodeSummary::of(object);
             let Some(in_use) = node.witnesses_in_use else { continue };
             let listed = &node.witness_sets;
+
             let network = network_of(object);
             let rings = rings_by_network.entry(network).or_insert_with(|| {
                 let reachable = candidates.iter().filter(|(other, _)| can_dial(network, *other));
                 Rings::new(reachable.map(|(_, candidate)| candidate.clone()))
             });
             let wanted = candidate(object).map(|(zone, own)| rings.choose(&own.name, zone));
+
             let last_seen = self.heartbeats.last_seen(object.key.name());
             let is_alive = last_seen.is_some_and(|at| now.mono.saturating_sub(at) < max_heartbeat_age);
             if !is_alive && wanted.as_ref().is_some_and(|wanted| listed.last().is_none_or(|set| set.members != *wanted))
             {
                 plan.requeue(max_heartbeat_age / 2);
             }
+
             let next = next_witness_sets(listed, in_use, wanted.as_deref().filter(|_| is_alive), view.revision());
             if next != *listed {
                 let is_new_and_empty = next.last().is_some_and(|set| set.members.is_empty() && !listed.contains(set));
@@ -155,6 +163,7 @@ impl Controller for FencingWitnesses {
                 plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
             }
         }
+
         plan.limit_burst()
     }
 }
@@ -196,8 +205,10 @@ mod tests {
             }));
             heartbeats.record(name, cluster.mono);
         }
+
         cluster.step(&controller, &all_nodes());
         assert!(sets(&cluster, "n1").is_empty(), "an old master may still lead");
+
         let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
         cluster.state.apply(1, &report);
         let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
@@ -212,6 +223,7 @@ mod tests {
         assert!(cluster.step(&controller, &all_nodes()).requeue_after.is_some());
         assert_eq!(sets(&cluster, "n1"), ["n2 n3", "n2"]);
         assert_eq!(sets(&cluster, "n2"), ["n1 n3"], "n2 sends no heartbeats");
+
         let node: Node = serde_json::from_value(cluster.json(&key("n1"))).unwrap();
         let newest = witness_sets(&node).pop().unwrap().id.to_string();
         cluster.edit(&key("n1"), |node| node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = newest.into());
@@ -223,10 +235,12 @@ mod tests {
     fn a_node_behind_nat_is_a_witness_only_behind_the_same_nat() {
         let mut cluster = Cluster::default();
         let heartbeats = Arc::new(HeartbeatTable::default());
+
         let report = level::report(&cluster.view(), 1, FENCING_WITNESSES, "").unwrap();
         cluster.state.apply(1, &report);
         let raise = level::raise(&cluster.view(), &[1], 1).unwrap();
         cluster.state.apply(1, &raise);
+
         for (name, nat) in [("a1", "203.0.113.1"), ("a2", "203.0.113.1"), ("b1", "203.0.113.2"), ("n1", ""), ("n2", "")]
         {
             let mut annotations = json!({ WITNESSES_IN_USE_ANNOTATION: "0" });
@@ -243,10 +257,12 @@ mod tests {
             }));
             heartbeats.record(name, cluster.mono);
         }
+
         let controller = FencingWitnesses { heartbeats };
         let warnings = |plan: Plan| plan.actions().filter(|action| matches!(action, Action::Event(_))).count();
         assert_eq!(warnings(cluster.step(&controller, &all_nodes())), 0);
         assert_eq!(["n1", "a1", "b1"].map(|name| sets(&cluster, name).concat()), ["n2", "a2 n1 n2", "n1 n2"]);
+
         cluster.edit(&key("n2"), |node| node["metadata"]["labels"][PRIVATE_NETWORK_LABEL] = "office".into());
         assert_eq!(warnings(cluster.step(&controller, &all_nodes())), 1);
         assert_eq!(sets(&cluster, "n1"), ["n2", ""]);
@@ -260,6 +276,7 @@ mod tests {
         let rings = |count| Rings::new((0..count).map(|n| (zone(n), witness(n))));
         let before = rings(300);
         let after = rings(301);
+
         let mut changed = 0;
         for n in 0..300 {
             let chosen = before.choose(&n.to_string(), zone(n));
@@ -269,6 +286,7 @@ mod tests {
             }
             changed += usize::from(chosen != after.choose(&n.to_string(), zone(n)));
         }
+
         assert!(changed <= 30, "{changed} sets changed");
     }
 }

@@ -51,6 +51,7 @@ fn updated_object(bootstrap: &BootstrapObject, object: &Value) -> Option<Value> 
     let annotation = auto_update_annotation(object);
     // Without the annotation, an object that was never modified is updated automatically.
     let auto_update = bootstrap.mandatory || annotation.unwrap_or_else(|| object.int("metadata.generation") == Some(1));
+
     let mut wanted = object.clone();
     if auto_update {
         wanted["spec"] = bootstrap.object["spec"].clone();
@@ -58,12 +59,14 @@ fn updated_object(bootstrap: &BootstrapObject, object: &Value) -> Option<Value> 
             copy(&mut wanted, object, "spec.exempt");
         }
     }
+
     if annotation != Some(auto_update) {
         if !wanted["metadata"]["annotations"].is_object() {
             set(&mut wanted, "metadata.annotations", json!({}));
         }
         wanted["metadata"]["annotations"][AUTO_UPDATE_ANNOTATION] = auto_update.to_string().into();
     }
+
     (wanted != *object).then_some(wanted)
 }
 
@@ -72,6 +75,7 @@ fn conditions(view: &View, schema: &Value, now: &Now) -> Option<Value> {
     let level = schema.text("spec.priorityLevelConfiguration.name");
     // These two levels are essential: masters behave as if they always existed.
     let exists = matches!(level, EXEMPT | CATCH_ALL) || view.get(&Key::new(&PRIORITY_LEVELS, "", level)).is_some();
+
     let prefix = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?}");
     let (status, reason, message) = if exists {
         ("False", "Found", format!("{prefix} and it exists"))
@@ -82,6 +86,7 @@ fn conditions(view: &View, schema: &Value, now: &Now) -> Option<Value> {
         "type": DANGLING, "status": status, "reason": reason, "message": message,
         "lastTransitionTime": time::format_seconds(now.time),
     });
+
     Some(raftsman_apimachinery::conditions::with(schema, [condition]))
         .filter(|all| all != schema.at("status.conditions"))
 }
@@ -106,40 +111,44 @@ impl Controller for FlowControl {
 
     fn plan(&self, view: &View, _key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
+
         // Create in order, so that no FlowSchema is dangling even briefly.
         let mut missing = Vec::new();
         for bootstrap in &self.bootstrap {
             let key = Key::new(&Resource::from(bootstrap.resource), "", bootstrap.name);
             match view.get(&key) {
                 None => missing.push(Action::Create { key, object: bootstrap.object.clone() }),
-                Some(found) if found.meta.deleting => {}
-                Some(found) => {
-                    if let Some(object) = updated_object(bootstrap, &json(found)) {
-                        plan.push(Action::Update { key, revision: found.revision, object, subresource: None });
+                Some(existing) if existing.meta.deleting => {}
+                Some(existing) => {
+                    if let Some(object) = updated_object(bootstrap, &json(existing)) {
+                        plan.push(Action::Update { key, revision: existing.revision, object, subresource: None });
                     }
                 }
             }
         }
+
         let complete = missing.is_empty();
         // These creations trigger another plan for the rest.
         missing.truncate(MAX_CREATES_PER_PLAN);
         plan.chain(missing);
+
         for resource in [&*FLOW_SCHEMAS, &*PRIORITY_LEVELS] {
-            for found in view.list(resource, None) {
-                let object = json(found);
+            for stored in view.list(resource, None) {
+                let object = json(stored);
                 let known = |bootstrap: &BootstrapObject| {
-                    bootstrap.resource == resource.as_str() && bootstrap.name == found.key.name()
+                    bootstrap.resource == resource.as_str() && bootstrap.name == stored.key.name()
                 };
                 if auto_update_annotation(&object) == Some(true) && !self.bootstrap.iter().any(known) {
                     // An earlier release suggested it.
-                    plan.push(Action::delete_if_unchanged(found));
+                    plan.push(Action::delete_if_unchanged(stored));
                 } else if complete && *resource == *FLOW_SCHEMAS {
                     let conditions = conditions(view, &object, now);
                     let patch = conditions.map(|all| json!({ "status": { "conditions": all } }));
-                    plan.chains.extend(patch.map(|patch| vec![Action::patch_status(found, patch)]));
+                    plan.chains.extend(patch.map(|patch| vec![Action::patch_status(stored, patch)]));
                 }
             }
         }
+
         plan
     }
 }
@@ -170,6 +179,7 @@ mod tests {
                 object["spec"]["limited"]["nominalConcurrencyShares"] = shares.into();
             });
         };
+
         change("system", "false", 31);
         change("node-high", "true", 31);
         change("catch-all", "false", 31);
@@ -179,12 +189,14 @@ mod tests {
         obsolete["metadata"] = json!({ "name": "of-old", "annotations": { AUTO_UPDATE_ANNOTATION: "true" } });
         cluster.put(obsolete);
         cluster.settle(&[&controller]);
+
         let shares = |name: &str| {
             let object = cluster.json(&level(name));
             let auto_update =
                 auto_update_annotation(&object).map(|auto_update| auto_update.to_string()).unwrap_or_default();
             (object.int("spec.limited.nominalConcurrencyShares").unwrap_or(0), auto_update)
         };
+
         assert_eq!(shares("system"), (31, "false".to_owned()));
         assert_eq!(shares("node-high"), (40, "true".to_owned()));
         assert_eq!(shares("catch-all"), (5, "true".to_owned()));
@@ -198,14 +210,17 @@ mod tests {
         let controller = FlowControl::default();
         let mut cluster = Cluster::default();
         cluster.settle(&[&controller]);
+
         let object = |kind: &str, name: &str, spec: Value| {
             json!({
                 "apiVersion": "flowcontrol.apiserver.k8s.io/v1", "kind": kind, "metadata": { "name": name }, "spec": spec,
             })
         };
+
         cluster.put(object("FlowSchema", "s", json!({ "priorityLevelConfiguration": { "name": "l" } })));
         cluster.settle(&[&controller]);
         assert_eq!(dangling(&cluster, "s"), "True NotFound");
+
         cluster.put(object("PriorityLevelConfiguration", "l", json!({ "type": "Limited" })));
         cluster.settle(&[&controller]);
         assert_eq!(dangling(&cluster, "s"), "False Found");

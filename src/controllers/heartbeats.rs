@@ -95,10 +95,12 @@ impl HeartbeatTable {
     /// report.
     pub fn record(&self, node: &str, at: Duration) {
         let mut state = self.state.write().unwrap_or_else(PoisonError::into_inner);
+
         // If no node's heartbeat arrived in time, most likely the leader was cut off.
         if at.saturating_sub(state.latest) >= heartbeat::overdue_after(state.interval()) {
             state.receiving_since = at;
         }
+
         state.latest = at.max(state.latest);
         match state.last_seen.get_mut(node) {
             Some(latest) => *latest = at.max(*latest),

@@ -66,6 +66,7 @@ pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<R
         owned.extend(objects::decode(object).map(|typed| Revision { object: object.clone(), typed }));
     }
     owned.sort_by(|a, b| (a.typed.revision, a.name()).cmp(&(b.typed.revision, b.name())));
+
     if !owner.is_deleting() {
         let orphans = view.list(&CONTROLLER_REVISIONS, Some(owner.namespace()));
         let orphans = orphans.filter(|object| object.meta.controller().is_none() && !object.meta.deleting);
@@ -74,6 +75,7 @@ pub(crate) fn claim(view: &View, owner: &Subject, selector: &Selector) -> (Vec<R
             changes.extend(typed.and_then(|typed| ownership::adopt(object, &typed.metadata, owner.reference())));
         }
     }
+
     (owned, changes)
 }
 
@@ -87,17 +89,20 @@ pub(crate) fn ensure_latest(
 ) -> Option<usize> {
     let data = source.data()?;
     let highest = all.last().map_or(0, |last| last.typed.revision);
-    let Some(found) = all.iter().rposition(|revision| revision.data() == Some(&data)) else {
+
+    let Some(position) = all.iter().rposition(|revision| revision.data() == Some(&data)) else {
         plan.chain(create_revision(view, source, data, highest.saturating_add(1)).into_iter().collect());
         return None;
     };
-    if found + 1 < all.len() {
+
+    if position + 1 < all.len() {
         // Rollback: the older revision gets the highest number.
         let patch = json!({ "revision": highest.saturating_add(1) });
-        plan.push(Action::patch(&all[found].object, patch));
+        plan.push(Action::patch(&all[position].object, patch));
         return None;
     }
-    Some(found)
+
+    Some(position)
 }
 
 fn create_revision(view: &View, source: &RevisionSource<'_>, data: Value, number: i64) -> Option<Action> {
@@ -105,6 +110,7 @@ fn create_revision(view: &View, source: &RevisionSource<'_>, data: Value, number
     if owner.is_deleting() {
         return None;
     }
+
     let collisions = source.collisions.filter(|count| *count > 0);
     let hash = names::template_hash(&data, collisions.map(i64::from));
     let key = Key::new(&CONTROLLER_REVISIONS, owner.namespace(), &format!("{}-{hash}", owner.name()));
@@ -113,15 +119,18 @@ fn create_revision(view: &View, source: &RevisionSource<'_>, data: Value, number
         let patch = json!({ "status": { "collisionCount": collisions.unwrap_or(0).saturating_add(1) } });
         return Some(Action::patch_status(&owner.object, patch));
     }
+
     let mut revision = ControllerRevision { revision: number, data: Some(RawExtension(data)), ..Default::default() };
     let metadata = source.template.metadata.as_ref();
     let mut labels = metadata.and_then(|metadata| metadata.labels.clone()).unwrap_or_default();
     labels.insert(source.label.to_owned(), hash);
+
     revision.metadata.name = Some(key.name().to_owned());
     revision.metadata.namespace = Some(key.namespace().to_owned());
     revision.metadata.labels = Some(labels);
     revision.metadata.annotations = source.annotations.cloned();
     revision.metadata.owner_references = Some(vec![owner.reference()]);
+
     Some(Action::Create { key, object: serde_json::to_value(&revision).ok()? })
 }
 

@@ -56,6 +56,7 @@ impl Controller for IngressClassController {
                 message,
             ));
         }
+
         plan
     }
 }
@@ -64,15 +65,18 @@ fn problem(view: &View, ingress: &Ingress) -> Option<String> {
     if let Some(class) = ingress.spec.as_ref().and_then(|spec| spec.ingress_class_name.as_ref()) {
         return missing_class_message(view, class);
     }
+
     // Some controllers use the annotation or accept Ingresses without a class, and need no IngressClass. They set an
     // address.
     let addresses = ingress.status.as_ref().and_then(|status| status.load_balancer.as_ref()?.ingress.as_ref());
     if addresses.is_some_and(|addresses| !addresses.is_empty()) {
         return None;
     }
+
     if let Some(class) = ingress.metadata.annotations.as_ref().and_then(|all| all.get(CLASS_ANNOTATION)) {
         return missing_class_message(view, class);
     }
+
     let mut classes = view.list(&CLASSES, None).filter_map(|class| objects::decode::<IngressClass>(class));
     let has_default = classes.any(|class| {
         class
@@ -110,10 +114,12 @@ mod tests {
         let mut cluster = Cluster::default();
         let none = || json!({});
         assert!(warning(&mut cluster, none(), none()).contains("no IngressClass is the default"));
+
         let metadata = json!({ "name": "ours", "annotations": { IS_DEFAULT_ANNOTATION: "true" } });
         cluster.put(json!({ "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": metadata }));
         assert_eq!(warning(&mut cluster, none(), none()), "");
         assert_eq!(warning(&mut cluster, none(), json!({ "ingressClassName": "ours" })), "");
+
         for (annotations, spec) in
             [(none(), json!({ "ingressClassName": "nginx" })), (json!({ CLASS_ANNOTATION: "nginx" }), none())]
         {

@@ -40,6 +40,7 @@ impl Controller for JobTtl {
         let (Some(ttl), Some(finished)) = (ttl, finished_condition(&job).and_then(finished_at)) else {
             return plan;
         };
+
         let left = Duration::from_secs(u64::try_from(ttl).unwrap_or(0)).saturating_sub(now.since(finished));
         if left.is_zero() && cron_job::is_unrecorded(view, &object, &job) {
             plan.requeue(CRON_JOB_RECHECK_INTERVAL);
@@ -55,6 +56,7 @@ impl Controller for JobTtl {
         } else {
             plan.requeue(left);
         }
+
         plan
     }
 }
@@ -77,6 +79,7 @@ mod tests {
             .key
             .clone();
         assert_eq!(cluster.step(&JobTtl, &key), Plan::none(), "the Job is still running");
+
         cluster.edit(&key, |job| {
             let finished =
                 json!([{"type": "Complete", "status": "True", "lastTransitionTime": "2026-01-02T03:04:05Z"}]);
@@ -84,6 +87,7 @@ mod tests {
         });
         cluster.advance(29);
         assert_eq!(cluster.step(&JobTtl, &key).requeue_after, Some(Duration::from_secs(1)));
+
         cluster.advance(1);
         let plan = cluster.step(&JobTtl, &key);
         assert_eq!(plan.to_string(), "delete batch/jobs x/j Foreground\n");

@@ -43,6 +43,7 @@ impl LabelIndex {
         let Some(names) = self.candidates(view, namespace, selector) else {
             return view.list(&self.resource, Some(namespace)).filter(|object| matches(selector, object)).collect();
         };
+
         let mut key: Key = first.key.clone();
         let objects = names.into_iter().filter_map(|name| {
             key.object.name = name;
@@ -60,6 +61,7 @@ impl LabelIndex {
     /// The sorted names that meet the narrowest `In` requirement; `None` if the index cannot answer.
     fn candidates(&self, view: &View, namespace: &str, selector: &Selector) -> Option<Vec<Arc<str>>> {
         let requirements = || selector.requirements().iter().filter(|required| required.operator == Operator::In);
+
         let mut state = self.state.lock();
         state.catch_up(view, &self.resource);
         // A label that is indexed from an older View would lack the changes since.
@@ -68,6 +70,7 @@ impl LabelIndex {
                 state.index_label(view, &self.resource, namespace, &required.key);
             }
         }
+
         let labels = state.namespaces.get(namespace)?;
         let indexed = requirements().filter_map(|required| Some(buckets(labels.get(&required.key)?, required)));
         let narrowest = indexed.min_by_key(|buckets| buckets.iter().map(|names| names.len()).sum::<usize>())?;
@@ -118,6 +121,7 @@ impl IndexState {
         let Some(labels) = self.namespaces.get_mut(key.namespace()).filter(|_| change.deleted || !is_unchanged) else {
             return;
         };
+
         for (label, names) in labels {
             if let Some(previous) = &change.previous {
                 remove(names, label, previous);
@@ -126,6 +130,7 @@ impl IndexState {
                 insert(names, label, &change.object);
             }
         }
+
         if change.deleted && view.list(&key.resource, Some(key.namespace())).next().is_none() {
             self.namespaces.remove(key.namespace());
         }
@@ -135,12 +140,14 @@ impl IndexState {
         if self.namespaces.get(namespace).is_some_and(|labels| labels.contains_key(label)) {
             return;
         }
+
         #[cfg(test)]
         {
             self.scans += 1;
         }
         let mut names = NamesByValue::new();
         view.list(resource, Some(namespace)).for_each(|object| insert(&mut names, label, object));
+
         let labels = self.namespaces.entry(namespace.to_owned()).or_default();
         if labels.len() >= MAX_LABEL_KEYS {
             labels.clear();
@@ -195,6 +202,7 @@ mod tests {
             let mut cluster = Cluster::default();
             let index = LabelIndex::new(&PODS);
             let selectors = ["app=1", "app=1,tier=1", "app in (0,2)", "app!=1"].map(|text| Selector::parse(text).unwrap());
+
             for (operation, number, app, form) in steps {
                 match operation {
                     0 => cluster.remove(&Key::new(&PODS, "x", &number.to_string())),
@@ -207,6 +215,7 @@ mod tests {
                     }
                 }
             }
+
             (0..5).for_each(|number| cluster.remove(&Key::new(&PODS, "x", &number.to_string())));
             let mut state = index.state.lock();
             state.catch_up(&cluster.view(), &PODS);

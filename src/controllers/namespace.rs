@@ -39,6 +39,7 @@ impl Controller for NamespaceController {
                 change.object.meta.deleting && !change.deleted && !change.previous.as_ref().is_some_and(is_unchanged);
             return if needs_sync { vec![key.clone()] } else { Vec::new() };
         }
+
         let gone = change.deleted && !key.namespace().is_empty();
         let namespace = gone.then(|| view.get(&Key::new(&NAMESPACES, "", key.namespace()))).flatten();
         namespace
@@ -60,10 +61,12 @@ impl Controller for NamespaceController {
         if !object.meta.deleting {
             return Plan::none();
         }
+
         let content = Content::collect(view, key.name());
         let failure = now.failure.as_deref().filter(|failure| matches!(failure.verb, "delete" | "ask"));
         let status = content.status(namespace.status.clone().unwrap_or_default(), failure, Time(now.time));
         let status_patch = patch::status(&namespace.status, &status).map(|patch| Action::merge_status(&object, patch));
+
         let mut plan = Plan::none();
         if content.objects.is_empty() {
             let Some(finalization) = finalize(&object) else { return plan };
@@ -78,6 +81,7 @@ impl Controller for NamespaceController {
             }
             return plan;
         }
+
         // Ordered deletion (KEP-5080): pods go first, so that what they use and what protects them outlives them.
         let is_pod = |object: &&Arc<Object>| object.key.resource == *PODS;
         let has_pods = content.objects.iter().any(|object| is_pod(&object));
@@ -85,9 +89,11 @@ impl Controller for NamespaceController {
         for object in next.filter(|object| !object.meta.deleting).take(BURST) {
             plan.push(Action::delete(object));
         }
+
         if !has_pods {
             plan.chain(purge_aggregated(view, &object).into_iter().collect());
         }
+
         plan.chain(status_patch.into_iter().collect());
         plan.requeue(RECHECK_INTERVAL);
         plan
@@ -119,6 +125,7 @@ impl Content {
             .filter(|object| !object.meta.uid.is_empty())
             .cloned()
             .collect();
+
         objects.sort_by_key(|object| object.key.resource == *objects::EVENTS);
         Self { objects }
     }
@@ -138,6 +145,7 @@ impl Content {
                 }
             }
         }
+
         let mut status = old;
         status.phase = Some("Terminating".to_owned());
         // Upstream's discovery steps cannot fail here: the View knows all resources.
@@ -151,6 +159,7 @@ impl Content {
         ] {
             set_condition(&mut status, kind, ("", reason), None, ok_message, &now);
         }
+
         set_condition(
             &mut status,
             "NamespaceDeletionContentFailure",
@@ -159,6 +168,7 @@ impl Content {
             "All content successfully deleted, may be waiting on finalization",
             &now,
         );
+
         let describe = |all: &BTreeMap<String, usize>, format: fn(&str, &usize) -> String| {
             all.iter().map(|(name, count)| format(name, count)).collect::<Vec<_>>().join(", ")
         };
@@ -171,6 +181,7 @@ impl Content {
             "All content successfully removed",
             &now,
         );
+
         let waiting = describe(&finalizers, |name, count| format!("{name} in {count} resource instances"));
         set_condition(
             &mut status,
@@ -180,6 +191,7 @@ impl Content {
             "All content-preserving finalizers finished",
             &now,
         );
+
         status
     }
 }
@@ -195,6 +207,7 @@ fn set_condition(
     let value = if problem.is_some() { "True" } else { "False" };
     let reason = if problem.is_some() { reasons.0 } else { reasons.1 };
     let message = problem.unwrap_or_else(|| ok_message.to_owned());
+
     let condition = NamespaceCondition {
         type_: kind.to_owned(),
         status: value.to_owned(),
@@ -228,12 +241,14 @@ mod tests {
         let namespace = cluster.put(json!({
             "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x"}, "spec": {"finalizers": ["kubernetes"]},
         }));
+
         for (name, finalizers) in [("a", json!([])), ("b", json!(["example.org/held"]))] {
             cluster.put(json!({
                 "apiVersion": "v1", "kind": "ConfigMap",
                 "metadata": {"name": name, "namespace": "x", "finalizers": finalizers},
             }));
         }
+
         cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "other", "namespace": "y"}}));
         (cluster, namespace.key.clone())
     }
@@ -243,13 +258,15 @@ mod tests {
         let (mut cluster, key) = cluster();
         cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "the namespace is not terminating");
+
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
         cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["b", "other"]);
+
         let namespace = cluster.json(&key);
         let message =
-            |kind| raftsman_apimachinery::meta::condition(&namespace, kind).map(|found| found.text("message"));
+            |kind| raftsman_apimachinery::meta::condition(&namespace, kind).map(|condition| condition.text("message"));
         assert_eq!(
             message("NamespaceFinalizersRemaining"),
             Some("Some content in the namespace has finalizers remaining: example.org/held in 1 resource instances")
@@ -258,6 +275,7 @@ mod tests {
             message("NamespaceContentRemaining"),
             Some("Some resources are remaining: configmaps has 1 resource instances")
         );
+
         let conditions: Vec<(&str, &str)> = namespace
             .list("status.conditions")
             .iter()
@@ -273,6 +291,7 @@ mod tests {
                 ("NamespaceFinalizersRemaining", "True"),
             ]
         );
+
         cluster.edit(&Key::new(&objects::CONFIG_MAPS, "x", "b"), |config_map| {
             set(config_map, "metadata.finalizers", json!([]))
         });
@@ -287,11 +306,13 @@ mod tests {
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "x"},
             "spec": {"containers": [], "nodeName": "n1"}, "status": {"phase": "Running"},
         }));
+
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
         cluster.settle(&[&NamespaceController]);
         assert!(cluster.view().get(&pod.key).is_some_and(|pod| pod.meta.deleting));
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["a", "b", "other"], "the pod may use them until it is gone");
+
         cluster.remove(&pod.key);
         cluster.settle(&[&NamespaceController]);
         assert_eq!(cluster.names(&objects::CONFIG_MAPS), ["b", "other"]);
@@ -317,8 +338,10 @@ mod tests {
             let changes: Vec<_> = view.changes_after(&objects::CONFIG_MAPS, 0).into_iter().flatten().collect();
             changes.last().map(|change| NamespaceController.affected_keys(change, &view))
         };
+
         cluster.remove(&config_map);
         assert_eq!(affected(&cluster), Some(Vec::new()));
+
         let namespace = cluster.json(&key);
         cluster.delete(namespace, None, None);
         cluster.remove(&Key::new(&objects::CONFIG_MAPS, "x", "b"));
@@ -345,13 +368,16 @@ mod tests {
         let verbs = |plan: &Plan| -> Vec<Vec<&'static str>> {
             plan.all_chains().map(|chain| chain.iter().map(Action::verb).collect()).collect()
         };
+
         // The test cluster rejects every `Query`.
         assert_eq!(verbs(&cluster.step(&NamespaceController, &key)), [["ask", "update"]]);
+
         let failure = Failure { verb: "ask", message: "APIService v1.example.com is down".to_owned() };
         let now = Now { failure: Some(Arc::new(failure)), ..cluster.now() };
         let plan = NamespaceController.plan(&cluster.view(), &key, &now);
         assert_eq!(verbs(&plan), [["patch", "ask"]]);
         assert!(plan.to_string().contains("v1.example.com is down"), "{plan}");
+
         let cursor = cluster.view().revision();
         assert_eq!(cluster.execute(&plan.chains[0][0]), Ok(()));
         let view = cluster.view();

@@ -58,9 +58,11 @@ impl Controller for NodeIpam {
         if pending.is_empty() {
             return plan;
         }
+
         let taken: HashSet<IpNet> =
             view.list(&NODES, None).flat_map(|node| &NodeSummary::of(node).pod_cidrs).copied().collect();
         let mut free: Vec<_> = self.ranges.iter().map(|range| (range, range.free_subnets(&taken))).collect();
+
         for object in pending {
             // A node gets a subnet of every cluster CIDR, or none.
             let subnets: Result<Vec<String>, &ClusterCidr> = free
@@ -81,6 +83,7 @@ impl Controller for NodeIpam {
                 }
             }
         }
+
         plan
     }
 }
@@ -102,16 +105,19 @@ impl ClusterCidr {
         let fits = self.prefix >= self.cluster.prefix_len();
         let mut next = fits.then(|| to_u128(self.cluster.network()));
         let last = to_u128(self.cluster.broadcast());
+
         std::iter::from_fn(move || {
             loop {
                 let start = next.filter(|start| *start <= last)?;
                 let subnet = IpNet::new(from_u128(start, self.cluster.network()), self.prefix).ok()?;
+
                 let covering_end = other_sizes
                     .iter()
                     .filter(|range| range.contains(&subnet))
                     .map(|range| to_u128(range.broadcast()))
                     .max();
                 next = covering_end.unwrap_or_else(|| to_u128(subnet.broadcast())).checked_add(1);
+
                 if covering_end.is_none()
                     && !taken.contains(&subnet)
                     && !other_sizes.iter().any(|range| subnet.contains(*range))
@@ -180,12 +186,14 @@ mod tests {
         for name in ["a", "b", "c"] {
             cluster.put(node(name, None));
         }
+
         cluster.step(&ipam, &all_nodes());
         let assigned = |name: &str| cluster.json(&Key::new(&NODES, "", name))["spec"].clone();
         assert_eq!(
             assigned("b"),
             json!({"podCIDR": "10.244.1.0/24", "podCIDRs": ["10.244.1.0/24", "fd00:0:0:1::/64"]})
         );
+
         let text = ipam.plan(&cluster.view(), &all_nodes(), &cluster.now()).to_string();
         assert!(text.contains("event nodes c Warning CIDRNotAvailable") && !text.contains("assign"), "{text}");
     }
@@ -197,11 +205,13 @@ mod tests {
         for (name, cidr) in [("a", None), ("b", Some("10.244.1.0/24")), ("c", None), ("d", None), ("e", None)] {
             cluster.put(node(name, cidr));
         }
+
         let now = cluster.now();
         let text = ipam.plan(&cluster.view(), &all_nodes(), &now).to_string();
         let expected = "assign nodes a 10.244.0.0/24\nassign nodes c 10.244.2.0/24\nassign nodes d 10.244.3.0/24\n";
         assert!(text.starts_with(expected), "{text}");
         assert!(text.contains("event nodes e Warning CIDRNotAvailable"), "{text}");
+
         cluster.step(&ipam, &all_nodes());
         cluster.remove(&Key::new(&NODES, "", "c"));
         cluster.step(&ipam, &all_nodes());

@@ -87,10 +87,12 @@ impl Controller for NodeLeases {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(node) = view.get(key).filter(|node| !is_simulated(node)) else { return plan };
+
         let heartbeat_interval = self.heartbeats.interval();
         let lease = Key::new(&LEASES, NAMESPACE, key.name());
         let interval = renew_interval(view, heartbeat_interval);
         let batched = |delay| if heartbeat_interval > heartbeat::MIN_INTERVAL { aligned(delay, now) } else { delay };
+
         let existing = objects::get::<Lease>(view, &lease);
         // A new leader keeps its predecessor's schedule, and so does not renew all Leases at once.
         let last_renewed = existing.as_ref().and_then(|(_, lease)| Some(lease.spec.as_ref()?.renew_time.as_ref()?.0));
@@ -100,6 +102,7 @@ impl Controller for NodeLeases {
             plan.requeue(batched(due_in));
             return plan;
         }
+
         let age = |last| now.mono.saturating_sub(last);
         let max_age = MIN_RENEW_INTERVAL.max(heartbeat::idle_timeout(heartbeat_interval));
         let Some(age) = self.heartbeats.last_seen(key.name()).map(age).filter(|age| *age < max_age) else {
@@ -107,7 +110,9 @@ impl Controller for NodeLeases {
             plan.requeue(batched(if now.mono < max_age { RENEW_TOLERANCE } else { MIN_RENEW_INTERVAL }));
             return plan;
         };
+
         plan.requeue(batched(time_until_due(view, now.time, interval, now)));
+
         let duration = MIN_DURATION.max(heartbeat_interval * HEARTBEATS_PER_DURATION).as_secs();
         let renewed = time::format_micros(now.time - jiff::SignedDuration::try_from(age).unwrap_or_default());
         plan.push(match existing {
@@ -124,6 +129,7 @@ impl Controller for NodeLeases {
                 }),
             },
         });
+
         plan
     }
 }
@@ -142,20 +148,25 @@ mod tests {
         let leases = NodeLeases { heartbeats: heartbeats.clone() };
         let mut cluster = Cluster::default();
         let node = cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "n1" } }));
+
         let renewed = |cluster: &Cluster| {
             let lease = cluster.json(&Key::new(&LEASES, NAMESPACE, "n1"));
             lease["spec"]["renewTime"].as_str().unwrap().to_owned()
         };
+
         // To a multiple of the interval.
         cluster.advance(5);
         cluster.step(&leases, &node.key);
         assert!(cluster.names(&LEASES).is_empty(), "no heartbeat yet");
+
         heartbeats.record("n1", cluster.mono);
         cluster.step(&leases, &node.key);
         let first = renewed(&cluster);
+
         cluster.advance(3);
         let early = cluster.step(&leases, &node.key);
         assert_eq!((early.is_empty(), early.requeue_after), (true, Some(Duration::from_secs(7))));
+
         cluster.advance(5);
         heartbeats.record("n1", cluster.mono);
         cluster.advance(2);
@@ -163,6 +174,7 @@ mod tests {
         assert_eq!(plan.requeue_after, Some(MIN_RENEW_INTERVAL));
         let second = renewed(&cluster);
         assert_eq!(time::elapsed(&first, &second), Some(8), "renewTime is the time of the heartbeat");
+
         cluster.advance(20);
         cluster.step(&leases, &node.key);
         assert_eq!(renewed(&cluster), second, "a silent node is not renewed");
@@ -209,9 +221,11 @@ mod tests {
         for number in 0..3000 {
             cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": format!("n{number}") } }));
         }
+
         let key = Key::new(&NODES, "", "n0");
         heartbeats.record("n0", cluster.mono);
         assert_eq!(cluster.step(&NodeLeases { heartbeats }, &key).requeue_after, Some(MAX_RENEW_INTERVAL));
+
         cluster.time += MAX_RENEW_INTERVAL;
         let successor = NodeLeases { heartbeats: Arc::new(HeartbeatTable::default()) };
         let retry = cluster.step(&successor, &key).requeue_after.unwrap();

@@ -98,6 +98,7 @@ impl NodeSummary {
         let PartialMetadata { creation_timestamp, labels, annotations } = metadata.unwrap_or_default();
         let spec = spec.unwrap_or_default();
         let status = status.unwrap_or_default();
+
         let host_ports = annotations
             .as_ref()
             .and_then(|all| all.get(HOST_PORTS_ANNOTATION))
@@ -107,14 +108,17 @@ impl NodeSummary {
         let certificate_expiry: Option<Timestamp> =
             annotations.as_ref().and_then(|all| all.get(CERTIFICATE_EXPIRY_ANNOTATION)?.parse().ok());
         let node = Node { metadata: ObjectMeta { labels, annotations, ..ObjectMeta::default() }, ..Node::default() };
+
         let conditions = status.conditions.unwrap_or_default();
         let taints = spec.taints.unwrap_or_default();
         let is_ready = conditions.iter().any(|condition| condition.kind == "Ready" && condition.status == "True");
+
         let internal = || status.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
         let first_ip = internal().next().and_then(|address| address.address.parse::<IpAddr>().ok());
         let endpoint = status.daemon_endpoints.as_ref().and_then(|endpoints| endpoints.kubelet_endpoint.as_ref());
         let port = endpoint.and_then(|endpoint| u16::try_from(endpoint.port).ok());
         let cidrs = spec.pod_cidr.iter().chain(spec.pod_cidrs.iter().flatten());
+
         Self {
             created: creation_timestamp.map(|time| time.0),
             is_ready,
@@ -152,6 +156,7 @@ mod tests {
         let condition = |kind: &str, status: &str| json!({"type": kind, "status": status});
         let taint = |key: &str| json!([{"key": key, "effect": "NoSchedule"}]);
         let ready = condition("Ready", "True");
+
         for (path, value, expected) in [
             ("spec.taints", taint("example.com/dedicated"), true),
             ("spec.taints", taint("node.kubernetes.io/not-ready"), false),

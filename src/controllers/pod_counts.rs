@@ -26,12 +26,14 @@ pub(crate) fn saturating_i32(count: i64) -> i32 {
 impl PodCounts {
     pub fn from_pods<'a>(all: impl Iterator<Item = &'a PodSummary>, min_ready_seconds: i32, now: Timestamp) -> Self {
         let min_ready = Duration::from_secs(min_ready_seconds.max(0).unsigned_abs().into());
+
         let mut counts = Self::default();
         for pod in all.filter(|pod| !pod.is_terminal()) {
             if pod.deleting {
                 counts.terminating += 1;
                 continue;
             }
+
             counts.active += 1;
             counts.ready += i64::from(pod.ready);
             match pod.available(min_ready, now) {
@@ -41,6 +43,7 @@ impl PodCounts {
                 }
             }
         }
+
         counts
     }
 }

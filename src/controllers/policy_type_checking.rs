@@ -55,6 +55,7 @@ fn warnings(view: &View, policy: &Value) -> Vec<Value> {
     let kinds = matched_kinds(view, policy);
     let params = param_kind(view, policy.at("spec.paramKind"));
     let params = policy.has("spec.paramKind").then(|| params.as_deref().map_or(Type::Dyn, type_of));
+
     let environments = kinds.iter().map(|kind| {
         let mut environment = Environment::for_typed_admission(type_of(&**kind), params.clone(), true);
         for variable in policy.list("spec.variables") {
@@ -67,6 +68,7 @@ fn warnings(view: &View, policy: &Value) -> Vec<Value> {
         (kind.info(), environment)
     });
     let environments: Vec<_> = environments.collect();
+
     let mut warnings = Vec::new();
     for (index, validation) in policy.list("spec.validations").iter().enumerate() {
         for field in ["expression", "messageExpression"].into_iter().filter(|field| !validation.text(field).is_empty())
@@ -81,6 +83,7 @@ fn warnings(view: &View, policy: &Value) -> Vec<Value> {
             }
         }
     }
+
     warnings
 }
 
@@ -100,6 +103,7 @@ fn matched_kinds(view: &View, policy: &Value) -> Vec<Arc<dyn Strategy>> {
         versions.flat_map(move |(group, version)| strings("resources").map(move |plural| (group, version, plural)))
     });
     let named: BTreeSet<_> = named.take(MAX_CHECKED_RESOURCES).collect();
+
     let kind = |(group, version, plural)| {
         let custom = || custom_kind(view.get(&crd_key(&Resource::new(group, plural)))?, version);
         registry::by_resource(group, version, plural).cloned().or_else(custom)
@@ -111,7 +115,7 @@ fn param_kind(view: &View, reference: &Value) -> Option<Arc<dyn Strategy>> {
     let version = reference.text("apiVersion");
     let kind = reference.text("kind");
     let (group, version) = version.split_once('/').unwrap_or(("", version));
-    let custom = || view.by_index(KIND_INDEX, &format!("{group}/{kind}")).find_map(|found| custom_kind(found, version));
+    let custom = || view.by_index(KIND_INDEX, &format!("{group}/{kind}")).find_map(|crd| custom_kind(crd, version));
     registry::by_kind(group, version, kind).cloned().or_else(custom)
 }
 
@@ -143,6 +147,7 @@ mod tests {
                 ],
             },
         }));
+
         cluster.settle(&[&PolicyTypeChecker]);
         let key = Key::new(&ADMISSION_POLICIES, "", "p");
         let policy = cluster.json(&key);
@@ -156,6 +161,7 @@ mod tests {
             warnings,
             [("spec.validations[1].expression", overload), ("spec.validations[1].messageExpression", field)]
         );
+
         cluster.edit(&key, |policy| {
             policy["metadata"]["generation"] = 2.into();
             policy["spec"]["validations"][1] = json!({ "expression": "variables.count > 1" });

@@ -35,6 +35,7 @@ impl Controller for RootCaPublisher {
         if view.get(key).is_none_or(|namespace| namespace.meta.deleting) {
             return plan;
         }
+
         let published = Key::new(&CONFIG_MAPS, key.name(), CONFIG_MAP_NAME);
         let data = json!({ CA_KEY: self.pem });
         match objects::get::<ConfigMap>(view, &published) {
@@ -51,6 +52,7 @@ impl Controller for RootCaPublisher {
                 }
             }
         }
+
         plan
     }
 }

@@ -91,6 +91,7 @@ impl ScalableKind {
             None => Selector::from_json(selector).ok(),
         };
         let selector = selector.filter(|selector| !selector.is_everything());
+
         Ok(Scale {
             replicas: json.int(spec_path).unwrap_or(0),
             status_replicas: json.int(status_path).unwrap_or(0),
@@ -129,16 +130,19 @@ mod tests {
                 "acceptedNames": {"kind": "Shop", "plural": "shops"}, "conditions": [{"type": "Established", "status": "True"}],
             },
         }));
+
         let view = cluster.view();
         let kind = ScalableKind::by_kind(&view, "x.io", "Shop").unwrap();
         assert_eq!(ScalableKind::by_resource(&view, &kind.resource).unwrap().name, "shops.x.io");
         assert_eq!(kind.scale_patch(3), json!({"spec": {"size": 3}}));
+
         let shop =
             json!({"apiVersion": "x.io/v1", "kind": "Shop", "spec": {"size": 2}, "status": {"pods": "app=shop"}});
         let key = Key::new(&kind.resource, "x", "a");
         let shop = Object::new(key, Arc::default(), &raftsman_state::Body::plain(shop.to_string()), 1);
         let scale = kind.scale(&shop).unwrap();
         assert_eq!((scale.replicas, scale.selector.unwrap().to_string()), (2, "app=shop".to_owned()));
+
         let secrets = ScalableKind::by_kind(&view, "", "Secret").unwrap();
         assert_eq!(secrets.scale(&shop).unwrap_err(), "secrets does not implement the scale subresource");
         assert!(ScalableKind::by_kind(&view, "x.io", "Other").is_none());

@@ -64,6 +64,7 @@ impl NamespaceSelectors {
         let Some(requirement) = requirement else {
             return visit(&mut self.others);
         };
+
         let values = self.by_label.entry(requirement.key.clone()).or_default();
         for value in &requirement.values {
             let bucket = values.entry(value.clone()).or_default();
@@ -72,6 +73,7 @@ impl NamespaceSelectors {
                 values.remove(value);
             }
         }
+
         if values.is_empty() {
             self.by_label.remove(&requirement.key);
         }
@@ -102,6 +104,7 @@ impl SelectorIndex {
     pub fn selecting<'a>(&self, view: &View, pods: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Key> {
         let mut state = self.state.lock();
         self.catch_up(&mut state, view);
+
         let mut all = BTreeSet::new();
         for pod in pods {
             let namespace = pod.key.namespace();
@@ -109,6 +112,7 @@ impl SelectorIndex {
             if !state.namespaces.contains_key(namespace) {
                 loaded = self.load(view, namespace);
             }
+
             // A namespace that is indexed from an older View would lack the changes since.
             if let Some(selectors) = loaded.take_if(|_| view.revision() == state.revision) {
                 state.namespaces.insert(namespace.to_owned(), selectors);
@@ -117,6 +121,7 @@ impl SelectorIndex {
                 all.extend(selectors.selecting(pod).cloned());
             }
         }
+
         all.into_iter().collect()
     }
 
@@ -137,12 +142,14 @@ impl SelectorIndex {
         if view.revision() <= before {
             return;
         }
+
         // Taken out, so that a panic leaves no half-updated index.
         let mut namespaces = std::mem::take(&mut state.namespaces);
         state.revision = view.revision();
         let (Ok(changes), false) = (view.changes_after(&self.resource, before), namespaces.is_empty()) else {
             return;
         };
+
         for key in changes.map(|change| change.key()) {
             let Some(selectors) = namespaces.get_mut(key.namespace()) else { continue };
             selectors.remove(key);
@@ -152,6 +159,7 @@ impl SelectorIndex {
                 namespaces.remove(key.namespace());
             }
         }
+
         state.namespaces = namespaces;
     }
 }
@@ -204,6 +212,7 @@ mod tests {
             let mut cluster = Cluster::default();
             let index = SelectorIndex::new(&BUDGETS, selector_of);
             let fits = |budget: &Object, pod: &Object| selector_of(budget).is_some_and(|selector| matches(&selector, pod));
+
             for (operation, number, app, form) in steps {
                 let name = number.to_string();
                 let labels = json!({"app": app.to_string(), "tier": (form % 2).to_string()});
@@ -218,12 +227,14 @@ mod tests {
                         "spec": {"selector": selector(app, form)},
                     }))),
                 }
+
                 let view = cluster.view();
                 if let Some(pod) = view.get(&Key::new(&PODS, "x", &name)) {
                     let all = view.list(&BUDGETS, None).filter(|budget| fits(budget, pod));
                     prop_assert_eq!(index.selecting(&view, std::iter::once(pod)), all.map(|budget| budget.key.clone()).collect::<Vec<_>>());
                 }
             }
+
             (0..5).for_each(|number| cluster.remove(&Key::new(&BUDGETS, "x", &number.to_string())));
             index.selecting(&cluster.view(), std::iter::empty());
             prop_assert!(index.state.lock().namespaces.is_empty(), "the index keeps state for deleted selectors");

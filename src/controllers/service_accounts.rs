@@ -62,9 +62,11 @@ mod tests {
             "apiVersion": "v1", "kind": "Namespace",
             "metadata": {"name": "c", "deletionTimestamp": "2026-01-01T00:00:00Z"},
         }));
+
         cluster.settle(&[&ServiceAccountController]);
         let account = |namespace| Key::new(&SERVICE_ACCOUNTS, namespace, DEFAULT_ACCOUNT);
         assert_eq!(keys(&cluster.view(), &SERVICE_ACCOUNTS), [account("a"), account("b")]);
+
         cluster.remove(&account("a"));
         cluster.settle(&[&ServiceAccountController]);
         assert_eq!(keys(&cluster.view(), &SERVICE_ACCOUNTS), [account("a"), account("b")]);

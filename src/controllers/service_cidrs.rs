@@ -69,6 +69,7 @@ impl Controller for ServiceCidrController {
         let Some((object, range)) = objects::get::<ServiceCIDR>(view, key) else {
             return plan;
         };
+
         let finalizers = range.metadata.finalizers.clone().unwrap_or_default();
         let has_finalizer = finalizers.iter().any(|finalizer| finalizer == FINALIZER);
         let (status, reason, message) = if !object.meta.deleting {
@@ -87,11 +88,13 @@ impl Controller for ServiceCidrController {
                 }
                 return plan;
             };
+
             let detail = format!(
                 "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR: {ip}"
             );
             ("False", "Terminating", detail)
         };
+
         let mut conditions = range.status.as_ref().and_then(|status| status.conditions.clone());
         let same = |condition: &Condition| (condition.status.as_str(), condition.reason.as_str()) == (status, reason);
         if !raftsman_apimachinery::conditions::get(&conditions, "Ready").is_some_and(same) {
@@ -106,6 +109,7 @@ impl Controller for ServiceCidrController {
             raftsman_apimachinery::conditions::set(&mut conditions, ready);
             plan.push(Action::patch_status(&object, json!({ "status": { "conditions": conditions } })));
         }
+
         plan
     }
 }
@@ -126,20 +130,25 @@ mod tests {
         let mut cluster = Cluster::default();
         let range = |name: &str, cidr: &str| json!({ "apiVersion": "networking.k8s.io/v1", "kind": "ServiceCIDR", "metadata": { "name": name }, "spec": { "cidrs": [cidr] } });
         let key = cluster.put(range("more", "10.97.0.0/24")).key.clone();
+
         cluster.step(&ServiceCidrController, &key);
         cluster.step(&ServiceCidrController, &key);
         let ready = |cluster: &Cluster| cluster.json(&key).list("status.conditions")[0].text("status").to_owned();
         assert_eq!(ready(&cluster), "True");
+
         let ip = cluster.put(address("10.97.0.7")).key.clone();
         cluster.edit(&key, |range| set(range, "metadata.deletionTimestamp", "2026-01-02T03:04:05Z"));
         cluster.step(&ServiceCidrController, &key);
         assert_eq!(ready(&cluster), "False");
+
         // The finalizer is removed if another range covers the IP, or once the IP is freed.
         let wider = cluster.put(range("wider", "10.97.0.0/16")).key.clone();
         let now = cluster.now();
         assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
+
         cluster.remove(&wider);
         assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).is_empty());
+
         cluster.remove(&ip);
         assert!(ServiceCidrController.plan(&cluster.view(), &key, &now).to_string().contains(r#"{"finalizers":[]}"#));
     }

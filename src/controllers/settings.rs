@@ -174,6 +174,7 @@ mod tests {
             let mut rng = extremes::Rng(seed);
             let heartbeats = Arc::new(HeartbeatTable::default());
             let usage = Arc::new(UsageTable::default());
+
             let mut controllers = all(Settings {
                 bootstrap_objects: Vec::new(),
                 heartbeats: heartbeats.clone(),
@@ -192,6 +193,7 @@ mod tests {
                 terminated_pod_threshold: 1,
             });
             controllers.extend(ca_publishers("", Arc::new(|_, _| None)));
+
             for _ in 0..4 {
                 for controller in &controllers {
                     let keys = controller.all_keys(&cluster.view());
@@ -203,11 +205,13 @@ mod tests {
                         extremes::execute_some(&mut cluster, &plan);
                     }
                 }
+
                 usage.replace(crate::fixtures::extreme_usage(&mut rng, &mut cluster));
                 cluster.advance(rng.next_u64() % 100);
                 heartbeats.record("n0", cluster.mono);
             }
         }
+
         let without_numbers = [
             "customresourcedefinition-controller",
             "first-objects-controller",

@@ -55,6 +55,7 @@ impl Controller for TokenSecretController {
         if !is_token(object) || object.meta.deleting {
             return plan;
         }
+
         let Ok(secret) = serde_json::from_slice::<Value>(&object.json()) else { return plan };
         let data_entry = |entry: &str| secret.at("data").get(entry).and_then(Value::as_str).unwrap_or("");
         // A Secret that is not indexed was stored by an earlier version, which kept whatever users wrote. An upgrade
@@ -63,6 +64,7 @@ impl Controller for TokenSecretController {
         if is_legacy && !data_entry("token").is_empty() {
             return plan;
         }
+
         let name = annotation(&secret, ACCOUNT_NAME);
         let uid = annotation(&secret, ACCOUNT_UID).unwrap_or("");
         let account = view.get(&Key::new(&SERVICE_ACCOUNTS, key.namespace(), name.unwrap_or("")));
@@ -72,6 +74,7 @@ impl Controller for TokenSecretController {
             }
             return plan;
         };
+
         let mut data = Map::new();
         let ca = STANDARD.encode(&self.ca_pem);
         if data_entry("ca.crt") != ca {
@@ -87,10 +90,12 @@ impl Controller for TokenSecretController {
             };
             data.insert("token".to_owned(), STANDARD.encode(token).into());
         }
+
         if !data.is_empty() {
             let metadata = json!({ "annotations": { ACCOUNT_UID: &*account.meta.uid } });
             plan.push(Action::patch(object, json!({ "metadata": metadata, "data": data })));
         }
+
         plan
     }
 }
@@ -138,9 +143,11 @@ mod tests {
         account(&mut cluster, "first");
         let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         let opaque = secret(&mut cluster, "o", "Opaque").key.clone();
+
         let keyless = TokenSecretController { sign: Arc::new(|_, _| None), ..controller("one") };
         let plan = cluster.step(&keyless, &key);
         assert!(plan.is_empty() && plan.requeue_after.is_some());
+
         let data = |cluster: &Cluster| {
             ["token", "ca.crt", "namespace"].map(|entry| {
                 String::from_utf8(STANDARD.decode(cluster.json(&key)["data"][entry].as_str().unwrap()).unwrap())
@@ -150,6 +157,7 @@ mod tests {
         cluster.settle(&[&controller("one")]);
         assert_eq!(data(&cluster), ["first t", "one", "a"]);
         assert_eq!(annotation(&cluster.json(&key), ACCOUNT_UID), Some("first"));
+
         cluster
             .settle(&[&TokenSecretController { sign: Arc::new(|_, _| Some("new".to_owned())), ..controller("two") }]);
         assert_eq!(data(&cluster), ["first t", "two", "a"]);
@@ -163,13 +171,16 @@ mod tests {
         let first = account(&mut cluster, "first");
         let key = secret(&mut cluster, "t", SECRET_TYPE).key.clone();
         cluster.settle(&[&tokens]);
+
         let object = cluster.view().get(&first).unwrap().clone();
         cluster.remove(&first);
         account(&mut cluster, "second");
         let deletion = Change { revision: 0, object, previous: None, deleted: true };
         assert_eq!(tokens.affected_keys(&deletion, &cluster.view()), std::slice::from_ref(&key));
+
         cluster.step(&tokens, &key);
         assert!(cluster.view().get(&key).is_none());
+
         cluster.step(&tokens, &key);
         assert_eq!(cluster.json(&first)["secrets"], json!([{ "name": "other" }]));
     }

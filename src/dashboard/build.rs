@@ -12,11 +12,13 @@ fn main() -> Result<(), Box<dyn Error>> {
     let from = Path::new("built");
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     println!("cargo::rerun-if-changed={}", from.display());
+
     let mut names = Vec::new();
     for entry in fs::read_dir(from)? {
         names.push(entry?.file_name().into_string().map_err(|name| format!("{name:?} is not valid UTF-8"))?);
     }
     names.sort();
+
     let mut table = String::from("&[\n");
     for name in names {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::best());
@@ -25,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         writeln!(table, "    ({name:?}, include_bytes!(concat!(env!(\"OUT_DIR\"), \"/{name}\"))),")?;
     }
     table.push_str("]\n");
+
     fs::write(out.join("files.rs"), table)?;
     Ok(())
 }

@@ -37,6 +37,7 @@ pub fn page(request_headers: &HeaderMap) -> Option<Response<Bytes>> {
 /// requested it.
 pub fn file(name: &str, request_headers: &HeaderMap) -> Option<Response<Bytes>> {
     let (name, compressed) = FILES.iter().find(|(file_name, _)| *file_name == name)?;
+
     let mut response = Response::new(Bytes::new());
     let headers = response.headers_mut();
     let mut set_header = |name: HeaderName, value: &str| {
@@ -44,6 +45,7 @@ pub fn file(name: &str, request_headers: &HeaderMap) -> Option<Response<Bytes>> 
             headers.insert(name, value);
         }
     };
+
     // A weak ETag, because the compressed and the plain response are the same file.
     let tag = format!("W/\"{:08x}-{:x}\"", checksum(compressed), compressed.len());
     set_header(CONTENT_TYPE, content_type(name));
@@ -52,13 +54,16 @@ pub fn file(name: &str, request_headers: &HeaderMap) -> Option<Response<Bytes>> 
     set_header(X_CONTENT_TYPE_OPTIONS, "nosniff");
     set_header(REFERRER_POLICY, "no-referrer");
     set_header(CONTENT_SECURITY_POLICY, POLICY);
+
     // These files get a new name when their content changes. The index page and the text files beside it do not.
     let is_immutable = name.ends_with(".js") || name.ends_with(".css") || name.ends_with(".svg");
     set_header(CACHE_CONTROL, if is_immutable { "public, max-age=31536000, immutable" } else { "no-cache" });
+
     if header_contains(request_headers, &IF_NONE_MATCH, &tag) {
         *response.status_mut() = StatusCode::NOT_MODIFIED;
         return Some(response);
     }
+
     if header_contains(request_headers, &ACCEPT_ENCODING, "gzip") {
         set_header(CONTENT_ENCODING, "gzip");
         *response.body_mut() = Bytes::from_static(compressed);
@@ -67,6 +72,7 @@ pub fn file(name: &str, request_headers: &HeaderMap) -> Option<Response<Bytes>> 
         GzDecoder::new(*compressed).read_to_end(&mut plain).ok()?;
         *response.body_mut() = plain.into();
     }
+
     Some(response)
 }
 
@@ -107,14 +113,17 @@ mod tests {
         let text = std::str::from_utf8(page.body()).unwrap();
         let referenced: Vec<&str> =
             text.split("\"/dashboard/").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+
         assert!(
             referenced.iter().any(|name| name.ends_with(".js")) && referenced.iter().any(|name| name.ends_with(".css")),
             "{text}"
         );
+
         for name in referenced {
             let file = file(name, &HeaderMap::new()).unwrap();
             assert!(file.headers()[CACHE_CONTROL].to_str().unwrap().ends_with("immutable"), "{name}");
         }
+
         // The Content Security Policy would block these.
         assert!(!text.contains("<style") && !text.contains("://") && text.matches("<script").count() == 1, "{text}");
         assert!(file("../lib.rs", &HeaderMap::new()).is_none());

@@ -72,18 +72,18 @@ impl de::Error for FieldError {
         serde_json::Error::custom(message).into()
     }
 
-    fn invalid_type(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        serde_json::Error::invalid_type(found, expected).into()
+    fn invalid_type(unexpected: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        serde_json::Error::invalid_type(unexpected, expected).into()
     }
 
-    fn invalid_value(found: Unexpected<'_>, expected: &dyn Expected) -> Self {
-        serde_json::Error::invalid_value(found, expected).into()
+    fn invalid_value(unexpected: Unexpected<'_>, expected: &dyn Expected) -> Self {
+        serde_json::Error::invalid_value(unexpected, expected).into()
     }
 }
 
 #[cold]
 fn type_error(value: &Value, expected: &dyn Expected) -> FieldError {
-    let found = match value {
+    let unexpected = match value {
         Value::Null => Unexpected::Unit,
         Value::Bool(value) => Unexpected::Bool(*value),
         Value::Number(number) => (number.as_u64().map(Unexpected::Unsigned))
@@ -94,7 +94,8 @@ fn type_error(value: &Value, expected: &dyn Expected) -> FieldError {
         Value::Array(_) => Unexpected::Seq,
         Value::Object(_) => Unexpected::Map,
     };
-    de::Error::invalid_type(found, expected)
+
+    de::Error::invalid_type(unexpected, expected)
 }
 
 struct ValueDeserializer<'de> {
@@ -253,17 +254,19 @@ mod tests {
     /// field with those of `serde_json` and `serde_path_to_error`.
     fn assert_matches_serde_json<T: DeserializeOwned + PartialEq + fmt::Debug>(valid: &Value) {
         deserialize::<T>(valid).unwrap();
+
         let replacements =
             json!([null, true, 7, -7, 1.5, 1u64 << 40, u64::MAX, "", "a b", [], [1], [{}], {}, {"a": []}]);
         for pointer in pointers(valid, "") {
             for replacement in replacements.as_array().unwrap() {
                 let mut object = valid.clone();
                 *object.pointer_mut(&pointer).unwrap() = replacement.clone();
+
                 let expected = serde_path_to_error::deserialize::<_, T>(&object)
                     .map_err(|error| (error.path().to_string(), format!("Invalid value: {}", error.inner())));
-                let found =
+                let actual =
                     deserialize::<T>(&object).map_err(|causes| (causes[0].field.clone(), causes[0].message.clone()));
-                assert_eq!(found, expected, "{pointer} = {replacement}");
+                assert_eq!(actual, expected, "{pointer} = {replacement}");
             }
         }
     }

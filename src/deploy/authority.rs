@@ -31,6 +31,7 @@ impl Authority {
         script.set_path("dir", pki_dir).code(
             r#"cd "$dir"; for file in ca.* sa.*; do [ ! -f "$file" ] || echo "$file $(base64 <"$file" | tr -d '\n')"; done"#,
         );
+
         let mut files = BTreeMap::new();
         for (name, encoded) in master.run(&script).await?.lines().filter_map(|line| line.split_once(' ')) {
             // The name becomes a local path.
@@ -39,6 +40,7 @@ impl Authority {
                 files.insert(name.to_owned(), KeyFile { mode: 0o600, content });
             }
         }
+
         Ok(Self(files))
     }
 

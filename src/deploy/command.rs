@@ -76,13 +76,16 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
     let file = &session.input.file;
     let state = StateDir(options.out.clone());
     let mut warned = BTreeSet::new();
+
     for number in 1..=MAX_PLANS {
         let local = state.read(&file.cluster)?;
         let planned = session.plan(&local).await;
         let plan = planned.context(if number == 1 { "nothing was changed" } else { "the deployment is incomplete" })?;
+
         plan.warnings.iter().filter(|warning| warned.insert((*warning).clone())).for_each(|warning| warn(warning));
         session.skipped.iter().for_each(|problem| warn(&format!("skipping {}: {}", problem.host, problem.cause)));
         show(&plan);
+
         if options.dry_run {
             outln!("Dry run: nothing was changed.");
             return ensure_none(session.skipped.clone());
@@ -90,6 +93,7 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
         if let Some(question) = open_question(options, &plan) {
             question.ask()?;
         }
+
         if let Some(cluster_id) = &plan.new_cluster {
             state.create_ca(&file.cluster, cluster_id)?;
             session.open_api(Authority::from_dir(&state.ca_dir())?).await?;
@@ -104,11 +108,13 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
                 warn(&format!("failed to update the local copy of the CA: {error:#}"));
             }
         }
+
         // Written first, because it is most needed when a step fails.
         let admin = session.admin()?;
         let kubeconfig =
             admin.authority.kubeconfig(&file.cluster, file.virtual_server().as_deref(), &file.master_servers())?;
         raftsman_pki::write_private(&state.kubeconfig(), &kubeconfig)?;
+
         let executed = Executor::new(session, admin, options.timeout).execute(&plan.steps).await;
         executed.context("stopped; fix the cause and run the command again to continue")?;
         state.mark_used()?;
@@ -124,6 +130,7 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
             return Ok(());
         }
     }
+
     bail!("the cluster keeps changing; check it with `raftsman status`, and run the command again")
 }
 

@@ -43,6 +43,7 @@ pub async fn read(api: &Cluster, keys: &CaKeys) -> anyhow::Result<(Inventory, Ve
         Err(error) if error.code() == Some(404) => Value::Null,
         response => response?,
     };
+
     let mut inventory = Inventory::new();
     let mut unsigned = Vec::new();
     for (name, entry) in config_map["data"].as_object().into_iter().flatten() {
@@ -52,6 +53,7 @@ pub async fn read(api: &Cluster, keys: &CaKeys) -> anyhow::Result<(Inventory, Ve
             None => unsigned.push(name.clone()),
         }
     }
+
     Ok((inventory, unsigned))
 }
 

@@ -120,8 +120,8 @@ impl<'a> Session<'a> {
         let hosts = self.input.file.hosts.iter().map(|host| (host.name.clone(), HostAccess::from(host)));
         let mut facts = Facts::new();
         let mut problems: Vec<(String, RemoteError)> = Vec::new();
-        for (name, (found, error)) in self.observe_hosts(hosts.collect()).await {
-            facts.extend(found.map(|found| (name.clone(), found)));
+        for (name, (host_facts, error)) in self.observe_hosts(hosts.collect()).await {
+            facts.extend(host_facts.map(|host_facts| (name.clone(), host_facts)));
             problems.extend(error.map(|error| (name, error)));
         }
 
@@ -141,6 +141,7 @@ impl<'a> Session<'a> {
         let problems = problems.into_iter().filter(|(name, _)| !is_duplicate(name));
         let mut problems: Vec<Problem> = problems.map(|(name, error)| error.into_problem(&name)).collect();
         problems.extend(plan::check_hosts(self.input, local, &facts));
+
         ensure_none(problems)?;
         Ok(facts)
     }
@@ -158,21 +159,24 @@ impl<'a> Session<'a> {
                 Err(error) => (name, Some(error), None),
             }
         });
+
         let mut results = BTreeMap::new();
         for (name, error, ssh) in in_parallel(connect).await {
             self.remotes.extend(ssh.map(|ssh| (name.clone(), Box::new(ssh) as Box<dyn Remote>)));
             results.insert(name.clone(), (None, error));
         }
+
         let connected = hosts.iter().filter_map(|(name, _)| Some((name, self.remotes.get(name)?)));
         let probes =
             connected.map(|(name, remote)| async move { (name, observe_host(remote.as_ref(), &input.file).await) });
         for (name, probed) in in_parallel(probes).await {
             let (facts, error) = results.entry(name.clone()).or_default();
             match probed {
-                Ok(found) => *facts = Some(found),
+                Ok(probed_facts) => *facts = Some(probed_facts),
                 Err(failure) => *error = Some(failure),
             }
         }
+
         results
     }
 
@@ -186,6 +190,7 @@ impl<'a> Session<'a> {
                 Ok((name.clone(), staged))
             })
         });
+
         let mut problems = Vec::new();
         for result in in_parallel(uploads).await {
             observed.binaries.extend(result.map_err(|problem| problems.push(problem)));
@@ -204,11 +209,13 @@ impl<'a> Session<'a> {
         else {
             return Ok(());
         };
+
         if self.admin.is_none() {
             let authority = Authority::from_master(self.remote(name)?, &config.pki.dir).await;
             let failed = || format!("{name}: failed to use the CA in {}", config.pki.dir.display());
             self.open_api(authority.with_context(failed)?).await.with_context(failed)?;
         }
+
         // After an interrupted creation, a request would only wait for a leader that cannot exist yet.
         let is_forming = !config.joined && !observed.facts.values().any(|facts| facts.has_formed);
         let is_empty = |name: &String| observed.facts.get(name).is_some_and(|facts| facts.config.is_none());
@@ -216,6 +223,7 @@ impl<'a> Session<'a> {
         if !is_running(facts) || (is_forming && 2 * missing_founders >= config.masters.len()) {
             return Ok(());
         }
+
         let api = self.admin()?.api.clone();
         let view = match observe_cluster(&api, &self.admin()?.inventory_key).await {
             Ok(view) => view,
@@ -224,6 +232,7 @@ impl<'a> Session<'a> {
                 return Ok(());
             }
         };
+
         let mut leaving: Vec<(String, HostAccess)> = Vec::new();
         for (name, access) in
             view.inventory.iter().filter(|(name, _)| self.input.file.hosts.iter().all(|host| host.name != **name))
@@ -234,14 +243,16 @@ impl<'a> Session<'a> {
                 leaving.push((name.clone(), access.clone()));
             }
         }
-        for (name, found) in self.observe_hosts(leaving).await {
-            let state = self.leaving_state(&name, found, &observed.cluster_id).await;
+
+        for (name, observation) in self.observe_hosts(leaving).await {
+            let state = self.leaving_state(&name, observation, &observed.cluster_id).await;
             // A rolling restart probes every voter.
             if let (Some(access), true) = (view.inventory.get(&name), view.is_master_ready(&name)) {
                 api.masters().add(self.api_url(&name, access.address).await.parse()?);
             }
             observed.leaving.insert(name, state);
         }
+
         observed.view = Some(view);
         Ok(())
     }
@@ -255,15 +266,18 @@ impl<'a> Session<'a> {
         if let Some(error) = error {
             return LeavingHost::Unreachable(error.into_problem(name));
         }
+
         // Only the machine's own configuration can justify erasing it.
         let is_this_host =
             |facts: &HostFacts| facts.config.as_ref().is_some_and(|it| it.name == name && it.cluster_id == cluster_id);
         let (Some(facts), Some(remote)) = (facts.filter(is_this_host), self.remotes.get(name)) else {
             return LeavingHost::Gone;
         };
+
         if let Some(installed) = facts.installed.as_ref().filter(|installed| installed.has_reset) {
             return LeavingHost::Configured(Some(installed.path.clone()));
         }
+
         let Some(binary) = self.input.binary_for(&facts.architecture) else { return LeavingHost::Configured(None) };
         let staged = stage_binary(name, remote.as_ref(), &facts, binary).await.ok();
         LeavingHost::Configured(staged.filter(|staged| staged.has_reset).map(|staged| staged.path))

@@ -101,11 +101,14 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         use std::io::Write as _;
         return Ok(std::io::stdout().lock().write_all(manifest(options.nginx_class).as_bytes())?);
     }
+
     // This only fails if a provider is already installed, which works as well.
     let _ = rustls::crypto::ring::default_provider().install_default();
+
     let cpus = || std::thread::available_parallelism().map_or(1, usize::from);
     let workers = options.workers.map_or_else(cpus, usize::from);
     let log = AccessLogger::start(options.access_log, workers).context("failed to start the access log")?;
+
     let ip = wildcard_address();
     let listener_config = |tls| {
         move |ports: &PortMapping| ListenerConfig {
@@ -116,8 +119,10 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     };
     let plain = options.http.iter().map(listener_config(false));
     let listeners: Vec<ListenerConfig> = plain.chain(options.https.iter().map(listener_config(true))).collect();
+
     let proxy =
         Proxy::start(SharedState::new(log, options.behind_proxy, workers), &listeners).context("failed to listen")?;
+
     let status = Arc::new(StatusServer::new(Arc::clone(&proxy.shared)));
     let listener = tokio::net::TcpListener::bind((ip, options.status_port)).await;
     let listener =
@@ -134,8 +139,10 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
         ..Settings::default()
     };
+
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
+
     match &options.objects {
         Some(file) => {
             let cluster = ClusterState::new(settings, Arc::clone(&proxy.shared));
@@ -169,10 +176,12 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
             );
         }
     }
+
     let linger = tokio::select! {
         _ = terminate.recv() => Duration::from_secs(options.linger),
         _ = interrupt.recv() => Duration::ZERO,
     };
+
     status.begin_shutdown();
     tokio::time::sleep(linger).await;
     proxy.stop(SHUTDOWN_TIMEOUT).await;
@@ -219,8 +228,10 @@ mod tests {
     fn the_crds_reject_misspelled_fields_and_keep_those_that_restrict_access() {
         use serde::Deserialize as _;
         use serde_json::Value;
+
         let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
         let crds: Vec<Value> = objects.filter_map(|object| object["items"].as_array().cloned()).flatten().collect();
+
         let is_kept = |kind: &str, path: &str| {
             let crd = crds.iter().find(|crd| crd["spec"]["names"]["kind"] == kind).unwrap();
             let mut schema = &crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
@@ -233,6 +244,7 @@ mod tests {
             }
             !schema.is_null()
         };
+
         for (kind, field, misspelled) in [
             ("HTTPRoute", "spec.hostnames", "spec.hostname"),
             ("HTTPRoute", "spec.parentRefs.sectionName", "spec.parentRefs.section"),

@@ -98,15 +98,19 @@ impl HostLogs {
     pub fn spawn(&self, process_log: ProcessLog) -> LogTasks {
         let mut tasks = JoinSet::new();
         let stop = CancellationToken::new();
+
         let store = Arc::clone(&self.store);
         let token = stop.clone();
         tasks.spawn_boxed(restart_on_panic("log-retention", move || maintain(Arc::clone(&store), token.clone())));
+
         if self.config.is_enabled() {
             tasks.spawn_boxed(process_log.run(self.clone(), stop.clone()));
         }
+
         let logs = self.clone();
         let token = stop.clone();
         tasks.spawn_boxed(restart_on_panic("log-shipping", move || logs.clone().ship(token.clone())));
+
         LogTasks { tasks, stop }
     }
 

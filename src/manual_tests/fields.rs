@@ -11,31 +11,31 @@ type Names = &'static [&'static str];
 
 /// Returns the full path of every field, such as `network.podCidr`. List indexes and map keys are not part of a path.
 pub fn field_paths<T: DeserializeOwned>() -> Vec<String> {
-    let mut found = Vec::new();
+    let mut paths = Vec::new();
     let mut pending = vec![Vec::new()];
     while let Some(path) = pending.pop() {
         for name in names_at::<T>(&path) {
             let inner = [path.clone(), vec![*name]].concat();
-            found.push(inner.join("."));
+            paths.push(inner.join("."));
             pending.push(inner);
         }
     }
-    found
+    paths
 }
 
 /// The fields of the struct at `path`; empty if the value there is not a struct.
 fn names_at<T: DeserializeOwned>(path: &[&'static str]) -> Names {
-    let found = Cell::new(&[][..]);
+    let names = Cell::new(&[][..]);
     // Deserialization always fails; only the recorded field names matter.
-    let _ = T::deserialize(FieldWalker { path, found: &found });
-    found.get()
+    let _ = T::deserialize(FieldWalker { path, names: &names });
+    names.get()
 }
 
 /// Descends a path through options, lists and maps, and records the fields of the struct at its end.
 #[derive(Clone, Copy)]
 struct FieldWalker<'a> {
     path: &'a [&'static str],
-    found: &'a Cell<Names>,
+    names: &'a Cell<Names>,
 }
 
 impl<'de> Deserializer<'de> for FieldWalker<'_> {
@@ -48,7 +48,7 @@ impl<'de> Deserializer<'de> for FieldWalker<'_> {
     fn deserialize_struct<V: Visitor<'de>>(self, _: &'static str, names: Names, visitor: V) -> Result<V::Value, Error> {
         match self.path {
             [] => {
-                self.found.set(names);
+                self.names.set(names);
                 Err(Error::custom("the end of the path"))
             }
             [name, path @ ..] => visitor.visit_map(SingleEntry { name: Some(*name), value: Self { path, ..self } }),

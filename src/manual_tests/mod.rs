@@ -32,6 +32,7 @@ impl Page {
     fn blocks(&self, language: &str) -> Vec<String> {
         let mut blocks = Vec::new();
         let mut lines = self.text.lines();
+
         while let Some(line) = lines.next() {
             if let Some(name) = line.trim_start().strip_prefix("```") {
                 let block: Vec<&str> =
@@ -41,6 +42,7 @@ impl Page {
                 }
             }
         }
+
         blocks
     }
 
@@ -65,6 +67,7 @@ fn command_error(args: &[String], must_be_complete: bool) -> Option<String> {
     if raftsman_cli::kubectl::KubectlDelegation::from_args(args).is_some() {
         return None;
     }
+
     let error = parse(args.to_vec()).err()?;
     let unfinished = [
         ErrorKind::MissingRequiredArgument,
@@ -72,6 +75,7 @@ fn command_error(args: &[String], must_be_complete: bool) -> Option<String> {
         ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand,
         ErrorKind::TooFewValues,
     ];
+
     let is_help = matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayVersion);
     let lacks_value = error.get(ContextKind::InvalidValue) == Some(&ContextValue::String(String::new()));
     let is_unfinished = lacks_value || unfinished.contains(&error.kind());
@@ -91,6 +95,7 @@ fn documented_commands_parse() {
         }
     }
     assert!(seen > 50, "only {seen} commands were found");
+
     let args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
     assert!(command_error(&args("raftsman members promte m1"), false).is_some());
     assert!(
@@ -106,9 +111,11 @@ fn links_resolve() {
             if link.contains("://") {
                 continue;
             }
+
             let (file, fragment) = link.split_once('#').unwrap_or((link, ""));
             let target = if file.is_empty() { page.path.clone() } else { page.path.parent().unwrap().join(file) };
             assert!(target.exists(), "{}: {link}", page.path.display());
+
             if !fragment.is_empty() {
                 let text = std::fs::read_to_string(&target).unwrap();
                 let anchors: Vec<String> = text.lines().filter_map(anchor).collect();
@@ -162,13 +169,16 @@ fn documented_configurations_are_valid() {
 fn every_field_is_documented() {
     let pages = pages();
     let page = pages.iter().find(|page| page.path.ends_with("configuration.md")).unwrap();
+
     let known = [fields::field_paths::<ClusterFile>(), fields::field_paths::<HostConfig>()].concat();
     assert!(
         known.iter().any(|field| field == "network.loadBalancer.pools")
             && known.iter().any(|field| field == "hosts.roles")
     );
+
     let missing: Vec<&String> = known.iter().filter(|field| !page.text.contains(&format!("`{field}`"))).collect();
     assert!(missing.is_empty(), "{} does not document {missing:?}", page.path.display());
+
     let fields = page.text.lines().filter_map(|line| line.strip_prefix("| `")?.split(" |").next());
     let documented = fields.flat_map(|cell| cell.split('`').step_by(2)).filter(|field| !field.is_empty());
     let unknown: Vec<&str> = documented.filter(|field| !known.iter().any(|known| known == field)).collect();

@@ -2,23 +2,25 @@
 
 /// Returns the arguments of each command that runs `raftsman`.
 pub fn raftsman_commands(text: &str) -> Vec<Vec<String>> {
-    let mut found = Vec::new();
+    let mut invocations = Vec::new();
     let mut pending = String::new();
+
     for line in text.replace("\\\n", " ").lines() {
         pending.push_str(line);
         match shlex::split(&pending) {
             Some(words) => {
-                found.extend(substituted_commands(&pending));
+                invocations.extend(substituted_commands(&pending));
                 let commands = words.split(|word| ["&&", "||", "|", ";", "&"].contains(&word.as_str()));
-                found.extend(commands.filter_map(command));
+                invocations.extend(commands.filter_map(command));
                 pending.clear();
             }
             // A quoted string continues on the next line.
             None => pending.push('\n'),
         }
     }
+
     assert!(pending.is_empty(), "invalid shell syntax: {pending}");
-    found
+    invocations
 }
 
 /// Commands in command or process substitutions, such as `source <(raftsman completion bash)`.
@@ -32,6 +34,7 @@ fn command(words: &[String]) -> Option<Vec<String>> {
         word.split_once('=')
             .is_some_and(|(name, _)| name.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_'))
     };
+
     let mut rest = words;
     while let [first, others @ ..] = rest {
         match first.as_str() {
@@ -49,20 +52,22 @@ fn command(words: &[String]) -> Option<Vec<String>> {
             _ => return None,
         }
     }
+
     None
 }
 
 #[test]
 fn finds_commands_in_shell_constructs() {
-    let found = |text: &str| raftsman_commands(text).iter().map(|words| words.join(" ")).collect::<Vec<_>>().join("; ");
+    let commands_in =
+        |text: &str| raftsman_commands(text).iter().map(|words| words.join(" ")).collect::<Vec<_>>().join("; ");
     assert_eq!(
-        found("sudo raftsman up --masters 3 \\\n  --nodes 1   # a cluster"),
+        commands_in("sudo raftsman up --masters 3 \\\n  --nodes 1   # a cluster"),
         "raftsman up --masters 3 --nodes 1"
     );
     assert_eq!(
-        found("ssh root@m1 raftsman upgrade && A=b raftsman status | head"),
+        commands_in("ssh root@m1 raftsman upgrade && A=b raftsman status | head"),
         "raftsman upgrade; raftsman status"
     );
-    assert_eq!(found("source <(raftsman completion bash)"), "raftsman completion bash");
-    assert_eq!(found("raftsman kubeconfig > k\nkubectl get pods"), "raftsman kubeconfig");
+    assert_eq!(commands_in("source <(raftsman completion bash)"), "raftsman completion bash");
+    assert_eq!(commands_in("raftsman kubeconfig > k\nkubectl get pods"), "raftsman kubeconfig");
 }

@@ -17,6 +17,7 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
             resources.push(Target::new(kind.clone(), "", "").resource());
             continue;
         }
+
         resources.push(Resource::new(group, plural));
         // Every CRD's group has a dot, so this is a typo. It replaced the default, and must not turn that off.
         if !group.contains('.') {
@@ -24,10 +25,12 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
             resources.push(Resource::from("secrets"));
         }
     }
+
     // Add-on manifests and a federation's Works may contain Secrets.
     if resources.contains(&Resource::from("secrets")) {
         resources.extend([Resource::from(ADDONS), WORKS.clone()]);
     }
+
     resources
 }
 

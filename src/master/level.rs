@@ -14,14 +14,17 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
     let mut revisions = store.revisions();
     let mut leadership = store.leadership();
+
     loop {
         revisions.borrow_and_update();
         let leading = leadership.borrow_and_update().leading;
         let view = store.view();
+
         let required = level::cluster_level(&view);
         if required > supported {
             return StoreError::TooOld { required, supported }.to_string();
         }
+
         // A stale view may cause a redundant report, which is harmless.
         let members: Vec<u64> = store.status().members.iter().map(|member| member.id).collect();
         let txn = level::report(&view, member, supported, env!("CARGO_PKG_VERSION"))
@@ -33,6 +36,7 @@ pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
             tokio::time::sleep(POLL_INTERVAL).await;
             continue;
         }
+
         // Revisions are frequent and level changes rare, so rate-limit the checks.
         let changed = async {
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -27,6 +27,7 @@ pub fn coordinator(
     if !logs.is_enabled() {
         return None;
     }
+
     let connections = Connections {
         store: store.clone(),
         credentials: credentials.clone(),
@@ -34,6 +35,7 @@ pub fn coordinator(
         node_port: config.ports.node,
     };
     let archive = Archive::from_sinks(&logs.sinks, &config.cluster_id);
+
     Some(Arc::new(Coordinator::new(Arc::new(ClusterHosts(Arc::new(connections))), archive)))
 }
 

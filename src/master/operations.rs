@@ -117,6 +117,7 @@ mod tests {
             .await
             .unwrap_err();
         assert!(error.message.contains("raftsman host restart"), "{}", error.message);
+
         let stop = CancellationToken::new();
         let operations = MasterOperations {
             stop: Some(stop.clone()),
@@ -125,9 +126,11 @@ mod tests {
             log_search: None,
             federation: None,
         };
+
         let get = Operation { method: "GET".parse().unwrap(), ..restart() };
         assert_eq!(operations.execute(get).await.unwrap(), None);
         assert!(!stop.is_cancelled());
+
         assert_eq!(operations.execute(restart()).await.unwrap().unwrap().0, 202);
         assert!(stop.is_cancelled());
     }

@@ -45,6 +45,7 @@ impl Peers {
         let members = self.members.borrow().clone();
         let mut channels = self.channels.lock();
         channels.retain(|id, _| members.get(*id).is_some());
+
         let member = members.get(id)?;
         if let Some((cached, channels)) = channels.get(&id)
             && cached.name == member.name
@@ -53,6 +54,7 @@ impl Peers {
         {
             return Some(channels.clone());
         }
+
         let created = match self.connect(member) {
             Ok(created) => created,
             Err(error) => {
@@ -60,6 +62,7 @@ impl Peers {
                 return None;
             }
         };
+
         channels.insert(id, (member.clone(), created.clone()));
         Some(created)
     }

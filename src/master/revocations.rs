@@ -52,6 +52,7 @@ pub fn was_revoked(view: &View, role: Role, host: &str, key_hash: &str) -> bool 
 pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) -> Result<i64, Status> {
     let unavailable = |error: StoreError| Status::unavailable(error.to_string());
     let key = store_key(role, host);
+
     loop {
         let stored = store.read().await.map_err(unavailable)?.get(&key).cloned();
         let previous = stored.as_ref().and_then(|stored| serde_json::from_slice::<Revocation>(&stored.json()).ok());
@@ -59,11 +60,13 @@ pub async fn revoke(store: &dyn Store, role: Role, host: &str, successor: &str) 
         if !successor.is_empty() && previous.successor == successor {
             return Ok(previous.issued_until);
         }
+
         // The previous successor's certificate is dated after the previous cutoff, whatever this master's clock says.
         let issued_until = jiff::Timestamp::now().as_millisecond().max(previous.issued_until.saturating_add(1));
         let predecessor = if previous.successor.is_empty() { previous.predecessor } else { previous.successor };
         let revocation = Revocation { issued_until, successor: successor.to_owned(), predecessor };
         let body = Body::plain(json!(revocation).to_string());
+
         let unchanged = match stored {
             Some(stored) => Compare::Revision(key.clone(), stored.revision),
             None => Compare::Absent(key.clone()),
@@ -91,13 +94,17 @@ mod tests {
             check_host(&store.view(), &host, Role::Node).is_ok()
         };
         assert!(is_accepted(1));
+
         let cutoff = revoke(&store, Role::Node, "n1", "key").await.unwrap();
         assert_eq!(revoke(&store, Role::Node, "n1", "key").await.unwrap(), cutoff, "a repeated join");
         assert!(!is_accepted(1) && is_accepted(cutoff + 1));
+
         assert_eq!(handle(&store, br#"{"node": "n1"}"#).await.unwrap()["registered"], false);
         assert!(!is_accepted(cutoff + 1) && was_revoked(&store.view(), Role::Node, "n1", "key"));
+
         revoke(&store, Role::Node, "n1", "key").await.unwrap();
         assert!(!was_revoked(&store.view(), Role::Node, "n1", "key"), "it joined again with a new token");
+
         assert_eq!(handle(&store, br#"{"node": "../x"}"#).await.unwrap_err().code, 400);
     }
 }

@@ -72,11 +72,13 @@ async fn serve(
     let me = own_master(&config)?;
     let pki = PkiDirectory::open(&config.pki)?;
     let credentials = pki.credentials().clone();
+
     let api_listener = listen(config.address, config.ports.api).await?;
     let loopback = match listen(IpAddr::from([127, 0, 0, 1]), config.ports.api).await {
         _ if config.address.is_unspecified() || config.address.is_loopback() => None,
         listener => listener.ok(), // `kubernetes.default` from the host itself; another cluster's master may hold it.
     };
+
     let peer_listener = listen(config.address, config.ports.peer).await?;
     raftsman_sys::cap_tcp_rto(peer_listener.as_fd());
     if let Err(error) = socket2::SockRef::from(&peer_listener).listen(PEER_PORT_BACKLOG) {
@@ -91,24 +93,30 @@ async fn serve(
     if let Some((_, vip_listener)) = &vip_binding {
         settings.leader_transfer_hook = vip_listener.clone();
     }
+
     let directory = settings.data_dir.clone();
     let limits = Limits::detect(&directory, config.store_quota.map(|quota| quota.0));
     limits.apply(&mut settings);
     Reserve::new(&directory, limits).release_if_needed();
+
     let store = RaftStore::open(settings).await.map_err(|e| open_error(&e, &config))?;
     let quota = Arc::new(QuotaStore::new(store.clone(), limits.quota));
     let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: me.id, limits, directory };
+
     let task_status = Arc::new(LeaderStatus::default());
     let settings = ApiConfig::from_network(&config.network, &config.ports, config.timing.default_toleration_seconds);
     let certificates = Arc::new(Certificates::new(&config, pki, store.clone(), store.members()));
+
     let nodes = NodeClients::new(credentials.clone()).with_front_proxy_identity(certificates.front_proxy.clone());
     let router = Arc::new(Router::default());
     let tunnels = Arc::new(TunnelBroker::new(me.id, &credentials, store.members(), store.clone(), router.clone()));
     let nodes = Arc::new(nodes.with_tunnels(tunnels.clone()));
+
     let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let extender_client =
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), extender_client)?);
+
     let authentication = config.authentication.clone().unwrap_or_default();
     let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Server)?;
     let token_key = Some(config.pki.dir.join("sa.key"));
@@ -124,6 +132,7 @@ async fn serve(
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
     let memory = Arc::new(LeaderMemory::new(deadline, config.timing.node_grace_period()));
     let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())?;
+
     let peers = Arc::new(Peers::new(&credentials, store.members()));
     let backups = ScheduledBackups::new(&config, backup_source(&config), store.clone(), limits, task_status.clone());
     let lineage = Arc::new(LineageCheck::new(store.clone()));
@@ -141,12 +150,14 @@ async fn serve(
         backups: backups.status(),
         logs: logs.clone(),
     });
+
     let mut isolation_warnings = JoinSet::new();
     let warn = {
         let member_status = member_status.clone();
         move || crate::members::warn_while_isolated(member_status.clone())
     };
     isolation_warnings.spawn_boxed(async { panic_guard::restart_on_panic("isolation-warnings", warn).await });
+
     let mut routing = JoinSet::new();
     let route = {
         let router = router.clone();
@@ -154,6 +165,7 @@ async fn serve(
         async move { panic_guard::restart_on_panic("node-router", || router.follow(&*store)).await }
     };
     routing.spawn_boxed(route);
+
     let writer = Arc::new(ApiExecutor::new(api.clone(), None));
     let recorder = EventRecorder::new(Arc::new(StoreViews(store.clone())), writer, Arc::new(SystemClock::new()));
     let streams = Arc::new(NodeStreams {
@@ -170,6 +182,7 @@ async fn serve(
         shutdown: shutdown.child_token(),
         runtime: tokio::runtime::Handle::current(),
     });
+
     let vip_clients = ConnectedClients::default();
     let released = CancellationToken::new();
     let leader = LeaderService {
@@ -178,12 +191,14 @@ async fn serve(
         clients: vip_clients.clone(),
         shutdown: released.child_token(),
     };
+
     let support = Arc::new(SupportOperations {
         config: config.clone(),
         store: store.clone(),
         peers: peers.clone(),
         nodes: nodes.clone(),
     });
+
     let services = tonic::service::Routes::default()
         .add_service(SupportServer::from_arc(support.clone()))
         .add_service(TunnelsServer::new(TunnelService(tunnels)))
@@ -191,6 +206,7 @@ async fn serve(
         .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
     let services = crate::logs::add_services(services, &config, &logs, store.clone());
+
     let is_large_cluster = {
         let memory = memory.clone();
         let api = api.clone();
@@ -199,6 +215,7 @@ async fn serve(
     let mut peer_port = store
         .serve_peers(peer_listener, &credentials, services, is_large_cluster)
         .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
+
     let ready = ReadyClient::new(&credentials)?;
     let mut keys = JoinSet::new();
     let fetch = {
@@ -209,6 +226,7 @@ async fn serve(
         move || fetch_keys(pki.clone(), id, peers.clone(), members.clone())
     };
     keys.spawn_boxed(async { panic_guard::restart_on_panic("cluster-keys", fetch).await });
+
     let federation =
         Arc::new(Federation::new(api.clone(), &config, credentials.clone(), store.members(), task_status.clone()));
     let leader_tasks = LeaderTasks {
@@ -224,6 +242,7 @@ async fn serve(
         scheduling,
         status: task_status,
     };
+
     let mut leading = JoinSet::new();
     let leader_tasks = {
         let leader_tasks = Arc::new(leader_tasks);
@@ -237,12 +256,14 @@ async fn serve(
     let forwarder = ChangeForwarder { store: store.clone(), peers };
     let token_keys = Arc::new(TokenKeyRotation::new(certificates.clone(), member_status.clone()));
     let gate = JoinHandler { api: api.clone(), forwarder, member_status, config: config.clone() };
+
     let stop = is_service(&config).then(|| shutdown.clone());
     let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
     let log_search = crate::log_search::coordinator(&config, &credentials, &store, &nodes);
     let operations =
         Arc::new(MasterOperations { stop, members, support: Some(support), log_search, federation: Some(federation) });
     let backup = backup_source(&config);
+
     let mut servers = JoinSet::new();
     let address = SocketAddr::new(config.address, config.ports.api).to_string();
     let server = {
@@ -251,10 +272,12 @@ async fn serve(
     };
     server().map_err(|e| MasterError::Server(e.to_string()))?;
     let server = Arc::new(server);
+
     let serving = CancellationToken::new();
     for listener in std::iter::once(api_listener).chain(loopback) {
         servers.spawn_boxed(serve_api(listener, server.clone(), serving.clone()));
     }
+
     let mut vip_holder = JoinSet::new();
     let mut conn_sync_task = JoinSet::new();
     if let Some((vip, vip_listener)) = vip_binding {
@@ -262,6 +285,7 @@ async fn serve(
             ControlPlaneVip::new(SocketAddr::new(vip, config.ports.api), config.address, raftsman_sys::send_frame)
                 .await;
         let address = Arc::new(address.map_err(|e| MasterError::Config(e.to_string()))?);
+
         // Separate channels, so that a broken stream does not fail requests to members.
         let peers = Peers::new(&credentials, store.members());
         let conn_sync = vip::conn_sync::ClientTracker {
@@ -274,6 +298,7 @@ async fn serve(
         conn_sync_task.spawn_boxed(async move {
             panic_guard::restart_on_panic("virtual-address-witness", || conn_sync.clone().run()).await
         });
+
         let serve: vip::ServeFn = Arc::new(move |listener, closing| {
             let server = server().map_err(std::io::Error::other)?.with_client_registry(vip_clients.clone());
             Ok(vip::Server {
@@ -281,6 +306,7 @@ async fn serve(
                 running: server.run(listener, closing).map(drop).boxed(),
             })
         });
+
         let hold = {
             let store = store.clone();
             let released = released.clone();
@@ -296,6 +322,7 @@ async fn serve(
         };
         vip_holder.spawn_boxed(async { panic_guard::restart_on_panic("virtual-address", hold).await });
     }
+
     tracing::info!(master = me.name, id = me.id, address = %config.address, "serving");
     on_started();
 
@@ -303,6 +330,7 @@ async fn serve(
     let log_tasks = crate::logs::spawn(&config, &logs, &store, me.id, &credentials);
     let host_network = HostNetwork { config: &config, store: &*store, member: me.id, members: store.members() };
     let mut ended = store.ended();
+
     let failed = tokio::select! {
         biased; // Tasks that end because of a shutdown or a store failure are not the cause.
         () = shutdown.cancelled() => None,
@@ -322,6 +350,7 @@ async fn serve(
         never = release_unused_code(config.tiebreaker, store.leadership()) => match never {},
         reason = panic_guard::restart_on_panic("cluster-level", || level::run(store.clone(), me.id, own_level(&config))) => Some(reason),
     };
+
     shutdown.cancel();
     drop(backup_tasks);
     drop(isolation_warnings);
@@ -331,6 +360,7 @@ async fn serve(
     while vip_holder.join_next().await.is_some() {}
     serving.cancel();
     while servers.join_next().await.is_some() {}
+
     if let Some(audit) = audit {
         audit.flush().await;
     }
@@ -338,6 +368,7 @@ async fn serve(
     store.shutdown().await;
     peer_port.stop().await; // Peers were served until the leadership was handed over.
     drop(heartbeats);
+
     match failed {
         Some(reason) => Err(MasterError::Server(reason)),
         None => Ok(()),
@@ -352,6 +383,7 @@ async fn serve_api(
 ) -> Result<(), ServerError> {
     let address = listener.local_addr()?;
     let mut first = Some(listener);
+
     let start = || {
         let listener = first.take();
         let server = server();
@@ -364,6 +396,7 @@ async fn serve_api(
             server?.run(listener, serving).await
         }
     };
+
     panic_guard::restart_on_panic("api-server", start).await
 }
 
@@ -437,11 +470,13 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
             address: SocketAddr::new(m.address, config.ports.peer),
         })
         .collect();
+
     let mut store = StoreConfig::new(&config.cluster_id, me.id, members, config.data_dir.join("store"), tls);
     store.joined = config.joined;
     if config.tiebreaker {
         store.make_tiebreaker();
     }
+
     // Kept in the PKI directory, so that it survives the loss of `store`.
     store.peers_file = Some(PeersFile::open(&config.pki.dir).map_err(|error| MasterError::Store(error.to_string()))?);
     store.profile = match config.timing.raft {
@@ -454,5 +489,6 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
         keys: Arc::new(DiskKeys::from_config(config)),
         resources: crate::encrypted::resources(&config.encryption),
     });
+
     Ok(store)
 }

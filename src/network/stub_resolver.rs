@@ -27,10 +27,12 @@ pub fn redirect_stub_resolver(resolv_conf: &str, upstream_conf: &str) -> Result<
             "the DNS server {stub} is on this machine's loopback interface, and no IPv4 server behind it is known"
         ))
     })?;
+
     let failed =
         |reason: String| NetworkError::Kernel { what: format!("redirect DNS from {stub} to {upstream}"), reason };
     let mut socket = NftSocket::open().map_err(|error| failed(error.to_string()))?;
     socket.commit(Family::Ip, TABLE, &table(stub, upstream)).map_err(|error| failed(error.to_string()))?;
+
     // Queries have a loopback source until they are masqueraded, which is after routing.
     sysctl::set("net/ipv4/conf/all/route_localnet", "1")
 }
@@ -54,8 +56,10 @@ fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
         ];
         [destination_is(IpAddr::V4(stub), true), rest].concat()
     };
+
     let local = loopback(IpFamily::V4);
     let masquerade = [source_in(local, true), destination_in(local, false), vec![Expr::Masquerade]].concat();
+
     // `route_localnet` would otherwise open loopback-only services to neighbours and pods.
     let drop_remote = |address: Rule| {
         let remote = vec![Expr::Meta { dreg: reg(0), key: MetaKey::InName }, compare(false, b"lo\0")];
@@ -63,16 +67,19 @@ fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
     };
     let input =
         vec![accept_established(), drop_remote(destination_in(local, true)), drop_remote(source_in(local, true))];
+
     let chains = [
         ("output", "nat", Hook::Output, -100, vec![redirect(libc::IPPROTO_UDP), redirect(libc::IPPROTO_TCP)]),
         ("postrouting", "nat", Hook::Postrouting, 100, vec![masquerade]),
         ("input", "filter", Hook::Input, 0, input),
     ];
+
     // Adding first lets the deletion succeed when there is no table.
     let mut ops = vec![Op::AddTable, Op::DeleteTable, Op::AddTable];
     for (name, kind, hook, priority, rules) in chains {
         ops.push(Op::AddChain { name: name.to_owned(), base: Some(BaseChain { kind, hook, priority }) });
         ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: name.to_owned(), exprs }));
     }
+
     ops
 }

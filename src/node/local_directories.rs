@@ -84,9 +84,11 @@ fn delete_ordered(shared: &Shared) -> bool {
                 error.to_string()
             }
         };
+
         let uid = volume.metadata.uid.clone().unwrap_or_default();
         shared.outbox.volume(VolumeReport { name, uid, scrubbed: error.is_empty(), error, ..VolumeReport::default() });
     }
+
     finished
 }
 

@@ -220,6 +220,7 @@ impl CertificateAuthority {
         key: &impl PublicKeyData,
     ) -> Result<String, PkiError> {
         let failed = |error: rcgen::Error| certificate_error(subject, &error);
+
         let mut name = rcgen::DistinguishedName::new();
         for (at, organization) in organizations.iter().enumerate() {
             let kind = if at == 0 { DnType::OrganizationName } else { DnType::CustomDnType(ORGANIZATION_OID.to_vec()) };
@@ -227,21 +228,25 @@ impl CertificateAuthority {
         }
         name.push(DnType::CommonName, common_name.to_owned());
         params.distinguished_name = name;
+
         let now = jiff::Timestamp::now();
         let ca_end = self.signer.info.not_after;
         if ca_end < now.as_second() {
             let reason = "the cluster's CA has expired, or this machine's clock is wrong".to_owned();
             return Err(PkiError::Certificate { subject: subject.to_owned(), reason });
         }
+
         let not_before = params.not_before.unix_timestamp();
         let not_after = params.not_after.unix_timestamp();
         set_period(&mut params, not_before, not_after.min(ca_end));
+
         let issued_at = now.as_millisecond().max(self.issue_after.saturating_add(1));
         params.serial_number.get_or_insert_with(|| serial_number(issued_at, key.der_bytes()).into());
         params.use_authority_key_identifier_extension = true;
         if params.key_usages.is_empty() {
             params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         }
+
         let ca_key = self.keys.key_pair(&self.signer).ok_or_else(|| failed(rcgen::Error::CouldNotParseKeyPair))?;
         let issuer = Issuer::from_ca_cert_pem(&self.signer.pem, ca_key).map_err(failed)?;
         Ok(params.signed_by(key, &issuer).map_err(failed)?.pem())

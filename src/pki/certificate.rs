@@ -48,6 +48,7 @@ impl CertificateInfo {
             });
             let usage = certificate.extended_key_usage().ok().flatten();
             let is_host = usage.is_some_and(|usage| usage.value.server_auth && usage.value.client_auth);
+
             Self {
                 common_name: common_name(subject),
                 organizations: organizations.map(str::to_owned).collect(),

@@ -43,9 +43,11 @@ fn check_subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
     if host.name != config.name {
         problems.push(format!("the certificate is for host {:?}, but `name` is {:?}", host.name, config.name));
     }
+
     for role in config.roles.iter().filter(|role| !host.roles.contains(role)) {
         problems.push(format!("the certificate does not grant the role {}", role_name(*role)));
     }
+
     if !config.address.is_unspecified() && !host.addresses.contains(&config.address) {
         let effect =
             if config.has_role(Role::Node) { "logs, exec and port-forward" } else { "connections to this master" };
@@ -54,6 +56,7 @@ fn check_subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
             host.addresses, config.address
         ));
     }
+
     match config.vip.map(|vip| (vip, host.addresses.contains(&vip), config.has_role(Role::Master))) {
         Some((vip, false, true)) => problems.push(format!(
             "the certificate does not name the virtual address {vip}; clients cannot use it while this master leads"
@@ -63,6 +66,7 @@ fn check_subject(config: &HostConfig, host: &HostIdentity) -> Vec<String> {
         )),
         _ => {}
     }
+
     problems
 }
 
@@ -86,12 +90,15 @@ mod tests {
             domain: "cluster.local".to_owned(),
             extra_sans: Vec::new(),
         };
+
         let ca = CertificateAuthority::generate("c").unwrap();
         let own = ca.issue_host(&profile).unwrap();
         let with_vip = ca.issue_host(&HostProfile { extra_sans: vec!["192.0.2.100".to_owned()], ..profile }).unwrap();
+
         let now = jiff::Timestamp::now().as_second();
         let day = 86_400;
         let at = |config: &HostConfig, time| diagnose(config, &own.certificate, &own.key, time);
+
         assert_eq!(at(&config, now), Vec::<String>::new());
         for (problems, expected) in [
             (at(&config, now + (HOST_VALIDITY_DAYS + 1) * day), "expired on"),

@@ -83,6 +83,7 @@ impl PkiDirectory {
         let inotify = self.watch().inspect_err(|error| {
             tracing::warn!(%dir, %error, "cannot watch the PKI directory; checking it once a minute");
         });
+
         let mut last_error = String::new();
         loop {
             let error = self.reload().err().map(|error| error.to_string()).unwrap_or_default();
@@ -90,6 +91,7 @@ impl PkiDirectory {
                 tracing::warn!(%dir, error, "ignoring changed certificate files; the previous ones stay in use");
             }
             last_error = error;
+
             let _ = tokio::time::timeout(RESYNC_INTERVAL, changed(inotify.as_ref().ok())).await;
             tokio::time::sleep(SETTLE_DELAY).await;
         }

@@ -71,6 +71,7 @@ impl HostProfile {
             names.extend(self.kubernetes_service_ip.map(|ip| ip.to_string()));
         }
         names.extend(self.extra_sans.iter().cloned());
+
         let mut seen = std::collections::BTreeSet::new();
         names.retain(|name| seen.insert(name.clone()));
         names

@@ -104,6 +104,7 @@ impl RevocationList {
         if !host.roles.contains(&role) {
             return Err(Rejection::WrongRole(host.name.clone(), role_name(role)));
         }
+
         if role == Role::Master {
             let named = self.members.values().filter(|record| record.name == host.name && !self.is_abandoned(record));
             let (removed, current): (Vec<_>, Vec<_>) = named.partition(|record| record.wants == "gone");
@@ -116,6 +117,7 @@ impl RevocationList {
                 return Err(Rejection::Removed(host.name.clone()));
             }
         }
+
         match self.revocations.get(&Revocation::key(role, &host.name)) {
             Some(revocation) if host.issued_at <= revocation.issued_until => {
                 Err(Rejection::Revoked(host.name.clone(), role_name(role)))

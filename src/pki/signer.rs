@@ -60,11 +60,13 @@ impl Signer {
         let csr = crate::csr::parse_and_verify(&subject.name, request)?;
         let names = csr.subject_alt_names;
         self.check(&subject, &names, usages).map_err(csr_error)?;
+
         let mut params = CertificateParams::default();
         params.subject_alt_names = names;
         let epoch = rcgen::date_time_ymd(1970, 1, 1);
         params.not_before = epoch + now.saturating_sub(BACKDATE_PERIOD);
         params.not_after = epoch + now + ttl.unwrap_or(MAX_TTL).min(MAX_TTL);
+
         params.extended_key_usages = vec![match self {
             Self::NodeServing => ExtendedKeyUsagePurpose::ServerAuth,
             Self::Client | Self::NodeClient => ExtendedKeyUsagePurpose::ClientAuth,
@@ -73,6 +75,7 @@ impl Signer {
         if usages.contains(&"key encipherment") {
             params.key_usages.push(KeyUsagePurpose::KeyEncipherment);
         }
+
         let groups: Vec<&str> = subject.groups.iter().map(String::as_str).collect();
         ca.issue(&subject.name, params, &subject.name, &groups, &csr.public_key)
     }
@@ -83,6 +86,7 @@ impl Signer {
         if !usages.contains(&purpose) || usages.iter().any(|usage| !known.contains(usage)) {
             return Err(format!("usages must be {purpose:?} and may be {:?} and {:?}", known[0], known[1]));
         }
+
         if subject.name.is_empty() {
             return Err("the subject has no common name".to_owned());
         }
@@ -93,17 +97,20 @@ impl Signer {
         if subject.groups.iter().any(|group| group == MASTERS_GROUP) || subject.name.starts_with("raftsman:master:") {
             return Err(format!("{MASTERS_GROUP} is for masters, which get it by joining"));
         }
+
         if self == Self::Client {
             let allowed = subject.groups.iter().all(|group| group != "system:masters");
             let message = "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed";
             return if allowed { Ok(()) } else { Err(message.to_owned()) };
         }
+
         if subject.groups != ["system:nodes"] {
             return Err("subject organization is not system:nodes".to_owned());
         }
         if !subject.name.starts_with("system:node:") {
             return Err("subject common name does not begin with system:node:".to_owned());
         }
+
         let has_other_sans = names.iter().any(|name| !matches!(name, SanType::DnsName(_) | SanType::IpAddress(_)));
         match self {
             Self::NodeClient if !names.is_empty() => Err("DNS and IP subjectAltNames are not allowed".to_owned()),
@@ -199,14 +206,17 @@ mNnGr46PdCrANuFRgoZn/0bjHtGnoC3iBgIxALHpQfMZvR++TAD9hWMATP4ZN2rT
         let sign = |signer: Signer, request: &str, usages: &[&str]| {
             signer.sign(&ca, request, usages, None, Duration::ZERO).map(drop).map_err(|error| error.to_string())
         };
+
         let node = request("system:node:n1", "system:nodes", &[]);
         assert_eq!(sign(Signer::NodeClient, &node, &["client auth", "digital signature"]), Ok(()));
         assert!(
             sign(Signer::NodeServing, &node, &["server auth"]).unwrap_err().ends_with("subjectAltName is required")
         );
         assert!(sign(Signer::Client, &node, &["server auth"]).unwrap_err().contains("usages must be"));
+
         let master = request("raftsman:master:m1", MASTERS_GROUP, &[]);
         assert!(sign(Signer::Client, &master, &["client auth"]).unwrap_err().contains("get it by joining"));
+
         let jane = request("jane", "dev", &[]);
         assert!(sign(Signer::NodeClient, &jane, &["client auth"]).unwrap_err().contains("is not system:nodes"));
     }

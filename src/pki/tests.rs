@@ -17,10 +17,11 @@ fn profile(roles: &[Role]) -> HostProfile {
 
 #[test]
 fn master_certificate_has_the_api_server_sans() {
-    let authority = CertificateAuthority::generate("local").unwrap();
-    let issued = authority.issue_host(&profile(&[Role::Master])).unwrap();
+    let cluster_ca = CertificateAuthority::generate("local").unwrap();
+    let issued = cluster_ca.issue_host(&profile(&[Role::Master])).unwrap();
     let (_, pem) = parse_x509_pem(issued.certificate.as_bytes()).unwrap();
     let certificate = pem.parse_x509().unwrap();
+
     let mut names: Vec<String> = Vec::new();
     for name in &certificate.subject_alternative_name().unwrap().unwrap().value.general_names {
         match name {
@@ -30,6 +31,7 @@ fn master_certificate_has_the_api_server_sans() {
         }
     }
     names.sort();
+
     let mut expected = vec![
         "10.89.0.11",
         "10.96.0.1",
@@ -44,11 +46,12 @@ fn master_certificate_has_the_api_server_sans() {
     ];
     expected.sort_unstable();
     assert_eq!(names, expected);
+
     assert_eq!(certificate.subject().to_string(), "O=raftsman:masters, CN=raftsman:master:m1");
     let usage = certificate.extended_key_usage().unwrap().unwrap().value;
     assert!(usage.server_auth && usage.client_auth);
 
-    let (_, ca) = parse_x509_pem(authority.certificate().as_bytes()).unwrap();
+    let (_, ca) = parse_x509_pem(cluster_ca.certificate().as_bytes()).unwrap();
     let ca = ca.parse_x509().unwrap();
     assert!(ca.is_ca());
     assert_eq!(certificate.issuer(), ca.subject());
@@ -112,6 +115,7 @@ fn rejects_csr_with_invalid_signature() {
 fn pem_text(der: &[u8]) -> String {
     let mut text = String::from("-----BEGIN CERTIFICATE REQUEST-----\n");
     let alphabet = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+
     for chunk in der.chunks(3) {
         let mut bytes = [0u8; 3];
         bytes[..chunk.len()].copy_from_slice(chunk);
@@ -121,6 +125,7 @@ fn pem_text(der: &[u8]) -> String {
             text.push(if at <= chunk.len() { alphabet[six as usize] as char } else { '=' });
         }
     }
+
     text + "\n-----END CERTIFICATE REQUEST-----\n"
 }
 
@@ -167,6 +172,7 @@ fn only_master_certificates_contain_vip() {
         ],
     }))
     .unwrap();
+
     let vip = cluster.vip.unwrap();
     let named: Vec<bool> =
         cluster.hosts.iter().map(|host| HostProfile::for_host(&cluster, host).addresses.contains(&vip)).collect();
@@ -212,6 +218,7 @@ fn only_the_holder_of_a_host_certificate_of_this_ca_is_verified() {
     let own = ending_at(&ca, now());
     let foreign = ending_at(&other, now());
     let client = ca.issue_client("system:node:m1", &[NODES_GROUP]).unwrap();
+
     for (certificate, key, expected) in [
         (&own.certificate, &foreign.key, "not signed with the certificate's key"),
         (&foreign.certificate, &foreign.key, "not valid for this cluster's CA"),
@@ -261,12 +268,14 @@ async fn replaced_files_are_used_once_they_form_a_valid_set() {
     let derived = Derived::new(directory.credentials().clone());
     let in_use = || derived.get(|pems| Ok::<_, ()>(pems.certificate.clone())).unwrap();
     let first = directory.credentials().current();
+
     let foreign = ending_at(&CertificateAuthority::generate("c").unwrap(), now() + 1000);
     for invalid in [foreign, ending_at(&ca, now() - 10)] {
         write_private(&dir.path().join("host.key"), &invalid.key).unwrap();
         write_public(&dir.path().join("host.crt"), &invalid.certificate).unwrap();
         assert!(directory.reload().is_err());
     }
+
     let next = ending_at(&ca, now() + 1000);
     write_public(&dir.path().join("host.crt"), &next.certificate).unwrap();
     assert!(directory.reload().unwrap_err().to_string().contains("host.key"));
@@ -338,8 +347,10 @@ fn a_ca_is_extended_shortly_before_its_end_and_after_it() {
     let bundle = ca.bundle();
     let day = 86_400;
     let end = bundle.signer().info.not_after;
+
     assert_eq!(bundle.extended(ca.keys(), end - 31 * day).unwrap(), *bundle);
     assert_eq!(bundle.extended(&CaKeys::default(), end).unwrap(), *bundle);
+
     for at in [end - 29 * day, end + 5000 * day] {
         let extended = bundle.extended(ca.keys(), at).unwrap();
         assert_eq!(days_left(&extended.to_string(), at).unwrap(), 364);

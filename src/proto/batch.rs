@@ -70,6 +70,7 @@ impl BatchWriter {
                 self.digests.push(BucketDigest { bucket, digest: NO_DIGEST });
                 self.close_batch();
             }
+
             match update {
                 Update::Put(put) => {
                     self.size += put.encoded_len();
@@ -81,6 +82,7 @@ impl BatchWriter {
                 }
             }
         }
+
         self.digests.push(BucketDigest { bucket, digest });
     }
 

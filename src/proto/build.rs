@@ -24,8 +24,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "podresources/v1/api",
         "podresources/v1alpha1/api",
     ];
+
     let files = own.into_iter().chain(others.map(str::to_owned));
     let files: Vec<String> = files.map(|name| format!("../../proto/{name}.proto")).collect();
+
     println!("cargo:rerun-if-changed=../../proto");
     let set = protox::compile(&files, ["../../proto"])?;
     tonic_prost_build::configure().bytes(".").compile_fds(set)?;

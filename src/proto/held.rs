@@ -68,6 +68,7 @@ impl<T: Clone> HeldObjects<T> {
     pub fn confirm(&mut self, digests: &[u64]) -> Option<Vec<T>> {
         let mut by_digest: HashMap<u64, &mut Entry<T>> =
             self.objects.values_mut().map(|held| (held.digest, held)).collect();
+
         let mut values = Vec::with_capacity(digests.len());
         for digest in digests {
             let Some(held) = by_digest.remove(digest) else { break };
@@ -75,10 +76,12 @@ impl<T: Clone> HeldObjects<T> {
             values.push(held.value.clone());
         }
         drop(by_digest);
+
         if values.len() < digests.len() {
             self.objects.clear();
             return None;
         }
+
         Some(values)
     }
 }

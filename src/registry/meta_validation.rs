@@ -34,6 +34,7 @@ fn name_validator(info: &KindInfo) -> fn(&str) -> Vec<String> {
 /// Validates the name, namespace, labels, annotations, owner references and finalizers of a new or updated object.
 pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let check = name_validator(info);
     let name = object.text("metadata.name");
     let prefix = object.text("metadata.generateName");
@@ -47,6 +48,7 @@ pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     } else {
         causes.extend(invalid_each("metadata.name", name, check(name)));
     }
+
     let namespace = object.text("metadata.namespace");
     if info.namespaced {
         if namespace.is_empty() {
@@ -57,11 +59,13 @@ pub fn validate(object: &Value, info: &KindInfo) -> Vec<Cause> {
     } else if !namespace.is_empty() {
         causes.push(Cause::forbidden("metadata.namespace", "not allowed on this type"));
     }
+
     causes.extend(validate_content(object.at("metadata"), "metadata"));
     if requires_finalizer_prefix(info) {
         let finalizers = object.list("metadata.finalizers").iter().filter_map(Value::as_str);
         causes.extend(finalizers.filter_map(|name| missing_finalizer_prefix(name, "metadata.finalizers")));
     }
+
     causes
 }
 
@@ -221,6 +225,7 @@ pub fn validate_update(object: &Value, old: &Value) -> Vec<Cause> {
             causes.push(Cause::invalid(path, new.clone(), "field is immutable"));
         }
     }
+
     if old.has("metadata.deletionTimestamp") {
         let old_finalizers: HashSet<&Value> = old.list("metadata.finalizers").iter().collect();
         let added: Vec<Value> =
@@ -233,5 +238,6 @@ pub fn validate_update(object: &Value, old: &Value) -> Vec<Cause> {
             causes.push(Cause::forbidden("metadata.finalizers", detail));
         }
     }
+
     causes
 }

@@ -68,26 +68,27 @@ fn keep_declared_fields(schema: &Structural, change: &mut Value) {
 }
 
 /// Collects the paths of atomic lists and objects in a change, given its managed field set.
-fn find_atomic_paths(fields: &Value, change: &Value, path: String, found: &mut Vec<String>) {
+fn find_atomic_paths(fields: &Value, change: &Value, path: String, atomic_paths: &mut Vec<String>) {
     let Some(fields) = fields.as_object() else { return };
+
     let leaf = fields.keys().all(|step| step == ".");
     match change {
         Value::Object(map) if !map.is_empty() && !leaf => {
             for (name, value) in map {
                 if let Some(fields) = fields.get(&format!("f:{name}")) {
-                    find_atomic_paths(fields, value, format!("{path}.{name}"), found);
+                    find_atomic_paths(fields, value, format!("{path}.{name}"), atomic_paths);
                 }
             }
         }
         Value::Array(items) if !items.is_empty() && !leaf => {
             for (at, item) in items.iter().enumerate().filter(|(_, item)| item.is_object()) {
                 if let Some((_, fields)) = fields.iter().find(|(step, _)| key_matches(step, item)) {
-                    find_atomic_paths(fields, item, format!("{path}[{at}]"), found);
+                    find_atomic_paths(fields, item, format!("{path}[{at}]"), atomic_paths);
                 }
             }
         }
-        Value::Object(map) if !map.is_empty() => found.push(path),
-        Value::Array(items) if !items.is_empty() => found.push(path),
+        Value::Object(map) if !map.is_empty() => atomic_paths.push(path),
+        Value::Array(items) if !items.is_empty() => atomic_paths.push(path),
         _ => {}
     }
 }
@@ -104,7 +105,7 @@ fn key_matches(step: &str, item: &Value) -> bool {
 pub fn apply_operations(object: &Value, operations: &Value) -> Result<Value, PatchError> {
     match patch::json(object, operations) {
         Err(error) if error.is_test_failure() => Ok(object.clone()),
-        found => found,
+        patched => patched,
     }
 }
 

@@ -45,13 +45,16 @@ fn complete_object(schema: Schema<'_>, object: &mut Value, form: Form) {
 fn complete(shape: &Shape, value: &mut Value, form: Form) {
     match (shape, value) {
         (Shape::Struct(index), Value::Object(map)) => {
-            let Some(found) = Definitions::global().get(*index).filter(|found| found.name != POD_SPEC) else { return };
-            for field in found.fields.as_slice().iter().filter(|field| field.always_written) {
+            let Some(definition) = Definitions::global().get(*index).filter(|definition| definition.name != POD_SPEC)
+            else {
+                return;
+            };
+            for field in definition.fields.as_slice().iter().filter(|field| field.always_written) {
                 complete_field(field, map, form);
             }
 
             for (name, inner) in map.iter_mut().filter(|(_, inner)| inner.is_object() || inner.is_array()) {
-                if let Some(field) = found.fields.get(name) {
+                if let Some(field) = definition.fields.get(name) {
                     complete(&field.shape, inner, form);
                 }
             }
@@ -118,6 +121,7 @@ mod tests {
             "firstTimestamp": null, "lastTimestamp": null, "eventTime": null,
         });
         assert_eq!(served("", "v1", "events", json!({})), event);
+
         let status =
             json!({ "conditions": [{ "type": "Ready", "status": "True" }], "containerStatuses": [{ "name": "c" }] });
         let status = &served("", "v1", "pods", json!({ "status": status }))["status"];
@@ -125,6 +129,7 @@ mod tests {
         assert_eq!(status["conditions"][0], condition);
         let container = json!({ "name": "c", "state": {}, "lastState": {}, "ready": false, "restartCount": 0, "image": "", "imageID": "" });
         assert_eq!(status["containerStatuses"][0], container);
+
         let autoscaler = served("autoscaling", "v2", "horizontalpodautoscalers", json!({}));
         assert_eq!(autoscaler["status"], json!({ "currentMetrics": null, "desiredReplicas": 0 }));
     }

@@ -48,11 +48,14 @@ pub fn run(options: &ResetOptions) -> LocalBoxFuture<'_, anyhow::Result<ExitCode
 
 async fn reset(options: &ResetOptions) -> anyhow::Result<()> {
     ensure!(nix::unistd::geteuid().is_root(), "`raftsman reset` needs root: run it with sudo");
+
     let Some(host) = find_host(options.config.as_deref())? else { return Ok(()) };
     check_namespace(&host)?;
     let service = Service::find(&host.config_file)?;
+
     let plan = Plan::new(&host, options)?;
     plan.print(&host, service.is_some()).await?;
+
     let is_stopped = check_stopped(&host, service.as_ref());
     if options.dry_run {
         if let Err(error) = is_stopped {
@@ -61,21 +64,25 @@ async fn reset(options: &ResetOptions) -> anyhow::Result<()> {
         outln!("Dry run: nothing was changed.");
         return Ok(());
     }
+
     is_stopped?;
     if !options.yes {
         confirm(&host)?;
     }
+
     if let Some(service) = &service {
         service.stop_and_disable()?;
     }
     check_stopped(&host, None)?;
     let _lock = lock_store(&host)?;
+
     // Pods may have come and gone until the agent stopped.
     let errors = Plan::new(&host, options)?.execute(&host).await;
     for error in &errors {
         eprintln!("error: {}", raftsman_client::output::escape(error));
     }
     ensure!(errors.is_empty(), "the reset is incomplete; fix the errors above and run the same command again");
+
     outln!("Host {:?} was reset.", host.config.name);
     if service.is_some() {
         outln!("To use it again, add a configuration and run `systemctl enable --now raftsman`.");
@@ -164,6 +171,7 @@ impl Plan {
 
     async fn print(&self, host: &Host, has_service: bool) -> anyhow::Result<()> {
         outln!("Resetting host {:?} of cluster {:?} removes:", host.config.name, host.config.cluster);
+
         let counts = [
             ("pods", host.pod_uids().len()),
             ("processes of pods, their supervisors and the DNS resolver", self.cgroups.pids().len()),
@@ -176,6 +184,7 @@ impl Plan {
         for line in service.into_iter().chain(counts).chain(network).chain(by_directory(self.files.paths())) {
             outln!("  {line}");
         }
+
         if !self.files.kept.is_empty() {
             outln!("It keeps:");
             self.files.kept.iter().for_each(|(path, reason)| outln!("  {}: {reason}", path.display()));
@@ -183,22 +192,26 @@ impl Plan {
         if let Some(warning) = master_warning(host) {
             eprintln!("Warning: {}", raftsman_client::output::escape(&warning));
         }
+
         Ok(())
     }
 
     /// Continues after errors and returns them.
     async fn execute(&self, host: &Host) -> Vec<String> {
         let mut errors = self.cgroups.remove();
+
         // The resolver is elsewhere if it failed to enter the supervisors' cgroup.
         let resolver = host.node_dir().join("names");
         if self.files.paths().any(|path| *path == resolver) && !resolver.is_symlink() {
             let stopped = raftsman_network::end_resolver(&resolver);
             errors.extend(stopped.err().map(|error| format!("stop the DNS resolver: {error}")));
         }
+
         // Before the network: a volume may write back its data through a Service.
         errors.extend(self.files.mounts.unmount());
         errors.extend(host.network().remove().await.iter().map(ToString::to_string));
         errors.extend(self.files.delete_data());
+
         if errors.is_empty() {
             errors.extend(self.files.finish().err());
         }

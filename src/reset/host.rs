@@ -28,6 +28,7 @@ impl Host {
     pub fn load(file: &Path) -> anyhow::Result<Self> {
         let context = || format!("host configuration {}", file.display());
         let config = HostConfig::read(file).with_context(context)?;
+
         let directory = |field: &str, path: &Path| {
             ensure!(
                 path.is_absolute(),
@@ -37,9 +38,11 @@ impl Host {
             );
             Ok(real_path(path))
         };
+
         let data_dir = directory("dataDir", &config.data_dir)?;
         let image_dir = config.image_dir.as_deref().map(|path| directory("imageDir", path)).transpose()?;
         let kubelet_dir = config.kubelet_dir.as_deref().unwrap_or(Path::new(DEFAULT_KUBELET_DIR));
+
         Ok(Self {
             config_file: std::path::absolute(file).with_context(context)?,
             pki_dir: directory("pki.dir", &config.pki.dir)?,

@@ -50,6 +50,7 @@ impl ServeProcess {
         if uses(&self.config_file, &host.config_file) {
             return Some("this configuration");
         }
+
         let config = self.config.as_ref()?;
         let are_nodes = config.has_role(Role::Node) && host.is_node();
         let has_same_cgroup = config.pods_cgroup() == host.config.pods_cgroup() && self.shares_namespace("cgroup");
@@ -59,6 +60,7 @@ impl ServeProcess {
             (are_nodes && self.shares_namespace("net"), "this machine's pod network"),
             (are_nodes && has_same_cgroup, "the same cgroupParent"),
         ];
+
         conflicts.into_iter().find_map(|(is_shared, what)| is_shared.then_some(what))
     }
 

@@ -69,6 +69,7 @@ mod tests {
     fn only_the_unit_of_this_configuration_is_stopped() {
         let dir = tempfile::tempdir().unwrap();
         let [systemctl, own, other] = ["systemctl", "own.yaml", "other.yaml"].map(|name| dir.path().join(name));
+
         let shown = format!(
             "MainPID=42\nExecStart={{ path=/usr/bin/raftsman ; argv[]=/usr/bin/raftsman serve --config {} ; ignore_errors=no }}",
             own.display()
@@ -78,9 +79,11 @@ mod tests {
             std::fs::write(file, &script).unwrap();
         }
         std::fs::set_permissions(&systemctl, std::fs::Permissions::from_mode(0o755)).unwrap();
+
         assert!(Service::find_with(&systemctl, &other).unwrap().is_none());
         let service = Service::find_with(&systemctl, &own).unwrap().unwrap();
         assert_eq!(service.main_pid, 42);
+
         let error = service.stop_and_disable().unwrap_err().to_string();
         assert!(error.ends_with("cannot disable --now raftsman.service"), "{error}");
     }

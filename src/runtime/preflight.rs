@@ -15,6 +15,7 @@ pub fn preflight(directory: &Path) -> Vec<String> {
         missing.push("must run as root (try sudo)".to_owned());
         return missing;
     }
+
     missing.extend(check_kernel());
     if let Err(error) = try_overlay(directory) {
         missing.push(format!(
@@ -23,6 +24,7 @@ pub fn preflight(directory: &Path) -> Vec<String> {
             directory.display()
         ));
     }
+
     match Hierarchies::detect() {
         Ok(hierarchies) => missing.extend(check_controllers(&hierarchies)),
         Err(error) => missing.push(format!("failed to read cgroups: {error}")),
@@ -30,6 +32,7 @@ pub fn preflight(directory: &Path) -> Vec<String> {
     if !Path::new("/proc/self/ns/pid").exists() {
         missing.push("the kernel has no namespaces (/proc/self/ns/pid is missing)".to_owned());
     }
+
     missing
 }
 
@@ -64,12 +67,14 @@ fn check_controllers(hierarchies: &Hierarchies) -> Vec<String> {
             )
         })
         .collect();
+
     let v2_only = hierarchies.unusable_controllers(&needed).join(",");
     if !v2_only.is_empty() {
         missing.push(format!(
             "the cgroup controllers {v2_only} are in v2 and others in v1, so not all container limits can be applied; move all to v2 (kernel command line systemd.unified_cgroup_hierarchy=1) or all to v1 (remove {v2_only} from cgroup_no_v1=)"
         ));
     }
+
     missing
 }
 

@@ -95,14 +95,17 @@ pub async fn mount_remote(request: &RemoteMount, timeout: Duration) -> io::Resul
     let mut command = Command::new("/proc/self/exe");
     command.args([supervisor::COMMAND, SUBCOMMAND, &json]);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).kill_on_drop(true);
+
     let Ok(output) = tokio::time::timeout(timeout, command.output()).await else {
         let message = format!("{} did not respond within {timeout:?}", request.source);
         return Err(io::Error::new(io::ErrorKind::TimedOut, message));
     };
     let output = output?;
+
     if output.status.success() {
         return Ok(());
     }
+
     match String::from_utf8_lossy(&output.stdout).trim().parse() {
         Ok(errno) => Err(io::Error::from_raw_os_error(errno)),
         Err(_) => Err(io::Error::other(format!("mounting {} failed: {}", request.source, output.status))),

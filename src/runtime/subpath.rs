@@ -35,20 +35,22 @@ pub fn read_subpath(root: &Path, subpath: &Path, max_bytes: u64) -> io::Result<V
     if !path_fd.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
+
     let mut bytes = Vec::new();
     let mut file = File::open(format!("/proc/self/fd/{}", path_fd.as_raw_fd()))?.take(max_bytes.saturating_add(1));
     file.read_to_end(&mut bytes)?;
     if file.limit() == 0 {
         return Err(io::Error::other(format!("file is larger than {max_bytes} bytes")));
     }
+
     Ok(bytes)
 }
 
 /// Creates a directory or file as the mount point, replacing one of the other type.
 fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
     match fs::symlink_metadata(target) {
-        Ok(found) if found.is_dir() == is_dir => return Ok(()),
-        Ok(found) if found.is_dir() => fs::remove_dir(target)?,
+        Ok(metadata) if metadata.is_dir() == is_dir => return Ok(()),
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir(target)?,
         Ok(_) => fs::remove_file(target)?,
         Err(_) => {}
     }
@@ -58,6 +60,7 @@ fn create_mount_point(target: &Path, is_dir: bool) -> io::Result<()> {
 pub(crate) fn open_subpath(root: &Path, subpath: &Path) -> io::Result<OwnedFd> {
     let base: OwnedFd = open_path_fd(root)?;
     let mode = Mode::from_bits_truncate(fstat(base.as_raw_fd())?.st_mode);
+
     let mut current = PathBuf::new();
     let mut parent: Option<OwnedFd> = None;
     for component in subpath.components() {
@@ -67,6 +70,7 @@ pub(crate) fn open_subpath(root: &Path, subpath: &Path) -> io::Result<OwnedFd> {
             _ => return Err(io::Error::other("must be relative, without \"..\"")),
         };
         current.push(name);
+
         // Resolve from the root each time: a symlink may point upwards as long as it stays inside.
         let opened = match sys::open_beneath(&base, &current, libc::O_PATH) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
@@ -77,6 +81,7 @@ pub(crate) fn open_subpath(root: &Path, subpath: &Path) -> io::Result<OwnedFd> {
         };
         parent = Some(opened.map_err(describe_escape)?);
     }
+
     Ok(parent.unwrap_or(base))
 }
 
@@ -126,6 +131,7 @@ mod tests {
         symlink("file", root.join("in")).unwrap();
         symlink("../beside", root.join("out")).unwrap();
         std::os::unix::net::UnixListener::bind(root.join("socket")).unwrap();
+
         let read = |subpath: &str, max_bytes| read_subpath(&root, Path::new(subpath), max_bytes);
         assert_eq!(read("in", 4).unwrap(), b"four");
         assert_eq!(read("file", 3).unwrap_err().to_string(), "file is larger than 3 bytes");
@@ -146,11 +152,13 @@ mod tests {
         symlink("../..", root.join("a/up")).unwrap();
         symlink("../a", root.join("a/round")).unwrap();
         symlink("nothing", root.join("lost")).unwrap();
+
         let created = open_subpath(&root, Path::new("new/./deep")).unwrap();
         assert_eq!(path_of(&created), root.join("new/deep"));
         for subpath in ["new", "new/deep"] {
             assert_eq!(fs::metadata(root.join(subpath)).unwrap().mode() & 0o7777, 0o2777, "{subpath}");
         }
+
         assert_eq!(path_of(&open_subpath(&root, Path::new("a/round/b")).unwrap()), root.join("a/b"));
         for bad in ["out", "out/passwd", "a/up", "a/up/x", "lost", "lost/x", "../v", "/etc"] {
             assert!(open_subpath(&root, Path::new(bad)).is_err(), "{bad}");
@@ -165,11 +173,14 @@ mod tests {
         fs::create_dir_all(root.join("sub")).unwrap();
         fs::write(root.join("sub/file"), "x").unwrap();
         let at = dir.path().join("parts/c/0");
+
         mount_subpath(&root, Path::new("sub"), &at).unwrap();
         mount_subpath(&root, Path::new("sub"), &at).unwrap();
         assert_eq!(fs::read(at.join("file")).unwrap(), b"x");
+
         mount_subpath(&root, Path::new("sub/file"), &at).unwrap();
         assert_eq!(fs::read(&at).unwrap(), b"x");
+
         sys::unmount_below(&[dir.path()]).unwrap();
         assert_eq!(fs::read(&at).unwrap(), b"", "mounts must not stack");
     }

@@ -27,15 +27,18 @@ impl Address {
             region: or_environment(&config.region, ["AWS_REGION", "AWS_DEFAULT_REGION"]),
             ..config.clone()
         };
+
         let problems = config.problems();
         if !problems.is_empty() {
             return Err(S3Error::Settings(problems.join("; ")));
         }
+
         let region = config.region.unwrap_or_else(|| "us-east-1".to_owned());
         // Amazon's wildcard certificate does not cover a name with dots, and a host name would lose its capitals.
         let is_dns_label = config.bucket.chars().all(|c| matches!(c, 'a'..='z' | '0'..='9' | '-'));
         let path_style = config.path_style.unwrap_or(config.endpoint.is_some() || !is_dns_label);
         let endpoint = config.endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+
         let invalid = |error: url::ParseError| S3Error::Settings(format!("endpoint {endpoint}: {error}"));
         let mut url = Url::parse(&endpoint).map_err(invalid)?;
         if path_style {
@@ -47,6 +50,7 @@ impl Address {
             };
             url.set_host(Some(&host)).map_err(invalid)?;
         }
+
         let base = url.as_str().trim_end_matches('/').to_owned();
         Ok(Self { base, endpoint: url.origin().ascii_serialization(), region })
     }
@@ -57,14 +61,17 @@ impl Address {
         if key.split('/').any(|segment| matches!(segment, "." | "..")) {
             return Err(S3Error::Settings(format!("the key {key:?} has . or .. as a segment")));
         }
+
         let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
         let path: Vec<String> = key.split('/').map(encode).collect();
         let url = if key.is_empty() { self.base.clone() } else { format!("{}/{}", self.base, path.join("/")) };
         let mut url = Url::parse(&url).map_err(|error| S3Error::Settings(format!("{url}: {error}")))?;
+
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
         if !query.is_empty() {
             url.set_query(Some(&query.join("&")));
         }
+
         Ok(url)
     }
 }
@@ -82,15 +89,16 @@ mod tests {
 
     #[test]
     fn names_the_bucket_in_the_host_or_the_path() {
-        for (found, base) in [
+        for (actual, base) in [
             (url("b", None, None), "https://b.s3.eu-west-1.amazonaws.com"),
             (url("b.c", None, None), "https://s3.eu-west-1.amazonaws.com/b.c"),
             (url("Old_b", None, None), "https://s3.eu-west-1.amazonaws.com/Old_b"),
             (url("b", Some("http://[::1]:9000/s3/"), None), "http://[::1]:9000/s3/b"),
             (url("b", Some("https://example.com"), Some(false)), "https://b.example.com"),
         ] {
-            assert_eq!(found.unwrap(), format!("{base}/a%20b/c%2B?prefix=x%2F"));
+            assert_eq!(actual.unwrap(), format!("{base}/a%20b/c%2B?prefix=x%2F"));
         }
+
         assert!(url("b", Some("http://10.0.0.1"), Some(false)).unwrap_err().to_string().contains("path style"));
         assert!(url("example.com/", None, None).unwrap_err().to_string().contains("not a bucket name"));
     }

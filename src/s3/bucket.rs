@@ -102,10 +102,12 @@ impl Bucket {
     ) -> Result<Self, S3Error> {
         let address = Address::new(config, environment)?;
         let credentials = credentials::load(config.credentials_file.as_deref(), environment)?;
+
         let ca_file = config.ca_file.clone().or_else(|| environment("AWS_CA_BUNDLE").map(PathBuf::from));
         let bundle = ca_file.as_deref().map(read_ca_file).transpose()?;
         let trust = bundle.as_ref().map_or(Trust::System, |bundle| Trust::CaBundle(bundle.as_bytes()));
         let tls = tls::client_config(trust, None, &[]).map_err(|error| S3Error::Settings(error.to_string()))?;
+
         let client = Client::builder()
             .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
@@ -113,6 +115,7 @@ impl Bucket {
             .tls_backend_preconfigured(tls)
             .build()
             .map_err(|error| S3Error::Settings(error.to_string()))?;
+
         Ok(Self { client, address, credentials, timeouts })
     }
 
@@ -129,11 +132,13 @@ impl Bucket {
             let (page, next) = xml::listing(&self.call(Method::GET, "", &query, Bytes::new()).await?.body)?;
             // Callers delete what they list, so do not rely on the store's filter.
             objects.extend(page.into_iter().filter(|object| object.key.starts_with(prefix)));
+
             if next.is_none() {
                 return Ok(objects);
             }
             token = next;
         }
+
         Err(S3Error::InvalidResponse(format!("the listing has more than {MAX_LIST_PAGES} pages; use a longer prefix")))
     }
 
@@ -202,6 +207,7 @@ impl Bucket {
     /// Sends one request. A response without a success status becomes an error.
     async fn send(&self, method: Method, url: &Url, body: Bytes) -> Result<Response, S3Error> {
         let signature = self.sign(&method, url, &body).map_err(S3Error::Settings)?;
+
         let mut request = self.client.request(method.clone(), url.clone());
         for (name, value) in signature {
             request = request.header(name, value);
@@ -210,11 +216,13 @@ impl Bucket {
             // Stores require the length even if it is zero.
             request = request.header("content-length", body.len()).body(body);
         }
+
         let response = request.send().await.map_err(|error| self.transport_error(error))?;
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
+
         let body = self.read_text(response).await.unwrap_or_default();
         Err(xml::error(status.as_u16(), &body).unwrap_or_else(|| S3Error::Rejected {
             status: status.as_u16(),
@@ -229,6 +237,7 @@ impl Bucket {
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
         settings.uri_path_normalization_mode = UriPathNormalizationMode::Disabled;
+
         let identity = self.credentials.clone().into();
         let parameters = v4::SigningParams::builder()
             .identity(&identity)
@@ -239,9 +248,11 @@ impl Bucket {
             .build()
             .map_err(|error| error.to_string())?
             .into();
+
         let request =
             SignableRequest::new(method.as_str(), url.as_str(), std::iter::empty(), SignableBody::Bytes(body));
         let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
+
         let (headers, _) = signed.into_parts().0.into_parts();
         Ok(headers.iter().map(|header| (header.name(), header.value().to_owned())).collect())
     }

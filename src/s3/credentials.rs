@@ -13,11 +13,13 @@ pub(crate) fn load(file: Option<&Path>, environment: Environment<'_>) -> Result<
         return checked(id, secret, environment("AWS_SESSION_TOKEN"))
             .map_err(|reason| S3Error::Settings(format!("AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN: {reason}")));
     }
+
     let file = file.map(Path::to_owned).or_else(|| environment("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from));
     let Some(file) = file else {
         let reason = "no credentials: name a credentials file, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
         return Err(S3Error::Settings(reason.to_owned()));
     };
+
     let profile = environment("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
     read_credentials(&file, Some(&profile)).map_err(S3Error::Settings)
 }
@@ -43,12 +45,15 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
             None => fields.extend(line.split_once('=').map(|field| (section, field))),
         }
     }
+
     let profile = profile.or(fields.first().map(|(section, _)| *section)).unwrap_or("default");
     let fields: Vec<_> = fields.iter().filter(|(section, _)| *section == profile).map(|(_, field)| field).collect();
+
     let field = |name: &str| {
-        let found = fields.iter().find(|(key, value)| key.trim().eq_ignore_ascii_case(name) && !value.is_empty());
-        found.map(|(_, value)| value.trim().to_owned()).ok_or_else(|| format!("profile [{profile}] has no {name}"))
+        let entry = fields.iter().find(|(key, value)| key.trim().eq_ignore_ascii_case(name) && !value.is_empty());
+        entry.map(|(_, value)| value.trim().to_owned()).ok_or_else(|| format!("profile [{profile}] has no {name}"))
     };
+
     checked(field("aws_access_key_id")?, field("aws_secret_access_key")?, field("aws_session_token").ok())
 }
 
@@ -73,9 +78,13 @@ mod tests {
         let marked = format!("\u{feff}{FILE}");
         for bytes in [marked.encode_utf16().flat_map(u16::to_le_bytes).collect(), marked.clone().into_bytes()] {
             std::fs::write(&file, bytes).unwrap();
-            let found = load(Some(file.path()), &|_| None).unwrap();
-            assert_eq!((found.access_key_id(), found.secret_access_key(), found.session_token()), ("id", "a=b", None));
+            let credentials = load(Some(file.path()), &|_| None).unwrap();
+            assert_eq!(
+                (credentials.access_key_id(), credentials.secret_access_key(), credentials.session_token()),
+                ("id", "a=b", None)
+            );
         }
+
         assert_eq!(parse(FILE, None).unwrap().session_token(), Some("t"));
         assert_eq!(parse(FILE, Some("absent")).unwrap_err(), "profile [absent] has no aws_access_key_id");
     }

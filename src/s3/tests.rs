@@ -79,10 +79,13 @@ async fn failed_multipart_upload_leaves_nothing() {
 #[tokio::test]
 async fn retries_only_transient_errors() {
     let (mock, bucket) = start();
+
     mock.inject(Some(Fault::Unavailable(2)));
     upload(&bucket, "k", &[1]).await.unwrap();
+
     mock.inject(Some(Fault::Unavailable(3)));
     assert!(bucket.list("").await.unwrap_err().to_string().contains("503 SlowDown"));
+
     for (name, secret, advice) in
         [(BUCKET, "wrong", "check the credentials"), ("absent", SECRET_KEY, "create the bucket")]
     {

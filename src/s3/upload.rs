@@ -19,6 +19,7 @@ impl Bucket {
         if first.len() < PART_BYTES {
             return self.call(Method::PUT, key, &[], first).await.map(drop);
         }
+
         let id = xml::upload_id(&self.call(Method::POST, key, &[("uploads", "")], Bytes::new()).await?.body)?;
         let result = self.upload_parts(key, &id, first, parts).await;
         if result.is_err()
@@ -26,6 +27,7 @@ impl Bucket {
         {
             tracing::warn!(key, %error, "failed to abort a multipart upload; its parts remain in the bucket");
         }
+
         result
     }
 
@@ -44,6 +46,7 @@ impl Bucket {
             etags.push(reply.etag.ok_or_else(|| S3Error::InvalidResponse("a part has no ETag".into()))?);
             part = if is_last { Bytes::new() } else { rest.recv().await.ok_or(S3Error::Cancelled)? };
         }
+
         self.call(Method::POST, key, &[("uploadId", id)], xml::completion(&etags).into()).await.map(drop)
     }
 }

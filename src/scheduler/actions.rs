@@ -33,6 +33,7 @@ pub fn scheduled_event(object: &Object, node: &str) -> Action {
 /// If the controller chose the PVs claim by claim, pods could each get a part of a node's PVs and wait for each other.
 pub fn reserve_volumes(volumes: &VolumeRequirements, node: &NodeInfo, reserved: &mut HashSet<Key>) -> Vec<Action> {
     let assigned = assign(&volumes.supplies, node);
+
     let mut chain = Vec::new();
     let mut annotations = Vec::new();
     for claim in &volumes.unselected {
@@ -42,6 +43,7 @@ pub fn reserve_volumes(volumes: &VolumeRequirements, node: &NodeInfo, reserved: 
             reserved.insert(volume.key.clone());
             chain.push(volume_matching::bind_volume(volume, claim));
         }
+
         reserved.insert(claim.key.clone());
         annotations.push(Action::Patch {
             key: claim.key.clone(),
@@ -52,6 +54,7 @@ pub fn reserve_volumes(volumes: &VolumeRequirements, node: &NodeInfo, reserved: 
             subresource: None,
         });
     }
+
     chain.extend(annotations);
     chain
 }
@@ -86,6 +89,7 @@ pub fn mark_unschedulable(
     if same && nominated_node(pod) == nominated {
         return None;
     }
+
     let condition = PodCondition {
         type_: "PodScheduled".to_owned(),
         status: "False".to_owned(),
@@ -95,6 +99,7 @@ pub fn mark_unschedulable(
         observed_generation: pod.metadata.generation,
         ..PodCondition::default()
     };
+
     Some(patch_status(object, json!({ "conditions": with_condition(pod, condition), "nominatedNodeName": nominated })))
 }
 
@@ -116,6 +121,7 @@ pub fn preempt(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: 
         last_transition_time: Some(Time(now.time)),
         ..PodCondition::default()
     };
+
     let key = victim.key.clone();
     let uid = victim.meta.uid.clone();
     vec![

@@ -112,6 +112,7 @@ impl Amounts {
         self.memory = with(self.memory, other.memory);
         self.storage = with(self.storage, other.storage);
         self.pods = with(self.pods, other.pods);
+
         for (name, amount) in &other.others {
             let sum = with(self.others.get(name).copied().unwrap_or(0), *amount);
             if sum == 0 {
@@ -162,6 +163,7 @@ impl Amounts {
         ];
         let others =
             self.others.iter().map(|(name, requested)| (&**name, *requested, allocatable.get(name), used.get(name)));
+
         let is_insufficient = |(_, requested, allocatable, used): &(&str, i128, i128, i128)| {
             *requested > 0 && *requested > allocatable - used
         };

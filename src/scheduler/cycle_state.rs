@@ -30,6 +30,7 @@ impl<'a> CycleState<'a> {
             if !settings.filters && settings.weight == 0 {
                 continue;
             }
+
             match implementation.pre_filter(pod, index) {
                 PreFilterResult::Unschedulable(reason) if settings.filters => {
                     return Err((PluginMask::default().with(plugin), reason));
@@ -40,6 +41,7 @@ impl<'a> CycleState<'a> {
                 }
             }
         }
+
         Ok(Self { pod, index, plugins })
     }
 
@@ -64,6 +66,7 @@ impl<'a> CycleState<'a> {
         let pod = self.pod;
         let index = self.index;
         let outranks = |other: &&std::sync::Arc<PodInfo>| other.priority >= pod.priority && other.key != pod.key;
+
         let nominees = index.nominees(&original.name);
         if nominees.iter().any(|other| outranks(&other)) {
             let mut full = node.clone();
@@ -71,12 +74,14 @@ impl<'a> CycleState<'a> {
                 full.add_pod(other);
                 self.adjust(other, original, 1);
             }
+
             let rejection = self.run_filters(&full);
             nominees.iter().filter(outranks).for_each(|other| self.adjust(other, original, -1));
             if rejection.is_some() {
                 return rejection;
             }
         }
+
         self.run_filters(node)
     }
 
@@ -101,6 +106,7 @@ impl<'a> CycleState<'a> {
         if nodes.len() < 2 {
             return all;
         }
+
         for ActivePlugin { settings, evaluator, .. } in self.plugins.iter().filter(|active| active.settings.weight > 0)
         {
             let is_stable = evaluator.has_stable_score();
@@ -110,6 +116,7 @@ impl<'a> CycleState<'a> {
                 total.stable = total.stable.saturating_add(if is_stable { score } else { 0 });
             }
         }
+
         all
     }
 

@@ -20,6 +20,7 @@ impl Disk {
 pub fn inline_disks(spec: &PodSpec) -> Vec<Disk> {
     let mut disks = Vec::new();
     let mut add = |id: String, read_only: Option<bool>| disks.push(Disk { id, read_only: read_only == Some(true) });
+
     for volume in spec.volumes.iter().flatten() {
         if let Some(disk) = &volume.gce_persistent_disk {
             add(format!("gce {}", disk.pd_name), disk.read_only);
@@ -35,5 +36,6 @@ pub fn inline_disks(spec: &PodSpec) -> Vec<Disk> {
                 .for_each(|monitor| add(format!("rbd {monitor} {pool} {}", disk.image), disk.read_only));
         }
     }
+
     disks
 }

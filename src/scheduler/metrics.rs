@@ -37,6 +37,7 @@ pub struct SchedulerMetrics {
 impl Default for SchedulerMetrics {
     fn default() -> Self {
         let mut registry = Registry::default();
+
         let help = "Attempts to schedule a pod, by result.";
         let attempts = registry.counter_family("scheduler_schedule_attempts_total", help, ["profile", "result"]);
         let help = "Duration of an attempt to schedule a pod, without the write of its binding.";
@@ -46,9 +47,11 @@ impl Default for SchedulerMetrics {
             ["profile", "result"],
             &ATTEMPT_BUCKETS,
         );
+
         let help = "Duration of filtering and scoring nodes for a pod.";
         let algorithm_duration =
             registry.histogram("scheduler_scheduling_algorithm_duration_seconds", help, &ATTEMPT_BUCKETS);
+
         let help = "Time from the first attempt to schedule a pod until its node is chosen.";
         let pod_duration = registry.histogram_family(
             "scheduler_pod_scheduling_sli_duration_seconds",
@@ -58,9 +61,11 @@ impl Default for SchedulerMetrics {
         );
         let help = "Attempts that a pod needed until its node was chosen.";
         let pod_attempts = registry.histogram("scheduler_pod_scheduling_attempts", help, &COUNT_BUCKETS);
+
         let pending = registry.gauge_family("scheduler_pending_pods", "Pending pods, by queue.", ["queue"]);
         let victims =
             registry.histogram("scheduler_preemption_victims", "Pods evicted by a preemption.", &COUNT_BUCKETS);
+
         Self { registry, attempts, attempt_duration, algorithm_duration, pod_duration, pod_attempts, pending, victims }
     }
 }
@@ -129,9 +134,11 @@ mod tests {
         cluster.put(pod("fits", "1", &[]));
         cluster.put(pod("too-large", "2", &[]));
         cluster.put(pod("gated", "1", &[json!({"name": "example.com/gate"})]));
+
         let metrics = Arc::new(SchedulerMetrics::default());
         let driver = SchedulerDriver::default().with_metrics(metrics.clone());
         cluster.step(&driver, &WorkKey::new(&objects::PODS, "", ""));
+
         let text = metrics.render();
         for line in [
             r#"scheduler_schedule_attempts_total{profile="default-scheduler",result="scheduled"} 1"#,
@@ -141,8 +148,9 @@ mod tests {
             r#"scheduler_pending_pods{queue="unschedulable"} 1"#,
             r#"scheduler_pending_pods{queue="gated"} 1"#,
         ] {
-            assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+            assert!(text.lines().any(|rendered| rendered == line), "{line}\n{text}");
         }
+
         drop(driver);
         assert!(metrics.render().contains("scheduler_pending_pods{queue=\"gated\"} 0\n"));
     }

@@ -131,6 +131,7 @@ impl Requirements {
         let spec = pod.spec.as_ref().unwrap_or(&default);
         let containers = spec.containers.iter().chain(sidecars(spec));
         let resizing = resizing(pod);
+
         Self {
             requests: requests(spec, &resizing, &[]),
             non_zero_requests: requests(spec, &resizing, &DEFAULT_SCORING_REQUESTS),
@@ -159,6 +160,7 @@ fn requests_of(resources: Option<&ResourceRequirements>) -> Option<&ResourceList
 /// does not count.
 fn resizing(pod: &Pod) -> Resizing {
     let (Some(spec), Some(status)) = (&pod.spec, &pod.status) else { return Resizing::new() };
+
     let infeasible =
         pods::condition(pod, "PodResizePending").is_some_and(|pending| pending.reason.as_deref() == Some("Infeasible"));
     let largest =
@@ -167,11 +169,13 @@ fn resizing(pod: &Pod) -> Resizing {
             if actual == requested && allocated.is_none_or(|allocated| Some(allocated) == requested) {
                 return None;
             }
+
             let mut amounts = Amounts::from_list(requested.filter(|_| !infeasible));
             amounts.max_assign(&Amounts::from_list(actual));
             amounts.max_assign(&Amounts::from_list(allocated));
             Some(amounts)
         };
+
     let statuses = || [&status.container_statuses, &status.init_container_statuses].into_iter().flatten().flatten();
     let effective = |container: &Container| {
         let status = statuses().find(|status| status.name == container.name)?;
@@ -179,10 +183,12 @@ fn resizing(pod: &Pod) -> Resizing {
         let amounts = largest(requested, status.resources.as_ref()?, status.allocated_resources.as_ref())?;
         Some((container.name.clone(), amounts))
     };
+
     let pod_level = requests_of(spec.resources.as_ref()).and_then(|requested| {
         let amounts = largest(Some(requested), status.resources.as_ref()?, status.allocated_resources.as_ref())?;
         Some((POD_LEVEL.to_owned(), amounts))
     });
+
     spec.containers.iter().chain(sidecars(spec)).filter_map(effective).chain(pod_level).collect()
 }
 
@@ -194,6 +200,7 @@ impl Placement {
         let images = containers.filter_map(|container| container.image.as_deref());
         let volumes = spec.volumes.iter().flatten().filter_map(|volume| volume.image.as_ref()?.reference.as_deref());
         let scheduler_name = spec.scheduler_name.as_deref().filter(|name| !name.is_empty());
+
         Self {
             scheduler: scheduler_name.unwrap_or(DEFAULT_SCHEDULER_NAME).into(),
             node_selector: spec.node_selector.clone().unwrap_or_default(),
@@ -270,6 +277,7 @@ fn requests(spec: &PodSpec, resizing: &Resizing, defaults: &[(&str, i128)]) -> A
     for container in &spec.containers {
         total.add(&container_requests(container, resizing, defaults));
     }
+
     let mut running = Amounts::default();
     let mut init_peak = Amounts::default();
     for container in spec.init_containers.iter().flatten() {
@@ -283,10 +291,12 @@ fn requests(spec: &PodSpec, resizing: &Resizing, defaults: &[(&str, i128)]) -> A
         init_peak.max_assign(&step);
     }
     total.max_assign(&init_peak);
+
     // Pod-level requests override those of the containers (KEP-2837).
     for (name, quantity) in requests_of(spec.resources.as_ref()).into_iter().flatten() {
         total.set(name, resizing.get(POD_LEVEL).map_or_else(|| amount(name, quantity), |held| held.get(name)));
     }
+
     total.add(&Amounts::from_list(spec.overhead.as_ref()));
     total.set(PODS, 1);
     total

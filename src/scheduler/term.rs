@@ -60,9 +60,11 @@ impl Term {
         if namespaces.is_empty() && term.namespace_selector.is_none() {
             namespaces.push(object.key.namespace().to_owned());
         }
+
         let own = |selector| with_own_labels(selector, term.match_label_keys.as_ref(), &object.meta, Operator::In);
         let others =
             |selector| with_own_labels(selector, term.mismatch_label_keys.as_ref(), &object.meta, Operator::NotIn);
+
         Self {
             namespaces,
             namespace_selector: selector(term.namespace_selector.as_ref()),
@@ -96,6 +98,7 @@ impl PodTerms {
             let terms = terms.into_iter().flatten();
             terms.map(|term| (sign * i64::from(term.weight), Term::new(&term.pod_affinity_term, object))).collect()
         };
+
         let pod_affinity = affinity.and_then(|affinity| affinity.pod_affinity.as_ref());
         let anti_affinity = affinity.and_then(|affinity| affinity.pod_anti_affinity.as_ref());
         let mut preferred = weighted(
@@ -108,6 +111,7 @@ impl PodTerms {
                 .and_then(|anti_affinity| anti_affinity.preferred_during_scheduling_ignored_during_execution.as_ref()),
             -1,
         ));
+
         Self {
             affinity: required(
                 pod_affinity

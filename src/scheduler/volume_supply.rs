@@ -60,10 +60,10 @@ impl VolumeSupply {
 pub(crate) fn assign<'a>(supplies: &'a [VolumeSupply], node: &NodeInfo) -> Vec<Option<&'a Object>> {
     let mut assigned: Vec<Option<&'a Object>> = Vec::new();
     for supply in supplies {
-        let found = supply.free.iter().find(|(object, volume)| {
+        let candidate = supply.free.iter().find(|(object, volume)| {
             is_accessible(volume, node) && !assigned.iter().flatten().any(|taken| taken.key == object.key)
         });
-        assigned.push(found.map(|(object, _)| &**object));
+        assigned.push(candidate.map(|(object, _)| &**object));
     }
     assigned
 }
@@ -73,12 +73,14 @@ impl Provisioner {
         let drivers = Resource::from("storage.k8s.io/csidrivers");
         let driver = objects::get::<CSIDriver>(view, &Key::new(&drivers, "", &storage_class.provisioner));
         let tracks_capacity = driver.is_some_and(|(_, driver)| driver.spec.storage_capacity == Some(true));
+
         let requests = claim.spec.as_ref().and_then(|spec| spec.resources.as_ref()?.requests.as_ref());
         let requested = requests.and_then(|requests| amount(requests.get("storage")?)).unwrap_or_default();
         let enough = |capacity: &CSIStorageCapacity| {
             let max = capacity.maximum_volume_size.as_ref().or(capacity.capacity.as_ref());
             capacity.storage_class_name == class && max.and_then(amount).is_some_and(|max| max >= requested)
         };
+
         let capacity_topologies = || {
             let all = view.list(&CAPACITIES, None).filter_map(|object| objects::decode::<CSIStorageCapacity>(object));
             let fitting = all.filter(|capacity| enough(capacity));
@@ -87,6 +89,7 @@ impl Provisioner {
                 .filter_map(|capacity| Selector::from_label_selector(capacity.node_topology.as_ref()?).ok())
                 .collect()
         };
+
         Self {
             allowed_topologies: storage_class.allowed_topologies.clone().unwrap_or_default(),
             capacity_topologies: tracks_capacity.then(capacity_topologies),

@@ -40,11 +40,13 @@ impl VolumeRequirements {
                 }
                 None => format!("persistentvolumeclaim {name:?} not found"),
             };
+
             let name = match (&volume.persistent_volume_claim, &volume.ephemeral) {
                 (Some(source), _) => source.claim_name.clone(),
                 (None, Some(_)) => format!("{}-{}", object.key.name(), volume.name),
                 (None, None) => continue,
             };
+
             let key = Key::new(&objects::CLAIMS, object.key.namespace(), &name);
             let result = match objects::get::<PersistentVolumeClaim>(view, &key) {
                 Some((_, claim)) if volume.ephemeral.is_some() && !is_owned_by(&claim, pod) => {
@@ -59,6 +61,7 @@ impl VolumeRequirements {
                 requirements.error.get_or_insert(reason);
             }
         }
+
         requirements
     }
 
@@ -67,19 +70,23 @@ impl VolumeRequirements {
         if object.meta.deleting {
             return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
         }
+
         let spec = claim.spec.clone().unwrap_or_default();
         if spec.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod") {
             self.exclusive.push(name.into());
         }
+
         let phase = claim.status.as_ref().and_then(|status| status.phase.as_deref()).unwrap_or("");
         let selected_node = claim.metadata.annotations.as_ref().and_then(|all| all.get(SELECTED_NODE));
         let selected_node = selected_node.filter(|node| !node.is_empty());
+
         if let Some(volume) = spec.volume_name.as_deref().filter(|name| !name.is_empty()) {
             if phase == "Lost" {
                 return Err(format!(
                     "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
                 ));
             }
+
             let key = Key::new(&objects::VOLUMES, "", volume);
             let (_, typed) = objects::get::<PersistentVolume>(view, &key)
                 .ok_or_else(|| format!("persistentvolume {volume:?} not found"))?;
@@ -89,6 +96,7 @@ impl VolumeRequirements {
             self.bound.push(typed);
             return Ok(());
         }
+
         let unbound = || "pod has unbound immediate PersistentVolumeClaims".to_owned();
         let class = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()).ok_or_else(unbound)?;
         let class_key = Key::new(&objects::STORAGE_CLASSES, "", class);
@@ -96,14 +104,17 @@ impl VolumeRequirements {
         if typed.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
             return Err(unbound());
         }
+
         if selected_node.is_some() || volume_matching::prebound(view, &object, claim).is_some() {
             self.mark_waiting(selected_node);
             return Ok(());
         }
+
         // Several volumes of a pod may name one claim.
         if self.unselected.iter().any(|other| other.key == object.key) {
             return Ok(());
         }
+
         if typed.provisioner != LOCAL_PATH || typed.allowed_topologies.is_some() {
             // The controller reports that local-path cannot fill a volume from a source, unless one is pre-bound.
             let has_source = spec.data_source.is_some() || spec.data_source_ref.is_some();
@@ -114,6 +125,7 @@ impl VolumeRequirements {
             };
             self.supplies.push(VolumeSupply::storage_class(view, class, &typed, &object.key, claim, free));
         }
+
         self.unselected.push(object);
         Ok(())
     }

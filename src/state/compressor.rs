@@ -41,8 +41,10 @@ impl Compressor {
         if !is_eligible(object) {
             return;
         }
+
         self.recent.push_back((Arc::downgrade(object), object.json_len()));
         self.recent_bytes += object.json_len();
+
         while self.recent_bytes > MAX_RECENT_BYTES
             && let Some((oldest, len)) = self.recent.pop_front()
         {
@@ -58,9 +60,11 @@ impl Compressor {
         if !is_eligible(object) {
             return;
         }
+
         if self.groups.len() >= MAX_GROUPS {
             self.groups.clear();
         }
+
         let group = self.groups.entry(group_hash(object)).or_default();
         let len = object.json_len();
         // A much shorter dictionary is usually an early revision, such as a pod without a status. The upper limit
@@ -68,6 +72,7 @@ impl Compressor {
         let lengths = (len - len / 8).min(len.saturating_sub(EXPECTED_DELTA_LEN))..=2 * len;
         // A dictionary is also replaced once a better one would have paid for half of itself.
         let usable = group.dictionary.upgrade().filter(|json| group.excess < len / 2 && lengths.contains(&json.len()));
+
         match usable.and_then(|dictionary| object.json.compress(dictionary, &object.meta, len * 3 / 4)) {
             Some(size) => group.excess += size.saturating_sub(EXPECTED_DELTA_LEN.max(len / 16)),
             None => *group = Group { dictionary: Arc::downgrade(&object.json.share()), excess: 0 },
@@ -128,8 +133,10 @@ mod tests {
             let txn = Txn { ops: vec![Op::Put { key, meta, body }], ..Txn::default() };
             written.push(state.apply(1, &txn).changes[0].object.clone());
         }
+
         assert!(written[1..400].iter().all(|stored| stored.json.own_bytes() < 100));
         assert!(written[600..].iter().all(|stored| stored.json.own_bytes() == stored.json_len()));
+
         for (n, stored) in written.iter().enumerate().take(600) {
             let plain = object("pods", n, 100);
             assert_eq!((stored.json(), stored.body()), (plain.json(), plain.body()));

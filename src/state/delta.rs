@@ -51,16 +51,19 @@ pub(crate) fn encode(parts: &[&[u8]], table: &WordTable, input: &[u8], limit: us
     if parts.iter().map(|part| part.len()).sum::<usize>() > MAX_LEN || input.len() > MAX_LEN {
         return None;
     }
+
     let dictionary = &parts.concat()[..];
     let first_part_len = parts.first()?.len();
     let mut table = table.clone();
     table.add_words(dictionary);
+
     let mut delta = Vec::with_capacity(limit.min(input.len()));
     let mut at = 0;
     let mut literal_start = 0;
     // Where the last copy from the first part ended, in the input and in the dictionary.
     let mut input_end = 0;
     let mut copy_end = 0;
+
     while let Some(word) = word_at(input, at) {
         // Values that differ often have the same length, so the dictionary continues at the same distance.
         let aligned = copy_end + (at - input_end);
@@ -76,12 +79,15 @@ pub(crate) fn encode(parts: &[&[u8]], table: &WordTable, input: &[u8], limit: us
             (false, true) => measure(hashed),
             (true, true) => measure(aligned).max(measure(hashed)),
         };
+
         if delta.len() + (at - literal_start) > limit {
             return None;
         }
+
         let preceding = input[literal_start..at].iter().rev().zip(dictionary[..offset].iter().rev());
         let back = preceding.take_while(|(a, b)| a == b).count();
         push_instruction(&mut delta, &input[literal_start..at - back], offset - back, length + back);
+
         at += length;
         literal_start = at;
         if offset < first_part_len {
@@ -89,9 +95,11 @@ pub(crate) fn encode(parts: &[&[u8]], table: &WordTable, input: &[u8], limit: us
             copy_end = offset + length;
         }
     }
+
     if literal_start < input.len() {
         push_instruction(&mut delta, &input[literal_start..], 0, 0);
     }
+
     // Copy, because shrinking in place may keep the larger allocation.
     (delta.len() <= limit).then(|| Box::from(delta.as_slice()))
 }
@@ -187,9 +195,11 @@ mod tests {
                 let end = (at + removed).min(input.len());
                 input = [&input[..at], &inserted[..], &input[end..]].concat();
             }
+
             let (first, rest) = dictionary.split_at(cuts.0.min(dictionary.len()));
             let (second, third) = rest.split_at(cuts.1.min(rest.len()));
             let parts = [first, second, third];
+
             let delta = encode(&parts, &input, usize::MAX).unwrap();
             prop_assert_eq!(decode(&parts, &delta, input.len()), input);
         }

@@ -82,6 +82,7 @@ impl History {
         self.bytes += size(&change);
         self.len += 1;
         self.last = change.revision;
+
         let rest = match &mut self.tail {
             Some((_, chunk, filled)) if *filled < CHUNK_LEN => match chunk[*filled].set(change) {
                 Ok(()) => {
@@ -96,6 +97,7 @@ impl History {
             },
             _ => vec![change],
         };
+
         self.start_chunk(rest);
     }
 
@@ -117,16 +119,19 @@ impl History {
         if floor <= self.floor {
             return Vec::new();
         }
+
         let removed: Vec<Arc<Change>> = self.all().take_while(|change| change.revision <= floor).cloned().collect();
         self.floor = floor;
         self.len -= removed.len();
         self.bytes -= removed.iter().map(|change| size(change)).sum::<u64>();
+
         for _ in 0..self.first_chunk_after(floor) {
             self.chunks.remove(0);
         }
         if self.len == 0 {
             self.tail = None;
         }
+
         removed
     }
 
@@ -169,6 +174,7 @@ impl History {
         let mut changes = self.len;
         let mut bytes = self.bytes;
         let mut floor = None;
+
         for change in self.all().take(retention.step) {
             if changes <= retention.changes && bytes <= retention.bytes {
                 break;
@@ -177,6 +183,7 @@ impl History {
             bytes -= size(change);
             floor = Some(change.revision);
         }
+
         floor
     }
 }
@@ -243,6 +250,7 @@ mod tests {
                         }
                     }
                 }
+
                 all.iter().for_each(WithModel::assert_consistent);
             }
         }

@@ -19,6 +19,7 @@ impl ReverseIndex {
     pub(crate) fn from_objects<'a>(objects: impl Iterator<Item = &'a Arc<Object>>) -> Self {
         let mut pairs = Vec::new();
         let mut hashes = Vec::new();
+
         for object in objects {
             hashes.extend(entries(&object.meta).map(hash_entry));
             hashes.sort_unstable();
@@ -26,6 +27,7 @@ impl ReverseIndex {
             pairs.extend(hashes.iter().copied().zip(std::iter::repeat_n(Arc::new(object.key.clone()), hashes.len())));
             hashes.clear();
         }
+
         // The sort is stable, so the keys of one hash stay in order without being compared.
         pairs.sort_by_key(|pair: &(u64, Arc<Key>)| pair.0);
         Self(PersistentVec::from_vec(pairs))
@@ -46,6 +48,7 @@ impl ReverseIndex {
         {
             return;
         }
+
         let before = sorted_hashes(before);
         let after = sorted_hashes(after);
         for hash in before.iter().filter(|hash| after.binary_search(hash).is_err()) {
@@ -53,6 +56,7 @@ impl ReverseIndex {
                 self.0.remove(position);
             }
         }
+
         let mut shared_key: Option<Arc<Key>> = None;
         for hash in after.iter().filter(|hash| before.binary_search(hash).is_err()) {
             if let Err(position) = self.position(*hash, key) {
@@ -131,6 +135,7 @@ mod tests {
                 let resource = Resource::from(["pods", "secrets"][resource]);
                 apply(&mut state, Key::new(&resource, &namespace.to_string(), &name.to_string()), values);
             }
+
             let view = state.view();
             for value in ["0", "1", "2", "3", "absent"] {
                 let all = view.tables().flat_map(|(_, table)| table.list(None, None));

@@ -113,23 +113,28 @@ mod tests {
     fn cluster_level_is_the_minimum_and_never_decreases() {
         let mut state = State::default();
         assert_eq!(cluster_level(&state.view()), 0);
+
         report_level(&mut state, 1, 2);
         report_level(&mut state, 2, 3);
         assert_eq!(raise(&state.view(), &[1, 2, 3], 4), None, "member 3 has not reported");
         assert_eq!(raise(&state.view(), &[], 4), None);
+
         report_level(&mut state, 3, 2);
         let txn = raise(&state.view(), &[1, 2, 3], 4).unwrap();
         assert_eq!((changed_by(&txn), changed_by(&report(&state.view(), 1, 9, "").unwrap())), (Some(2), None));
         state.apply(4, &txn);
         assert_eq!(cluster_level(&state.view()), 2);
+
         assert_eq!(raise(&state.view(), &[1, 2, 3], 4), None, "already raised");
         assert_eq!(report(&state.view(), 3, 2, "1.2.3"), None, "already recorded");
+
         // Upgrade two members, then downgrade one.
         report_level(&mut state, 1, 3);
         report_level(&mut state, 3, 3);
         let stale = raise(&state.view(), &[1, 2, 3], 3).unwrap();
         assert!(state.apply(4, &stale).changes.is_empty(), "proposed by a former leader");
         state.apply(4, &raise(&state.view(), &[1, 2, 3], 4).unwrap());
+
         report_level(&mut state, 2, 1);
         assert_eq!(raise(&state.view(), &[1, 2, 3], 4), None);
         assert_eq!(cluster_level(&state.view()), 3);

@@ -177,11 +177,13 @@ mod tests {
         ) {
             let mut expected = restored(floors.0, floors.1);
             let mut loader = Loader::new(restored(floors.0, floors.1));
+
             for (revision, (resource, namespace, name, node)) in (1u64..).zip(changes) {
                 let key = Key::new(&Resource::from(RESOURCES[resource]), &namespace.to_string(), &name.to_string());
                 expected.load(&key, revision, node.map(|node| object(&key, revision, node)));
                 loader.add(&key, revision, node.map(|node| object(&key, revision, node)));
             }
+
             prop_assert_eq!(describe(&loader.finish()), describe(&expected));
         }
     }
@@ -195,11 +197,13 @@ mod tests {
                 let key = Key::new(&Resource::from("pods"), "default", &revision.to_string());
                 loader.add(&key, revision, Some(object(&key, revision, 0)));
             }
+
             let view = loader.finish().view();
             assert_eq!(view.by_index("node", "0").count() as u64, objects + 10);
             assert_eq!(view.changes_after(&Resource::from("pods"), objects).unwrap().count(), 10);
             EDITS.get() - before
         };
+
         let few = edits(10);
         assert!(few < 10, "a change in the history needs no edit either");
         assert_eq!(edits(5_000), few);

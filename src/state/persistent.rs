@@ -139,10 +139,12 @@ impl<T: Clone> PersistentVec<T> {
             self.len = node.items.len();
             return result;
         };
+
         let result = node.children[at].edit_subtree(within, change);
         if within == 0 {
             node.items[at] = node.children[at].first();
         }
+
         node.rebalance(at);
         self.len = total_len(&node.children);
         result
@@ -190,12 +192,14 @@ impl<T: Clone> Node<T> {
             at = at.saturating_sub(1);
             self.items.remove(at + 1);
             let right = self.children.remove(at + 1);
+
             let left = &mut self.children[at];
             left.len += right.len;
             let node = Arc::make_mut(&mut left.root);
             node.items.extend_from_slice(&right.root.items);
             node.children.extend_from_slice(&right.root.children);
         }
+
         if let Some(right) = self.children[at].split_if_overfull() {
             insert_exact(&mut self.items, at + 1, right.first());
             insert_exact(&mut self.children, at + 1, right);
@@ -299,11 +303,13 @@ mod tests {
             let mut tree = PersistentVec::<Item>::default();
             let mut model = Vec::<Item>::new();
             let mut clones = Vec::new();
+
             for (run, (remove, start, count, stride)) in runs.into_iter().enumerate() {
                 for key in (0..count).map(|n| (start + n * stride) % 900) {
-                    let found = tree.search(|item| item.0.cmp(&key)).map(|(at, _)| at);
-                    prop_assert_eq!(found, model.binary_search_by(|item| item.0.cmp(&key)));
-                    match (found, remove) {
+                    let position = tree.search(|item| item.0.cmp(&key)).map(|(at, _)| at);
+                    prop_assert_eq!(position, model.binary_search_by(|item| item.0.cmp(&key)));
+
+                    match (position, remove) {
                         (Ok(at), true) => assert_eq!(tree.remove(at), model.remove(at)),
                         (Ok(at), false) => {
                             assert_eq!(tree.replace(at, (key, run)), model[at]);
@@ -316,18 +322,23 @@ mod tests {
                         (Err(_), true) => {}
                     }
                 }
+
                 clones.push((tree.clone(), model.clone(), start));
             }
+
             while tree.len() > 0 {
                 tree.remove(tree.len() / 3);
             }
             check(&tree, 0);
+
             for (tree, model, key) in clones {
                 check(&tree, 0);
                 prop_assert!(tree.iter_from(0).eq(&model));
                 prop_assert!(tree.iter_from(0).rev().eq(model.iter().rev()));
+
                 let end = tree.partition_point(|item| item.0 < key);
                 prop_assert_eq!(end, model.partition_point(|item| item.0 < key));
+
                 let mut actual = tree.range(end / 2..end);
                 let mut expected = model[end / 2..end].iter();
                 for _ in 0..=end {
@@ -356,6 +367,7 @@ mod tests {
         let mut tree = PersistentVec::default();
         let items: Vec<Arc<usize>> = (0..50_000).map(Arc::new).collect();
         items.iter().for_each(|item| tree.insert(**item, item.clone()));
+
         for key in [0, 25_000, 49_999] {
             let comparisons = Cell::new(0);
             let position = tree.partition_point(|item| {
@@ -365,6 +377,7 @@ mod tests {
             assert_eq!(tree.iter_from(position).next(), Some(&items[key]));
             assert!(comparisons.get() <= 32, "{comparisons:?}");
         }
+
         let references = || items.iter().map(Arc::strong_count).sum::<usize>();
         let before = references();
         let _snapshot = tree.clone();

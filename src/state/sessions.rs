@@ -127,9 +127,11 @@ mod tests {
             let mut session = 0;
             let mut low = 0;
             let mut map = BTreeMap::new();
+
             for (n, (step_session, sequence, low_water)) in steps.into_iter().enumerate() {
                 let origin = Origin { member: 1, session: step_session, sequence, low_water };
                 let outcome = Outcome::Committed(vec![n as u64]);
+
                 let expected = match step_session.cmp(&session) {
                     std::cmp::Ordering::Less => Some(Outcome::Expired),
                     std::cmp::Ordering::Greater => None,
@@ -139,6 +141,7 @@ mod tests {
                     }
                 };
                 prop_assert_eq!(record.previous_outcome(&origin), expected.clone());
+
                 record.mirror(&origin, outcome.clone());
                 if expected.is_none() {
                     if step_session > session {
@@ -152,6 +155,7 @@ mod tests {
                         map.insert(sequence, outcome);
                     }
                 }
+
                 prop_assert_eq!((record.session, record.low_water), (session, low));
                 prop_assert!(record.outcomes.0.iter().map(|(s, o)| (s, o)).eq(map.iter()));
             }

@@ -73,10 +73,12 @@ mod tests {
         let decode = |bytes: &Bytes| postcard::from_bytes::<Body>(bytes).unwrap().json;
         let source = encoded(1000);
         let within = |part: &Bytes| source.as_ptr_range().contains(&part.as_ptr());
+
         assert!(!within(&decode(&source)));
         assert!(within(&sharing(&source, || decode(&source))));
         assert_eq!(sharing(&source, || decode(&source)), vec![7; 1000]);
         assert!(!within(&decode(&source)), "sharing ends after decoding");
+
         let large = Bytes::from([&encoded(1000)[..], &[0; 2000]].concat());
         let part = sharing(&large, || postcard::take_from_bytes::<Body>(&large).unwrap().0.json);
         assert!(!large.as_ptr_range().contains(&part.as_ptr()));

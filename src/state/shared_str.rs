@@ -29,10 +29,12 @@ fn intern(text: &str) -> Arc<str> {
     if text.len() > MAX_CACHED_LEN {
         return text.into();
     }
+
     CACHE.with_borrow_mut(|cache| {
         if cache.is_empty() {
             cache.resize(CACHE_SLOTS, Arc::from(""));
         }
+
         match cache.get_mut(hash(text) % CACHE_SLOTS) {
             Some(cached) if **cached == *text => cached.clone(),
             Some(cached) => {
@@ -91,12 +93,14 @@ mod tests {
             let labels = vec![pair("app", "web".to_owned()), pair("n", n.to_string()), pair("", "x".repeat(n % 99))];
             let meta = Meta { labels, ..Meta::default() };
             let written = postcard::to_stdvec(&meta).unwrap();
+
             let read = || postcard::from_bytes::<Meta>(&written).unwrap();
             let one = read();
             let two = read();
             assert_eq!((&one, &two), (&meta, &meta));
             shared += usize::from(Arc::ptr_eq(&one.labels[0].0, &two.labels[0].0));
         }
+
         // Hash collisions occasionally evict the entry.
         assert!(shared > 2 * CACHE_SLOTS, "{shared}");
     }

@@ -65,20 +65,24 @@ impl State {
     /// Applies one log entry of a Raft term.
     pub fn apply(&mut self, term: u64, txn: &Txn) -> Applied {
         self.view.term = term;
+
         if let Some(origin) = &txn.origin
             && let Some(outcome) =
                 self.sessions.get(&origin.member).and_then(|session| session.previous_outcome(origin))
         {
             return Applied { outcome: Some(outcome), ..Applied::default() };
         }
+
         let mut applied = Applied::default();
         let outcome = match txn.compares.iter().position(|compare| !self.evaluate(term, compare)) {
             Some(compare) => Outcome::Failed { compare, found: self.found_revision(&txn.compares[compare]) },
             None => Outcome::Committed(txn.ops.iter().map(|op| self.execute(op, &mut applied)).collect()),
         };
+
         if let Some(origin) = &txn.origin {
             self.sessions.entry(origin.member).or_default().record(origin, outcome.clone());
         }
+
         applied.outcome = Some(outcome);
         applied
     }
@@ -174,6 +178,7 @@ impl State {
         let Some(mut table) = self.view.table(resource).filter(|table| table.floor() < floor).cloned() else {
             return;
         };
+
         for removed in table.history.compact(floor) {
             applied.dropped.extend(removed.previous.as_ref().map(|previous| previous.revision));
             if removed.deleted {
@@ -181,6 +186,7 @@ impl State {
             }
         }
         applied.floors.push((resource.clone(), floor));
+
         let tables = Arc::make_mut(&mut self.view.tables);
         if table.is_empty() && table.history_len() == 0 {
             tables.remove(resource);
@@ -217,13 +223,21 @@ impl State {
         sessions: BTreeMap<u64, SessionRecord>,
     ) -> Self {
         // Every table starts out retired until something is loaded into it.
-        let spent = floors
+        let retired_tables = floors
             .into_iter()
             .map(|(resource, floor)| (resource, Arc::new(Table::starting_at(floor))))
             .collect::<BTreeMap<_, _>>();
-        let retired_floor = spent.values().map(|table| table.floor()).max().unwrap_or(0);
-        let view =
-            View { revision, term, epoch, base_floor, retired: Arc::new(spent), retired_floor, ..View::default() };
+        let retired_floor = retired_tables.values().map(|table| table.floor()).max().unwrap_or(0);
+
+        let view = View {
+            revision,
+            term,
+            epoch,
+            base_floor,
+            retired: Arc::new(retired_tables),
+            retired_floor,
+            ..View::default()
+        };
         Self { view, sessions, ..Self::default() }
     }
 

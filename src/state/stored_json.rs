@@ -48,14 +48,17 @@ impl StoredJson {
     pub(crate) fn compress(&self, dictionary: Dictionary, meta: &Arc<Meta>, limit: usize) -> Option<usize> {
         let mut form = self.form.lock();
         let Form::Plain(json) = &*form else { return None };
+
         let sources = sources(&dictionary, meta);
         let delta = word_tables::with(&dictionary, |table| delta::encode(&sources, table, json, limit))?;
+
         // Checked in release builds too: every member would make the same mistake, and could write it to disk.
         let is_exact = delta::decode(&sources, &delta, self.len) == json[..];
         debug_assert!(is_exact);
         if !is_exact {
             return None;
         }
+
         let size = delta.len();
         *form = Form::Delta(dictionary, meta.clone(), delta);
         Some(size)

@@ -21,8 +21,10 @@ impl Summaries {
             }
             slot = &entry.next;
         }
+
         let mut new: Option<Box<Entry<dyn Any + Send + Sync>>> =
             Some(Box::new(Entry { next: Self::default(), value: build() }));
+
         // Another thread may have appended an entry meanwhile, of this type or another.
         loop {
             new = new.and_then(|entry| slot.0.set(entry).err());

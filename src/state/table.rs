@@ -23,8 +23,8 @@ impl Table {
     }
 
     pub fn get(&self, namespace: &str, name: &str) -> Option<&Arc<Object>> {
-        let found = self.objects.search(|object| (object.key.namespace(), object.key.name()).cmp(&(namespace, name)));
-        found.ok().map(|(_, object)| object)
+        let entry = self.objects.search(|object| (object.key.namespace(), object.key.name()).cmp(&(namespace, name)));
+        entry.ok().map(|(_, object)| object)
     }
 
     pub(crate) fn by_name(&self, name: &ObjectName) -> Option<&Arc<Object>> {
@@ -110,6 +110,7 @@ impl Table {
         if let Some(after) = after {
             positions.start = positions.start.max(objects.partition_point(|object| object.key.object <= *after));
         }
+
         objects.range(positions)
     }
 
@@ -151,6 +152,7 @@ impl Table {
                 None => table.remove(name),
             };
         }
+
         Ok(table)
     }
 }

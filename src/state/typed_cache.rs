@@ -96,12 +96,14 @@ impl EvictionQueue {
     /// Adds a slot, and returns the values that it evicted.
     fn push(&mut self, new: Weak<Mutex<Slot>>, weight: usize) -> Vec<Value> {
         self.weight += weight;
+
         let mut evicted = Vec::new();
         // Each of these slots was pushed at least once, so two per push work off any backlog.
         let excess = self.superseded.len().saturating_sub(KEPT_SUPERSEDED).min(2);
         for shared in self.superseded.drain(..excess).filter_map(|slot| slot.upgrade()) {
             evicted.extend(shared.lock().value.take());
         }
+
         // Concurrent readers must not keep this loop running.
         let mut second_chances = self.slots.len();
         while self.weight > MAX_WEIGHT
@@ -118,6 +120,7 @@ impl EvictionQueue {
             }
             self.weight -= oldest_weight;
         }
+
         self.slots.push_back((new, weight));
         evicted
     }
@@ -145,11 +148,13 @@ mod tests {
         let hot = TypedCache::default();
         hot.store(value.clone(), json_len, &queue);
         let others: Vec<TypedCache> = (0..50).map(|_| TypedCache::default()).collect();
+
         // Values that are decoded again are evicted again.
         for other in others.iter().chain(&others) {
             other.store(value.clone(), json_len, &queue);
             assert!(hot.cached().is_some());
         }
+
         assert_eq!(Arc::strong_count(&value), 1 + 10);
         drop((hot, others));
         assert_eq!(Arc::strong_count(&value), 1);

@@ -48,6 +48,7 @@ mod tests {
         let busy = dictionary();
         let mut tables = Vec::new();
         let mut builds = 0;
+
         for _ in 0..3 * MAX_TABLES {
             for used in [busy.clone(), dictionary()] {
                 get_or_build(&mut tables, &used, |json| {
@@ -56,6 +57,7 @@ mod tests {
                 });
             }
         }
+
         assert_eq!((builds, tables.len()), (1 + 3 * MAX_TABLES, MAX_TABLES));
     }
 }

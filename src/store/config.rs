@@ -116,22 +116,26 @@ impl StoreConfig {
 
     pub(crate) fn validate(&self) -> Result<(), String> {
         let invalid = |reason: String| Err(format!("invalid store configuration: {reason}"));
+
         if self.member == 0 {
             return invalid("member id 0 is not allowed".into());
         }
         if !self.members.iter().any(|member| member.id == self.member) {
             return invalid(format!("member {} is not in its own list of members", self.member));
         }
+
         let ids: BTreeSet<u64> = self.members.iter().map(|member| member.id).collect();
         if ids.len() != self.members.len() || ids.contains(&0) {
             return invalid("member ids must be unique and not 0".into());
         }
+
         if self.snapshot_every < 16 {
             return invalid(format!("snapshot_every {} is below 16", self.snapshot_every));
         }
         if self.snapshot_bytes == 0 || self.log_bytes < self.snapshot_bytes {
             return invalid(format!("log_bytes {} is below snapshot_bytes {}", self.log_bytes, self.snapshot_bytes));
         }
+
         Ok(())
     }
 }

@@ -27,10 +27,12 @@ impl Environment {
         let storage_error = |error: std::io::Error| StoreError::Storage(error.to_string());
         let tree = RealTree::open(&config.data_dir).map_err(storage_error)?;
         let thread = RaftThread::start(config.set_thread_priority).map_err(storage_error)?;
+
         let timing = Timing::from_profile(config.profile);
         let clients =
             PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())
                 .map_err(StoreError::Storage)?;
+
         Ok(Self {
             runner: Runner::Threads(thread),
             transport: Arc::new(clients),

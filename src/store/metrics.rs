@@ -59,6 +59,7 @@ impl Default for Metrics {
         let mut registry = Registry::default();
         let help = "Requests refused because a queue was full.";
         let rejected = registry.counter_family("raftsman_store_requests_refused_total", help, ["queue"]);
+
         Self {
             proposal: registry.histogram(
                 "raftsman_store_proposal_duration_seconds",

@@ -59,6 +59,7 @@ impl SavedPeers {
         if at.index() == 0 && raft_state.leader.is_none() {
             return None;
         }
+
         let voters: Vec<u64> = raft_state.members.voter_ids().collect();
         let master = |(id, member): (&u64, &Member)| Master {
             id: *id,
@@ -66,6 +67,7 @@ impl SavedPeers {
             address: member.address.clone(),
             voter: voters.contains(id),
         };
+
         Some(Self {
             cluster_id: cluster.to_owned(),
             lineage,
@@ -101,9 +103,11 @@ impl PeersFile {
         if !self.0.list()?.iter().any(|name| name == FILE) {
             return Ok(None);
         }
+
         let file = self.0.open(FILE)?;
         let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
         file.read_at(&mut bytes, 0)?;
+
         let saved: SavedPeers = serde_json::from_slice(&bytes).map_err(|error| {
             let text = format!(
                 "{} is damaged: {error}. It lists the masters of this cluster: copy it from another master",
@@ -111,6 +115,7 @@ impl PeersFile {
             );
             io::Error::new(io::ErrorKind::InvalidData, text)
         })?;
+
         Ok((saved.cluster_id == cluster).then_some(saved))
     }
 
@@ -133,6 +138,7 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
     let Some(mut raft_state) = core.upgrade().map(|core| core.raft_state.subscribe()) else { return };
     let mut saved = None;
     let mut failing = false;
+
     loop {
         let current = {
             let Some(core) = core.upgrade() else { return };
@@ -142,6 +148,7 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
                 &raft_state.borrow_and_update(),
             )
         };
+
         let mut retry = false;
         if let Some(current) = current.filter(|current| saved.as_ref() != Some(current)) {
             let inner = peers_file.clone();
@@ -157,6 +164,7 @@ pub(crate) async fn sync_peers_file(core: Weak<Core>, peers_file: PeersFile) {
                 }
             }
         }
+
         let changed = raft_state.changed();
         let changed = if retry { rt::timeout(RETRY_DELAY, changed).await.unwrap_or(Ok(())) } else { changed.await };
         if changed.is_err() {
@@ -195,6 +203,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let peers_file = PeersFile::open(directory.path()).unwrap();
         assert_eq!(peers_file.read("c").unwrap(), None);
+
         peers_file.write(&SavedPeers::from_raft_state("c", 7, &raft_state(Some(5), None)).unwrap()).unwrap();
         // A leftover temporary file is harmless.
         std::fs::write(directory.path().join(TEMP_FILE), "{").unwrap();
@@ -202,6 +211,7 @@ mod tests {
         peers_file.write(&last).unwrap();
         assert_eq!(peers_file.read("c").unwrap(), Some(last));
         assert_eq!(peers_file.read("another").unwrap(), None);
+
         std::fs::write(directory.path().join(FILE), "{").unwrap();
         assert!(peers_file.read("c").unwrap_err().to_string().contains("is damaged"));
     }

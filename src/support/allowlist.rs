@@ -49,6 +49,7 @@ fn filter(value: &Value, paths: &[&[&str]], scrubber: &Scrubber, placeholder: Op
                 let value = filter(value, &below, scrubber, placeholder)?;
                 Some((scrubber.scrub(key), value))
             };
+
             Some(Value::Object(fields.iter().filter_map(field).collect()))
         }
         Value::String(text) if is_listed => Some(scrubber.scrub(text).into()),

@@ -86,6 +86,7 @@ mod tests {
                 "configs": { "r.io": { "auth": { "password": "planted-5" }, "tls": { "key_file": "/etc/r.key" } } },
             },
         });
+
         let expected = json!({
             "name": "n1", "pin": "<redacted>", "ports": { "api": 6443 },
             "backup": { "keep": 3, "s3": { "bucket": "b", "endpoint": "https://<redacted>@s3", "secretKey": "<redacted>" } },
@@ -96,6 +97,7 @@ mod tests {
                 "configs": { "r.io": { "auth": "<redacted>", "tls": { "key_file": "/etc/r.key" } } },
             },
         });
+
         let (redacted, scrubber) = redact(&config);
         assert_eq!(redacted, expected);
         assert_eq!(scrubber.scrub("planted-1 planted-5 /etc/r.key"), "<redacted> <redacted> /etc/r.key");

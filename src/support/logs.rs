@@ -64,11 +64,13 @@ async fn journal_tail(unit: &str) -> io::Result<String> {
         .stderr(Stdio::null())
         .kill_on_drop(true)
         .spawn()?;
+
     let output = child.stdout.take().ok_or_else(|| io::Error::other("no output"))?;
     let text: String = whole_lines(&read_bounded(output).await?).rev().collect();
     if text.is_empty() {
         return Err(io::Error::other(format!("no readable entries of {unit}")));
     }
+
     Ok(text)
 }
 

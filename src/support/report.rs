@@ -53,6 +53,7 @@ impl HostReport {
                 ..Self::default()
             }
         });
+
         let failed = |_| Self { problems: vec!["internal error; see the host's log".to_owned()], ..Self::default() };
         assembled.await.unwrap_or_else(failed)
     }
@@ -66,16 +67,19 @@ fn system_facts(data_dir: Option<&Path>) -> String {
     let version = raftsman_util::version::current();
     let architecture = std::env::consts::ARCH;
     let mut text = format!("raftsman {version} on {architecture}\ntime: {}\n", jiff::Timestamp::now());
+
     if let Some(Ok(disk)) = data_dir.map(nix::sys::statvfs::statvfs) {
         let mebibytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size()) >> 20;
         let free = mebibytes(disk.blocks_available());
         let total = mebibytes(disk.blocks());
         text += &format!("dataDir: {free} of {total} MiB and {} inodes free\n", disk.files_available());
     }
+
     for path in SYSTEM_FILES {
         let content = std::fs::read_to_string(path).unwrap_or_else(|error| format!("{error}\n"));
         text += &format!("\n# {path}\n{content}");
     }
+
     text
 }
 

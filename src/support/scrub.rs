@@ -50,11 +50,13 @@ impl Scrubber {
 
     pub fn scrub(&self, text: &str) -> String {
         let Some(regexes) = &*REGEXES else { return REDACTED.to_owned() };
+
         let text = self.known.iter().fold(text.to_owned(), |text, secret| text.replace(secret, REDACTED));
-        let redact = |found: &Captures<'_>| {
-            let end = if found[0].ends_with('@') { "@" } else { "" };
-            format!("{}{REDACTED}{end}", &found[1])
+        let redact = |captures: &Captures<'_>| {
+            let end = if captures[0].ends_with('@') { "@" } else { "" };
+            format!("{}{REDACTED}{end}", &captures[1])
         };
+
         regexes.iter().fold(text, |text, regex| regex.replace_all(&text, redact).into_owned())
     }
 }

@@ -170,6 +170,7 @@ mod tests {
                 libc::free(block);
                 usable
             };
+
             // A mapped block is rounded up to whole pages, and a block from a heap to 16 bytes.
             assert!(usable > size + 1024, "{usable} usable bytes of {size}");
         }

@@ -59,11 +59,13 @@ pub fn is_shut_down(path: &Path) -> bool {
 pub fn file_lock(path: &Path, exclusive: bool) -> io::Result<File> {
     let file = fs::OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
     let operation = if exclusive { libc::LOCK_EX } else { libc::LOCK_SH };
+
     loop {
         // SAFETY: a valid descriptor and a plain integer.
         if unsafe { libc::flock(file.as_raw_fd(), operation) } == 0 {
             return Ok(file);
         }
+
         let error = io::Error::last_os_error();
         if error.kind() != io::ErrorKind::Interrupted {
             return Err(io::Error::new(error.kind(), format!("lock {}: {error}", path.display())));
@@ -126,10 +128,12 @@ pub(super) fn openat2(root: &impl AsRawFd, path: &Path, flags: i32, resolve_flag
         text = b".";
     }
     let c_path = CString::new(text)?;
+
     // SAFETY: open_how is plain data for which all zeroes is valid.
     let mut how: libc::open_how = unsafe { std::mem::zeroed() };
     how.flags = (flags | libc::O_CLOEXEC) as u64;
     how.resolve = resolve_flags | libc::RESOLVE_NO_MAGICLINKS;
+
     // SAFETY: the path ends in NUL, `how` is valid and its size is given.
     let fd = unsafe {
         libc::syscall(
@@ -143,6 +147,7 @@ pub(super) fn openat2(root: &impl AsRawFd, path: &Path, flags: i32, resolve_flag
     if fd < 0 {
         return Err(io::Error::last_os_error());
     }
+
     // SAFETY: the descriptor was just returned to us.
     Ok(unsafe { OwnedFd::from_raw_fd(fd as i32) })
 }
@@ -159,14 +164,17 @@ mod tests {
         let new = dir.path().join("new/one");
         fs::create_dir(&old).unwrap();
         fs::set_permissions(&old, fs::Permissions::from_mode(0o755)).unwrap();
+
         for path in [&old, &new, &new] {
             ensure_private_dir(path).unwrap();
             assert_eq!(mode(path), 0o700);
         }
         assert_eq!(mode(new.parent().unwrap()), 0o700);
+
         fs::set_permissions(&old, fs::Permissions::from_mode(0o1777)).unwrap();
         ensure_private_dir(&old).unwrap();
         assert_eq!(mode(&old), 0o1777);
+
         fs::write(dir.path().join("file"), "").unwrap();
         assert!(ensure_private_dir(&dir.path().join("file")).is_err());
     }

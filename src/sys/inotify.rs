@@ -79,6 +79,7 @@ impl Inotify {
                 let mask = field(4);
                 let Some((padded, tail)) = tail.split_at_checked(field(12) as usize) else { break };
                 let name = padded.split(|byte| *byte == 0).next().unwrap_or_default();
+
                 if mask & libc::IN_Q_OVERFLOW != 0 {
                     events.push(InotifyEvent::Overflow);
                 } else if mask & libc::IN_IGNORED != 0 {
@@ -86,9 +87,11 @@ impl Inotify {
                 } else if !name.is_empty() {
                     events.push(InotifyEvent::Entry(watch, OsStr::from_bytes(name).to_owned()));
                 }
+
                 rest = tail;
             }
         }
+
         events
     }
 

@@ -22,9 +22,10 @@ pub fn unmap_binary_pages() -> std::io::Result<()> {
 
 /// The read-only mappings of `file` that have no private pages, such as relocated constants or a debugger's breakpoints.
 fn unmodified_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
-    let mut found = Vec::new();
+    let mut mappings = Vec::new();
     let mut current = None;
     let mut has_private_pages = false;
+
     for line in smaps.lines() {
         let mut fields = line.split_whitespace();
         match (fields.next(), fields.next()) {
@@ -32,7 +33,7 @@ fn unmodified_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
             // The last line of a mapping.
             (Some("VmFlags:"), _) => {
                 let is_modified = std::mem::take(&mut has_private_pages);
-                found.extend(current.take().filter(|_| !is_modified));
+                mappings.extend(current.take().filter(|_| !is_modified));
             }
             (Some(range), Some("r--p" | "r-xp")) if line.find('/').is_some_and(|path| &line[path..] == file) => {
                 let address = |text| usize::from_str_radix(text, 16).ok();
@@ -41,7 +42,8 @@ fn unmodified_mappings(smaps: &str, file: &str) -> Vec<Range<usize>> {
             _ => {}
         }
     }
-    found
+
+    mappings
 }
 
 #[cfg(test)]
@@ -52,6 +54,7 @@ mod tests {
     fn unmapped_constants_leave_the_page_tables_and_keep_their_value() {
         use std::os::unix::fs::FileExt as _;
         static CONSTANTS: [u8; 8 << 20] = [7; 8 << 20];
+
         let byte = &CONSTANTS[4 << 20];
         let is_mapped = || {
             // SAFETY: a plain integer.
@@ -61,7 +64,9 @@ mod tests {
             std::fs::File::open("/proc/self/pagemap").unwrap().read_exact_at(&mut entry, offset).unwrap();
             u64::from_ne_bytes(entry) >> 63 == 1
         };
+
         assert_eq!((*std::hint::black_box(byte), is_mapped()), (7, true));
+
         unmap_binary_pages().unwrap();
         assert!(!is_mapped());
         assert_eq!(*std::hint::black_box(byte), 7);

@@ -29,8 +29,8 @@ fn unescape(field: &str) -> String {
 
 /// Resolves the symlinks in the existing part of `path`, to match mountinfo. The rest is kept as it is.
 pub fn canonicalize_existing(path: &Path) -> PathBuf {
-    let found = path.ancestors().find_map(|ancestor| Some((ancestor, fs::canonicalize(ancestor).ok()?)));
-    match found {
+    let existing = path.ancestors().find_map(|ancestor| Some((ancestor, fs::canonicalize(ancestor).ok()?)));
+    match existing {
         Some((ancestor, resolved)) => match path.strip_prefix(ancestor) {
             // Joining an empty path would add a trailing slash.
             Ok(rest) if rest.as_os_str().is_empty() => resolved,
@@ -67,13 +67,14 @@ pub fn is_mount_point(path: &Path) -> bool {
     let Ok(path) = CString::new(path.as_os_str().as_bytes()) else {
         return false;
     };
+
     // SAFETY: statx is plain data for which all zeroes is valid.
-    let mut found: libc::statx = unsafe { std::mem::zeroed() };
+    let mut stat: libc::statx = unsafe { std::mem::zeroed() };
     // Do not contact a file server, which may be unresponsive.
     let flags = libc::AT_NO_AUTOMOUNT | libc::AT_STATX_DONT_SYNC;
     // SAFETY: the path ends in NUL, and the structure is valid.
-    let result = unsafe { libc::statx(libc::AT_FDCWD, path.as_ptr(), flags, 0, &mut found) };
-    result == 0 && found.stx_attributes & libc::STATX_ATTR_MOUNT_ROOT as u64 != 0
+    let result = unsafe { libc::statx(libc::AT_FDCWD, path.as_ptr(), flags, 0, &mut stat) };
+    result == 0 && stat.stx_attributes & libc::STATX_ATTR_MOUNT_ROOT as u64 != 0
 }
 
 /// Whether the topmost mount at exactly `path` has shared propagation.
@@ -187,6 +188,7 @@ pub fn clone_tree(path: &Path) -> io::Result<OwnedFd> {
 pub fn move_tree(tree: &OwnedFd, path: &Path) -> io::Result<()> {
     const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 4;
     let c_path = CString::new(path.as_os_str().as_bytes())?;
+
     // SAFETY: both strings end in NUL and the descriptor is valid.
     let result = unsafe {
         libc::syscall(
@@ -213,10 +215,12 @@ mod tests {
         fs::create_dir(&mounted).unwrap();
         std::os::unix::fs::symlink("mounted", &link).unwrap();
         assert!(!is_mount_point(&mounted));
+
         assert!(self_bind(&mounted).unwrap() && !self_bind(&link).unwrap());
         fs::create_dir(mounted.join("below")).unwrap();
         assert!(is_mount_point(&mounted) && is_mount_point(&link) && !is_mount_point(&mounted.join("below")));
         assert!(!is_mount_point(&dir.path().join("none")));
+
         unmount_below(&[&mounted]).unwrap();
         assert!(!is_mount_point(&mounted));
     }
@@ -229,10 +233,11 @@ mod tests {
             fs::create_dir_all(home.join(name)).unwrap();
             self_bind(&home.join(name)).unwrap();
         }
-        let mut found = other_agent_mounts(&home.join("n1/pods"), &home.join("n1/pins")).unwrap();
+
+        let mut mounts = other_agent_mounts(&home.join("n1/pods"), &home.join("n1/pins")).unwrap();
         unmount_below(&[&home]).unwrap();
-        found.retain(|point| point.starts_with(&home));
-        assert_eq!(found, [home.join("n2/pods"), home.join("n2/pins")]);
+        mounts.retain(|point| point.starts_with(&home));
+        assert_eq!(mounts, [home.join("n2/pods"), home.join("n2/pins")]);
     }
 
     #[test]

@@ -42,6 +42,7 @@ fn address(interface: u32, protocol: u16, destination: [u8; 6]) -> io::Result<li
 fn send_on(socket: &OwnedFd, interface: u32, frame: &[u8]) -> io::Result<()> {
     let (destination, protocol) = parse_header(frame)?;
     let to = address(interface, protocol, destination)?;
+
     // SAFETY: the frame's bytes and the address are valid for the lengths given.
     let sent = unsafe {
         libc::sendto(
@@ -53,6 +54,7 @@ fn send_on(socket: &OwnedFd, interface: u32, frame: &[u8]) -> io::Result<()> {
             std::mem::size_of::<libc::sockaddr_ll>() as libc::socklen_t,
         )
     };
+
     match usize::try_from(sent) {
         Ok(sent) if sent == frame.len() => Ok(()),
         _ => Err(super::os_error(format!("send a frame out of interface {interface}"))),
@@ -80,6 +82,7 @@ pub fn exchange_frames(
 ) -> io::Result<()> {
     let Some(first) = frames.first() else { return Ok(()) };
     let (_, protocol) = parse_header(first)?;
+
     let socket = open()?;
     let local = address(interface, protocol, [0; 6])?;
     // SAFETY: the address is valid for the length given.
@@ -93,7 +96,9 @@ pub fn exchange_frames(
     if bound < 0 {
         return Err(super::os_error(format!("listen on interface {interface}")));
     }
+
     frames.iter().try_for_each(|frame| send_on(&socket, interface, frame))?;
+
     let deadline = Instant::now() + timeout;
     let mut buffer = [0_u8; MAX_FRAME_BYTES];
     loop {
@@ -101,12 +106,14 @@ pub fn exchange_frames(
         if left.is_zero() {
             return Ok(());
         }
+
         let mut poll_fd = libc::pollfd { fd: socket.as_raw_fd(), events: libc::POLLIN, revents: 0 };
         let timeout_ms = i32::try_from(left.as_millis()).unwrap_or(i32::MAX).max(1);
         // SAFETY: one valid pollfd.
         if unsafe { libc::poll(&raw mut poll_fd, 1, timeout_ms) } <= 0 {
             continue; // Nothing yet, or a signal.
         }
+
         // SAFETY: the buffer is valid for the length given.
         let received =
             unsafe { libc::recv(socket.as_raw_fd(), buffer.as_mut_ptr().cast(), buffer.len(), libc::MSG_DONTWAIT) };

@@ -56,6 +56,7 @@ mod tests {
             );
             raised
         });
+
         let (permitted, raised, spawned) = raised.join().unwrap();
         let expected = if permitted { libc::SCHED_RR | libc::SCHED_RESET_ON_FORK } else { libc::SCHED_OTHER };
         assert_eq!(raised, expected);

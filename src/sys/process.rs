@@ -46,9 +46,10 @@ impl PidFd {
             Ok(fd) if fd >= 0 => Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) })),
             _ => Err(super::os_error("pidfd_open")),
         };
+
         // Checked after opening, so that a pid reused in between cannot slip in.
         match self::start_time(pid) {
-            Some(found) if found == start_time => opened.map(Some),
+            Some(actual) if actual == start_time => opened.map(Some),
             Some(_) => Ok(None),
             None if is_pid_unused(pid) => Ok(None),
             None => Err(io::Error::other(format!("failed to read the start time of process {pid}"))),
@@ -142,6 +143,7 @@ pub fn peek_exited_child() -> Option<ExitInfo> {
     if unsafe { libc::waitid(libc::P_ALL, 0, &mut info, options) } != 0 {
         return None;
     }
+
     // SAFETY: waitid fills in these fields; all zeroes means that there is none.
     let (pid, status) = unsafe { (info.si_pid(), info.si_status()) };
     (pid > 0).then_some(match info.si_code {
@@ -204,6 +206,7 @@ mod tests {
                 unsafe { libc::syscall(libc::SYS_ppoll, 0_usize, 0_usize, 0_usize, 0_usize, 0_usize) };
             }
         }
+
         let mut stack = vec![0_u128; 4096];
         let top = stack.as_mut_ptr_range().end.cast();
         // SAFETY: the child makes only system calls; its second thread runs on the child's copy of `stack`.
@@ -216,18 +219,21 @@ mod tests {
             }
             pid
         };
+
         assert!(pid > 0);
         let start = start_time(pid).unwrap();
         while state_of(pid).unwrap() != 'Z' {
             std::thread::yield_now();
         }
         let alive = has_live_thread(pid, start);
+
         kill_pid(pid, libc::SIGKILL);
         let child = nix::unistd::Pid::from_raw(pid);
         let flags = WaitPidFlag::WEXITED | WaitPidFlag::WNOWAIT;
         waitid(Id::Pid(child), flags).unwrap();
         let zombie = has_live_thread(pid, start);
         wait_child(pid);
+
         assert_eq!((alive, zombie), (true, false));
     }
 }

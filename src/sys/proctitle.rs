@@ -13,15 +13,18 @@ pub fn set_process_title(args: &[&str]) {
     let rest = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
     let mut addresses = rest.split_whitespace().skip(ARG_START_INDEX).map_while(|field| field.parse::<usize>().ok());
     let (Some(start), Some(end)) = (addresses.next(), addresses.next()) else { return };
+
     let length = end.saturating_sub(start);
     let mut text = args.join("\0").into_bytes();
     if start == 0 || length < 2 {
         return;
     }
+
     text.resize(length, 0);
     if let Some(last) = text.last_mut() {
         *last = 0;
     }
+
     // SAFETY: the kernel reports that the arguments occupy exactly this writable range of the process's stack. The last
     // byte stays zero, so every argument remains terminated.
     unsafe { std::ptr::copy_nonoverlapping(text.as_ptr(), start as *mut u8, length) };

@@ -23,6 +23,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
     if !fs::symlink_metadata(path)?.is_dir() {
         return fs::remove_file(path);
     }
+
     let mut current = File::open(parent)?;
     let mut levels = vec![descend(&mut current, name.to_owned())?];
     while let Some(level) = levels.last_mut() {
@@ -30,13 +31,16 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
             levels.push(descend(&mut current, name)?);
             continue;
         }
+
         current = open(&current, OsStr::new(".."))?;
         if current.metadata()?.ino() != level.parent_inode {
             return Err(io::Error::other(format!("{} changed while it was being removed", path.display())));
         }
+
         fs::remove_dir(proc_fd_path(&current).join(&level.name))?;
         levels.pop();
     }
+
     Ok(())
 }
 
@@ -44,6 +48,7 @@ pub fn remove_tree(path: &Path) -> io::Result<()> {
 fn descend(current: &mut File, name: OsString) -> io::Result<Level> {
     let parent_inode = current.metadata()?.ino();
     *current = open(current, &name)?;
+
     let mut subdirectories = Vec::new();
     for entry in fs::read_dir(proc_fd_path(current))? {
         let entry = entry?;
@@ -53,6 +58,7 @@ fn descend(current: &mut File, name: OsString) -> io::Result<Level> {
             fs::remove_file(entry.path())?;
         }
     }
+
     Ok(Level { name, parent_inode, subdirectories })
 }
 
@@ -96,9 +102,11 @@ mod tests {
         fs::write(volume.join("data"), "").unwrap();
         std::os::unix::fs::symlink(&volume, pod.join("linked")).unwrap();
         sys::bind_fd(&File::open(&volume).unwrap().into(), &pod.join("mounted")).unwrap();
+
         let result = remove_tree(&pod);
         sys::detach(&pod.join("mounted")).unwrap();
         assert!(result.unwrap_err().to_string().contains("still a mount point"));
+
         remove_tree(&pod).unwrap();
         assert!(!pod.exists() && volume.join("data").exists());
     }

@@ -49,6 +49,7 @@ pub fn recv_with_fds(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(us
     let mut slices = [IoSliceMut::new(buffer)];
     let flags = MsgFlags::MSG_CMSG_CLOEXEC | MsgFlags::MSG_DONTWAIT;
     let message = recvmsg::<UnixAddr>(socket.as_raw_fd(), &mut slices, Some(&mut space), flags)?;
+
     let mut fds = Vec::new();
     for control in message.cmsgs()? {
         if let ControlMessageOwned::ScmRights(received) = control {
@@ -56,6 +57,7 @@ pub fn recv_with_fds(socket: &impl AsRawFd, buffer: &mut [u8]) -> io::Result<(us
             fds.extend(received.into_iter().map(|fd| unsafe { OwnedFd::from_raw_fd(fd) }));
         }
     }
+
     Ok((message.bytes, fds))
 }
 
@@ -68,11 +70,13 @@ pub fn loopback_up() -> io::Result<()> {
     }
     // SAFETY: the descriptor was just returned to us.
     let socket = unsafe { OwnedFd::from_raw_fd(socket) };
+
     // SAFETY: ifreq is plain data for which all zeroes is valid.
     let mut request: libc::ifreq = unsafe { std::mem::zeroed() };
     request.ifr_name[0] = b'l' as libc::c_char;
     request.ifr_name[1] = b'o' as libc::c_char;
     request.ifr_ifru.ifru_flags = (libc::IFF_UP | libc::IFF_RUNNING) as libc::c_short;
+
     // SAFETY: SIOCSIFFLAGS reads a valid ifreq.
     if unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCSIFFLAGS as _, &request) } < 0 {
         return Err(super::os_error("bring lo up"));

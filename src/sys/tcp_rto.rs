@@ -34,6 +34,7 @@ mod tests {
     fn rto_max(socket: &TcpStream) -> Option<libc::c_int> {
         let mut value: libc::c_int = 0;
         let mut size = size_of::<libc::c_int>() as libc::socklen_t;
+
         // SAFETY: getsockopt(2) writes at most `size` bytes to `value`; both outlive the call.
         let result = unsafe {
             libc::getsockopt(
@@ -44,6 +45,7 @@ mod tests {
                 &raw mut size,
             )
         };
+
         (result == 0).then_some(value)
     }
 

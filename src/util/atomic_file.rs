@@ -149,6 +149,7 @@ mod tests {
     fn syncs_only_what_the_durability_requires() {
         let file_before_rename = ("file", false);
         let directory_after_rename = ("directory", true);
+
         for (durability, expected) in [
             (Durability::Volatile, vec![]),
             (Durability::ContentOnly, vec![file_before_rename]),
@@ -161,6 +162,7 @@ mod tests {
                 synced.push((if file.metadata()?.is_dir() { "directory" } else { "file" }, path.exists()));
                 Ok(())
             };
+
             AtomicFile::create(&path, PRIVATE_MODE).unwrap().commit_with(durability, record_sync).unwrap();
             assert_eq!(synced, expected, "{durability:?}");
             assert!(path.exists());

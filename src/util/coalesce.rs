@@ -79,12 +79,14 @@ impl<T: AsyncWrite + Unpin> CoalescingIo<T> {
             }
             self.written += written;
         }
+
         self.written = 0;
         let mut spare = std::mem::take(&mut self.buffered);
         if (1..=MAX_SPARE_CAPACITY).contains(&spare.capacity()) {
             spare.clear();
             SPARE.set(spare);
         }
+
         Pin::new(&mut self.inner).poll_flush(cx)
     }
 }
@@ -118,12 +120,14 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingIo<T> {
         if self.buffered.len() >= MAX_BUFFERED_BYTES {
             ready!(self.write_buffered(cx))?;
         }
+
         if self.buffered.capacity() == 0 {
             self.buffered = SPARE.take();
         }
         for part in parts {
             self.buffered.extend_from_slice(part);
         }
+
         Poll::Ready(Ok(parts.iter().map(|part| part.len()).sum()))
     }
 
@@ -219,12 +223,14 @@ mod tests {
             poll_read_once(&mut connection).await;
         }
         assert!(connection.inner.1.is_empty());
+
         yield_now().await;
         poll_read_once(&mut connection).await;
         send(&mut connection, b"three").await;
         yield_now().await;
         poll_read_once(&mut connection).await;
         assert_eq!(connection.inner.1, [8, 5]);
+
         let mut received = [0; 13];
         far.read_exact(&mut received).await.unwrap();
         assert_eq!(&received, b"one two three");
@@ -247,6 +253,7 @@ mod tests {
     async fn slow_receiver_gets_everything_and_buffer_is_bounded() {
         let (mut connection, mut far) = coalescing(1000);
         let sent: Vec<u8> = (0..3 * MAX_BUFFERED_BYTES).map(|n| u8::try_from(n % 251).unwrap()).collect();
+
         let mut peak = 0;
         let sender = async {
             for part in sent.chunks(700) {
@@ -255,8 +262,10 @@ mod tests {
             }
             connection.shutdown().await.unwrap();
         };
+
         let mut received = Vec::new();
         let (read, ()) = tokio::join!(far.read_to_end(&mut received), sender);
+
         assert_eq!(read.unwrap(), sent.len());
         assert!(received == sent);
         assert!((MAX_BUFFERED_BYTES..MAX_BUFFERED_BYTES + 700).contains(&peak), "{peak} bytes buffered");

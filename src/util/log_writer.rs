@@ -21,6 +21,7 @@ impl<W: Write> Write for EscapingWriter<W> {
             }
         }
         line.push('\n');
+
         self.0.write_all(line.as_bytes())?;
         Ok(event.len())
     }

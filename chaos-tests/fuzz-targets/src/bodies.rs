@@ -54,11 +54,13 @@ pub fn patch(data: &[u8]) -> bool {
     let Ok((patch, _)) = Limit::new(PARSE, data.len()).check("parsing", || strict::parse_json(data)) else {
         return false;
     };
+
     let old = &*PATCH_BASE;
     let kind = kind_of(&PATCH_BASE).unwrap();
     let applier = ApplyOptions { manager: "applier", subresource: "", force: true, now: NOW };
     let size = data.len() + old.to_string().len();
     let limit = Limit::new(PATCH, size);
+
     let results = [
         limit.plus(PARSE, expansion_limit(size)).check("JSON patch", || json(old, &patch).ok()),
         limit.check("merge patch", || merge(old, &patch).ok()),
@@ -71,6 +73,7 @@ pub fn patch(data: &[u8]) -> bool {
             is_valid.then(|| managed_fields::apply(kind, Some(old), &patch, &applier).ok()).flatten()
         }),
     ];
+
     let update = |new: &Value| {
         let mut new = kind.decode(new.clone()).ok()?.object;
         kind.default(&mut new);
@@ -79,6 +82,7 @@ pub fn patch(data: &[u8]) -> bool {
         let (object_errors, update_errors) = kind.validate_change(&new, old, None);
         (object_errors.is_empty() && update_errors.is_empty()).then_some(())
     };
+
     let checked = |new: Value| Limit::new(WRITE, size + new.to_string().len()).check("updating", || update(&new));
     results.into_iter().flatten().filter_map(checked).count() > 0
 }

@@ -27,11 +27,13 @@ fn write(sent: Value) -> Option<Value> {
     kind.default(&mut object);
     managed_fields::update(kind, &mut object, None, "creator", "", NOW);
     kind.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
+
     let mut causes = meta_validation::validate(&object, kind.info());
     causes.extend(kind.validate(&object));
     if !causes.is_empty() {
         return None;
     }
+
     let _ = (kind.warnings(&object), kind.fields(&object), kind.index(&object));
     raftsman_registry::unset_fields::add_unset_fields(kind.schema(), &mut object);
     assert_eq!(kind.cells(&object, NOW).len(), kind.columns().len());
@@ -40,5 +42,6 @@ fn write(sent: Value) -> Option<Value> {
         raftsman_registry::protobuf::body(object.to_string().as_bytes()).is_some(),
         "accepted object has no protobuf encoding: {object}"
     );
+
     Some(object)
 }

@@ -10,11 +10,13 @@ use serde_json::json;
 pub fn selector(data: &[u8]) -> bool {
     let Ok(text) = str::from_utf8(data) else { return false };
     let limit = Limit::new(PARSE, text.len());
+
     let labels = limit.check("parsing labels", || Selector::parse(text));
     if let Ok(selector) = &labels {
         assert_eq!(Selector::parse(&selector.to_string()).unwrap(), *selector);
         selector.matches(|_| Some("7"));
     }
+
     let fields = limit.check("parsing fields", || FieldSelector::parse(text, &["spec.nodeName"]));
     // The request is authorized for this name only, so the selector must match no other.
     if let (Ok(fields), Some(name)) = (&fields, selected_name(text)) {
@@ -25,6 +27,7 @@ pub fn selector(data: &[u8]) -> bool {
             fields.exact_match(field)
         }));
     }
+
     labels.is_ok() || fields.is_ok()
 }
 

@@ -43,6 +43,7 @@ fn long_lists_take_linear_work() {
         for file in Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(name).read_dir().unwrap() {
             let file = file.unwrap().path();
             let object: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+
             for pointer in lists(&object, "") {
                 for item in [object.pointer(&pointer).unwrap()[0].clone(), json!({})] {
                     assert_linear(&format!("{} {pointer}", file.display()), target, |size| {
@@ -68,6 +69,7 @@ fn long_key_is_not_copied_per_nested_field() {
     };
     let repeated: fn(usize) -> String = |_| "\"a\":1".to_owned();
     let unknown: fn(usize) -> String = |at| format!("\"a{at}\":1");
+
     for field in [repeated, unknown] {
         let schema =
             |size| definition.replace("\"properties\": {", &format!("\"properties\": {{{},", below_key(size, field)));
@@ -94,9 +96,11 @@ fn repetitive_text_takes_linear_work() {
     for (target, text) in texts {
         assert_linear(&text(1), target, |size| text(size).into_bytes());
     }
+
     assert_linear("CBOR maps", cbor, |size| {
         [&[0x9f][..], &[0xa1, 0x60, 0xa1, 0x60, 0].repeat(10 * size), &[0xff]].concat()
     });
+
     assert_linear("a role", rbac, |size| {
         let values: Vec<String> = (0..size).map(|at| at.to_string()).collect();
         json!([[{ "verbs": values, "apiGroups": values, "resources": values }], []]).to_string().into_bytes()
@@ -145,16 +149,19 @@ fn nesting_fits_a_small_stack() {
             let property = format!("\"properties\": {{\"deep\": {},", nested(open, r#"{"type":"string"}"#, close));
             run(json, definition.replace("\"properties\": {", &property).as_bytes());
         }
+
         run(patch, nested("{\"a\":", "1", "}").as_bytes());
         run(yaml, nested("[", "1", "]").as_bytes());
         run(cbor, &[vec![0x81; depth], vec![0]].concat());
         run(cel, nested("[", "1", "]").as_bytes());
+
         // CustomResourceDefinition.spec.versions.schema.openAPIV3Schema.not…
         let schema = (0..depth).fold(Vec::new(), |inner, _| field(28, &inner));
         let object = [1, 4, 7, 2].into_iter().fold(schema, |inner, number| field(number, &inner));
         let kind = [field(1, b"apiextensions.k8s.io/v1"), field(2, b"CustomResourceDefinition")].concat();
         run(protobuf, &[b"k8s\0".to_vec(), field(1, &kind), field(2, &object)].concat());
     }
+
     let link = |at: usize| format!("a{}: &a{} {}*a{at}{}", at + 1, at + 1, "{k: ".repeat(110), "}".repeat(110));
     assert!(!run(yaml, format!("a0: &a0 1\n{}", joined(125, "\n", link)).as_bytes()).0);
 }

@@ -60,10 +60,12 @@ fn mutate(input: &mut Vec<u8>, other: &[u8], rng: &mut StdRng) {
 
 fn run(name: &str, target: fn(&[u8]) -> bool) {
     let number = |variable: &str, default: u64| std::env::var(variable).map_or(default, |text| text.parse().unwrap());
+
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/seeds").join(name);
     let mut files: Vec<_> = dir.read_dir().unwrap().map(|entry| entry.unwrap().path()).collect();
     files.sort();
     let seeds: Vec<Vec<u8>> = files.iter().map(|file| std::fs::read(file).unwrap()).collect();
+
     for (file, seed) in files.iter().zip(&seeds) {
         assert!(
             raftsman_fuzz_targets::run(target, seed).0,
@@ -71,6 +73,7 @@ fn run(name: &str, target: fn(&[u8]) -> bool) {
             file.display()
         );
     }
+
     let first = number("FUZZ_SEED", 0);
     for seed in first..first + number("FUZZ_RUNS", 500) {
         let mut rng = StdRng::seed_from_u64(seed);
@@ -78,6 +81,7 @@ fn run(name: &str, target: fn(&[u8]) -> bool) {
         for _ in 0..rng.random_range(1..4) {
             mutate(&mut input, seeds.choose(&mut rng).unwrap(), &mut rng);
         }
+
         if std::panic::catch_unwind(|| raftsman_fuzz_targets::run(target, &input)).is_err() {
             let command = format!("FUZZ_SEED={seed} FUZZ_RUNS=1 cargo nextest run -p raftsman-fuzz-targets {name}");
             panic!("{}\nreproduce with: {command}", input.escape_ascii());

@@ -38,9 +38,11 @@ impl Worker {
     pub async fn run(mut self) {
         while !self.stop.load(Ordering::Relaxed) {
             sim::sleep(Duration::from_micros(self.rng.range(0..60_000))).await;
+
             let running = self.world.running();
             let Some(client) = self.rng.pick(&running).and_then(|id| self.world.client(*id)) else { continue };
             let number = self.rng.range(0..self.keys);
+
             let invoked = sim::elapsed();
             let done = if self.rng.percent(35) {
                 sim::timeout(REQUEST_TIMEOUT, self.read(&client, number)).await
@@ -51,6 +53,7 @@ impl Worker {
                     None => Some(Some((action, false))),
                 }
             };
+
             if let Some(Some((action, completed))) = done {
                 let returned = completed.then(sim::elapsed);
                 self.completed.fetch_add(u64::from(completed), Ordering::Relaxed);
@@ -87,15 +90,18 @@ impl Worker {
         if self.rng.percent(40) {
             return (Txn { ops: vec![put], ..Txn::default() }, Action::Put { value, revision: MaybeKnown::Unknown });
         }
+
         let current = self.last_seen.lock().get(&number).copied().flatten();
         let compare = match current {
             Some((_, revision)) => Compare::Revision(key(number), revision),
             None => Compare::Absent(key(number)),
         };
+
         let remove = current.is_some() && self.rng.percent(25);
         let op = if remove { Op::Delete { key: key(number) } } else { put };
         let expected = current.map(|(value, _)| value);
         let action = Action::Swap { expected, value: (!remove).then_some(value), revision: MaybeKnown::Unknown };
+
         (Txn { compares: vec![compare], ops: vec![op], origin: None }, action)
     }
 
@@ -120,6 +126,7 @@ impl Worker {
                     }
                     Action::Read { .. } => None,
                 };
+
                 self.last_seen.lock().insert(number, current);
                 Some((action, true))
             }
@@ -129,6 +136,7 @@ impl Worker {
                     *revision = MaybeKnown::Known(None);
                     return Some((action, true));
                 }
+
                 self.recorder.fail(format!("an unconditional write failed: {action:?}"));
                 None
             }

@@ -57,11 +57,13 @@ pub fn heal(operator: &Operator) {
 async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Operator>, rng: &mut SimRng) {
     let all = world.machines();
     let Some(target) = rng.pick(&all).copied() else { return };
+
     let leader =
         world.running().into_iter().find(|id| world.client(*id).is_some_and(|c| c.leadership().leading.is_some()));
     // Target the leader more often than other members.
     let target = leader.filter(|_| rng.percent(40)).unwrap_or(target);
     let duration = Duration::from_millis(rng.range(20..4_000));
+
     match kind {
         0 => world.crash(target, Crash::Process),
         1 => world.crash(target, Crash::Power),
@@ -94,6 +96,7 @@ async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Ope
                     }
                 }
             }
+
             undo_after(operator, duration, |world| world.heal());
         }
         7 => {
@@ -108,6 +111,7 @@ async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Ope
             let slow = |rng: &mut SimRng, max: u64, baseline: Duration| {
                 if rng.percent(50) { Duration::from_micros(rng.range(50..max)) } else { baseline }
             };
+
             let sync = slow(rng, 400_000, baseline.sync);
             // Any kind of operation may be slow, as on a disk that other processes keep busy.
             let write = slow(rng, 5_000, baseline.write);
@@ -162,10 +166,12 @@ async fn inject(kind: usize, plan: &Plan, world: &Arc<World>, operator: &Arc<Ope
                 1 => MemberChange::Demote { member: target },
                 _ => MemberChange::Promote { member: target, force: false },
             };
+
             if operator.begin_change() {
                 if let MemberChange::Demote { member } = change {
                     operator.mark_demoted(member);
                 }
+
                 let operator = operator.clone();
                 sim::spawn(async move {
                     let _ = client.change_members(change).await;

@@ -33,6 +33,7 @@ fn parse_args() -> anyhow::Result<Mode> {
     let mut arguments = std::env::args().skip(1);
     let (Some(name), Some(value), None) = (arguments.next(), arguments.next(), arguments.next()) else { bail!(usage) };
     let number = |text: &str| text.parse::<u64>().with_context(|| format!("{text:?} is not a number; {usage}"));
+
     Ok(match name.as_str() {
         "--seed" => Mode::Seed(number(&value)?),
         "--minutes" => Mode::Minutes(number(&value)?),
@@ -72,11 +73,13 @@ fn run_one(seed: u64) -> bool {
     let report = run_catching_panics(seed);
     let took = start.elapsed();
     let is_deterministic = run_catching_panics(seed).digest() == report.digest();
+
     if report.failures.is_empty() {
         println!("{}", report.plan);
     } else {
         print_failure(&report);
     }
+
     println!(
         "seed {seed}: {} events, {} responses, {} changes, {} terms; {:?} simulated in {took:?}; digest {:016x}{}",
         report.events.len(),
@@ -90,6 +93,7 @@ fn run_one(seed: u64) -> bool {
     if !is_deterministic {
         println!("BROKEN  the seed is not deterministic: its second run differed");
     }
+
     is_deterministic && report.failures.is_empty()
 }
 
@@ -98,22 +102,26 @@ fn run_many(seeds: Range<u64>, until: Option<Instant>) -> bool {
     let totals = Arc::new(Mutex::new((0u64, Duration::ZERO, 0u64, Vec::new())));
     let start = Instant::now();
     let threads = std::thread::available_parallelism().map_or(1, usize::from);
+
     std::thread::scope(|scope| {
         for _ in 0..threads {
             let next = next.clone();
             let totals = totals.clone();
             let seeds = seeds.clone();
+
             scope.spawn(move || {
                 loop {
                     let seed = next.fetch_add(1, Ordering::Relaxed);
                     if !seeds.contains(&seed) || until.is_some_and(|until| Instant::now() >= until) {
                         break;
                     }
+
                     let mut report = run_catching_panics(seed);
                     // Rerun some seeds to check that they are deterministic.
                     if seed.is_multiple_of(RERUN_ONE_IN) && run_catching_panics(seed).digest() != report.digest() {
                         report.failures.push("the seed is not deterministic: its second run differed".into());
                     }
+
                     let mut totals = totals.lock().unwrap_or_else(PoisonError::into_inner);
                     totals.0 += 1;
                     totals.1 += report.simulated;
@@ -126,6 +134,7 @@ fn run_many(seeds: Range<u64>, until: Option<Instant>) -> bool {
             });
         }
     });
+
     let (ran, simulated, completed, failed) = &*totals.lock().unwrap_or_else(PoisonError::into_inner);
     let took = start.elapsed();
     println!(
@@ -136,6 +145,7 @@ fn run_many(seeds: Range<u64>, until: Option<Instant>) -> bool {
     if !failed.is_empty() {
         println!("{} seeds failed: {failed:?}", failed.len());
     }
+
     failed.is_empty()
 }
 
@@ -149,6 +159,7 @@ fn main() -> anyhow::Result<ExitCode> {
             .with_writer(std::io::stderr)
             .init();
     }
+
     let passed = match parse_args()? {
         Mode::Seed(seed) => run_one(seed),
         Mode::Seeds(seeds) => run_many(seeds, None),
@@ -159,5 +170,6 @@ fn main() -> anyhow::Result<ExitCode> {
             run_many(first..u64::MAX, Some(Instant::now() + Duration::from_secs(60 * minutes)))
         }
     };
+
     Ok(if passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

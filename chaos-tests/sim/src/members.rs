@@ -17,11 +17,13 @@ fn leader(operator: &Operator) -> Option<Client> {
 /// the machine then starts.
 pub fn join(operator: &Arc<Operator>, replaces: Option<u64>, voter: bool) {
     let Some(number) = operator.begin_join(replaces) else { return };
+
     let operator = operator.clone();
     sim::spawn(async move {
         let name = format!("j{number}");
         let address = format!("127.0.0.1:{}", 10_000 + number);
         let change = MemberChange::Add { name: name.clone(), address, voter, replaces, key: name.clone() };
+
         loop {
             match change_once(&operator, change.clone()).await {
                 Some(Ok(changed)) => {
@@ -32,6 +34,7 @@ pub fn join(operator: &Arc<Operator>, replaces: Option<u64>, voter: bool) {
                 _ => sim::sleep(RETRY_DELAY).await,
             }
         }
+
         operator.end_join();
     });
 }
@@ -58,6 +61,7 @@ pub async fn settle(operator: &Arc<Operator>, timeout: Duration) {
         if leaving.is_empty() && joining == 0 {
             return;
         }
+
         for member in leaving {
             match change_once(operator, MemberChange::Remove { member }).await {
                 Some(Err(ChangeError::Refused(_))) => operator.cancel_leave(member),
@@ -66,8 +70,10 @@ pub async fn settle(operator: &Arc<Operator>, timeout: Duration) {
                 _ => {}
             }
         }
+
         sim::sleep(RETRY_DELAY).await;
     }
+
     let (leaving, joining) = operator.pending_changes();
     operator.recorder.fail(format!("{leaving:?} have not learned of their removal; {joining} joins did not complete"));
 }

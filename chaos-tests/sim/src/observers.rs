@@ -33,11 +33,12 @@ pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng)
     let member = client.member();
     let mut after = client.view().revision().saturating_sub(LOOKBACK);
     let mut entries = client.status().applied.saturating_sub(LOOKBACK);
+
     loop {
         let view = client.view();
         match changes(&view, after) {
-            Some(found) => {
-                for change in found {
+            Some(new_changes) => {
+                for change in new_changes {
                     let value = (!change.deleted).then(|| value(&change.object));
                     recorder.record(Observation::Change {
                         member,
@@ -57,6 +58,7 @@ pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng)
             }
         }
         after = after.max(view.revision());
+
         if rng.percent(10) {
             recorder.record(Observation::View { member, revision: view.revision(), content: content(&view) });
         }
@@ -65,6 +67,7 @@ pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng)
             let revision = rng.range(floor..view.revision().max(floor) + 1);
             record_view_at(&client, &recorder, revision);
         }
+
         if rng.percent(4) {
             // The member keeps running during the read, so entries purged meanwhile are unavailable.
             for (index, term, digest) in client.log(entries).await.unwrap_or_default() {
@@ -72,6 +75,7 @@ pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng)
                 entries = entries.max((index + 1).saturating_sub(REREAD_ENTRIES));
             }
         }
+
         sim::sleep(Duration::from_millis(rng.range(5..60))).await;
         if client.has_crashed() {
             return;

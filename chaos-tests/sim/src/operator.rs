@@ -139,11 +139,13 @@ impl Operator {
             // alone.
             status.is_some_and(|status| status.last_log > 0 && voters(&status) == all.len())
         });
+
         let mut inner = self.inner.lock();
         let changing = inner.changes > 0 || !inner.demoted.is_empty() || !inner.leaving.is_empty();
         if all.len() < 3 || !others_healthy || !inner.wiped.is_empty() || changing {
             return false;
         }
+
         inner.wiped.insert(id)
     }
 
@@ -255,6 +257,7 @@ impl Operator {
                         self.world.wipe(id);
                         continue;
                     }
+
                     if calm && !matches!(error, StoreError::Closed) {
                         self.recorder.fail(format!("member {id} stopped with no fault active: {error}"));
                     }
@@ -266,6 +269,7 @@ impl Operator {
                 }
                 continue;
             }
+
             let start = {
                 let mut inner = self.inner.lock();
                 if inner.held_down.contains(&id) {
@@ -284,6 +288,7 @@ impl Operator {
     async fn start(&self, id: u64) {
         let calm = self.inner.lock().calm;
         let started = self.world.start(id).await;
+
         let mut inner = self.inner.lock();
         inner.restart_at.remove(&id);
         match started {

@@ -50,6 +50,7 @@ impl Plan {
         let history = one_of(&[100, 100_000, 100_000]) as usize;
         let log_cache = one_of(&[1_000, 1 << 20]) as usize;
         let slow_apply = seed % 4 == 2;
+
         let wan = one_of(&[0, 0, 0, 0, 1]) == 1;
         let max_latency = if wan { one_of(&[40, 100]) } else { one_of(&[1, 3, 10, 40]) };
         let weather = NetworkFaults {
@@ -59,9 +60,11 @@ impl Plan {
             duplicate_ppm: one_of(&[0, 10_000, 100_000]),
             reset_ppm: one_of(&[0, 1_000, 10_000]),
         };
+
         let leases = one_of(&[0, 1, 1, 1]) == 1;
         // A duplicated request gets only one response, so "full" would not mean that nothing was done.
         let max_proposals = if weather.duplicate_ppm == 0 { one_of(&[1, 3, 4_096]) } else { 4_096 } as usize;
+
         // Some runs use only a few fault kinds, so that those overlap often.
         let weights = std::array::from_fn(|_| one_of(&[0, 1, 1, 4]));
         let fault_period = Duration::from_millis(rng.range(5_000..25_000));
@@ -69,11 +72,13 @@ impl Plan {
         let clients = rng.range(2..7);
         let keys = rng.range(1..5);
         let watchers = rng.range(1..4);
+
         let mut one_of = |values: &[u64]| rng.pick(values).copied().unwrap_or(1);
         // A log segment is 64 KiB, so with the small values every purgeable segment is purged.
         let snapshot_bytes = one_of(&[20_000, 200_000, 64 << 20, 64 << 20]);
         let log_bytes = snapshot_bytes * one_of(&[1, 4, 16]);
         let snapshot_rate = one_of(&[100_000, 1_000_000, 64 << 20, 64 << 20]);
+
         Self {
             size,
             fault_period,

@@ -54,6 +54,7 @@ pub fn run(seed: u64) -> Report {
     let plan = Plan::from_seed(seed);
     let recorder = Recorder::default();
     let result = sim::run(seed, scenario(seed, plan.clone(), recorder.clone()));
+
     let (events, mut failures, messages) = recorder.take();
     let (world_digest, simulated, completed) = match result {
         Ok(ended) => ended,
@@ -63,6 +64,7 @@ pub fn run(seed: u64) -> Report {
         }
     };
     failures.extend(violations(&events).iter().map(ToString::to_string));
+
     let count = |extract: fn(&Event) -> Option<u64>| {
         events.iter().filter_map(extract).collect::<std::collections::BTreeSet<_>>().len()
     };
@@ -71,6 +73,7 @@ pub fn run(seed: u64) -> Report {
     let terms =
         count(|event| if let Observation::Leading { term, .. } = event.observation { Some(term) } else { None });
     let plan = format!("{plan:?}");
+
     Report {
         seed,
         plan,
@@ -108,13 +111,16 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
     });
     let world = Arc::new(world);
     recorder.set_world(world.clone());
+
     let operator = Operator::new(world.clone(), recorder.clone(), rng.fork());
     let completed = Arc::new(AtomicU64::new(0));
+
     operator.begin_calm_period();
     sim::spawn(operator.clone().run());
     if !wait_until_serving(&world, &recorder, "a new cluster", &world.machines(), RECOVERY_TIMEOUT).await {
         return (world.digest(), sim::elapsed(), 0);
     }
+
     operator.begin_fault_period();
     world.set_network_faults(plan.weather.clone());
 
@@ -133,6 +139,7 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         };
         workers.push(sim::spawn(worker.run()));
     }
+
     let mut reached = Vec::new();
     for number in 0..plan.watchers {
         let world = world.clone();
@@ -143,27 +150,32 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         let history = plan.history as u64;
         sim::spawn(Watcher { number, world, recorder, rng, history, reached: at }.watch());
     }
+
     faults::inject_faults(plan.clone(), world.clone(), operator.clone(), rng.fork()).await;
 
     faults::heal(&operator);
     // A failure caused by a fault may surface shortly after it is healed.
     sim::sleep(Duration::from_millis(100)).await;
     operator.begin_calm_period();
+
     stop.store(true, Ordering::Relaxed);
     for worker in workers {
         worker.join().await;
     }
+
     members::settle(&operator, RECOVERY_TIMEOUT).await;
     // Promote demoted members again, so that the cluster ends as it began.
     for id in world.machines() {
         promote(&world, id).await;
     }
+
     let all = world.machines();
     let recovered = wait_until_serving(&world, &recorder, "the healed cluster", &all, RECOVERY_TIMEOUT).await;
     let failover_timeout = if plan.wan { WAN_FAILOVER_TIMEOUT } else { FAILOVER_TIMEOUT };
     if recovered && check_failover(&world, &operator, &mut rng, failover_timeout).await {
         check_convergence(&world, &recorder, &reached).await;
     }
+
     (world.digest(), sim::elapsed(), completed.load(Ordering::Relaxed))
 }
 
@@ -183,6 +195,7 @@ async fn check_failover(world: &World, operator: &Arc<Operator>, rng: &mut SimRn
     let all = world.machines();
     let mut leaders = all.iter().filter_map(|id| world.client(*id));
     let Some(leader) = leaders.find(|client| client.leadership().leading.is_some()) else { return true };
+
     let voters: Vec<u64> =
         leader.status().members.iter().filter(|member| member.voter).map(|member| member.id).collect();
     let mut down = vec![leader.member()];
@@ -195,10 +208,12 @@ async fn check_failover(world: &World, operator: &Arc<Operator>, rng: &mut SimRn
     if down.is_empty() {
         return true;
     }
+
     operator.hold(&down);
     for id in &down {
         world.crash(*id, if rng.percent(50) { Crash::Power } else { Crash::Process });
     }
+
     let rest: Vec<u64> = all.iter().copied().filter(|id| !down.contains(id)).collect();
     let served = wait_until_serving(
         world,
@@ -208,6 +223,7 @@ async fn check_failover(world: &World, operator: &Arc<Operator>, rng: &mut SimRn
         failover_timeout,
     )
     .await;
+
     operator.hold(&[]);
     served
         && wait_until_serving(
@@ -231,6 +247,7 @@ async fn wait_until_serving(
     let start = sim::elapsed();
     let mut missing: BTreeMap<u64, String> = members.iter().map(|id| (*id, "not running".into())).collect();
     let mut writes = 0;
+
     while sim::elapsed() < start + timeout {
         // Skip members that have been removed; a replacement may cause that late.
         missing.retain(|id, _| world.machines().contains(id));
@@ -242,6 +259,7 @@ async fn wait_until_serving(
                 meta: Arc::new(Meta::default()),
                 body: Body::plain(recorder.next_value().to_string()),
             };
+
             let probe = async {
                 match client.propose(Txn { ops: vec![op], ..Txn::default() }).await {
                     Ok(Outcome::Committed(_)) => {
@@ -253,17 +271,20 @@ async fn wait_until_serving(
                     Err(error) => Err(format!("write: {error}")),
                 }
             };
+
             match sim::timeout(Duration::from_secs(15), probe).await {
                 Some(Ok(())) => drop(missing.remove(&id)),
                 Some(Err(error)) => drop(missing.insert(id, error)),
                 None => drop(missing.insert(id, "timed out".into())),
             }
         }
+
         if missing.is_empty() {
             return true;
         }
         sim::sleep(Duration::from_millis(100)).await;
     }
+
     recorder.fail(format!("{label} did not serve within {timeout:?} ({writes} attempts): {missing:?}"));
     false
 }
@@ -280,15 +301,18 @@ async fn check_convergence(world: &World, recorder: &Recorder, reached: &[Arc<At
         if converged && reached.iter().all(|at| at.load(Ordering::Relaxed) == newest) {
             break;
         }
+
         if sim::elapsed() > start + RECOVERY_TIMEOUT {
             recorder.fail(format!("members are at revisions {revisions:?}, watchers at {reached:?}"));
             return;
         }
         sim::sleep(Duration::from_millis(20)).await;
     }
+
     let clients: Vec<_> = world.machines().into_iter().filter_map(|id| world.client(id)).collect();
     let floor = clients.iter().map(|client| observers::floor(&client.view())).max().unwrap_or(0);
     let newest = clients.iter().map(|client| client.view().revision()).min().unwrap_or(0);
+
     for client in clients {
         let id = client.member();
         observers::record_all(&client, recorder);
@@ -299,6 +323,7 @@ async fn check_convergence(world: &World, recorder: &Recorder, reached: &[Arc<At
                 floor + newest.saturating_sub(floor) * step / COMPARED_REVISIONS,
             );
         }
+
         match client.log(0).await {
             Ok(entries) => {
                 for (index, term, digest) in entries {
@@ -356,18 +381,22 @@ mod tests {
             let world = Arc::new(World::new(1, 3, |_| {}));
             // Messages take no time in transit, so a caller without its own backoff would never wait.
             world.set_network_faults(NetworkFaults { max_delay_ms: 1, ..NetworkFaults::default() });
+
             let recorder = Recorder::default();
             let all = world.machines();
             for id in &all {
                 world.start(*id).await.unwrap();
             }
             assert!(wait_until_serving(&world, &recorder, "a new cluster", &all, RECOVERY_TIMEOUT).await);
+
             world.crash(3, Crash::Process);
             assert!(wait_until_serving(&world, &recorder, "the surviving members", &[1, 2], RECOVERY_TIMEOUT).await);
+
             let before = world.event_count();
             sim::sleep(Duration::from_secs(5)).await;
             world.event_count() - before
         });
+
         // Heartbeats are four messages in 30 ms.
         let calls = calls.expect("stuck: a member that is down is called in a busy loop");
         assert!(calls < 2_000, "{calls} messages in 5 s");

@@ -54,11 +54,13 @@ fn record_operation(client: &Client, recorder: &Recorder, invoked: Duration, act
 fn run_partitioned_leader(seed: u64, leader_speed: u64, others_speed: u64, leases: bool) -> (Vec<String>, usize) {
     let recorder = Recorder::default();
     let results = recorder.clone();
+
     sim::run(seed, async move {
         let world = Arc::new(World::new(seed, 3, move |config| config.lease_reads = leases));
         for id in world.machines() {
             world.start(id).await.unwrap();
         }
+
         let leads = |id: &u64| world.client(*id).filter(|client| client.leadership().leading.is_some());
         let old = loop {
             match world.machines().iter().find_map(leads) {
@@ -67,17 +69,20 @@ fn run_partitioned_leader(seed: u64, leader_speed: u64, others_speed: u64, lease
             }
         };
         while !write(&old, &recorder).await {}
+
         for id in world.machines() {
             let speed_ppm = if id == old.member() { leader_speed } else { others_speed };
             world.set_clock(id, ClockSkew { forward: Duration::ZERO, speed_ppm });
         }
         // Wait until timers run at the new speeds.
         sim::sleep(Duration::from_secs(1)).await;
+
         let others: Vec<u64> = world.machines().into_iter().filter(|id| *id != old.member()).collect();
         for other in &others {
             world.partition(old.member(), *other);
             world.partition(*other, old.member());
         }
+
         let cut = sim::elapsed();
         while sim::elapsed() - cut < Duration::from_secs(1) {
             if let Some(new) = others.iter().find_map(leads) {
@@ -88,8 +93,10 @@ fn run_partitioned_leader(seed: u64, leader_speed: u64, others_speed: u64, lease
         }
     })
     .unwrap();
+
     let (events, failures, _) = results.take();
     assert_eq!(failures, Vec::<String>::new());
+
     let reads = events.iter().filter(|event| {
         matches!(&event.observation, Observation::Operation(Operation { action: Action::Read { .. }, .. }))
     });
@@ -98,14 +105,15 @@ fn run_partitioned_leader(seed: u64, leader_speed: u64, others_speed: u64, lease
 
 #[test]
 fn checker_detects_stale_lease_reads_under_excessive_clock_drift() {
-    let mut found = 0;
+    let mut detections = 0;
     for seed in 0..5 {
         let (violated, reads) = run_partitioned_leader(seed, 500_000, 2_000_000, true);
         assert!(reads > 0, "seed {seed}: no lease read was served");
         // No history is recorded here, so writes alone are not known to be durable.
-        found += usize::from(violated.iter().any(|name| name.contains("linearizable")));
+        detections += usize::from(violated.iter().any(|name| name.contains("linearizable")));
     }
-    assert!(found > 0, "stale reads were not found in any of five runs");
+
+    assert!(detections > 0, "stale reads were not found in any of five runs");
 }
 
 #[test]

@@ -24,26 +24,30 @@ pub struct Watcher {
 /// All changes in a view after a revision, in order; `None` if some are compacted.
 pub fn changes(view: &raftsman_state::View, after: u64) -> Option<Vec<Arc<Change>>> {
     let resources: Vec<Resource> = view.tables_after(after).map(|(resource, _)| resource.clone()).collect();
-    let mut found: Vec<Arc<Change>> = Vec::new();
+    let mut merged: Vec<Arc<Change>> = Vec::new();
     for resource in resources {
         // A table that appeared later has nothing before its first change.
-        found.extend(view.changes_after(&resource, after).ok()?.cloned());
+        merged.extend(view.changes_after(&resource, after).ok()?.cloned());
     }
-    found.sort_by_key(|change| change.revision);
-    Some(found)
+
+    merged.sort_by_key(|change| change.revision);
+    Some(merged)
 }
 
 impl Watcher {
     pub async fn watch(mut self) {
         let mut after = 0;
         self.recorder.record(Observation::Watching { watcher: self.number, after });
+
         loop {
             sim::sleep(Duration::from_millis(self.rng.range(1..200))).await;
+
             let running = self.world.running();
             let Some(client) = self.rng.pick(&running).and_then(|id| self.world.client(*id)) else { continue };
             // As when resuming on another master, wait until the member has reached the cursor's revision.
             let Ok(view) = client.at_least(after, Duration::from_secs(3)).await else { continue };
-            let Some(found) = changes(&view, after) else {
+
+            let Some(new_changes) = changes(&view, after) else {
                 // 410 Gone: relist and resume from the current revision.
                 self.check_expired(after, &view, client.member());
                 after = view.revision();
@@ -51,7 +55,8 @@ impl Watcher {
                 self.reached.store(after, Ordering::Relaxed);
                 continue;
             };
-            for change in found {
+
+            for change in new_changes {
                 after = change.revision;
                 self.recorder.record(Observation::Watched {
                     watcher: self.number,

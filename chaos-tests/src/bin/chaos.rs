@@ -87,6 +87,7 @@ impl Options {
             schedule.steps.sort_by_key(|step| step.at_ms);
             return Ok(schedule);
         }
+
         let Some(scenario) = find(&self.scenario) else {
             let names: Vec<&str> = scenarios().iter().map(|scenario| scenario.name).collect();
             bail!("unknown scenario {:?}; available: {}, and {ALL}", self.scenario, names.join(", "));
@@ -94,6 +95,7 @@ impl Options {
         if !(0.2..=24.0 * 60.0).contains(&self.minutes) {
             bail!("--minutes {}: must be between 0.2 and 1440", self.minutes);
         }
+
         Ok(generate(scenario, self.seed(), (self.minutes * 60.0).round() as u64))
     }
 
@@ -138,6 +140,7 @@ fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
             }
         });
     }
+
     Ok(())
 }
 
@@ -147,6 +150,7 @@ async fn start_cluster(options: &Options, disks: bool, clocks: bool) -> Result<A
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
     let lab = Arc::new(Lab::new(cluster, clocks, options.out.join(LOGS))?);
+
     let up = Arc::clone(&lab);
     let images = options.images();
     if let Err(error) = tokio::task::spawn_blocking(move || up.up(&images, disks)).await? {
@@ -155,6 +159,7 @@ async fn start_cluster(options: &Options, disks: bool, clocks: bool) -> Result<A
         }
         return Err(error.context("failed to start the cluster"));
     }
+
     Ok(lab)
 }
 
@@ -202,9 +207,11 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
     let rounds = endurance_rounds(seed, minutes);
     let rerun_command = format!("scripts/chaos.sh --endurance {minutes} --seed {seed}");
     let out = options.out.as_path();
+
     remove_previous_results(out)?;
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     println!("reproduce with: {rerun_command}");
+
     let lab = start_cluster(options, true, false).await?;
     let run = Endurance {
         lab: &lab,
@@ -215,6 +222,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
         stop: &stop,
         log: print_line,
     };
+
     let passed = run.run().await;
     let disposed = dispose_of_cluster(options, lab).await;
     passed.and_then(|passed| disposed.map(|()| passed))
@@ -225,13 +233,16 @@ async fn run_all_scenarios(options: &Options, stop: Arc<AtomicBool>) -> Result<b
     if options.keep {
         bail!("--keep requires a single scenario, because each scenario starts its own cluster");
     }
+
     let mut passed = true;
     // Remove all old results up front, so that the final table has no stale runs even if this one is interrupted.
     scenarios().iter().try_for_each(|scenario| remove_previous_results(&options.out.join(scenario.name)))?;
+
     for scenario in scenarios() {
         if stop.load(Ordering::Relaxed) {
             break;
         }
+
         println!("\n== {}: {}", scenario.name, scenario.about);
         let scenario_options =
             Options { scenario: scenario.name.to_owned(), out: options.out.join(scenario.name), ..options.clone() };
@@ -241,6 +252,7 @@ async fn run_all_scenarios(options: &Options, stop: Arc<AtomicBool>) -> Result<b
             false
         });
     }
+
     println!("\n{}", overall(&load_runs(std::slice::from_ref(&options.out))?));
     Ok(passed)
 }
@@ -260,6 +272,7 @@ fn load_runs(dirs: &[PathBuf]) -> Result<Vec<SavedRun>> {
             }
         }
     }
+
     if runs.is_empty() {
         bail!("no {RECORD_FILE} found in these directories; raftsman-chaos writes one to its --out directory");
     }
@@ -300,23 +313,28 @@ async fn main() -> Result<ExitCode> {
         }
         return Ok(ExitCode::SUCCESS);
     }
+
     if !options.summary.is_empty() {
         let runs = load_runs(&options.summary)?;
         println!("{}", overall(&runs));
         return Ok(if options.require_coverage { report_coverage(&runs) } else { ExitCode::SUCCESS });
     }
+
     if options.print {
         print!("{}", serde_yaml::to_string(&options.schedule()?).context("the schedule")?);
         return Ok(ExitCode::SUCCESS);
     }
+
     let stop = Arc::new(AtomicBool::new(false));
     on_signals(&stop)?;
+
     let all = options.scenario == ALL && options.replay.is_none();
     let passed = match options.endurance {
         Some(minutes) => run_endurance(&options, minutes, stop).await,
         None if all => run_all_scenarios(&options, stop).await,
         None => run_scenario(&options, stop).await,
     };
+
     match passed {
         Ok(true) => Ok(ExitCode::SUCCESS),
         Ok(false) => Ok(ExitCode::FAILURE),
@@ -351,10 +369,12 @@ mod tests {
         for name in [REPORT, RECORD_FILE, "mine", "logs/m1", "round-001/record.json"] {
             std::fs::write(file(name), "all hold")?;
         }
+
         let out = scratch.path().display().to_string();
         // An invalid cluster name.
         let args = ["raftsman-chaos", "--scenario", "short", "--name", "a_b", "--out", &out];
         let result = run_scenario(&Options::parse_from(args), Arc::default()).await;
+
         assert!(result.is_err_and(|error| format!("{error:#}").contains("a_b")));
         assert!(!file(REPORT).exists() && !file(RECORD_FILE).exists() && !file(LOGS).join("m1").exists());
         assert!(file("mine").exists() && !file("round-001/record.json").exists());

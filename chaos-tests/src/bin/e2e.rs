@@ -19,6 +19,7 @@ fn main() -> ExitCode {
         );
         return ExitCode::from(2);
     };
+
     let mut filters: Vec<String> = args.collect();
     let mut chosen = steps::all();
     let mut changes_cluster = true;
@@ -31,14 +32,17 @@ fn main() -> ExitCode {
             );
             return ExitCode::from(2);
         };
+
         chosen = lane.steps();
         changes_cluster = !lane.creates_own_clusters();
         // Each of its steps needs the sample, and repairing the cluster needs kubectl, which this lane does without.
         stops_at_failure = lane == Lane::Smoke;
         filters.drain(..2);
     }
+
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
+
     let mut measurements = Measurements::default();
     let mut passed = 0;
     let mut failed = 0;
@@ -46,6 +50,7 @@ fn main() -> ExitCode {
         if !filters.is_empty() && !filters.iter().any(|filter| step.contains(filter.as_str())) {
             continue;
         }
+
         let start = Instant::now();
         match run(&cluster, &mut measurements) {
             Ok(()) => {
@@ -59,10 +64,12 @@ fn main() -> ExitCode {
                     println!("        the lane's later steps did not run; reproduce with: scripts/test.sh smoke");
                     break;
                 }
+
                 println!("        reproduce with: raftsman-e2e {} '{step}'", cluster.name);
                 if !changes_cluster {
                     continue;
                 }
+
                 cluster.diagnostics().lines().for_each(|line| println!("        | {line}"));
                 if let Err(error) = cluster.restore() {
                     println!("        failed to restore the cluster: {error:#}");
@@ -70,6 +77,7 @@ fn main() -> ExitCode {
             }
         }
     }
+
     measurements.lines().iter().for_each(|line| println!("figure  {line}"));
     println!("{passed} passed, {failed} failed");
     if failed == 0 && passed > 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE }

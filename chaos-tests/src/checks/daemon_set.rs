@@ -19,11 +19,13 @@ impl Check for OneDaemonPerNode {
             if pod.deleted || pod.deleting || pod.terminated {
                 continue;
             }
+
             if let Some((other, node)) = live.iter().find(|(_, node)| **node == pod.node) {
                 return Err(format!("{node} had both {other} and {} at {:.1} s", pod.name, pod.at.as_secs_f64()));
             }
             live.insert(&pod.name, &pod.node);
         }
+
         match record.daemon_pods.iter().find(|(_, ready)| **ready != 1) {
             Some((node, ready)) => Err(format!("{node} has {ready} ready DaemonSet pods at the end")),
             None if record.daemon_pods.is_empty() => Err("no node was checked".to_owned()),

@@ -25,6 +25,7 @@ fn max_pods(targets: &[DeploymentTarget], at: Duration) -> Option<u32> {
         let settled = targets.get(number + 1).and_then(|next| next.reached);
         target.at <= at && settled.map_or(Duration::MAX, |reached| reached.max(until(number) + SCALE_DELAY)) >= at
     };
+
     targets
         .iter()
         .enumerate()
@@ -48,6 +49,7 @@ impl Check for DeploymentBounds {
         let mut pods: BTreeMap<&str, &PodChange> = BTreeMap::new();
         let mut last_ready: BTreeMap<&str, Duration> = BTreeMap::new();
         let mut changes = 0;
+
         for change in record.pods.iter().filter(|pod| pod.app == "scaled") {
             let added = !pods.contains_key(change.name.as_str()) && !change.deleted;
             let before = pods.get(change.name.as_str()).copied();
@@ -56,6 +58,7 @@ impl Check for DeploymentBounds {
                 false => drop(pods.insert(&change.name, change)),
             }
             changes += 1;
+
             let active = || pods.values().filter(|pod| !pod.deleting && !pod.terminated);
             let count = active().count() as u32;
             if added
@@ -69,9 +72,11 @@ impl Check for DeploymentBounds {
                     change.at.as_secs_f64()
                 ));
             }
+
             for pod in pods.values().filter(|pod| pod.ready) {
                 last_ready.insert(&pod.name, change.at);
             }
+
             // A pod may fail its probe on its own. The violation is deleting a ready pod meanwhile.
             let ready_pod_deleted = change.deleting && before.is_some_and(|pod| pod.ready && !pod.deleting);
             let recent = |pod: &&&PodChange| {
@@ -91,6 +96,7 @@ impl Check for DeploymentBounds {
                 ));
             }
         }
+
         let reached = record.targets.iter().filter(|target| target.reached.is_some()).count();
         Ok(format!(
             "{reached} of {} scale operations and rollouts completed, {changes} pod changes",

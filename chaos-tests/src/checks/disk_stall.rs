@@ -47,9 +47,11 @@ fn count_elections(record: &RunRecord) -> Result<String, String> {
         if elections > 1 {
             return Err(format!("{}, {:.1} s: {elections} elections", stall.description, stall.started.as_secs_f64()));
         }
+
         stalls = stalls + 1;
         total = total + elections;
     }
+
     Ok(if stalls == 0 { NOT_EXERCISED.to_owned() } else { format!("{stalls} stalls, {total} elections") })
 }
 

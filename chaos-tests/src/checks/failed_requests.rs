@@ -15,6 +15,7 @@ impl Check for FailuresExplained {
         let windows = FaultWindows::new(record);
         let healed = record.healed.unwrap_or(std::time::Duration::MAX);
         let failed: Vec<_> = record.requests.iter().filter(|request| request.error.is_some()).collect();
+
         // Failures after healing are covered by the full service check.
         let unexplained: Vec<_> =
             failed.iter().filter(|r| r.at < healed && windows.excusing_fault(r).is_none()).collect();
@@ -25,11 +26,13 @@ impl Check for FailuresExplained {
                 record.requests.len()
             ));
         };
+
         let mut kinds: BTreeMap<&str, usize> = BTreeMap::new();
         for request in &unexplained {
             *kinds.entry(request.stream.name()).or_default() += 1;
         }
         let kinds: Vec<String> = kinds.into_iter().map(|(kind, count)| format!("{count} {kind}")).collect();
+
         let through = if first.through.is_empty() { String::new() } else { format!(" through {}", first.through) };
         Err(format!(
             "{} unexplained ({}); the first: {}{through} at {:.2} s after {:.2} s: {}",

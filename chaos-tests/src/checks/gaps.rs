@@ -36,6 +36,7 @@ impl Check for HostAvailability {
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let windows = FaultWindows::new(record);
         let Some(end) = record.healed else { return Err("the faults were never healed".to_owned()) };
+
         let mut worst = Duration::ZERO;
         for ((stream, through), succeeded) in successes(record) {
             let is_own_failure = |r: &&Request| r.stream == stream && r.through == through && r.error.is_some();
@@ -46,12 +47,14 @@ impl Check for HostAvailability {
                 if waits.iter().any(|(from, to)| (*from..=*to).contains(&at)) {
                     return true;
                 }
+
                 let through = through.to_owned();
                 let duration = Duration::ZERO;
                 let error = Some(RequestError::default());
                 let request = Request { stream, through, keep_alive_client: None, at, duration, error };
                 windows.excusing_fault(&request).is_some()
             };
+
             let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
             if gap > MAX_GAP {
                 let name = stream.name();
@@ -59,8 +62,10 @@ impl Check for HostAvailability {
                 let gap = gap.as_secs_f64();
                 return Err(format!("{name} through {through}: no success for {gap:.1} s from {from:.1} s on"));
             }
+
             worst = worst.max(gap);
         }
+
         Ok(format!("the longest gap {:.2} s", worst.as_secs_f64()))
     }
 }
@@ -76,6 +81,7 @@ impl Check for SlowLeader {
             .faults
             .iter()
             .filter(|s| s.skipped.is_none() && s.impact.slow && s.impact.api && windows.hit_leader(s));
+
         let mut count = 0;
         let mut worst = Duration::ZERO;
         for span in slow {
@@ -84,6 +90,7 @@ impl Check for SlowLeader {
             let mut succeeded: Vec<_> = writes.map(|r| (r.at, r.end())).filter(|(_, ended)| within(*ended)).collect();
             succeeded.push((span.started, span.started));
             succeeded.sort_by_key(|(_, ended)| *ended);
+
             let end = span.healed.or(record.healed).unwrap_or(span.injected);
             let excused = |windows: &FaultWindows<'_>, at| windows.quorum_loss(at, at).is_some();
             let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
@@ -92,9 +99,11 @@ impl Check for SlowLeader {
                 let gap = gap.as_secs_f64();
                 return Err(format!("{}: no write for {gap:.1} s from {from:.1} s on", span.description));
             }
+
             count = count + 1;
             worst = worst.max(gap);
         }
+
         if count == 0 {
             return Ok(NOT_EXERCISED.to_owned());
         }

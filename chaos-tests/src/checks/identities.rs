@@ -33,6 +33,7 @@ impl Check for UniqueIdentities {
             let instances = instances(log);
             lines = lines + log.len();
             count = count + instances.len();
+
             let mut latest: Option<&(Duration, Duration, &PodLogLine)> = None;
             for instance in &instances {
                 if let Some(before) = latest.filter(|before| before.1 > instance.0) {
@@ -44,13 +45,16 @@ impl Check for UniqueIdentities {
                         instance.0.as_secs_f64()
                     ));
                 }
+
                 moved += usize::from(latest.is_some_and(|before| before.2.node != instance.2.node));
                 latest = Some(instance);
             }
         }
+
         if record.must_move && moved == 0 {
             return Err("no pod moved to another node: no identity was released".to_owned());
         }
+
         let names = record.pod_logs.len();
         Ok(format!("{names} names, {count} instances, {moved} moves to another node, {lines} lines"))
     }

@@ -69,6 +69,7 @@ impl Check for IdentityFailover {
             {
                 continue;
             }
+
             outages += 1;
             for node in span.targets.iter().filter(|host| host.starts_with('n')) {
                 // A pod with a local volume cannot run elsewhere.
@@ -89,9 +90,11 @@ impl Check for IdentityFailover {
                 }
             }
         }
+
         if failover_times.is_empty() {
             return Ok(format!("{NOT_EXERCISED}: {outages} node outages were long enough, and no pod had to move"));
         }
+
         let worst = failover_times.iter().max().copied().unwrap_or_default();
         Ok(format!(
             "{outages} node outages were long enough, {} pods moved, the slowest after {:.1} s",

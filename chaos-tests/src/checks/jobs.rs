@@ -59,6 +59,7 @@ fn duplicate_run(job: &JobResult, windows: &FaultWindows<'_>) -> Option<String> 
         let describe = |line: &&PodLogLine| format!("{} at {:.1} s", line.node, line.at.as_secs_f64());
         lines.iter().map(describe).collect::<Vec<_>>().join(", ")
     };
+
     job.ran.iter().find_map(|(index, lines)| {
         let instances = instances(lines);
         if !job.indexed {
@@ -71,6 +72,7 @@ fn duplicate_run(job: &JobResult, windows: &FaultWindows<'_>) -> Option<String> 
                 format!("ran {} times, not {}: {}", instances.len(), job.completions, describe_all(&instances))
             });
         }
+
         let is_unexplained = |pair: &&[&PodLogLine]| match pair {
             [first, second] => !is_excused(windows, &first.node, first.at, second.at),
             _ => false,
@@ -88,14 +90,15 @@ impl Check for JobAccounting {
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let windows = FaultWindows::new(record);
         let violation = |job| status_violation(job).or_else(|| duplicate_run(job, &windows));
+
         match record.jobs.iter().find_map(|job| Some((job, violation(job)?))) {
             Some((job, violation)) => Err(format!("{} {violation}", job.name)),
             None => {
                 let runs: u32 = record.jobs.iter().map(|job| job.completions).sum();
                 let all: usize =
                     record.jobs.iter().flat_map(|job| job.ran.values()).map(|lines| instances(lines).len()).sum();
-                let is_unexplained = all.saturating_sub(runs as usize);
-                Ok(format!("{} jobs, {runs} runs, {is_unexplained} of them repeated after a fault", record.jobs.len()))
+                let repeated = all.saturating_sub(runs as usize);
+                Ok(format!("{} jobs, {runs} runs, {repeated} of them repeated after a fault", record.jobs.len()))
             }
         }
     }

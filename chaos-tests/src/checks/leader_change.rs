@@ -28,11 +28,13 @@ impl Check for NoDuplicatePods {
                 true => drop(pods.remove(change.uid.as_str())),
                 false => drop(pods.insert(&change.uid, change)),
             }
+
             if pods.len() > 1 && windows.pod_disruption(change.at).is_none() {
                 let names: BTreeSet<&str> = pods.values().map(|pod| pod.name.as_str()).collect();
                 return Err(format!("{} has {names:?} at {:.2} s", change.app, change.at.as_secs_f64()));
             }
         }
+
         if active.is_empty() {
             return Ok(NOT_EXERCISED.to_owned());
         }
@@ -51,6 +53,7 @@ impl Check for KeepAliveLoss {
         for (_, span) in leader_losses(record) {
             let until = isolated_until(record, span);
             let next_fault = next_fault_start(record, span);
+
             let mut failed: BTreeMap<(&str, u64), usize> = BTreeMap::new();
             for request in record.requests.iter().filter(|r| r.error.is_some() && r.end() <= next_fault) {
                 let overlaps = request.end() >= span.started && request.at < until;
@@ -61,6 +64,7 @@ impl Check for KeepAliveLoss {
                 };
                 *failed.entry((&request.through, client)).or_default() += 1;
             }
+
             if let Some(((through, client), times)) = failed.iter().find(|(_, times)| **times > 1) {
                 let through = if through.is_empty() { "the virtual IP" } else { through };
                 let at = span.started.as_secs_f64();
@@ -69,9 +73,11 @@ impl Check for KeepAliveLoss {
                     span.description
                 ));
             }
+
             count = count + 1;
             lost = lost + failed.len();
         }
+
         Ok(if count == 0 { NOT_EXERCISED.to_owned() } else { format!("{count} times, {lost} requests lost in total") })
     }
 }

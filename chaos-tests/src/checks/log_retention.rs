@@ -88,6 +88,7 @@ fn losses(record: &RunRecord, has_copies: bool) -> Vec<Loss<'_>> {
             let mut add = |from, until| losses.push(Loss { node, from, until });
             let kills_supervisor =
                 ["host-loss", "kill-supervisor", "terminate-supervisor"].contains(&span.kind.as_str());
+
             if breaks_disk(span, node) {
                 let copied = if has_copies { copied_until(record, node, span.started) } else { Duration::ZERO };
                 add(copied, span.recovered_at());
@@ -99,6 +100,7 @@ fn losses(record: &RunRecord, has_copies: bool) -> Vec<Loss<'_>> {
             }
         }
     }
+
     losses
 }
 
@@ -125,10 +127,12 @@ fn require(
     if let Some(error) = &search.error {
         return Err(format!("the search at {at:.1} s failed: {error}"));
     }
+
     let is_excused = |line: &PodLogLine| {
         line.at + RETENTION_PERIOD < search.at
             || losses.iter().any(|loss| loss.node == line.node && (loss.from..=loss.until).contains(&line.at))
     };
+
     let mut checked = 0;
     for line in record.numbered_lines.iter().filter(|line| is_due(line) && !is_excused(line)) {
         // The number is missing if the writer was killed in mid-line.
@@ -143,6 +147,7 @@ fn require(
         }
         checked += 1;
     }
+
     Ok(checked)
 }
 
@@ -174,6 +179,7 @@ impl Check for LogRetention {
         if record.log_searches.is_empty() {
             return Ok(format!("{NOT_EXERCISED}: no search was recorded"));
         }
+
         let mut at_end = 0;
         let mut during_losses = 0;
         let mut node_losses = 0;
@@ -183,10 +189,12 @@ impl Check for LogRetention {
                 let at = search.at.as_secs_f64();
                 return Err(format!("the search at {at:.1} s found line {number} of container {instance} twice"));
             }
+
             let Some(loss) = search.fault.and_then(|index| record.faults.get(index)) else {
                 at_end = require_retained(record, search)?;
                 continue;
             };
+
             // A master that did not respond may hold the copies.
             for node in loss.targets.iter().filter(|_| search.error.is_none()) {
                 during_losses += require_copied(record, search, node, loss.started)?;
@@ -194,9 +202,11 @@ impl Check for LogRetention {
                 calm_losses += usize::from(is_calm(record, node, loss.started));
             }
         }
+
         if at_end == 0 {
             return Ok(format!("{NOT_EXERCISED}: no line was printed outside the faults that may destroy lines"));
         }
+
         let mut evidence = format!(
             "{at_end} lines at the end; {during_losses} lines during {node_losses} node losses, {calm_losses} of them \
              with the bound of {} s",
@@ -208,10 +218,12 @@ impl Check for LogRetention {
         for error in record.log_searches.iter().filter_map(|search| search.error.as_ref()) {
             evidence = format!("{evidence}; a node loss was not checked, because its search failed: {error}");
         }
+
         if let Some(shipped) = &record.shipped_lines {
             let count = require_shipped(record, shipped)?;
             evidence = format!("{evidence}; {count} lines in OpenSearch");
         }
+
         Ok(evidence)
     }
 }
@@ -258,6 +270,7 @@ mod tests {
             duration: Duration::from_millis(10),
             error: None,
         };
+
         RunRecord {
             masters: 3,
             requests: vec![write],
@@ -327,6 +340,7 @@ mod tests {
         shipped.found.insert("b".to_owned(), vec![1, 1]);
         let mut record = RunRecord { shipped_lines: Some(shipped), ..node_loss(1..=100, 1..=100) };
         assert!(LogRetention.check(&record).is_ok_and(|evidence| evidence.ends_with("97 lines in OpenSearch")));
+
         record.shipped_lines = Some(search(150, None, 1..=96));
         assert!(fails_with(&record, "in OpenSearch, line 97 "));
     }

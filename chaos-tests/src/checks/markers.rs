@@ -25,6 +25,7 @@ fn lost_with_disk(record: &RunRecord, marker: &VolumeMarker) -> bool {
 /// Counts the markers whose volumes the masters forgot in a rollback. Only these show that a node keeps unknown volumes.
 fn count_forgotten(record: &RunRecord, kept: &[&VolumeMarker]) -> Result<usize, String> {
     let done = || record.faults.iter().filter(|span| span.skipped.is_none());
+
     let mut forgotten = 0;
     let mut undisturbed = Duration::ZERO;
     for rollback in done().filter(|span| rolls_back(span)) {
@@ -35,9 +36,11 @@ fn count_forgotten(record: &RunRecord, kept: &[&VolumeMarker]) -> Result<usize, 
             undisturbed += until.saturating_sub(rollback.injected);
         }
     }
+
     if forgotten == 0 && undisturbed >= MIN_ROLLBACK_TIME {
         return Err("no marker was written between a backup and its restore: the run proves nothing".to_owned());
     }
+
     Ok(forgotten)
 }
 
@@ -52,10 +55,12 @@ impl Check for Markers {
         if kept.is_empty() {
             return Err("no marker was written".to_owned());
         }
+
         if let Some(lost) = kept.iter().find(|marker| !marker.present && !lost_with_disk(record, marker)) {
             let VolumeMarker { name, node, created, .. } = lost;
             return Err(format!("{name}, created at {:.1} s, is gone from {node}", created.as_secs_f64()));
         }
+
         let rollbacks = match count_forgotten(record, &kept)? {
             0 => format!("restore {NOT_EXERCISED}"),
             forgotten => format!("{forgotten} newer than a restored state"),

@@ -60,6 +60,7 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &completeness::Completeness,
         &faults::FaultsInjected,
     ];
+
     let with_history: [&dyn Check; 17] = [
         &watched::WatchersCaughtUp,
         &streaming::StreamingCommands,
@@ -79,6 +80,7 @@ pub fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         &leader_change::KeepAliveLoss,
         &recovery::NodeRecovery,
     ];
+
     let check =
         |invariant: &dyn Check| CheckResult { name: invariant.name().to_owned(), outcome: invariant.check(record) };
     let mut all = Vec::new();

@@ -41,6 +41,7 @@ impl Check for RunsWithoutQuorum {
                 disturbed += 1;
                 continue;
             }
+
             checked += 1;
             for (name, lines) in &record.pod_logs {
                 let was_running =
@@ -51,12 +52,14 @@ impl Check for RunsWithoutQuorum {
                 }
             }
         }
+
         if checked > 0 && !observed {
             return Err("no StatefulSet member was running when the quorum was lost: the run proves nothing".to_owned());
         }
         if checked == 0 {
             return Ok(format!("{NOT_EXERCISED}: {disturbed} outages overlapped a fault on a node"));
         }
+
         Ok(format!("{checked} outages; {disturbed} more overlapped a fault on a node"))
     }
 }

@@ -11,12 +11,14 @@ pub(super) fn ranked(events: &[Event]) -> Vec<Event> {
         _ => None,
     };
     let seen: Vec<u64> = events.iter().filter_map(revision).collect::<BTreeSet<_>>().into_iter().collect();
+
     let up_to = |revision: u64| seen.partition_point(|known| *known <= revision) as u64;
     let exact = |revision: u64| if seen.binary_search(&revision).is_ok() { up_to(revision) } else { u64::MAX };
     let known = |revision: MaybeKnown<u64>| match revision {
         MaybeKnown::Known(revision) => MaybeKnown::Known(exact(revision)),
         MaybeKnown::Unknown => MaybeKnown::Unknown,
     };
+
     let rank = |event: &Event| {
         let mut event = event.clone();
         match &mut event.observation {
@@ -38,5 +40,6 @@ pub(super) fn ranked(events: &[Event]) -> Vec<Event> {
         }
         event
     };
+
     events.iter().map(rank).collect()
 }

@@ -57,10 +57,12 @@ impl RecoveryBound {
                     self.event
                 ));
             }
+
             seen = true;
             count += usize::from(outcome != Outcome::NotApplicable);
             worst = worst.max(outcome.time().unwrap_or_default());
         }
+
         match required {
             Some(loss) if count == 0 => {
                 let reason = if seen { self.missing_reason } else { "no isolated fault of this kind was recorded" };
@@ -150,6 +152,7 @@ impl Check for VipFailover {
                 leader_losses(record).map(|(_, span)| span).filter(move |span| vip_failover_bound(&span.kind) == bound);
             let required =
                 record.isolated_faults.iter().find(|loss| loss.leader && vip_failover_bound(&loss.kind) == bound);
+
             let bound_check = RecoveryBound {
                 event: "a request through the virtual IP still failed or was slow",
                 bound,
@@ -157,6 +160,7 @@ impl Check for VipFailover {
             };
             bound_check.check(leader_losses.map(|span| (span, vip_failover(record, span))), required)
         };
+
         Ok(join_evidence([("dead", check_kind(true)?), ("stopped or partitioned", check_kind(false)?)]))
     }
 }
@@ -169,18 +173,21 @@ impl Check for NodeRecovery {
     fn check(&self, record: &RunRecord) -> Result<String, String> {
         let lost = || record.faults.iter().filter_map(|span| Some((span, isolated_node_loss(record, span)?)));
         let required = record.isolated_faults.iter().find(|loss| !loss.leader);
+
         let pods = RecoveryBound {
             event: "its pods were replaced",
             bound: MAX_NODE_RECOVERY_TIME + record.slack,
             missing_reason: "the node had no pods",
         };
         let pods = pods.check(lost().map(|(span, node)| (span, pods_replaced(record, "web", node, span))), required)?;
+
         let failed = RecoveryBound {
             event: "a request through another node still failed",
             bound: MAX_NODE_RECOVERY_TIME,
             missing_reason: "no request was sent",
         };
         let failed = failed.check(lost().map(|(span, _)| (span, last_failure(record, span))), required)?;
+
         Ok(join_evidence([("pods", mention_slack(pods, record.slack)), ("failed requests", failed)]))
     }
 }

@@ -24,6 +24,7 @@ impl Check for FullService {
             })
             .collect();
         let last = record.recovery_checks.iter().filter_map(|result| result.after).max().unwrap_or_default();
+
         match late.is_empty() && !record.recovery_checks.is_empty() {
             true => Ok(format!(
                 "{} recovery checks, the slowest after {:.1} s",

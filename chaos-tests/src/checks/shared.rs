@@ -14,6 +14,7 @@ const RENAMED: (&str, &str) =
 
 pub(super) fn check_all(record: &RunRecord) -> Vec<CheckResult> {
     let events = ranked(&record.events);
+
     let count = |matches: fn(&Observation) -> bool| events.iter().filter(|event| matches(&event.observation)).count();
     let operations = count(|observation| matches!(observation, Observation::Operation(_)));
     let delivered = count(|observation| matches!(observation, Observation::Watched { .. }));
@@ -28,6 +29,7 @@ pub(super) fn check_all(record: &RunRecord) -> Vec<CheckResult> {
         name if name == RENAMED.0 => format!("{delivered} changes delivered"),
         _ => format!("{operations} operations"),
     };
+
     let applicable = all().into_iter().filter(|invariant| !SIMULATION_ONLY.contains(&invariant.name()));
     applicable
         .map(|invariant| {

@@ -25,6 +25,7 @@ fn find_violation(output: &[OutputLine], torn: bool, changes: &Changes<'_>, orde
                 if changes.get(revision) != Some(&(key.as_str(), Some(*value))) {
                     return Some(format!("reported {key} = {value} at {revision}, which no watcher saw"));
                 }
+
                 let next = last.and_then(|last| order.range(last + 1..).next());
                 if last.is_some() && next != Some(revision) {
                     return Some(format!("reported revision {revision} after {last:?}, expected {next:?}"));
@@ -39,6 +40,7 @@ fn find_violation(output: &[OutputLine], torn: bool, changes: &Changes<'_>, orde
             }
         }
     }
+
     None
 }
 
@@ -47,6 +49,7 @@ fn is_exit_excused(windows: &FaultWindows<'_>, command: &StreamingCommand, at: D
     if windows.quorum_loss(at.saturating_sub(Duration::from_secs(30)), at).is_some() {
         return true;
     }
+
     let on_host = |stream| {
         let error = Some(RequestError::default());
         let through = command.host.clone();
@@ -54,6 +57,7 @@ fn is_exit_excused(windows: &FaultWindows<'_>, command: &StreamingCommand, at: D
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
         windows.excusing_fault(&request).is_some()
     };
+
     // A log stream ends with its container, and depends on the node's agent.
     !command.host.is_empty()
         && (on_host(Stream::Dns) || windows.pod_disruption_on(&command.host, at, |_| Duration::ZERO).is_some())
@@ -72,6 +76,7 @@ impl Check for StreamingCommands {
         });
         let changes: Changes<'_> = seen.collect();
         let order: BTreeSet<u64> = changes.keys().copied().collect();
+
         let mut lines = 0;
         let mut exits = 0;
         for command in &record.streaming_commands {
@@ -80,13 +85,14 @@ impl Check for StreamingCommands {
                 return Err(format!("{} {reason}", command.command));
             }
             lines += command.output.len();
+
             match &command.ended {
                 Some((at, reason)) if !is_exit_excused(&windows, command, *at) => {
                     return Err(format!("{} ended at {:.1} s: {reason}", command.command, at.as_secs_f64()));
                 }
                 Some(_) => exits += 1,
                 None => {
-                    let last = command.output.iter().rev().find_map(|lines| match lines {
+                    let last = command.output.iter().rev().find_map(|line| match line {
                         OutputLine::Change { revision, .. } => Some(*revision),
                         _ => None,
                     });
@@ -100,6 +106,7 @@ impl Check for StreamingCommands {
                 }
             }
         }
+
         match record.streaming_commands.is_empty() {
             true => Err("no streaming command was recorded".to_owned()),
             false => Ok(format!("{lines} lines, {exits} exits explained by faults")),

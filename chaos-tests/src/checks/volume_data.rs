@@ -22,12 +22,14 @@ impl Check for VolumeDurability {
             let mut faults = record.faults.iter().filter(|span| breaks_disk(span, node));
             faults.any(|span| span.started <= at && last_write <= span.recovered_at().saturating_add(REPAIR_TIME))
         };
+
         for name in &record.node_local_identities {
             let mut last: Option<(&str, u64, Duration)> = None;
             for line in record.pod_logs.get(name).into_iter().flatten() {
                 let Ok(number) = line.message.trim().parse::<u64>() else {
                     return Err(format!("{name} wrote {:?} at {:.1} s", line.message, line.at.as_secs_f64()));
                 };
+
                 let previous = last.filter(|(instance, ..)| *instance != line.instance);
                 if let Some((_, before, last_write)) = previous {
                     restarts += 1;
@@ -41,9 +43,11 @@ impl Check for VolumeDurability {
                         excused += 1;
                     }
                 }
+
                 last = Some((&line.instance, number, line.at));
             }
         }
+
         if restarts == 0 {
             return Ok(format!("{NOT_EXERCISED}: no pod with a volume was restarted"));
         }

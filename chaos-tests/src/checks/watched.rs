@@ -24,6 +24,7 @@ impl Check for WatchersCaughtUp {
                 _ => {}
             }
         }
+
         match reached.iter().find(|(_, at)| **at != last) {
             Some((watcher, at)) => Err(format!("watcher {watcher} has received {at} of {last} changes")),
             None => Ok(format!("{} watchers, {last} changes each", reached.len())),

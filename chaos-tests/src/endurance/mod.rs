@@ -93,6 +93,7 @@ impl Endurance<'_> {
         let lab = Arc::clone(self.lab);
         tokio::task::spawn_blocking(move || shorten_retention(&lab)).await?.context("shorten the retention")?;
         report.samples.push(self.sample(started).await.context("before the first round")?);
+
         let rounds_started = Instant::now();
         let available = self.deadline.saturating_duration_since(rounds_started);
         for (completed, schedule) in (0_u32..).zip(self.rounds) {
@@ -100,20 +101,25 @@ impl Endurance<'_> {
             if !should_start_round(completed, spent, available) {
                 break;
             }
+
             let number = report.rounds.len() + 1;
             let minutes_left = available.saturating_sub(spent).as_secs() / 60;
             ensure!(!self.stop.load(Ordering::Relaxed), "interrupted before round {number}");
             (self.log)(&format!("\n== round {number}; {minutes_left} min left"));
+
             let scratch = self.lab.cluster.dir().join(format!("podlogs-{number}"));
             let round = self.run_round(number, schedule, &scratch).await;
             report.rounds.push(round.with_context(|| format!("round {number}"))?);
             ensure!(!self.stop.load(Ordering::Relaxed), "interrupted in round {number}");
+
             let cluster = self.lab.cluster.clone();
             let deleted = tokio::task::spawn_blocking(move || delete_workloads(&cluster, &scratch)).await?;
             deleted.with_context(|| format!("after round {number}"))?;
+
             report.samples.push(self.sample(started).await.with_context(|| format!("after round {number}"))?);
             self.save(report)?;
         }
+
         Ok(())
     }
 
@@ -121,6 +127,7 @@ impl Endurance<'_> {
         let name = round_dir(number);
         let out = self.out.join(&name);
         write_schedule(&out, schedule)?;
+
         let lab = Arc::clone(self.lab);
         let stop = Arc::clone(self.stop);
         let churn = Arc::new(Churn) as Arc<dyn Workload>;
@@ -128,6 +135,7 @@ impl Endurance<'_> {
         let mut record = run_schedule(lab, schedule, scratch, load, stop, self.log).await?;
         // The round's namespaces are about to be deleted.
         record.dashboard = None;
+
         let checks = write_report(&out, schedule, &record, self.rerun_command.to_owned(), self.log)?;
         let faults = record.faults.len();
         let requests = record.requests.len();
@@ -162,6 +170,7 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
         lab.raftsman(&format!("members transfer {SPARED_MASTER}"))?;
         Ok(lab.cluster.leader()? == SPARED_MASTER)
     })?;
+
     let mut hosts: BTreeMap<String, HostUsage> = BTreeMap::new();
     for _ in 0..MEASUREMENTS {
         std::thread::sleep(MEASUREMENT_DELAY);
@@ -172,12 +181,14 @@ fn measure_hosts(lab: &Lab) -> Result<BTreeMap<String, HostUsage>> {
                 usage = sampler::measure(lab, host)?;
                 Ok(true)
             })?;
+
             for (resource, earlier) in hosts.remove(host).unwrap_or_default().amounts {
                 usage.amounts.entry(resource).and_modify(|amount| *amount = earlier.min(*amount));
             }
             hosts.insert(host.to_owned(), usage);
         }
     }
+
     Ok(hosts)
 }
 
@@ -190,6 +201,7 @@ fn delete_workloads(cluster: &Cluster, scratch: &Path) -> Result<()> {
         // An election on an overloaded machine must not end the run.
         cluster.wait("deleting the workloads", DELETE_TIMEOUT, || cluster.k(&delete).map(|_| true))?;
     }
+
     // Volumes are deleted with their claims.
     for selection in objects.iter().map(String::as_str).chain(["persistentvolumes"]) {
         cluster.wait("deleting the workloads", DELETE_TIMEOUT, || {
@@ -198,5 +210,6 @@ fn delete_workloads(cluster: &Cluster, scratch: &Path) -> Result<()> {
             Ok(true)
         })?;
     }
+
     std::fs::remove_dir_all(scratch).with_context(|| scratch.display().to_string())
 }

@@ -90,11 +90,13 @@ fn allocated_bytes(root: &Path, device: u64) -> u64 {
         if file.dev() != device || !inodes.insert(file.ino()) {
             continue;
         }
+
         bytes += file.blocks() * 512;
         if file.is_dir() {
             pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
         }
     }
+
     bytes
 }
 
@@ -120,10 +122,12 @@ fn count_nftables_entries(ruleset: &str) -> usize {
         } else if line == "}" {
             is_cached = false;
         }
+
         if !is_cached {
             entries += line.split(',').filter(|entry| !matches!(entry.trim(), "" | "}")).count();
         }
     }
+
     entries
 }
 
@@ -143,13 +147,17 @@ mod tests {
         let mut input = shell.stdin.take().context("stdin")?;
         let mut output = BufReader::new(shell.stdout.take().context("stdout")?).lines();
         let process = Path::new("/proc").join(shell.id().to_string());
+
         output.next().context("the shell exited")??;
         let before = process_usage(&process)?;
+
         input.write_all(b"\n")?;
         output.next().context("the shell exited")??;
         let after = process_usage(&process)?;
+
         drop(input);
         shell.wait()?;
+
         let growth = |resource: Resource| after[&resource].saturating_sub(before[&resource]);
         assert_eq!((growth(Resource::Descriptors), after[&Resource::Threads]), (3, 1));
         assert!(growth(Resource::Memory) > 7_000_000, "{before:?} {after:?}");
@@ -167,6 +175,7 @@ mod tests {
             fs::write(path(name), &content)?;
         }
         fs::hard_link(path("store/a"), path("store/b"))?;
+
         let files: Vec<_> = disk_usage(dir.path())?.into_iter().map(|(name, bytes)| (name, bytes >> 18)).collect();
         assert_eq!(files, [(Resource::OtherFiles, 1), (Resource::Store, 1)]);
         Ok(())

@@ -37,15 +37,18 @@ pub(crate) fn sign_expired_copy(cluster: &Cluster, pki: &Path) -> Result<Vec<u8>
     let path = |name: &str| scratch.path().join(name).to_string_lossy().into_owned();
     let request = path("request");
     let expired_cert = path("certificate");
+
     let extensions = ["-copy_extensions", "copyall"];
     let request_args = ["x509", "-x509toreq", "-in", &certificate, "-signkey", &key, "-out", &request];
     run("openssl", &[&request_args[..], &extensions].concat())?;
+
     let ca_dir = cluster.dir().join("pki");
     let file = |name: &str| ca_dir.join(name).to_string_lossy().into_owned();
     let ca = file("ca.crt");
     let ca_key = file("ca.key");
     let sign = ["x509", "-req", "-in", &request, "-CA", &ca, "-CAkey", &ca_key, "-CAcreateserial", "-days", "0"];
     run("openssl", &[&sign[..], &["-CAserial", &path("serial"), "-out", &expired_cert], &extensions].concat())?;
+
     std::fs::read(&expired_cert).context("the certificate")
 }
 

@@ -61,6 +61,7 @@ fn move_to_cgroup(group: &Path, pid: i32) -> Result<()> {
         Err(error) if error.raw_os_error() == Some(nix::libc::ESRCH) => Ok(()),
         entered => entered,
     };
+
     let mut entered = enter();
     if entered.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::InvalidInput) {
         // A master's Raft thread currently has real-time priority, and the cgroup has no real-time budget
@@ -68,6 +69,7 @@ fn move_to_cgroup(group: &Path, pid: i32) -> Result<()> {
         run("chrt", &["--all-tasks", "--other", "--pid", "0", &pid.to_string()])?;
         entered = enter();
     }
+
     entered.with_context(|| format!("move process {pid} to {}", group.display()))
 }
 
@@ -95,6 +97,7 @@ impl Fault for CpuStarvation {
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         let pid = lab.pid(&self.host).ok_or_else(|| NoTarget(format!("{} is not running", self.host)))?;
         let quota = CFS_PERIOD_US / 100 * self.percent;
+
         match self.group(lab) {
             Cgroup::V1(dir, starved) => {
                 std::fs::create_dir_all(&starved)?;
@@ -114,11 +117,13 @@ impl Fault for CpuStarvation {
         match self.group(lab) {
             Cgroup::V1(dir, starved) if starved.exists() => {
                 std::fs::write(dir.join("cpu.cfs_quota_us"), "-1")?;
+
                 // Move back the processes that were put there, and any that they have started since.
                 let pids = std::fs::read_to_string(starved.join("cgroup.procs"))?;
                 pids.lines()
                     .filter_map(|line| line.parse().ok())
                     .try_for_each(|pid| move_to_cgroup(Path::new(CGROUP_V1_CPU), pid))?;
+
                 // Removal may fail right after the processes leave; `down` removes the cgroup then.
                 let _ = std::fs::remove_dir(starved);
                 Ok(())

@@ -72,6 +72,7 @@ impl Disaster {
     /// Prepares the data directories from which the masters start again.
     fn run_procedure(&self, lab: &Lab, saved: &TempDir) -> Result<()> {
         kill_masters(lab)?;
+
         match &self.procedure {
             Procedure::Restore => {
                 MASTERS.iter().try_for_each(|master| erase_store(lab, master))?;
@@ -120,6 +121,7 @@ impl Fault for Disaster {
 
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         lab.cluster.wait_for_masters(&MASTERS)?;
+
         let saved = tempfile::tempdir().context("create a directory for the saved state")?;
         match &self.procedure {
             Procedure::Restore => drop(lab.raftsman(&format!("backup {}", saved.path().join("backup").display()))?),
@@ -130,6 +132,7 @@ impl Fault for Disaster {
                 start_masters(lab)?;
             }
         }
+
         self.saved = Some(saved);
         Ok(())
     }

@@ -107,6 +107,7 @@ impl Fault for DiskFault {
     fn inject(&mut self, lab: &Lab) -> Result<()> {
         ensure_on_disk(lab, &self.host)?;
         self.injected = true;
+
         match self.kind {
             DiskFaultKind::Slow(iops) => self.throttle(lab, Some(iops)),
             DiskFaultKind::Full => {
@@ -125,6 +126,7 @@ impl Fault for DiskFault {
         if !self.injected {
             return Ok(());
         }
+
         match self.kind {
             DiskFaultKind::Slow(_) => {
                 self.throttle(lab, None)?;

@@ -126,6 +126,7 @@ pub fn build(
         Ok::<_, anyhow::Error>(PodFault::boxed(resolve_host(target)?, pick, signal, process))
     };
     let resolve_all = |target: &[HostSelector]| target.iter().map(resolve_host).collect::<Result<Vec<String>>>();
+
     Ok(match spec {
         FaultSpec::Kill { who: target } => process::ProcessFault::boxed(resolve_host(target)?, Signal::SIGKILL),
         FaultSpec::Terminate { who: target } => process::ProcessFault::boxed(resolve_host(target)?, Signal::SIGTERM),

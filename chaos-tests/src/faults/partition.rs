@@ -23,6 +23,7 @@ fn pairs(from: &[String], to: &[String], one_way: bool) -> Vec<Pair> {
             }
         }
     }
+
     all.sort();
     all.dedup();
     all
@@ -32,6 +33,7 @@ fn pairs(from: &[String], to: &[String], one_way: bool) -> Vec<Pair> {
 /// smaller side.
 fn partition_impact(from: &[String], to: &[String]) -> FaultImpact {
     let masters = |side: &[String]| side.iter().filter(|host| host.starts_with('m')).count();
+
     // A host listed on both sides is cut off from the rest of the larger side.
     let without = |side: &[String], other: &[String]| {
         let rest: Vec<String> = side.iter().filter(|host| !other.contains(host)).cloned().collect();
@@ -41,9 +43,11 @@ fn partition_impact(from: &[String], to: &[String]) -> FaultImpact {
     let only_to = without(to, from);
     let from = &only_from;
     let to = &only_to;
+
     let weight = |side: &[String]| (masters(side), side.len());
     let minority = if !to.is_empty() && weight(to) < weight(from) { to } else { from };
     let hosts: Vec<&str> = minority.iter().map(String::as_str).collect();
+
     // Cutting nodes off from the masters disturbs no master.
     let impact = FaultImpact::from_hosts(&hosts);
     FaultImpact { api: impact.api || (masters(from) > 0 && masters(to) > 0), ..impact }
@@ -173,12 +177,15 @@ mod tests {
             let impact = Partition::new(1, hosts(from), hosts(to), false).impact();
             impact.hosts.into_iter().collect::<Vec<_>>().join(" ")
         };
+
         assert_eq!(isolated("m1 n1 n2 n3", "m2 m3"), "m1 n1 n2 n3");
         assert_eq!(isolated("m2 m3", "m1 n1 n2 n3"), "m1 n1 n2 n3");
         assert_eq!(isolated("n2", "m1 m2 m3"), "n2");
+
         let api = |from: &str, to: &str| Partition::new(1, hosts(from), hosts(to), true).impact().api;
         assert!(!api("m1 m2 m3", "n2") && api("m1", "m1 m2 m3 n1 n2 n3") && api("m1 m2 m3 n1 n2 n3", "m2"));
         assert_eq!(isolated("m1 m2 m3 n1 n2 n3", "m2"), "m2");
+
         let one_way = Partition::new(1, hosts("m1 m2 m3 n1 n2 n3"), hosts("m2"), true).impact();
         assert_eq!(one_way.hosts.into_iter().collect::<Vec<_>>(), ["m2"]);
     }

@@ -43,6 +43,7 @@ fn packet_socket(name: &str) -> Result<OwnedFd> {
 fn receive_frames(fd: &OwnedFd, line: &DelayLine, delay: Duration, stop: &AtomicBool) {
     let mut buffer = vec![0; MAX_FRAME_BYTES];
     let start = Instant::now();
+
     while !stop.load(Ordering::Relaxed) {
         match recvfrom::<LinkAddr>(fd.as_raw_fd(), &mut buffer) {
             Ok((_, Some(from))) if from.pkttype() == PACKET_OUTGOING => {}

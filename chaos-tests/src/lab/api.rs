@@ -52,15 +52,18 @@ impl MasterClients {
         // overloaded machine, and the up to 3 s for which a leadership transfer holds back new connections.
         access.config.connect_timeout = None;
         let connection = Connection::from_access(&access)?;
+
         let mut names = Vec::new();
         for server in connection.masters().servers() {
             let host = server.host().unwrap_or_default();
             let named = cluster.masters().into_iter().find(|name| cluster.address(name).is_ok_and(|ip| ip == host));
             names.extend(named.map(str::to_owned));
         }
+
         let host = access.config.cluster_url.host().unwrap_or_default();
         let is_master_address = |name: &&str| cluster.address(name).is_ok_and(|ip| ip == host);
         ensure!(!cluster.masters().iter().any(is_master_address), "the kubeconfig does not use a virtual IP");
+
         Ok(Self { connection, names, vip_config: access.config })
     }
 
@@ -110,6 +113,7 @@ impl MasterClients {
             let client =
                 self.connection.masters().client(index).ok_or_else(|| no_response("no such master".to_owned()))?;
             let request = Request::get(path).body(Vec::new()).map_err(|error| no_response(error.to_string()))?;
+
             match client.request_stream(request).await {
                 Ok(read) => {
                     let read: Pin<Box<dyn AsyncBufRead + Send>> = Box::pin(read);
@@ -119,6 +123,7 @@ impl MasterClients {
                 Err(error) => Err(no_response(NoResponse::from_error(&error).to_string())),
             }
         };
+
         tokio::time::timeout(REQUEST_TIMEOUT, opening).await.unwrap_or_else(|_| Err((0, "no response".to_owned())))
     }
 }
@@ -136,6 +141,7 @@ pub async fn request(client: &Client, method: Method, path: &str, body: Option<&
         let Ok(request) = request.body(Body::from(bytes)) else {
             return ApiResult::NotSent(format!("invalid path {path}"));
         };
+
         let response = match client.send(request).await {
             Ok(response) => response,
             Err(error) => {
@@ -146,12 +152,14 @@ pub async fn request(client: &Client, method: Method, path: &str, body: Option<&
                 };
             }
         };
+
         let code = response.status().as_u16();
         match response.into_body().collect_bytes().await {
             Ok(bytes) => ApiResult::Response(code, serde_json::from_slice(&bytes).unwrap_or_else(|_| text(&bytes))),
             Err(error) => ApiResult::Unknown(format!("the response was interrupted: {error}")),
         }
     };
+
     let timed_out = || ApiResult::Unknown(format!("no response within {} s", REQUEST_TIMEOUT.as_secs()));
     tokio::time::timeout(REQUEST_TIMEOUT, sent).await.unwrap_or_else(|_| timed_out())
 }

@@ -69,19 +69,23 @@ impl Claims {
         let (state, freed) = &*self.shared;
         let mut state = state.lock();
         let deadline = Instant::now() + timeout;
+
         let ticket = state.next_ticket;
         state.next_ticket += 1;
         state.queue.insert(ticket, resources.clone());
+
         let mut conflict = state.first_conflict(&resources, ticket);
         while conflict.is_some() && !freed.wait_until(&mut state, deadline).timed_out() {
             conflict = state.first_conflict(&resources, ticket);
         }
+
         state.queue.remove(&ticket);
         // Later waiters may have been blocked only by this one.
         freed.notify_all();
         if let Some((host, resource)) = conflict {
             return Err(format!("another fault holds {host} ({resource:?})"));
         }
+
         state.claimed.extend(resources.iter().cloned());
         drop(state);
         Ok(Claim { claims: self.clone(), resources })
@@ -104,11 +108,13 @@ mod tests {
     fn claims_are_exclusive_and_granted_in_order() {
         let claims = Claims::default();
         let process = || HostResource::on_hosts(&["m1"], &[HostResource::Process]);
+
         let first = claims.acquire(process(), Duration::ZERO);
         assert!(first.is_ok());
         assert!(claims.acquire(process(), Duration::ZERO).is_err());
         assert!(claims.acquire(HostResource::on_hosts(&["m1"], &[HostResource::Link]), Duration::ZERO).is_ok());
         assert!(claims.acquire(HostResource::on_hosts(&["m2"], &HostResource::ALL), Duration::ZERO).is_ok());
+
         let waiting = claims.clone();
         let waiter = std::thread::spawn(move || {
             waiting.acquire(HostResource::on_hosts(&["m1", "m2"], &HostResource::ALL), Duration::from_secs(60)).is_ok()
@@ -116,6 +122,7 @@ mod tests {
         while claims.shared.0.lock().queue.is_empty() {
             std::thread::yield_now();
         }
+
         // A resource that a waiter wants is reserved even while free; later waiters get it afterwards.
         assert!(claims.acquire(HostResource::on_hosts(&["m2"], &[HostResource::Disk]), Duration::ZERO).is_err());
         let behind = claims.clone();
@@ -125,6 +132,7 @@ mod tests {
         while claims.shared.0.lock().queue.len() < 2 {
             std::thread::yield_now();
         }
+
         drop(first);
         assert!(last.join().is_ok_and(|got| got));
         assert!(waiter.join().is_ok_and(|got| got));

@@ -54,10 +54,12 @@ impl Disks {
     pub fn create(&self, host: &str, dir: &Path) -> Result<()> {
         let point = self.mount_point(host);
         std::fs::create_dir_all(&point)?;
+
         let image = self.image(host);
         let bytes = if host.starts_with('n') { NODE_BYTES } else { MASTER_BYTES };
         disk::format(&image, bytes).with_context(|| image.display().to_string())?;
         self.mount(host)?;
+
         let host_dir = point.join(HOST_SUBDIR);
         std::fs::create_dir(&host_dir).with_context(|| host_dir.display().to_string())?;
         if let Some(parent) = dir.parent() {
@@ -137,6 +139,7 @@ impl Disks {
                 devices.lines().for_each(|device| try_run("losetup", &["-d", device.trim()]));
             }
         }
+
         // The images may be gone already.
         let _ = std::fs::remove_dir_all(&self.root);
     }

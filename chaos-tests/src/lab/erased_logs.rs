@@ -28,11 +28,13 @@ mod tests {
         let scratch = tempfile::tempdir()?;
         let log = scratch.path().join("log");
         let dir = scratch.path().join("logs");
+
         save(&log, &dir, "m1")?;
         for content in ["first", "first, continued", "second"] {
             std::fs::write(&log, content)?;
             save(&log, &dir, "m1")?;
         }
+
         assert_eq!(std::fs::read_to_string(dir.join("m1.1"))?, "first, continued");
         assert_eq!(std::fs::read_to_string(dir.join("m1.2"))?, "second");
         assert_eq!(std::fs::read_dir(&dir)?.count(), 2);

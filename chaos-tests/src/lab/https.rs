@@ -43,19 +43,23 @@ impl HttpsServer {
             .as_str()
             .context("the bridge address is not in the node's configuration")?;
         let ip: IpAddr = gateway.parse().context("invalid bridge address")?;
+
         let mut alt_names = vec![ip.to_string()];
         alt_names.extend(names.iter().map(|name| (*name).to_owned()));
         let certified = rcgen::generate_simple_self_signed(alt_names)?;
         let key = PrivateKeyDer::try_from(certified.signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
+
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let config = ServerConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_no_client_auth()
             .with_single_cert(vec![certified.cert.der().clone()], key)?;
+
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((ip, 0))).context("failed to listen on the bridge")?;
         let port = listener.local_addr()?.port();
         runtime.spawn(serve(listener, TlsAcceptor::from(Arc::new(config)), handler));
+
         Ok(Self { ip, port, certificate: certified.cert.pem(), _runtime: runtime })
     }
 }

@@ -37,6 +37,7 @@ mod tests {
             let (_, parent, start_time) = processes.into_iter().find(|process| process.0 == pid)?;
             Some(format!("{pid} (a) b) S {parent} 1 1 0 -1 4194560 0 0 0 0 0 0 0 0 20 0 1 0 {start_time} 4096 1"))
         };
+
         assert_eq!(select(&[exited, child, exec, init], read_stat), Some(init));
         assert_eq!(select(&[exited], read_stat), None);
     }

@@ -26,6 +26,7 @@ fn nft(script: &str) -> Result<()> {
     if let Some(mut stdin) = child.stdin.take() {
         stdin.write_all(script.as_bytes())?;
     }
+
     let output = child.wait_with_output()?;
     if !output.status.success() {
         bail!("nft: {}: {}", script.trim(), String::from_utf8_lossy(&output.stderr).trim());

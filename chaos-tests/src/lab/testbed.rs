@@ -46,11 +46,13 @@ impl Lab {
             let name = &cluster.name;
             bail!("cluster {name:?} already exists; remove it with `raftsman down --name {name}`");
         }
+
         let version = Command::new(&cluster.kubectl).args(["version", "--client"]).output();
         if !version.is_ok_and(|output| output.status.success()) {
             let kubectl = cluster.kubectl.display();
             bail!("failed to run {kubectl}: install kubectl, or set the KUBECTL environment variable");
         }
+
         let clocks =
             clocks.then(|| FakeClocks::new(&PathBuf::from("/run/raftsman-clocks").join(&cluster.name))).transpose()?;
         Ok(Self {
@@ -71,6 +73,7 @@ impl Lab {
     /// A step failed; whatever was created stays until [`Lab::down`].
     pub fn up(&self, images: &Path, disks: bool) -> Result<()> {
         self.rules.reset()?;
+
         if let Some(clocks) = &self.clocks {
             std::fs::create_dir_all(self.cluster.dir())?;
             for host in self.hosts() {
@@ -80,6 +83,7 @@ impl Lab {
                 std::fs::write(&file, clocks.environment(host)).with_context(|| file.display().to_string())?;
             }
         }
+
         if disks {
             // Remove leftovers of an aborted run.
             self.disks.remove();
@@ -89,6 +93,7 @@ impl Lab {
                     .with_context(|| format!("create a disk for {host}"))?;
             }
         }
+
         self.raftsman(&format!("up --name {} --no-sample --image-dir {}", self.cluster.name, images.display()))?;
         if disks {
             for host in self.hosts() {
@@ -96,6 +101,7 @@ impl Lab {
                 self.disks.sync(host)?;
             }
         }
+
         Ok(())
     }
 
@@ -177,20 +183,22 @@ impl Lab {
 
     /// The non-empty cgroups in a subtree of the cluster's cgroup, including its root, with the PIDs in each.
     pub fn cgroups(&self, subpath: &str) -> BTreeMap<String, Vec<i32>> {
-        let mut found: BTreeMap<String, Vec<i32>> = BTreeMap::new();
+        let mut pids_by_cgroup: BTreeMap<String, Vec<i32>> = BTreeMap::new();
         for root in ["/sys/fs/cgroup", "/sys/fs/cgroup/unified", "/sys/fs/cgroup/pids"] {
             let mut pending = vec![Path::new(root).join("raftsman").join(&self.cluster.name).join(subpath)];
             while let Some(dir) = pending.pop() {
                 let entries = std::fs::read_dir(&dir).into_iter().flatten().flatten();
                 pending.extend(entries.filter(|entry| entry.path().is_dir()).map(|entry| entry.path()));
+
                 let list = std::fs::read_to_string(dir.join("cgroup.procs")).unwrap_or_default();
                 let pids: Vec<i32> = list.lines().filter_map(|line| line.parse().ok()).collect();
                 if let (Ok(name), false) = (dir.strip_prefix(root), pids.is_empty()) {
-                    found.insert(name.to_string_lossy().into_owned(), pids);
+                    pids_by_cgroup.insert(name.to_string_lossy().into_owned(), pids);
                 }
             }
         }
-        found
+
+        pids_by_cgroup
     }
 
     /// Whether a host's process has a pending SIGKILL but is still blocked in the kernel.
@@ -264,24 +272,28 @@ impl Lab {
     pub fn heal_everything(&self) -> Result<()> {
         let mut errors = Vec::new();
         let mut record = |item: Result<()>| errors.extend(item.err().map(|error| format!("{error:#}")));
+
         record(self.rules.reset());
         for host in self.hosts() {
             for item in ["loss", "double"] {
                 self.rules.clear(host, item);
             }
             try_run("tc", &["qdisc", "del", "dev", &self.rules.link(host), "root"]);
+
             // The process may have exited; it is started below.
             let _ = self.signal(host, Signal::SIGCONT);
             for pid in self.pids(&format!("{host}/pods")) {
                 // The process may have exited.
                 let _ = kill(Pid::from_raw(pid), Signal::SIGCONT);
             }
+
             if let Some(clocks) = &self.clocks {
                 record(clocks.set(host, 0));
             }
             record(self.start(host));
             record(self.host("heal", host));
         }
+
         if errors.is_empty() { Ok(()) } else { bail!("{}", errors.join("; ")) }
     }
 

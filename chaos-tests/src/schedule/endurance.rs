@@ -59,6 +59,7 @@ fn restarted_host(fault: &mut FaultSpec) -> Option<&mut HostSelector> {
 
 fn round(seed: u64, seconds: u64) -> Schedule {
     let mut schedule = generate(&ENDURANCE, seed, seconds.saturating_sub(CLOSING_SECONDS));
+
     let mut transfers = Vec::new();
     for step in &mut schedule.steps {
         let Some(host) = restarted_host(&mut step.fault) else { continue };
@@ -76,6 +77,7 @@ fn round(seed: u64, seconds: u64) -> Schedule {
         };
         *host = HostSelector::new(substitute);
     }
+
     schedule.steps.extend(transfers);
     schedule.steps.push(Step {
         at_ms: seconds.saturating_sub(CLOSING_STALL_SECONDS) * 1000,
@@ -83,6 +85,7 @@ fn round(seed: u64, seconds: u64) -> Schedule {
         fault: FaultSpec::HungDisk { who: HostSelector::new("leader") },
     });
     schedule.steps.sort_by_key(|step| step.at_ms);
+
     // The seed alone does not yield these steps.
     Schedule { seed: None, seconds, ..schedule }
 }
@@ -107,6 +110,7 @@ mod tests {
             }
             (completed, (STARTUP_SECONDS + spent.as_secs()) / 60)
         };
+
         assert_eq!([run(10, 100), run(20, 100), run(120, 100)], [(3, 10), (5, 20), (18, 121)]);
         assert_eq!([run(10, 30), run(120, 30), run(120, 300)], [(5, 10), (21, 116), (12, 121)]);
         assert_eq!(run(10, 300), (3, 20));
@@ -131,11 +135,13 @@ mod tests {
             if hits_pod || kind == "slow-link" || harmless.contains(&kind.as_str()) {
                 continue;
             }
+
             let fault = serde_json::to_value(&step.fault).unwrap();
             let target = fault["who"].to_string();
             assert!(["m2", "m3", "n2", "n3"].contains(&target.trim_matches(['[', '"', ']'])), "{fault}");
             restarts += 1;
         }
+
         assert!(restarts > 100);
     }
 

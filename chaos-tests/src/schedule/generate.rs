@@ -40,6 +40,7 @@ fn fill_lane(lane: &Lane, rng: &mut StdRng, end: u64, steps: &mut Vec<Step>) {
     // Stagger the start of lanes with rare faults.
     let spread = if lane.gap.0 > RARE_GAP_SECONDS { lane.gap.0 * 1000 } else { 3_000 };
     let mut at = WARMUP_MS + rng.random_range(0..spread);
+
     loop {
         let hold = rng.random_range(lane.hold.0 * 1000..=lane.hold.1 * 1000);
         let Ok((_, recipe)) = lane.recipes.choose_weighted(rng, |(weight, _)| *weight) else { return };
@@ -48,6 +49,7 @@ fn fill_lane(lane: &Lane, rng: &mut StdRng, end: u64, steps: &mut Vec<Step>) {
         if recipe_end > end {
             return;
         }
+
         steps.extend(new_steps);
         at = recipe_end + rng.random_range(lane.gap.0 * 1000..=lane.gap.1 * 1000);
     }
@@ -59,8 +61,10 @@ fn expand_recipe(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<St
     let any = if rng.random_bool(0.7) { master.clone() } else { node.clone() };
     let leader = HostSelector::new("leader");
     let pick = rng.random_range(0..1000);
+
     let single = |fault| vec![Step { at_ms: at, for_ms: hold, fault }];
     let capped = |max_ms: u64, fault| vec![Step { at_ms: at, for_ms: hold.min(max_ms), fault }];
+
     match recipe {
         Recipe::KillLeader => single(FaultSpec::Kill { who: leader }),
         Recipe::KillMaster => single(FaultSpec::Kill { who: master }),
@@ -173,12 +177,14 @@ fn expand_recipe(recipe: Recipe, rng: &mut StdRng, at: u64, hold: u64) -> Vec<St
 fn power_cut_outvoted(rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
     let isolated_ms = rng.random_range(2_000..5_000);
     let down_ms = hold.min(4_000);
+
     // Use host names rather than roles, so that the targets do not change midway.
     let mut order = MASTERS;
     for last in (1..order.len()).rev() {
         order.swap(last, rng.random_range(0..=last));
     }
     let [behind, back, late] = order.map(HostSelector::new);
+
     let cut = FaultSpec::Partition { from: vec![behind], to: all_hosts(), one_way: false };
     vec![
         Step { at_ms: at, for_ms: isolated_ms + 500, fault: cut },
@@ -196,6 +202,7 @@ const FENCING_LEASE_MS: u64 = 30_000;
 fn fence_node(rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
     let node = HostSelector::new(NODES.choose(rng).unwrap_or(&"n1"));
     let masters = MASTERS.iter().map(|host| HostSelector::new(host)).collect();
+
     let alive = rng.random_range(0..4) > 0;
     let fault = match rng.random_range(0..3) {
         _ if !alive => FaultSpec::HostLoss { who: node.clone() },
@@ -203,6 +210,7 @@ fn fence_node(rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
         1 => FaultSpec::Partition { from: vec![node.clone()], to: masters, one_way: false },
         _ => FaultSpec::Pause { who: node.clone() },
     };
+
     let leader = || HostSelector::new("leader");
     let leader_fault =
         if rng.random_bool(0.6) { FaultSpec::Kill { who: leader() } } else { FaultSpec::Pause { who: leader() } };
@@ -212,6 +220,7 @@ fn fence_node(rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
         1 => (Some(rng.random_range(FENCING_LEASE_MS - 2_000..FENCING_LEASE_MS + 5_000)), FENCING_LEASE_MS),
         _ => (None, 0),
     };
+
     let pick = rng.random_range(0..1000);
     let pod_fault = match rng.random_range(0..6) {
         0 => FaultSpec::KillSupervisor { who: node, pick },
@@ -222,6 +231,7 @@ fn fence_node(rng: &mut StdRng, at: u64, hold: u64) -> Vec<Step> {
         _ => FaultSpec::TerminateGuard { who: node, pick },
     };
     let before = rng.random_range(500..10_000);
+
     let mut steps = vec![Step { at_ms: at, for_ms: hold + extra_ms, fault }];
     steps.extend(leader_fault_ms.map(|leader_fault_ms| Step {
         at_ms: at + leader_fault_ms,

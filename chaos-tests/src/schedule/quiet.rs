@@ -73,6 +73,7 @@ mod tests {
                 };
                 !steps.iter().filter(is_near).any(|step| hits_node_or_network(&step.fault))
             };
+
             let losses = steps.iter().filter(|step| matches!(step.fault, FaultSpec::QuorumLoss { .. }));
             let undisturbed: Vec<bool> = losses.map(is_undisturbed).collect();
             assert!(undisturbed.len() >= 6);

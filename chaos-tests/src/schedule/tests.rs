@@ -114,16 +114,19 @@ fn fault_is_isolated_only_if_no_other_can_disturb_it() {
         let schedule = Schedule { scenario: "x".to_owned(), seed: None, seconds: 300, steps };
         schedule.isolated_faults().iter().map(|loss| (loss.at.as_secs(), loss.leader)).collect::<Vec<_>>()
     };
+
     assert_eq!(isolated(vec![kill(5), kill(30), kill(100)]), [(5, true), (100, true)]);
     assert!(isolated(vec![kill(5), kill(12)]).is_empty());
     assert_eq!(isolated(vec![unplug(5, 25), kill(28)]), [(5, false)]);
     assert!(isolated(vec![unplug(5, 25), kill(20)]).is_empty());
+
     // Too short to be noticed, or cut short by the end.
     assert!(isolated(vec![unplug(5, 12), unplug(290, 25)]).is_empty());
     assert!(
         isolated(vec![step(5, 4, FaultSpec::Kill { who: HostSelector::new("m1") })]).is_empty(),
         "m1 may or may not be the leader"
     );
+
     for name in ["leader-kills", "node-losses"] {
         let first = |seed| generate(find(name).unwrap(), seed, 120).isolated_faults().first().map(|loss| loss.leader);
         assert!((0..20).all(|seed| first(seed) == Some(name == "leader-kills")), "{name}");

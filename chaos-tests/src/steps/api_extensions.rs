@@ -55,13 +55,16 @@ pub fn custom_resources(c: &Cluster, _: &mut Measurements) -> Result<()> {
             Ok(c.kubectl_at(master, &["get", "sla"])?.ok().is_ok())
         })?;
     }
+
     c.apply(&sla("web", 99.5))?;
     let table = c.k("get sla web")?;
     ensure!(table.contains("PERCENT") && table.contains("99.5"), "{table}");
     ensure!(c.k("get sla web -ojsonpath={.spec.latencyMs}")? == "100", "no default");
+
     c.kubectl_with(&["apply", "-f", "-"], &sla("more", 101.0))?.expect_failure("percent must be at most 100")?;
     let explained = c.k("explain apisla.spec.percent")?;
     ensure!(explained.contains("percentage of requests"), "{explained}");
+
     c.k("delete crd apislas.example.com --timeout=30s")?;
     c.kubectl(&["get", "sla"])?.expect_failure("the server ").map(drop)
 }
@@ -100,6 +103,7 @@ pub fn webhooks(c: &Cluster, _: &mut Measurements) -> Result<()> {
         }],
     });
     c.apply(&hook.to_string())?;
+
     let config_map = |name: &str| {
         let metadata = json!({ "name": name, "labels": { "reviewed": "yes" } });
         json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata }).to_string()
@@ -116,9 +120,12 @@ pub fn webhooks(c: &Cluster, _: &mut Measurements) -> Result<()> {
             Ok(mutated)
         })?;
     }
+
     c.kubectl_with(&["create", "-f", "-"], &config_map("no"))?.expect_failure("not by this name")?;
+
     drop(server);
     c.kubectl_with(&["create", "-f", "-"], &config_map("alone"))?.expect_failure("failed calling webhook")?;
+
     c.k("delete mutatingwebhookconfiguration names")?;
     c.apply(&config_map("alone"))?;
     c.k("delete cm -l reviewed=yes").map(drop)
@@ -128,6 +135,7 @@ pub fn webhooks(c: &Cluster, _: &mut Measurements) -> Result<()> {
 fn aggregated_api_handler(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
     let user = headers.get("x-remote-user").and_then(|user| user.to_str().ok()).unwrap_or_default();
     let askers = "/apis/lab.example.com/v1/askers";
+
     match uri.path() {
         "/apis/lab.example.com/v1" => (
             200,
@@ -154,6 +162,7 @@ fn aggregated_api_handler(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Val
 /// An APIService backed by a server outside the cluster is served, and that server receives the user's identity.
 pub fn aggregated_api(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let server = HttpsServer::start(c, &["lab.default.svc"], aggregated_api_handler)?;
+
     let service = json!({
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": "lab" },
         "spec": { "ports": [{ "port": 443, "targetPort": server.port }] },
@@ -173,6 +182,7 @@ pub fn aggregated_api(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let all = json!({ "apiVersion": "v1", "kind": "List", "items": [service, slice, api] });
     c.apply(&all.to_string())?;
     c.k("wait --for=condition=Available apiservice/v1.lab.example.com --timeout=30s")?;
+
     for master in c.masters() {
         let mut user = String::new();
         c.wait(&format!("{master} serves the aggregated group"), TIMEOUT, || {
@@ -184,8 +194,10 @@ pub fn aggregated_api(c: &Cluster, _: &mut Measurements) -> Result<()> {
             "the aggregated server saw the user {user:?}"
         );
     }
+
     drop(server);
     c.k("wait --for=condition=Available=False apiservice/v1.lab.example.com --timeout=30s")?;
     c.kubectl(&["get", "--raw", "/apis/lab.example.com/v1/askers"])?.expect_failure("error trying to reach")?;
+
     c.k("delete apiservice/v1.lab.example.com service/lab endpointslice/lab-1").map(drop)
 }

@@ -43,14 +43,17 @@ spec: {{selector: {{app: api}}, port: 8080, percent: 50, latency: 5000ms, cost: 
 pub fn controller_enforces_sla(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k(&format!("apply -k {SAMPLE_DIR}"))?;
     c.k("wait --for=condition=Established crd/api-slas.samples.raftsman.io --timeout=30s")?;
+
     c.apply(&manifest())?;
     c.wait("the Deployment is scaled down to the cost limit", TIMEOUT, || {
         Ok(c.field("deploy api", ".spec.replicas")? == "2")
     })?;
     let reason = ".status.conditions[0].reason";
     c.wait("the SLA is met", TIMEOUT, || Ok(c.field(SLA, reason)? == "Kept"))?;
+
     c.k(&format!(r#"patch {SLA} --type=merge -p {{"spec":{{"path":"/none"}}}}"#))?;
     c.wait("the SLA is violated at the cost limit", TIMEOUT, || Ok(c.field(SLA, reason)? == "CostReached"))?;
+
     c.k("delete deploy api")?;
     c.k(&format!("delete -k {SAMPLE_DIR} --timeout=60s")).map(drop)
 }

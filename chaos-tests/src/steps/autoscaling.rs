@@ -26,9 +26,11 @@ fn adapter(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
             json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": version, "resources": resources }),
         );
     };
+
     if headers.get("x-remote-user").is_none_or(|user| user != HPA_USER) {
         return error(403, format!("only {HPA_USER} may ask"));
     }
+
     let values: &[(&str, &str)] = match (group.trim_start_matches("/apis/"), metric, uri.query().unwrap_or("")) {
         (
             "custom.metrics.k8s.io/v1beta2",
@@ -43,6 +45,7 @@ fn adapter(uri: &Uri, headers: &HeaderMap, _: Value) -> (u16, Value) {
         }
         _ => return error(404, format!("the adapter has no {uri}")),
     };
+
     let item = |(name, value): &(&str, &str)| json!({ "describedObject": { "name": name }, "value": value });
     (200, json!({ "items": values.iter().map(item).collect::<Vec<_>>() }))
 }
@@ -73,6 +76,7 @@ fn autoscaler(name: &str, (kind, field): (&str, &str), mut source: Value) -> Val
 /// others.
 pub fn by_metrics(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let server = HttpsServer::start(c, &["adapter.default.svc"], adapter)?;
+
     let api = |version: &str, group: &str| {
         let spec = json!({
             "group": group, "version": version, "groupPriorityMinimum": 100, "versionPriority": 10,
@@ -88,6 +92,7 @@ pub fn by_metrics(c: &Cluster, _: &mut Measurements) -> Result<()> {
         "metadata": { "name": "adapter-1", "labels": { "kubernetes.io/service-name": "adapter", "step": "metrics" } },
         "ports": [{ "port": server.port }], "endpoints": [{ "addresses": [server.ip.to_string()] }],
     });
+
     let names = ["by-pods", "by-queue", "by-object", "by-slow"];
     apply(
         c,
@@ -100,16 +105,18 @@ pub fn by_metrics(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ],
     )?;
     apply(c, &names.map(workload))?;
+
     let wait_for_field = |object: &str, path: &str, wanted: &str| {
         c.wait(&format!("{object} {path} has {wanted:?}"), WAIT_TIMEOUT, || {
-            let found = c.field(object, path)?;
-            ensure!(found.contains(wanted), "found {found:?}");
+            let actual = c.field(object, path)?;
+            ensure!(actual.contains(wanted), "found {actual:?}");
             Ok(true)
         })
     };
     for name in names {
         wait_for_field(&format!("sts {name}"), ".status.readyReplicas", "1")?;
     }
+
     let metric =
         |name: &str, labels: Value| json!({ "metric": { "name": name, "selector": { "matchLabels": labels } } });
     let object = json!({ "metric": { "name": "hits" }, "describedObject": { "apiVersion": "v1", "kind": "Service", "name": "adapter" } });
@@ -120,18 +127,22 @@ pub fn by_metrics(c: &Cluster, _: &mut Measurements) -> Result<()> {
         autoscaler("by-object", ("Object", "object"), object.clone()),
     ];
     apply(c, &autoscalers)?;
+
     wait_for_field("sts by-pods", ".spec.replicas", "2")?;
     wait_for_field("sts by-queue", ".spec.replicas", "2")?;
     wait_for_field("hpa by-queue", ".status.currentMetrics[0].external.metric.name", "waiting")?;
+
     // The newer version is queried while it exists, and the adapter's error is passed on.
     wait_for_field(
         "hpa by-object",
         ".status.conditions[*].message",
         "the adapter has no /apis/custom.metrics.k8s.io/v1beta2/",
     )?;
+
     c.k(&format!("delete hpa/by-object apiservice/v1beta2.{CUSTOM_METRICS_GROUP}"))?;
     wait_for_field("hpa by-slow", ".status.conditions[*].message", "request timed out")?;
     apply(c, &[autoscaler("by-object", ("Object", "object"), object)])?;
     wait_for_field("sts by-object", ".spec.replicas", "2")?;
+
     c.k("delete hpa,sts,apiservice,service,endpointslice -l step=metrics --cascade=foreground --timeout=60s").map(drop)
 }

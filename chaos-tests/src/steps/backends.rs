@@ -46,14 +46,17 @@ spec:
 "#
     ))?;
     c.k("wait --for=condition=Ready pod web --timeout=60s")?;
+
     let port = c.field("service web", ".spec.ports[0].nodePort")?;
     let url = format!("http://{}:{port}/", c.address("n1")?);
     c.wait("the pod responds through the other node", std::time::Duration::from_secs(30), || {
         c.http(&url).map(|_| true)
     })?;
+
     let client = Poller::start(c, vec![vec![url]]);
     let check = || c.raftsman(&format!("check --image {BUSYBOX} --egress none"))?.ok().map(drop);
     check().context("vxlan")?;
+
     for backend in ["tunnel", "wireguard", "host-gw", "vxlan"] {
         let start = Instant::now();
         let up = run_up(c, &format!("--backend {backend}"))?;
@@ -61,11 +64,13 @@ spec:
             up.expect_failure("this kernel has no WireGuard")?;
             continue;
         }
+
         up.ok().context(backend)?;
         measurements.add(&format!("up --backend {backend} with two nodes"), start.elapsed());
         check().context(backend)?;
         client.ensure_no_failures().with_context(|| format!("while the nodes changed to {backend}"))?;
     }
+
     let responses = client.finish()?;
     ensure!(responses > 20, "the client got only {responses} responses");
     Ok(())

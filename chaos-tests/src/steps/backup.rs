@@ -24,6 +24,7 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let wrong = dir.path().join("wrong");
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&wrong, "incorrect\n")?;
+
     deploy_workload(c)?;
     let before = revision(c)?;
     let raftsman = |line: String| c.raftsman(&line);
@@ -32,11 +33,14 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     raftsman(format!("backup {}", plain.display()))?.ok()?;
     measurements.add("online backup, read back", start.elapsed());
     raftsman(format!("backup {}", plain.display()))?.expect_failure("--overwrite")?;
+
     raftsman(format!("backup --check {}", plain.display()))?.ok()?;
     let listed = raftsman(format!("backup --list {}", plain.display()))?.ok()?;
     ensure!(listed.contains("configmaps") && listed.contains("apps/deployments"), "the list: {listed}");
+
     corrupt(&plain)?;
     raftsman(format!("backup --check {}", plain.display()))?.expect_failure("damaged")?;
+
     create_bulk_data(c, 6)?;
     let rounds = PairedWriter::start(c, "kept", WRITTEN_OBJECTS);
     c.wait("the writer has started", Duration::from_secs(20), || Ok(rounds.completed() > 0))?;
@@ -47,6 +51,7 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         last_round > first_round + 2,
         "{first_round} of {last_round} rounds were written before the backup: too few concurrent writes"
     );
+
     raftsman(format!("backup --check {} --passphrase-file {}", encrypted.display(), wrong.display()))?
         .expect_failure("passphrase")?;
     raftsman(format!("backup --check {} --passphrase-file {}", encrypted.display(), passphrase.display()))?.ok()?;
@@ -61,6 +66,7 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     );
     raftsman(up.clone())?.expect_failure(&format!("cluster {:?} already exists", c.name))?;
     raftsman(format!("down --name {}", c.name))?.ok()?;
+
     let start = Instant::now();
     raftsman(up)?.ok().context("up --restore")?;
     measurements.add("up --restore", start.elapsed());
@@ -76,24 +82,29 @@ pub fn restore(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
             "a watch from before the restore did not get 410: {output:?}"
         );
     }
+
     ensure!(revision(c)? > before + 1_000_000, "the revision went from {before} to {}", revision(c)?);
+
     // The backup holds everything written before it began, and no write without its predecessors.
     let round = stored_round(c, "kept", WRITTEN_OBJECTS)?;
     ensure!(
         (first_round..=last_round).contains(&round),
         "the backup holds round {round}, expected {first_round} to {last_round}"
     );
+
     wait_for_workload(c)
 }
 
 /// Two of three masters are lost with their disks. The third recovers the cluster, and the others rejoin it.
 pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     deploy_workload(c)?;
+
     let config = c.dir().join("m1/config.yaml");
     let recover = format!("recover --config {}", config.display());
     c.raftsman(&recover)?.expect_failure("in use")?;
     c.host("stop", "m1")?;
     c.raftsman(&recover)?.expect_failure("start this master instead")?;
+
     for lost in ["m2", "m3"] {
         c.host("kill", lost)?;
         std::fs::remove_dir_all(c.dir().join(lost).join("store")).with_context(|| format!("the disk of {lost}"))?;
@@ -101,6 +112,7 @@ pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Re
     let plan = c.raftsman(&recover)?.ok()?;
     ensure!(plan.contains("m2 (member 2") && plan.contains("Nothing was changed"), "unexpected dry-run output: {plan}");
     ensure!(plan.contains("Could be lost: "), "the output does not say what could be lost: {plan}");
+
     let start = Instant::now();
     c.raftsman(&format!("{recover} --yes"))?.ok()?;
     c.host("start", "m1")?;
@@ -109,6 +121,7 @@ pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Re
     })?;
     measurements.add("recovery of a survivor to its first response", start.elapsed());
     c.kubectl_at("m1", &["-n", "kept", "create", "configmap", "after", "--from-literal=k=v"])?.ok()?;
+
     let read_at = |master: &str, path: &str| api_read::read(c, Some(c.context(master)), path, Duration::from_secs(2));
     for master in ["m2", "m3"] {
         c.host("start", master)?;
@@ -121,10 +134,12 @@ pub fn recover_from_survivor(c: &Cluster, measurements: &mut Measurements) -> Re
         let members = status["members"].as_array().context("no members")?;
         Ok(members.len() == 3 && members.iter().all(|member| member["voter"] == true))
     })?;
+
     c.host("kill", "m1")?;
     c.wait("the other two keep serving", Duration::from_secs(20), || {
         Ok(c.kubectl_at("m2", &["-n", "kept", "label", "configmap", "after", "from=two", "--overwrite"])?.code == 0)
     })?;
+
     c.host("start", "m1")?;
     wait_for_workload(c)?;
     c.k("delete namespace kept --timeout=60s").map(drop)

@@ -31,6 +31,7 @@ pub fn manifests(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ("no selector", format!("{deployment}{template}"), "spec.selector"),
         ("no DNS label", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: Bad_Name}\n".to_owned(), "metadata.name"),
     ];
+
     for (case, manifest, expected) in &cases {
         c.kubectl_with(&["create", "-f", "-"], manifest)?
             .expect_failure(expected)
@@ -39,14 +40,17 @@ pub fn manifests(c: &Cluster, _: &mut Measurements) -> Result<()> {
             .expect_failure(expected)
             .with_context(|| format!("raftsman: {case}"))?;
     }
+
     let tab = "apiVersion: v1\nkind: ConfigMap\nmetadata:\n\tname: tab\n";
     c.raftsman_with("apply -f -", tab)?.expect_failure("tab")?;
     c.kubectl_with(&["create", "-f", "-"], tab)?.expect_failure("cannot start any token")?;
     c.raftsman_with("apply -f -", "")?.expect_failure("no objects")?;
     c.kubectl_with(&["create", "-f", "-"], "")?.expect_failure("no objects")?;
+
     for (kind, name) in [("deployment", "bad"), ("configmap", "Bad_Name"), ("configmap", "tab")] {
         ensure!(c.kubectl(&["get", kind, name])?.code != 0, "an invalid document was stored: {name}");
     }
+
     // The invalid document is rejected and the valid one is stored, in either order.
     let good = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: good}\ndata: {k: v}\n";
     let bad = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: bad}\ndata: [1]\n";
@@ -60,9 +64,11 @@ pub fn manifests(c: &Cluster, _: &mut Measurements) -> Result<()> {
             "the output does not identify the documents: {output}"
         );
         check_only_valid_stored(c, "raftsman apply")?;
+
         c.kubectl_with(&["create", "-f", "-"], &manifest)?.expect_failure("data")?;
         check_only_valid_stored(c, "kubectl create")?;
     }
+
     node_rejects_pod(c)
 }
 
@@ -94,6 +100,7 @@ pub fn images(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let absent_tag = format!("{}/raftsman/pulled:absent", registry.name());
     let missing = [("noimage", "127.0.0.1:5999/absent:1"), ("notag", absent_tag.as_str())];
     concurrently(missing, |(name, image)| check_missing_image(c, name, image))?;
+
     let start = Instant::now();
     let image = format!("{}/raftsman/pulled:1", registry.name());
     // Always pull, since the image may be left from an earlier run.
@@ -102,12 +109,14 @@ pub fn images(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&manifest.replace(crate::steps::BUSYBOX, &image))?;
     c.k("wait --for=condition=Ready pod/pulled --timeout=60s")?;
     measurements.add("an image pulled from a registry on this machine, and running", start.elapsed());
+
     c.wait("the pod's log", Duration::from_secs(20), || Ok(c.k("logs pulled")?.ends_with("by plain http\n")))?;
     c.wait("an Event of the pull", Duration::from_secs(20), || {
         let events = c.k("get events --field-selector involvedObject.name=pulled")?;
         ensure!(events.contains("Successfully pulled image"), "{events}");
         Ok(true)
     })?;
+
     c.k("delete pod pulled --timeout=30s").map(drop)
 }
 
@@ -117,12 +126,14 @@ pub fn private_images(c: &Cluster, _measurements: &mut Measurements) -> Result<(
     let mut registry = Registry::start(c)?;
     registry.push("raftsman/private", "1")?;
     registry.require_auth(c)?;
+
     let image = format!("{}/raftsman/private:1", registry.name());
     let private = |name: &str| pod(name, "sleep 1000").replace(crate::steps::BUSYBOX, &image);
     let secret = r#""spec":{"imagePullSecrets":[{"name":"registry"}],"#;
     let node = c.k("get nodes -o jsonpath={.items[0].metadata.name}")?;
     let pin_to_node =
         |manifest: String| manifest.replacen(r#""spec":{"#, &format!(r#""spec":{{"nodeName":"{node}","#), 1);
+
     c.apply(&pin_to_node(private("private").replacen(r#""spec":{"#, secret, 1)))?;
     let wait_for_unauthorized = |name: &str| {
         c.wait("the registry rejects the pull", Duration::from_secs(60), || {
@@ -132,11 +143,14 @@ pub fn private_images(c: &Cluster, _measurements: &mut Measurements) -> Result<(
         })
     };
     wait_for_unauthorized("private")?;
+
     let server = format!("--docker-server={}", registry.name());
     c.k(&format!("create secret docker-registry registry {server} --docker-username=me --docker-password=secret"))?;
     c.k("wait --for=condition=Ready pod/private --timeout=60s")?;
+
     c.apply(&pin_to_node(private("no-secret")))?;
     wait_for_unauthorized("no-secret")?;
+
     c.k("delete pod private no-secret --timeout=30s")?;
     c.k("delete secret registry").map(drop)
 }
@@ -147,6 +161,7 @@ fn check_missing_image(c: &Cluster, name: &str, image: &str) -> Result<()> {
     let watched = format!("{name}-watched");
     c.apply(&pod(&watched, IDLE_COMMAND))?;
     let watch = OutputWatcher::kubectl(c, "pods", &format!("{{.metadata.name}} {REASON}"))?;
+
     let start = Instant::now();
     c.apply(&pod(name, "true").replace(crate::steps::BUSYBOX, image))?;
     let reason = |reason: &'static str| {
@@ -155,11 +170,13 @@ fn check_missing_image(c: &Cluster, name: &str, image: &str) -> Result<()> {
     };
     let first = watch.wait(c, "ErrImagePull", Duration::from_secs(60), start, reason("ErrImagePull"))?;
     watch.wait(c, "ImagePullBackOff", Duration::from_secs(60), first, reason("ImagePullBackOff"))?;
+
     c.wait("an Event that names the image", Duration::from_secs(20), || {
         let events = c.k(&format!("get events --field-selector involvedObject.name={name}"))?;
         ensure!(events.contains(image) && events.contains("Failed"), "{events}");
         Ok(true)
     })?;
     ensure!(c.k(&format!("describe pod {name}"))?.contains(image), "describe names no image");
+
     c.k(&format!("delete pod {name} {watched} --timeout=30s")).map(drop)
 }

@@ -38,6 +38,7 @@ impl Browser {
         let mut driver = command.arg("--port=0").stdout(Stdio::piped()).spawn().context("chromedriver")?;
         let stdout = driver.stdout.take().context("chromedriver has no stdout")?;
         let mut browser = Self { driver, session: String::new() };
+
         let mut lines = BufReader::new(stdout).lines();
         let port = loop {
             let line = lines.next().context("chromedriver exited")??;
@@ -45,6 +46,7 @@ impl Browser {
                 break port.trim_end_matches('.').to_owned();
             }
         };
+
         let options = json!({ "args": CHROMIUM_ARGS });
         let capabilities = json!({
             "acceptInsecureCerts": true, "goog:chromeOptions": options, "goog:loggingPrefs": { "browser": "ALL" },
@@ -52,6 +54,7 @@ impl Browser {
         let sessions_url = format!("http://127.0.0.1:{port}/session");
         let session = post(&sessions_url, &json!({ "capabilities": { "alwaysMatch": capabilities } }))?;
         browser.session = format!("{sessions_url}/{}", session["sessionId"].as_str().context("no session")?);
+
         Ok(browser)
     }
 
@@ -70,8 +73,8 @@ impl Browser {
 
     /// The visible text of the element that matches `selector`.
     pub(super) fn text(&self, selector: &str) -> Result<String> {
-        let found = self.run(&format!("return document.querySelector({selector:?})?.innerText ?? ''"))?;
-        Ok(found.as_str().unwrap_or_default().to_owned())
+        let inner_text = self.run(&format!("return document.querySelector({selector:?})?.innerText ?? ''"))?;
+        Ok(inner_text.as_str().unwrap_or_default().to_owned())
     }
 
     /// Waits until the element shows `text`, and returns how long that took.
@@ -91,7 +94,7 @@ impl Browser {
         let start = Instant::now();
         loop {
             match self.post("element", &json!({ "using": "css selector", "value": selector })) {
-                Ok(found) => return Ok(found[ELEMENT_KEY].as_str().context("no element")?.to_owned()),
+                Ok(reference) => return Ok(reference[ELEMENT_KEY].as_str().context("no element")?.to_owned()),
                 Err(error) if start.elapsed() > PAGE_TIMEOUT => return Err(error),
                 Err(_) => std::thread::sleep(Duration::from_millis(50)),
             }

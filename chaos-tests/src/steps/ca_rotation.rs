@@ -45,22 +45,26 @@ fn expire_everything(c: &Cluster, hosts: &[&str]) -> Result<()> {
     let mut openssl = Command::new("openssl");
     openssl.current_dir(c.dir().join("m1/pki")).args(["x509", "-in", "ca.crt", "-signkey", "ca.key", "-days", "0"]);
     let expired_ca = CommandOutput::from_output(openssl.output()?).ok()?;
+
     for host in hosts {
         let pki = c.dir().join(host).join("pki");
         std::fs::write(pki.join("host.crt"), sign_expired_copy(c, &pki)?)?;
         std::fs::write(pki.join("ca.crt"), &expired_ca)?;
     }
+
     let admin = tempfile::tempdir()?;
     let certificate = kubeconfig_value(c, "users[0].user.client-certificate-data")?;
     let key = kubeconfig_value(c, "users[0].user.client-key-data")?;
     std::fs::write(admin.path().join("host.crt"), STANDARD.decode(&certificate)?)?;
     std::fs::write(admin.path().join("host.key"), STANDARD.decode(key)?)?;
+
     let kubeconfig = c.dir().join("admin.kubeconfig");
     let expired = std::fs::read_to_string(&kubeconfig)?
         .replace(&certificate, &STANDARD.encode(sign_expired_copy(c, admin.path())?))
         .replace(&kubeconfig_value(c, CA_DATA)?, &STANDARD.encode(&expired_ca));
     std::fs::write(kubeconfig, expired)?;
     std::fs::write(c.dir().join("pki/ca.crt"), expired_ca)?;
+
     // The copies are valid in the second in which they were signed.
     let signed = jiff::Timestamp::now().as_second();
     c.wait("the expiry", TIMEOUT, || Ok(jiff::Timestamp::now().as_second() > signed)).map(drop)
@@ -139,6 +143,7 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let old_key = pki_file(c, "m1", "ca.key")?;
     let as_old = |line: &str| kubectl_with(c, old_kubeconfig.path(), line);
     start_pod(c, "before")?;
+
     let for_old = c.clone();
     let for_writes = c.clone();
     let for_exec = c.clone();
@@ -148,9 +153,11 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let old_client = LoadClient::start(exec_as_old, "old");
     let write = move |name: &str| for_writes.kubectl(&["label", "--overwrite", "node/n1", &format!("ca={name}")]);
     let writer = LoadClient::start(write, "write");
+
     let mut watch = as_old("get nodes --watch -oname").stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?;
     let mut watched = BufReader::new(watch.stdout.take().context("the watch has no output")?);
     ensure!(watched.read_line(&mut String::new())? > 0, "the watch did not start");
+
     let mut timed = |line: &str| -> Result<()> {
         let start = Instant::now();
         c.raftsman(line)?.ok()?;
@@ -164,14 +171,17 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     timed("pki rotate-ca")?;
     let status = c.raftsman("status")?.stdout;
     ensure!(status.contains("continue with `raftsman pki retire-ca`"), "the rotation is not shown: {status}");
+
     let updated = Instant::now();
     c.wait("a request with the old kubeconfig", TIMEOUT, || Ok(old_client.first_success_after(updated).is_some()))?;
     let error = c.raftsman("pki retire-ca")?.expect_failure("default/before")?;
     ensure!(error.contains("kubernetes-admin"), "the old kubeconfig was not noticed: {error}");
+
     start_pod(c, "after")?;
     let exec = LoadClient::start(move |_| for_exec.raftsman("exec after -- true"), "exec");
     let mut requests = finish_client(c, old_client)? + finish_pod(c, "before")?;
     ensure!(watch.try_wait()?.is_none(), "the watch of the old kubeconfig ended before the retirement");
+
     // The old kubeconfig's use counts for an hour.
     timed("pki retire-ca --ignore-clients")?;
     requests += finish_client(c, writer)? + finish_client(c, exec)? + finish_pod(c, "after")?;
@@ -183,12 +193,14 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     run_as_old("get --raw /api")?.expect_failure("unknown authority")?;
     let new_ca = c.dir().join("m1/pki/ca.crt");
     run_as_old(&format!("get --raw /api --certificate-authority {}", new_ca.display()))?.expect_failure("logged in")?;
+
     for host in [c.masters(), c.nodes()].concat() {
         ensure!(!pki_file(c, host, "ca.crt")?.contains(&old_ca), "{host} still trusts the previous CA");
     }
     for master in c.masters() {
         c.wait("the deletion of the previous key", TIMEOUT, || Ok(!pki_file(c, master, "ca.key")?.contains(&old_key)))?;
     }
+
     c.raftsman(&format!("host add --learner --name {}", c.name))?.ok()?;
     c.wait("the new key on the new master", TIMEOUT, || {
         Ok(pki_file(c, "m4", "ca.key")? == pki_file(c, "m1", "ca.key")?)

@@ -51,10 +51,12 @@ spec:
 fn issued_status(request: &Value, ca: &CertifiedIssuer<'_, KeyPair>) -> Result<Value> {
     let stub = STANDARD.decode(request["spec"]["stubPKCS10Request"].as_str().context("no stub")?)?;
     let mut csr = CertificateSigningRequestParams::from_der(&stub.into())?;
+
     let now = Timestamp::now().as_second();
     let after = |seconds: u64| UNIX_EPOCH + Duration::from_secs(now.unsigned_abs() + seconds);
     csr.params.not_before = after(0).into();
     csr.params.not_after = after(3600).into();
+
     let [begin, refresh, end] =
         [0, 1800, 3600].map(|seconds| Timestamp::try_from(after(seconds)).map(|at| at.to_string()));
     let begin = begin?;
@@ -69,19 +71,23 @@ fn issued_status(request: &Value, ca: &CertifiedIssuer<'_, KeyPair>) -> Result<V
 pub fn pod_certificate(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let first = new_ca()?;
     let next = new_ca()?;
+
     c.apply(&bundle(&first.pem()))?;
     c.apply(&pod())?;
     c.wait("the pod reports that it waits for its certificate", WAIT_TIMEOUT, || {
         Ok(c.k("get events --field-selector=involvedObject.name=certified")?.contains("is still pending"))
     })?;
+
     let list: Value = serde_json::from_str(&c.k(&format!("get {REQUEST} -ojson"))?)?;
     ensure!(list["items"].as_array().is_some_and(|items| items.len() == 1), "expected exactly one request: {list}");
     let mut request = list["items"][0].clone();
     request["status"] = issued_status(&request, &first)?;
     c.kubectl_with(&["replace", "--subresource=status", "-f", "-"], &request.to_string())?.ok()?;
     c.k("wait --for=condition=Ready pod/certified --timeout=60s")?;
+
     let file = |name: &str| c.k(&format!("exec certified -- cat /tls/{name}"));
     ensure!(file("chain")? == request["status"]["certificateChain"], "unexpected certificate: {}", file("chain")?);
+
     let key = KeyPair::from_pem(&file("key")?)?;
     let stub = request["spec"]["stubPKCS10Request"].as_str();
     let stub = STANDARD.decode(stub.unwrap_or_default())?;
@@ -90,9 +96,11 @@ pub fn pod_certificate(c: &Cluster, _: &mut Measurements) -> Result<()> {
         stub.windows(public.len()).any(|window| window == public),
         "the pod's key does not match the certified one"
     );
+
     ensure!(file("roots")? == first.pem(), "unexpected trust anchors: {}", file("roots")?);
     c.apply(&bundle(&next.pem()))?;
     c.wait("the pod has the new trust anchors", WAIT_TIMEOUT, || Ok(file("roots")? == next.pem()))?;
+
     c.k("delete pod/certified clustertrustbundle/example.com:pods:roots --timeout=60s")?;
     c.wait("the request is deleted with its pod", WAIT_TIMEOUT, || {
         Ok(c.k(&format!("get {REQUEST} -oname"))?.is_empty())

@@ -48,10 +48,12 @@ fn run(c: &Cluster, host: &str, flags: &str) -> Result<(CommandOutput, String)> 
     let via = format!(
         "nsenter --net=/run/netns/{name}-{host} env PATH={binary_dir} RAFTSMAN_CONFIG={dir}/{host}/config.yaml"
     );
+
     let mut command = c.raftsman_command(&format!("chaos run --lasting 2s --every 1s --patience 1s {flags}"));
     for node in c.nodes() {
         command.arg(format!("--probe=http://{}:{PORT}/", c.address(node)?));
     }
+
     let output = CommandOutput::from_output(command.args(["--via", &via, "--report"]).arg(report.path()).output()?);
     Ok((output, std::fs::read_to_string(report.path())?))
 }
@@ -79,8 +81,10 @@ fn lose_zone(c: &Cluster, pids: &dyn Fn() -> Result<Vec<String>>) -> Result<()> 
         let report = report.path().display();
         c.raftsman(&format!("chaos run --probe {url} --for 7s --lasting 2s --answered 50 --report {report} {flags}"))
     };
+
     run("--fault zone-loss --zone b=m3,n9")?.expect_failure("there is no host \"n9\"")?;
     run("--fault cluster-loss")?.expect_failure("select its hub")?;
+
     let before = pids()?;
     let output = run("--fault zone-loss --zone b=m3,n3")?.ok()?;
     ensure!(output.contains("zone b lost with hosts m3, n3"), "{output}");
@@ -94,12 +98,15 @@ fn lose_zone(c: &Cluster, pids: &dyn Fn() -> Result<Vec<String>>) -> Result<()> 
 pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status daemonset/tried --timeout=60s")?;
+
     run(c, "none-{name}", "--for 8s")?.0.expect_failure("host m1, by --via")?;
+
     let pids = || -> Result<Vec<String>> {
         let pid = |host| Ok(std::fs::read_to_string(c.dir().join(host).join("pid"))?);
         c.masters().into_iter().chain(c.nodes()).map(pid).collect()
     };
     let before = pids()?;
+
     let stop = AtomicBool::new(false);
     let (output, report) = std::thread::scope(|scope| {
         let manager = scope.spawn(|| restart_dead_hosts(c, &stop));
@@ -108,6 +115,7 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
         manager.join().map_err(|_| anyhow::anyhow!("the service manager thread panicked"))??;
         output
     })?;
+
     let all = format!("{}{}", output.stdout, output.stderr);
     ensure!(output.ok().is_err(), "the run did not notice that the lost node's pod was unavailable: {all}");
     for expected in
@@ -119,13 +127,16 @@ pub fn via_remote_command(c: &Cluster, _: &mut Measurements) -> Result<()> {
         report.contains("Logs around failures") && report.contains("/#/logs?source=hosts&amp;from="),
         "the report does not link to the logs around the failed requests"
     );
+
     let new: Vec<bool> = before.iter().zip(pids()?).map(|(before, now)| *before != now).collect();
     let restarted = new.chunks(3).map(|hosts| hosts.iter().filter(|new| **new).count());
     ensure!(restarted.eq([1, 1]), "expected one restarted master and one restarted node: {new:?}");
+
     lose_zone(c, &pids)?;
     for node in c.nodes() {
         let url = format!("http://{}:{PORT}/", c.address(node)?);
         c.wait("every node's pod responds again", Duration::from_secs(60), || c.http(&url).map(|_| true))?;
     }
+
     c.k("delete service/tried daemonset/tried --timeout=60s").map(drop)
 }

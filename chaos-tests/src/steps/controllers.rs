@@ -25,6 +25,7 @@ pub fn deployment(c: &Cluster, _: &mut Measurements) -> Result<()> {
     ])?
     .ok()?;
     c.k("rollout status deployment/web --timeout=60s")?;
+
     c.k("set env deployment/web COLOUR=green")?;
     c.k("rollout status deployment/web --timeout=60s")?;
     ensure!(pod_env(c, "app=web")?.contains("COLOUR=green"), "the new template");
@@ -32,13 +33,17 @@ pub fn deployment(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.k("rollout history deployment/web")?.lines().filter(|l| l.starts_with(['1', '2'])).count() == 2,
         "two revisions"
     );
+
     c.k("rollout undo deployment/web")?;
     c.k("rollout status deployment/web --timeout=60s")?;
     ensure!(!pod_env(c, "app=web")?.contains("COLOUR"), "undo left the new template");
+
     pause_restart_and_undo(c)?;
+
     c.k("scale deployment/web --replicas=1")?;
     c.wait("one replica", WAIT_TIMEOUT, || Ok(c.k("get pods -l app=web -oname")?.lines().count() == 1))?;
     c.wait("the table", WAIT_TIMEOUT, || Ok(c.k("get deployment web -owide")?.contains("1/1")))?;
+
     c.k("delete deployment web --cascade=foreground --timeout=60s")?;
     ensure!(c.k("get rs,pods -l app=web -oname")?.is_empty(), "foreground deletion left dependents");
     Ok(())
@@ -58,8 +63,10 @@ fn pause_restart_and_undo(c: &Cluster) -> Result<()> {
         c.k("rollout status deployment/web --timeout=90s")?;
         c.wait("three pods", WAIT_TIMEOUT, || Ok(pods()?.len() == 3))
     };
+
     settled()?;
     let before = pods()?;
+
     c.k("rollout pause deployment/web")?;
     c.k("set env deployment/web COLOUR=red")?;
     c.k("set env deployment/web SHAPE=round")?;
@@ -67,10 +74,12 @@ fn pause_restart_and_undo(c: &Cluster) -> Result<()> {
     c.wait("the paused deployment is observed", WAIT_TIMEOUT, || {
         Ok(c.field("deployment web", ".status.observedGeneration")? == generation)
     })?;
+
     let reason = c.field("deployment web", ".status.conditions[?(@.type=='Progressing')].reason")?;
     ensure!(reason == "DeploymentPaused", "a paused deployment reports {reason}");
     ensure!(pods()? == before, "a paused deployment replaced pods");
     c.kubectl(&["rollout", "undo", "deployment/web"])?.expect_failure("paused")?;
+
     c.k("rollout resume deployment/web")?;
     settled()?;
     let env = pod_env(c, "app=web")?;
@@ -81,6 +90,7 @@ fn pause_restart_and_undo(c: &Cluster) -> Result<()> {
     c.k("rollout restart deployment/web")?;
     settled()?;
     ensure!(pods()?.is_disjoint(&before), "restart left a pod");
+
     let revision_of = |colour: &str| -> Result<String> {
         let path = format!(
             "-ojsonpath={{.items[?(@.spec.template.spec.containers[0].env[0].value=='{colour}')].metadata.annotations.deployment\\.kubernetes\\.io/revision}}"
@@ -93,6 +103,7 @@ fn pause_restart_and_undo(c: &Cluster) -> Result<()> {
     settled()?;
     let env = pod_env(c, "app=web")?;
     ensure!(env.contains("COLOUR=green") && !env.contains("SHAPE"), "undo --to-revision={green}: {env}");
+
     c.kubectl(&["rollout", "undo", "deployment/web", "--to-revision=99"])?.expect_failure("99").map(drop)
 }
 
@@ -115,6 +126,7 @@ spec:
     spec: {{terminationGracePeriodSeconds: 0, containers: [{{name: c, image: {BUSYBOX}, command: [sleep, "1000"]}}]}}
 "#
     ))?;
+
     // Check the pods themselves too, since the status may be stale.
     let ready = || {
         c.wait("two replicas, and the status says so", WAIT_TIMEOUT, || {
@@ -122,20 +134,24 @@ spec:
         })
     };
     ready()?;
+
     let first = c.k("get pods -l app=rc -oname")?.lines().next().unwrap_or_default().to_owned();
     c.k(&format!("delete {first} --wait=false"))?;
     c.wait("a replacement", WAIT_TIMEOUT, || Ok(!c.k("get pods -l app=rc -oname")?.contains(&first)))?;
     ready()?;
+
     let second = c.k("get pods -l app=rc -oname")?.lines().next().unwrap_or_default().to_owned();
     c.k(&format!("label {second} app=free --overwrite"))?;
     c.wait("release", WAIT_TIMEOUT, || Ok(c.field(&second, ".metadata.ownerReferences")?.is_empty()))?;
     ready()?;
+
     c.k("delete rc rc --cascade=orphan")?;
     c.wait("orphans", WAIT_TIMEOUT, || {
         Ok(c.kubectl(&["get", "rc", "rc"])?.code != 0
             && c.k("get pods -l app=rc -ojsonpath={.items[*].metadata.ownerReferences}")?.is_empty())
     })?;
     ensure!(c.k("get pods -l app=rc -oname")?.lines().count() == 2, "orphans were deleted");
+
     c.k("delete pods -l app=rc --timeout=60s")?;
     c.k(&format!("delete {second} --timeout=60s")).map(drop)
 }
@@ -158,17 +174,21 @@ spec:
     );
     let dependents = || c.k("get rs,pods -l app=heir -ojsonpath={.items[*].metadata.uid}");
     let owner = || c.k("get rs -l app=heir -ojsonpath={.items[*].metadata.ownerReferences[*].uid}");
+
     c.apply(&manifest)?;
     c.k("rollout status deployment/heir --timeout=60s")?;
     let before = dependents()?;
+
     c.k("delete deployment heir --cascade=orphan --timeout=60s")?;
     c.wait("the ReplicaSet is orphaned", WAIT_TIMEOUT, || Ok(owner()?.is_empty()))?;
     ensure!(dependents()? == before, "an orphan was deleted or replaced");
+
     c.apply(&manifest)?;
     let uid = c.field("deployment heir", ".metadata.uid")?;
     c.wait("the new Deployment adopts the ReplicaSet", WAIT_TIMEOUT, || Ok(owner()? == uid))?;
     c.k("rollout status deployment/heir --timeout=60s")?;
     ensure!(dependents()? == before, "adopted objects were replaced");
+
     c.k("delete deployment heir --cascade=background --timeout=60s")?;
     c.wait("background deletion", WAIT_TIMEOUT, || Ok(dependents()?.is_empty())).map(drop)
 }

@@ -28,15 +28,18 @@ impl CounterPod {
     pub fn ensure_uninterrupted(&self, c: &Cluster) -> Result<()> {
         let name = self.name;
         let last = || -> Result<u64> { c.k(&format!("logs {name} --tail=1"))?.trim().parse().context("the last line") };
+
         let mut current = 0;
         c.wait("the log is readable again", TIMEOUT, || {
             current = last()?;
             Ok(true)
         })?;
         c.wait(&format!("{name} counts past {current}"), TIMEOUT, || Ok(last()? > current))?;
+
         let numbers: Vec<u64> = c.k(&format!("logs {name}"))?.lines().filter_map(|line| line.parse().ok()).collect();
         let is_complete = numbers.iter().enumerate().all(|(index, number)| *number == index as u64 + 1);
         ensure!(is_complete, "lines are missing: {numbers:?}");
+
         let status = |field: &str| c.field(&format!("pod {name}"), &format!(".status.containerStatuses[0].{field}"));
         ensure!(status("containerID")? == self.container, "the container ID changed");
         ensure!(status("restartCount")? == "0", "the container was restarted");

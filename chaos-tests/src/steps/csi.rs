@@ -61,6 +61,7 @@ fn provision(c: &Cluster, name: &str, mode: &str) -> Result<()> {
     let claim = format!("pvc {name}");
     let annotation = r".metadata.annotations.volume\.kubernetes\.io/storage-provisioner";
     c.wait("the claim is annotated with the provisioner", TIMEOUT, || Ok(c.field(&claim, annotation)? == DRIVER_NAME))?;
+
     let uid = c.field(&claim, ".metadata.uid")?;
     c.apply(&format!(
         r#"
@@ -85,14 +86,16 @@ fn attach(c: &Cluster, volume: &str, node: &str) -> Result<()> {
     let jsonpath =
         "jsonpath={range .items[*]}{.metadata.name}={.spec.source.persistentVolumeName}={.spec.nodeName};{end}";
     let list = || c.kubectl(&["get", "volumeattachments", "-o", jsonpath])?.ok();
+
     let mut name = String::new();
     let suffix = format!("={volume}={node}");
     c.wait(&format!("a VolumeAttachment exists for {volume} on {node}"), TIMEOUT, || {
         let all = list()?;
-        let found = all.split(';').find_map(|item| item.strip_suffix(&suffix));
-        found.unwrap_or_default().clone_into(&mut name);
+        let attachment = all.split(';').find_map(|item| item.strip_suffix(&suffix));
+        attachment.unwrap_or_default().clone_into(&mut name);
         Ok(!name.is_empty())
     })?;
+
     let patch = r#"{"status":{"attached":true}}"#;
     c.k(&format!("patch volumeattachment {name} --subresource=status --type=merge -p {patch}")).map(drop)
 }
@@ -106,6 +109,7 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let kubelets = c.nodes().map(|node| (node, c.dir().join(node).join("kubelet")));
     let driver = CsiDriver::start(&kubelets, c.dir().join("e2e-volumes"))?;
     c.apply(&driver_and_class())?;
+
     let is_registered = || -> Result<bool> {
         Ok(c.k("get csinodes -ojsonpath={.items[*].spec.drivers[*].name}")?.matches(DRIVER_NAME).count() == 3)
     };
@@ -118,12 +122,15 @@ pub fn volumes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let all_released =
         || -> Result<bool> { Ok(c.k("get pv -ojsonpath={.items[*].status.phase}")?.matches("Released").count() == 2) };
     c.wait("the volumes are released", TIMEOUT, all_released)?;
+
     c.k("delete pv e2e-e2efiles e2e-e2edisk --timeout=30s")?;
     c.wait("nothing is attached", TIMEOUT, || Ok(c.k("get volumeattachments -oname")?.is_empty()))?;
+
     c.k("delete storageclass e2e")?;
     c.k(&format!("delete csidriver {DRIVER_NAME}"))?;
     drop(driver);
     c.wait("the driver is unregistered", TIMEOUT, || Ok(!c.k("get csinodes -oyaml")?.contains(DRIVER_NAME)))?;
+
     let mountinfo = std::fs::read_to_string("/proc/self/mountinfo")?;
     // Other clusters on this machine may have volumes.
     let own = format!(" {}/", c.dir().display());
@@ -142,10 +149,12 @@ fn move_file_system(c: &Cluster) -> Result<()> {
         &[claim("e2efiles", "Filesystem"), "---".to_owned(), consumer_pod("e2efirst", "e2efiles", "n1", mounts)]
             .concat(),
     )?;
+
     provision(c, "e2efiles", "Filesystem")?;
     attach(c, "e2e-e2efiles", "n1")?;
     wait_ready(c, "e2efirst")?;
     c.kubectl(&["exec", "e2efirst", "--", "sh", "-c", "echo kept > /data/file"])?.ok()?;
+
     // The volume survives an agent restart and the deletion of its pod.
     c.kill_process("n1")?;
     c.host("start", "n1")?;
@@ -153,6 +162,7 @@ fn move_file_system(c: &Cluster) -> Result<()> {
     c.wait("the node reports the driver's statistics", TIMEOUT, || {
         Ok(c.k("get --raw /api/v1/nodes/n1/proxy/metrics")?.lines().any(|line| line == used))
     })?;
+
     c.k("delete pod e2efirst --timeout=60s")?;
     c.apply(&consumer_pod("e2esecond", "e2efiles", "n2", mounts))?;
     attach(c, "e2e-e2efiles", "n2")?;
@@ -167,19 +177,23 @@ fn expand_block_device(c: &Cluster) -> Result<()> {
     c.apply(
         &[claim("e2edisk", "Block"), "---".to_owned(), consumer_pod("e2ethird", "e2edisk", "n3", devices)].concat(),
     )?;
+
     provision(c, "e2edisk", "Block")?;
     attach(c, "e2e-e2edisk", "n3")?;
     wait_ready(c, "e2ethird")?;
+
     let size = "wc -c < /dev/disk";
     let has_size = |bytes: &str| -> Result<bool> {
         Ok(c.kubectl(&["exec", "e2ethird", "--", "sh", "-c", size])?.ok()?.trim() == bytes)
     };
     ensure!(has_size("16777216")?, "the device has the wrong size");
+
     c.k(r#"patch pvc e2edisk -p {"spec":{"resources":{"requests":{"storage":"32Mi"}}}}"#)?;
     // Act as external-resizer: the volume has been expanded, and node expansion is pending.
     c.k(r#"patch pv e2e-e2edisk -p {"spec":{"capacity":{"storage":"32Mi"}}}"#)?;
     let pending = r#"{"status":{"allocatedResourceStatuses":{"storage":"NodeResizePending"}}}"#;
     c.k(&format!("patch pvc e2edisk --subresource=status --type=merge -p {pending}"))?;
+
     let is_expanded = || -> Result<bool> {
         Ok(c.field("pvc e2edisk", ".status.capacity.storage")? == "32Mi" && has_size("33554432")?)
     };

@@ -131,6 +131,7 @@ fn search(browser: &Browser, filters: &str, expected: &[(&str, &str)]) -> Result
     let open = |seconds: u32| {
         browser.run(&format!("location.hash = '#/logs?in=default&pod=searched&{filters}&last={seconds}'"))
     };
+
     let mut seconds = 3600;
     open(seconds)?;
     loop {
@@ -138,12 +139,14 @@ fn search(browser: &Browser, filters: &str, expected: &[(&str, &str)]) -> Result
         if expected.iter().all(shows) {
             return Ok(());
         }
+
         let page = browser.text(".log-search")?;
         ensure!(start.elapsed() < SEARCH_TIMEOUT, "the search for {filters} does not show {expected:?}: {page}");
         if !page.contains("Searching") && INCOMPLETE_RESULT_TEXTS.iter().any(|text| page.contains(*text)) {
             seconds += 1;
             open(seconds)?;
         }
+
         std::thread::sleep(Duration::from_millis(100));
     }
 }
@@ -152,15 +155,19 @@ fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Resul
     browser.run(FAKE_PODS_SCRIPT)?;
     browser.run("location.hash = '#/pods?in=default'")?;
     measurements.add("5,000 pods in the dashboard's list", browser.wait_for_text(".table", "many-7")?);
+
     let rows = browser.run("return document.querySelectorAll('.table [data-at]').length")?;
     ensure!(
         rows.as_u64().is_some_and(|rows| rows < 100),
         "the page renders {rows} rows, far more than fit in the window"
     );
+
     browser.run("document.querySelector('.table').scrollTop = 1e9")?;
     browser.wait_for_text(".table", "many-4999")?;
+
     browser.type_text("input[type=search]", "many-432")?;
     measurements.add("a filter over 5,000 pods", browser.wait_for_text("h1", "11 of 5")?);
+
     browser.run("location.hash = '#/?in=default'")?;
     browser.wait_for_text(".boxes", "showing the first").map(drop)
 }
@@ -168,6 +175,7 @@ fn check_large_list(browser: &Browser, measurements: &mut Measurements) -> Resul
 fn check_editor(c: &Cluster, browser: &Browser) -> Result<()> {
     browser.run("location.hash = '#/configmaps/default/edited/yaml'")?;
     browser.wait_for_text(".editor pre", "colour: red")?;
+
     let replace = |from: &str, to: &str| {
         browser.run(&format!(
             "const field = document.querySelector('textarea'), at = field.value.indexOf({from:?});
@@ -177,12 +185,15 @@ fn check_editor(c: &Cluster, browser: &Browser) -> Result<()> {
             from.len()
         ))
     };
+
     replace("data:", "dat:")?;
     browser.wait_for_text(".verdict", "unknown field \"dat\"")?;
+
     replace("dat:", "data:")?;
     replace("red", "green")?;
     browser.wait_for_text(".verdict", "+   colour: green")?;
     ensure!(c.field("configmap edited", ".data.colour")? == "red", "the dry run changed the object");
+
     browser.click(".draft button.main")?;
     browser.wait_for_text(".verdict", "Ctrl+Space")?;
     ensure!(c.field("configmap edited", ".data.colour")? == "green", "the edit was not saved");

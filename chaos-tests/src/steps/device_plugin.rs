@@ -121,11 +121,13 @@ impl PluginHost {
         c.wait("the node accepts registrations", TIMEOUT, || {
             self.runtime.block_on(self.connect("device-plugins")).map(|_| true)
         })?;
+
         self.runtime.block_on(async {
             let _ = fs::remove_file(self.socket());
             let incoming = UnixListenerStream::new(UnixListener::bind(self.socket())?);
             let service = DevicePluginServer::new(Plugin { cdi_id: self.cdi_id.clone() });
             tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+
             let [version, endpoint, resource_name] = ["v1beta1", SOCKET_NAME, RESOURCE].map(str::to_owned);
             let mut node = RegistrationClient::new(self.connect("device-plugins").await?);
             node.register(RegisterRequest { version, endpoint, resource_name }).await?;
@@ -140,6 +142,7 @@ impl PluginHost {
             let mut node = PodResourcesListerClient::new(channel.clone());
             let allocatable = node.get_allocatable_resources(AllocatableResourcesRequest {}).await?.into_inner();
             ensure!(allocatable.devices.len() == 2, "allocatable are {allocatable:?}");
+
             let mut pods = Vec::new();
             let mut old_node = v1alpha1::PodResourcesListerClient::new(channel);
             let listed = node.list(ListPodResourcesRequest {}).await?.into_inner().pod_resources;
@@ -147,12 +150,14 @@ impl PluginHost {
             for pod in listed.into_iter().filter(|pod| pod.name.starts_with("card-")) {
                 let request =
                     GetPodResourcesRequest { pod_name: pod.name.clone(), pod_namespace: pod.namespace.clone() };
-                let found = node.get(request).await?.into_inner().pod_resources;
-                ensure!(found.as_ref() == Some(&pod) && listed_by_old.contains(&pod), "the calls differ on {pod:?}");
+                let fetched = node.get(request).await?.into_inner().pod_resources;
+                ensure!(fetched.as_ref() == Some(&pod) && listed_by_old.contains(&pod), "the calls differ on {pod:?}");
                 pods.push(pod);
             }
+
             anyhow::Ok(pods)
         })?;
+
         let mut cards = Vec::new();
         for pod in pods {
             for container in &pod.containers {
@@ -160,6 +165,7 @@ impl PluginHost {
                 cards.extend(ids.map(|id| format!("{}/{}={id}", pod.name, container.name)));
             }
         }
+
         cards.sort();
         Ok(cards)
     }

@@ -80,18 +80,21 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
         wait_phase(pod, "Running")?;
         Ok(sh(pod, "with", "echo $CARD")?.ok()?.trim().to_owned())
     };
+
     let driver = DraDriver::start(c, "n2")?;
     let output = c.kubectl_with(
         &["apply", "-f", "-"],
         &[device_manifests(), consumer_pod("first"), consumer_pod("second")].concat(),
     )?;
     ensure!(output.code == 0 && output.stderr.is_empty(), "{}", output.stderr);
+
     let cards = [card("first")?, card("second")?];
     ensure!(cards == ["left", "right"] || cards == ["right", "left"], "unexpected cards allocated: {cards:?}");
     let manual = sh("first", "with", "test -c /dev/cards/0 && true < /dev/cards/0 && cat /manual")?.ok()?;
     ensure!(manual == "handle with care", "{manual}");
     sh("first", "with", "echo more >> /manual")?.expect_failure("Read-only")?;
     sh("first", "without", r#"[ -z "$CARD" ] && [ ! -e /dev/cards ] && [ ! -e /manual ]"#)?.ok()?;
+
     let rdev = std::fs::metadata(DEVICE_NODE)?.rdev();
     let major = nix::sys::stat::major(rdev);
     let minor = nix::sys::stat::minor(rdev);
@@ -102,6 +105,7 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("the third pod reports why it is pending", TIMEOUT, || {
         Ok(c.field("pod third", ".status.conditions[0].message")?.contains("cannot allocate all claims"))
     })?;
+
     // Restart the agent, so that the card is unprepared by a different process than prepared it.
     c.kill_process("n2")?;
     c.host("start", "n2")?;
@@ -111,6 +115,7 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
         })?;
     }
     wait_phase("first", "Succeeded")?;
+
     let released_card = &cards[0];
     ensure!(card("third")? == *released_card, "the third pod did not get card {released_card}");
     let calls = driver.calls();

@@ -21,6 +21,7 @@ pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
         if path.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
+
         let text = std::fs::read_to_string(&path)?;
         let file_name = || path.display().to_string();
         for manifest in blocks(&text, "```yaml") {
@@ -29,12 +30,15 @@ pub fn examples(c: &Cluster, _: &mut Measurements) -> Result<()> {
                 manifests += 1;
             }
         }
+
         for lines in blocks(&text, &format!("{TESTED_MARKER}\n```sh")) {
             run_shell(c, lines)?.ok().with_context(file_name)?;
             commands += 1;
         }
     }
+
     ensure!(manifests > 1 && commands > 2, "only {manifests} manifests and {commands} blocks of commands were found");
+
     c.k("delete clusterrolebinding me")?;
     c.k("-n kube-system delete serviceaccount me").map(drop)
 }

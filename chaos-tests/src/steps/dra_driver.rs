@@ -58,11 +58,13 @@ impl DraDriver {
             let _guard = runtime.enter();
             UnixListener::bind(&socket).with_context(|| socket.display().to_string())?
         };
+
         let plugin = Plugin { cluster: c.clone(), prepared: Arc::default(), calls: Arc::default() };
         let server = Server::builder()
             .add_service(DraPluginServer::new(plugin.clone()))
             .add_service(RegistrationServer::new(plugin.clone()));
         runtime.spawn(server.serve_with_incoming(UnixListenerStream::new(listener)));
+
         Ok(Self { _runtime: runtime, socket, plugin })
     }
 
@@ -84,6 +86,7 @@ impl Plugin {
         let object = format!("resourceclaim/{}", claim.name);
         let path = "{.status.allocation.devices.results[0].device}";
         let card = self.cluster.k(&format!("get {object} -n {} -ojsonpath={path}", claim.namespace))?;
+
         let manual = self.cluster.dir().join("cards-manual");
         fs::write(&manual, "handle with care")?;
         let edits = json!({
@@ -91,6 +94,7 @@ impl Plugin {
             "deviceNodes": [{ "path": "/dev/cards/0", "hostPath": DEVICE_NODE }],
             "mounts": [{ "hostPath": manual, "containerPath": "/manual", "options": ["ro", "bind"] }],
         });
+
         let kind = format!("{DRIVER_NAME}/card");
         let devices = json!([{ "name": claim.uid, "containerEdits": edits }]);
         fs::create_dir_all(CDI_SPEC_DIR)?;
@@ -98,6 +102,7 @@ impl Plugin {
             cdi_spec_path(&claim.uid),
             json!({ "cdiVersion": "0.6.0", "kind": kind, "devices": devices }).to_string(),
         )?;
+
         self.calls.lock().push(format!("+{card}"));
         self.prepared.lock().insert(claim.uid.clone(), card.clone());
         Ok(Device { device_name: card, cdi_device_ids: vec![format!("{kind}={}", claim.uid)], ..Device::default() })

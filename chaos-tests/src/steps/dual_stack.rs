@@ -29,6 +29,7 @@ fn check_connectivity(c: &Cluster) -> Result<()> {
         let path = "{.status.addresses[?(@.type==\"InternalIP\")].address}";
         parse_dual_stack(&c.k(&format!("get node {node} -ojsonpath={path}"))?).context("addresses of a node")?;
     }
+
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -62,11 +63,13 @@ spec:
 "#
     ))?;
     c.k("wait --for=condition=Ready pod web client --timeout=60s")?;
+
     let pod = parse_dual_stack(&c.field("pod web", ".status.podIPs[*].ip")?).context("addresses of a pod")?;
     let service =
         parse_dual_stack(&c.field("service web", ".spec.clusterIPs[*]")?).context("addresses of a Service")?;
     let hosts = c.k("exec web -- cat /etc/hosts")?;
     ensure!(pod.iter().all(|ip| hosts.contains(ip.as_str())), "/etc/hosts lacks one of {pod:?}: {hosts}");
+
     let fetch = |url: &str| {
         c.wait(url, TIMEOUT, || {
             let page = c.k(&format!("exec client -- timeout 3 wget -qO- {url}"))?;
@@ -80,9 +83,11 @@ spec:
         fetch(&format!("http://{pod_ip}:8080/"))?;
         fetch(&format!("http://{service_ip}/"))?;
     }
+
     fetch("http://web/")?;
     let lookup = c.k("exec client -- nslookup web.default.svc.cluster.local")?;
     ensure!(service.iter().all(|ip| lookup.contains(ip.as_str())), "DNS does not return both of {service:?}: {lookup}");
+
     // Switching to single-stack drops the second address and keeps the first.
     c.k("patch service web -p {\"spec\":{\"ipFamilyPolicy\":\"SingleStack\"}}")?;
     ensure!(c.field("service web", ".spec.clusterIPs[*]")? == service[0], "the second address is still there");

@@ -37,15 +37,18 @@ async fn check_event_compaction(api: &MasterClients, kept: u64) -> Result<()> {
     }
     let page = api.get(0, &format!("{EVENTS}?limit=1")).await?;
     let old = revision_of(&page);
+
     for n in 0..FLOOD_EVENTS {
         write(api, Method::POST, EVENTS, &event(&format!("late-{n}"), EVENT_SIZE)).await?;
     }
+
     let exact = format!("{EVENTS}?resourceVersion={old}&resourceVersionMatch=Exact&limit=1");
     let token = page["metadata"]["continue"].as_str().context("no token for a second page")?;
     for master in [0, 1, 2] {
         let name = api.name(master);
         let list = wait_for_gone(api, master, &exact).await?;
         ensure!(list["message"].as_str().is_some_and(|text| text.contains("too old")), "{name} returned {list}");
+
         let page = wait_for_gone(api, master, &format!("{EVENTS}?limit=1&continue={token}")).await?;
         // As upstream, the error carries a token that continues the list at the current revision.
         let fresh = page["metadata"]["continue"].as_str().context("410 without a continue token")?;
@@ -54,12 +57,15 @@ async fn check_event_compaction(api: &MasterClients, kept: u64) -> Result<()> {
             rest["items"].as_array().is_some_and(|items| items.len() == FLOOD_EVENTS + 1),
             "the continued list at {name} has the wrong length"
         );
+
         let mut watch = Watch::start(api, master, EVENTS, old).await?;
         let (code, reason) = watch.error().await?;
         ensure!((code, reason.as_str()) == (410, "Expired"), "a watch at {name} got {code} {reason}");
+
         let exact = format!("{CONFIG_MAPS}?resourceVersion={kept}&resourceVersionMatch=Exact");
         api.get(master, &exact).await.context("Events compacted the history of another kind")?;
     }
+
     Ok(())
 }
 
@@ -79,6 +85,7 @@ async fn wait_for_gone(api: &MasterClients, master: usize, path: &str) -> Result
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+
     bail!("{path} at {} did not return 410; last response: {last:.200}", api.name(master))
 }
 

@@ -34,6 +34,7 @@ pub fn masters(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
             if resource == "pods" { "--for=condition=Ready --all" } else { "--for=jsonpath={.status.readyReplicas}=2" };
         c.k(&format!("-n failover wait {resource} {condition} --timeout=60s"))?;
     }
+
     let pages = |node: &&str| -> Result<Vec<String>> {
         let url = format!("http://{}:30001/", c.address(node)?);
         // Mostly static pages, since each visit of the index page loads the database.
@@ -43,6 +44,7 @@ pub fn masters(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     for page in urls.iter().flatten() {
         c.wait("the sample responds", TIMEOUT, || c.http(page).map(|_| true))?;
     }
+
     // A pod's first response is slow because the page is compiled.
     let replicas = c.ready_pods("app=myweb")?.len();
     let mut seen = BTreeSet::new();
@@ -51,6 +53,7 @@ pub fn masters(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         seen.extend(page.lines().find(|line| line.contains("Answered by pod")).map(str::to_owned));
         Ok(seen.len() >= replicas)
     })?;
+
     let before = containers(c)?;
     let poller = Poller::start(c, urls);
     for round in 0..LEADER_KILLS {
@@ -58,6 +61,7 @@ pub fn masters(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         kill_round(c, measurements, &leader, "leader", round, &poller)
             .with_context(|| format!("kill {round}, of {leader}"))?;
     }
+
     for follower in 0..2 {
         let leader = c.leader()?;
         let victims: Vec<&str> = c.masters().into_iter().filter(|master| *master != leader).collect();
@@ -65,11 +69,14 @@ pub fn masters(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         kill_round(c, measurements, victim, "follower", LEADER_KILLS + follower, &poller)
             .with_context(|| format!("kill of the follower {victim}"))?;
     }
+
     start_during_kill(c, "m1")?;
+
     let requests = poller.finish().context("polling the sample through the node ports")?;
     ensure!(requests > 100, "only {requests} requests were sent to the sample");
     let after = containers(c)?;
     ensure!(before == after, "containers of the sample, before:\n{before}after:\n{after}");
+
     c.k("delete namespace failover --timeout=60s").map(drop)
 }
 
@@ -92,6 +99,7 @@ spec:
     spec: {{terminationGracePeriodSeconds: 0, containers: [{{name: c, image: {BUSYBOX}, command: [sleep, "100000"]}}]}}
 "#
     );
+
     for node in c.nodes() {
         manifest += &format!(
             r#"---
@@ -105,6 +113,7 @@ spec:
 "#
         );
     }
+
     manifest
 }
 
@@ -130,8 +139,10 @@ fn kill_round(
     let latencies = |since: Instant| -> Option<Vec<Duration>> {
         operations.iter().map(|(master, verb)| writer.first_after(since, master, *verb)).collect()
     };
+
     let start = Instant::now();
     c.wait("the first responses", TIMEOUT, || Ok(latencies(start).is_some()))?;
+
     c.kill_process(victim)?;
     let killed = Instant::now();
     let replicas = if round.is_multiple_of(2) { "3" } else { "2" };
@@ -139,27 +150,33 @@ fn kill_round(
     c.kubectl_at(other, &["-n", "failover", "scale", "rc/scaled", &format!("--replicas={replicas}")])?
         .ok()
         .with_context(|| format!("kubectl scale through {other}, right after the kill"))?;
+
     c.wait("each surviving master responds after the kill", TIMEOUT, || Ok(latencies(killed).is_some()))?;
     let latency = latencies(killed).context("no response")?;
     for ((_, verb), latency) in operations.iter().zip(&latency) {
         let operation = if *verb == Verb::Write { "acknowledged write" } else { "successful read" };
         measurements.add(&format!("kill of a {role} to the next {operation} of each other master"), *latency);
     }
+
     c.wait("the scale command takes effect", TIMEOUT, || {
         Ok(c.field_at(other, "rc -n failover scaled", ".status.readyReplicas")? == replicas)
     })?;
     wait_endpoint_removed(c, victim, other)?;
     probe_api_from_pods(c, other).with_context(|| format!("{victim} is dead"))?;
+
     let names = writer.stop()?;
     ensure_none_lost(c, "failover", &names, &others)?;
+
     c.host("start", victim)?;
     c.wait_for_masters(&[victim])?;
     ensure_none_lost(c, "failover", &names, &[victim])?;
     c.wait("the master is an endpoint of the kubernetes Service again", TIMEOUT, || {
         Ok(api_endpoints(c, other)?.len() == 3)
     })?;
+
     // One request, whereas `delete --all` sends one for each object.
     c.kubectl_at(victim, &["delete", "--raw", "/api/v1/namespaces/failover/configmaps"])?.ok()?;
+
     poller.ensure_no_failures().context("polling the sample through the node ports")?;
     for ((master, verb), latency) in operations.iter().zip(&latency) {
         ensure!(
@@ -167,6 +184,7 @@ fn kill_round(
             "{victim} was killed, and the first {verb:?} through {master} took {latency:?}"
         );
     }
+
     Ok(())
 }
 
@@ -187,6 +205,7 @@ fn start_during_kill(c: &Cluster, host: &str) -> Result<()> {
     let line = format!("host start --name {} {host}", c.name);
     let timer = Instant::now();
     c.raftsman(&line)?.ok()?;
+
     let mut before = Duration::ZERO;
     let mut after = timer.elapsed();
     for _ in 0..RACING_STARTS {
@@ -194,10 +213,12 @@ fn start_during_kill(c: &Cluster, host: &str) -> Result<()> {
         let start = c.raftsman_command(&line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         std::thread::sleep(kill_delay);
         c.kill_process(host)?;
+
         let output = start.wait_with_output()?;
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
         ensure!(output.status.success(), "started {kill_delay:?} before its process was killed: {stdout}{stderr}");
+
         if stdout.contains("was running") {
             // The process was running at the time of the check, but is dead now.
             after = kill_delay;
@@ -208,6 +229,7 @@ fn start_during_kill(c: &Cluster, host: &str) -> Result<()> {
         }
         c.wait_for_masters(&[host])?;
     }
+
     Ok(())
 }
 
@@ -223,6 +245,7 @@ fn wait_endpoint_removed(c: &Cluster, victim: &str, other: &str) -> Result<()> {
     c.wait("the dead master is removed from the kubernetes Service", TIMEOUT, || {
         Ok(!api_endpoints(c, other)?.contains(&address))
     })?;
+
     for node in c.nodes() {
         let namespace = format!("--net=/run/netns/{}-{node}", c.name);
         c.wait(&format!("the dead master is removed from the rules of {node}"), TIMEOUT, || {
@@ -231,11 +254,13 @@ fn wait_endpoint_removed(c: &Cluster, victim: &str, other: &str) -> Result<()> {
             if !rules.status.success() {
                 bail!("nft on {node}: {}", String::from_utf8_lossy(&rules.stderr).trim());
             }
+
             let text = String::from_utf8_lossy(&rules.stdout).into_owned();
             ensure!(text.contains("10."), "{node} has no rules: {text}");
             let has_address = text.split(|c: char| !c.is_ascii_digit() && c != '.').any(|word| word == address);
             Ok(!has_address)
         })?;
     }
+
     Ok(())
 }

@@ -50,9 +50,11 @@ fn disrupt(federation: &Federation, browser: &Browser, flags: &str) -> Result<()
     let hub = federation.hub();
     let report = tempfile::NamedTempFile::new()?;
     let url = format!("http://{}:{PORT}/", hub.address("n1")?);
+
     let mut command = hub.raftsman_command(&format!("chaos run --probe {url} --for 10m --lasting 9m {flags}"));
     let mut child = command.arg("--report").arg(report.path()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().context("no stdout")?).lines().map_while(std::io::Result::ok);
+
     let fault = lines.find(|line| line.contains(": cluster ")).unwrap_or_default();
     let is_target = |(_, cluster): &(usize, &Cluster)| fault.contains(&format!(": cluster {} ", cluster.name));
     let target = federation.clusters.iter().enumerate().skip(1).find(is_target);
@@ -62,9 +64,11 @@ fn disrupt(federation: &Federation, browser: &Browser, flags: &str) -> Result<()
             browser.wait_for_text(&card, "Unhealthy")?;
             Ok(card)
         });
+
     kill(Pid::from_raw(child.id().try_into()?), Signal::SIGINT)?;
     let output = lines.collect::<Vec<_>>().join("\n");
     child.wait()?;
+
     browser.wait_for_text(&shown?, "Healthy")?;
     ensure!(output.contains("holds   all hosts are ready"), "the run did not revert its fault: {output}");
     Ok(())

@@ -54,6 +54,7 @@ fn check_permissions(hub: &Cluster, member: &Cluster, other: &Cluster) -> Result
         let output = hub.kubectl(&["auth", "can-i", verb, resource, "-n", namespace, user.as_str()])?;
         ensure!(output.stdout.starts_with(expected), "{verb} {resource} in {namespace}: {output:?}");
     }
+
     let post = |route: &str, body: &Value| {
         let path = format!("/raftsman/v1/federation/{route}");
         hub.kubectl_with(&["create", "--raw", &path, "-f", "-", &user], &body.to_string())
@@ -73,6 +74,7 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
         cluster.raftsman("federation grant shop")?.ok()?;
     }
     apply_example(hub)?;
+
     up(hub, "--masters 3")?;
     let newest = format!("//{}:", hub.address("m3")?);
     for member in [second, third] {
@@ -82,39 +84,48 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
         })?;
     }
     wait_for_replicas("deployment/web", &[hub, second, third], 2)?;
+
     let conditions = format!("-n raftsman-federation get clusterprofile {} -o jsonpath={{.status}}", second.name);
     let before = hub.k(&conditions)?;
     let leader = hub.leader()?;
     let lost = format!("//{}:", hub.address(&leader)?);
+
     third.host("kill", "m1")?;
     hub.host("kill", &leader)?;
     let start = Instant::now();
+
     second.wait("the member uses another master of the hub", TIMEOUT, || {
         let status = second.raftsman("federation status")?;
         Ok(status.code == 0 && !status.stdout.contains(&lost))
     })?;
     measurements.add("federation: the hub loses its leader, until a member uses another master", start.elapsed());
+
     hub.wait("the new leader notices the lost member", TIMEOUT, || {
         let status = hub.raftsman("federation status")?.stdout;
         Ok(status.lines().any(|line| line.split_whitespace().take(2).eq([third.name.as_str(), "no"])))
     })?;
     measurements.add("federation: the hub loses its leader and a member, until it notices", start.elapsed());
     wait_for_replicas("deployment/web", &[second], 3)?;
+
     hub.wait("the new leader accepts a change", TIMEOUT, || {
         hub.k(r#"-n shop-templates patch configmap settings -p {"data":{"COLOR":"green"}}"#).map(|_| true)
     })?;
     wait_for_change(second)?;
+
     hub.wait("the metrics show the lost member", TIMEOUT, || {
         let series = format!("\nraftsman_federation_member_healthy{{member=\"{}\"}} 0\n", third.name);
         Ok(hub.k("get --raw /metrics")?.contains(&series))
     })?;
+
     hub.host("start", &leader)?;
     third.host("start", "m1")?;
     hub.wait_for_masters(&hub.masters())?;
     federation.wait_for_health(third, true)?;
+
     let after = hub.k(&conditions)?;
     ensure!(before == after, "the health of {} changed from {before} to {after}", second.name);
     wait_for_change(third)?;
+
     hub.k("-n shop-templates delete placementpolicy web").map(drop)
 }
 
@@ -139,14 +150,18 @@ fn leave_and_join(federation: &Federation) -> Result<()> {
     let create_token = || hub.raftsman(&format!("federation token {} --zone zone-9", third.name))?.ok();
     let replaced = create_token()?;
     let token = create_token()?;
+
     join(third, "fed1.wrong")?.expect_failure("not a complete federation token")?;
     join(third, &replaced)?.expect_failure("the token is not valid")?;
     join(second, &token)?.expect_failure("already in a federation")?;
+
     hub.apply(&with_same_ranges(&profile)?.to_string())?;
     join(third, &token)?.expect_failure("overlaps")?;
     hub.raftsman("federation remove another")?.ok()?;
+
     join(third, &format!("\u{feff}{token}\r\n"))?.ok()?;
     join(third, &token)?.expect_failure("the token is not valid")?;
+
     federation.wait_for_health(third, true)?;
     wait_for_peers(second, &[hub, third])?;
     ensure!(hub.raftsman("federation status")?.stdout.contains("zone-9"));
@@ -189,16 +204,19 @@ fn empty_hub(federation: &Federation) -> Result<()> {
     let [hub, member, _] = &federation.clusters;
     let copies = || member.k("-n raftsman-federation get peerreports -o jsonpath={.items[*].metadata.uid}");
     let before = copies()?;
+
     hub.k(&format!("delete namespace raftsman-member-{} --timeout=60s", hub.name))?;
     hub.k(&format!("delete namespace raftsman-federation raftsman-member-{} --timeout=60s", member.name))?;
     member.wait("the member is told to join again", TIMEOUT, || {
         Ok(member.raftsman("federation status")?.stdout.contains("--rejoin"))
     })?;
+
     hub.raftsman(&format!("federation init {}", hub.name))?.ok()?;
     let token = hub.raftsman(&format!("federation token {}", member.name))?.ok()?;
     member.raftsman_with("federation join -", &token)?.ok()?;
     federation.wait_for_health(member, true)?;
     hub.k(&format!("-n raftsman-member-{} wait --for=create clusterreport/network --timeout=60s", member.name))?;
+
     let after = copies()?;
     ensure!(!before.trim().is_empty() && before == after, "the member's PeerReports were {before:?}, now {after:?}");
     Ok(())

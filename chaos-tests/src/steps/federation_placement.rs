@@ -139,6 +139,7 @@ fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
     });
     hub.apply(&crd.to_string())?;
     hub.k("wait --for=condition=Established customresourcedefinition/widgets.example.com")?;
+
     let metadata = json!({"name": "blue", "namespace": TEMPLATES});
     hub.apply(
         &json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata, "spec": {"size": 1}})
@@ -146,6 +147,7 @@ fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
     )?;
     on_hub(hub, "create service nodeport web --tcp=80:8080")?;
     on_hub(hub, &format!("create job migrate --image={BUSYBOX} -- true"))?;
+
     let patch = json!([{"op": "replace", "path": "/spec/size", "value": 2}]);
     let spec = json!({
         "resources": [
@@ -161,11 +163,13 @@ fn place_custom_objects(hub: &Cluster, member: &Cluster) -> Result<()> {
     hub.wait("the missing permission for CRDs is reported", TIMEOUT, || {
         Ok(field_on_hub(hub, "placementpolicy extras", ".status.problems")?.contains("bind a ClusterRole"))
     })?;
+
     for command in MANUAL.lines().filter_map(|line| line.strip_prefix("kubectl ")) {
         if command.starts_with("create ") || command.starts_with("-n shop create ") {
             member.k(&command.replace('\'', ""))?;
         }
     }
+
     on_hub(hub, "wait --for=condition=Ready placementpolicy/extras --timeout=60s")?;
     ensure!(member.k("-n shop get widget blue -o jsonpath={.spec.size}")?.trim() == "2", "the override is missing");
     on_hub(hub, "wait --for=condition=Complete job/migrate --timeout=60s")?;
@@ -197,6 +201,7 @@ fn place_stateful_set(hub: &Cluster, primary: &str, standby: &str) -> Result<()>
     hub.apply(
         &json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": metadata, "spec": spec}).to_string(),
     )?;
+
     let spec = json!({
         "resources": [{"group": "apps", "resource": "statefulsets"}],
         "clusters": {"names": [primary, standby]},

@@ -31,6 +31,7 @@ impl<'a> Site<'a> {
         cluster.wait("the namespace has its ServiceAccount", TIMEOUT, || {
             site.k("get serviceaccount default").map(|_| true)
         })?;
+
         let server = format!("mkdir /www; echo {} >/www/index.html; exec httpd -f -p 8080 -h /www", cluster.name);
         site.apply(&pod("server", &server))?;
         for (name, cluster_ip) in [("web", None), ("pods", Some("None"))] {
@@ -39,6 +40,7 @@ impl<'a> Site<'a> {
             let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
             site.apply(&service.to_string())?;
         }
+
         site.k("wait --for=condition=Ready pod server --timeout=60s")?;
         site.pod_ip = site.k("get pod server -o jsonpath={.status.podIP}")?.trim().to_owned();
         Ok(site)
@@ -117,6 +119,7 @@ fn export_and_import(first: &Cluster, second: &Cluster, measurements: &mut Measu
     measurements.add("export to responses in another cluster", west.wait_for_responses(WEB, &[&east])?);
     east.follow_manual("get serviceimport")?;
     west.follow_manual("get endpointslices")?;
+
     west.k("wait --for=condition=Ready serviceimport web --timeout=60s")?;
     let address = west.k("get serviceimport web -o jsonpath={.spec.ips[0]}")?;
     ensure!(west.resolves(WEB, address.trim())?, "{WEB} does not resolve to the import's address {address}");
@@ -127,29 +130,35 @@ fn export_and_import(first: &Cluster, second: &Cluster, measurements: &mut Measu
 
     west.export("web", "v1alpha1")?;
     west.wait_for_responses(WEB, &[&east, &west])?;
+
     west.follow_manual("import-from")?;
     west.wait_for_responses(WEB, &[&west])?;
     west.k("annotate namespace shop federation.raftsman.io/import-from-")?;
     west.wait_for_responses(WEB, &[&east, &west])?;
+
     let prefer_close = r#"patch service web -p {"spec":{"trafficDistribution":"PreferSameZone"}}"#;
     east.k(prefer_close)?;
     east.wait_for_conflict("TrafficDistributionConflict")?;
     west.wait_for_conflict("TrafficDistributionConflict")?;
+
     west.k(prefer_close)?;
     west.wait_for_conflict("NoConflicts")?;
     west.wait_for_responses(WEB, &[&west])?;
+
     west.k("label pod server app-")?;
     west.wait_for_responses(WEB, &[&east])?;
 
     for site in [&east, &west] {
         site.k("delete serviceexports --all")?;
     }
+
     for site in [&east, &west] {
         site.cluster.wait("the imports and their derived objects are deleted", TIMEOUT, || {
             let derived = site.k("get services,endpointslices -l multicluster.kubernetes.io/service-name -o name")?;
             Ok(derived.trim().is_empty() && site.k("get serviceimports -o name")?.trim().is_empty())
         })?;
     }
+
     Ok(())
 }
 
@@ -159,12 +168,15 @@ fn check_editor(site: &Site<'_>, address: &str) -> Result<()> {
     let as_editor = |line: &str| site.k(&format!("--as=editor {line}"));
     let derived = site.k("get services -l multicluster.kubernetes.io/service-name=web -o name")?;
     let derived = derived.trim();
+
     let redirected = format!("{:?}", as_editor(&format!("set selector {derived} app=server")));
     ensure!(redirected.contains("reserved for an imported Service"), "unexpected result: {redirected}");
+
     as_editor(&format!("delete {derived}"))?;
     site.cluster.wait("the derived Service returns with its address", TIMEOUT, || {
         Ok(site.k(&format!("get {derived} -o jsonpath={{.spec.clusterIP}}"))? == address)
     })?;
+
     ensure!(as_editor("auth can-i create serviceexports").is_err(), "the role edit may export by default");
     site.follow_manual("kind: ClusterRole")?;
     site.cluster

@@ -99,15 +99,18 @@ impl<'a> Client<'a> {
         let earlier = self.responses.lines().len();
         fault()?;
         let injected = self.responses.lines().len();
+
         self.cluster.wait(&format!("{name}: requests avoid {}", lost.name), TIMEOUT, || {
             let lines = self.responses.lines();
             let successes = lines.iter().skip(injected).rev().take_while(|line| *line != FAILED && **line != lost.name);
             Ok(successes.count() >= SUCCESSES_IN_A_ROW)
         })?;
+
         let mut last_failure = start;
         while let Some(at) = self.responses.first(last_failure + Duration::from_nanos(1), |line| line == FAILED) {
             last_failure = at;
         }
+
         let lines = self.responses.lines();
         let failed = lines.iter().skip(earlier).filter(|line| *line == FAILED).count();
         println!("{name}: {failed} of {} requests failed", lines.len() - earlier);

@@ -52,18 +52,23 @@ spec:
       containers: [{{name: c, image: {BUSYBOX}, command: [sleep, "100000"]}}]
 "#
     ))?;
+
     c.k("wait --for=condition=Ready pod/keeper --timeout=60s")?;
     c.k("rollout status deployment/many --timeout=60s")?;
     c.wait("the pod writes heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok()))?;
+
     let first = log.last("keeper")?;
     let on_node = c.k(&format!("get pods -l app=many --field-selector spec.nodeName={} -oname", first.node))?;
     ensure!(!on_node.is_empty(), "no stateless pod runs on {}", first.node);
+
     let disk = DiskHandover::start(c, &first.node)?;
     let available = OutputWatcher::kubectl(c, "deployment many", "{.status.availableReplicas}")?;
     wait_for_witnesses(c)?;
+
     let cut = uptime()?;
     let start = Instant::now();
     c.host("cut", &first.node)?;
+
     let lost = available.wait(c, "pods of the lost node become unavailable", TIMEOUT, start, |line| line != "6")?;
     let moved = available.wait(c, "six pods run", TIMEOUT, lost, |line| line == "6")? - start;
     c.wait("stateless pods run elsewhere", TIMEOUT, || {
@@ -74,6 +79,7 @@ spec:
         Ok(!on_node)
     })?;
     measurements.add("node partitioned to all its stateless pods running elsewhere", moved);
+
     // The name can be reused as soon as the masters release it.
     let manifest = log.pod("keeper", "freeze");
     c.wait("the pod name is released", Duration::from_secs(60), || {
@@ -82,6 +88,7 @@ spec:
     measurements.add("node partitioned to its fenced pod released", start.elapsed());
     disk.wait_until_moved(c)?;
     measurements.add("node partitioned to its fenced volume in use elsewhere", start.elapsed());
+
     c.wait("the replacement writes heartbeats", TIMEOUT, || Ok(log.last("keeper")?.node != first.node))?;
     let lines = log.heartbeats("keeper");
     let last = lines.iter().rfind(|line| line.node == first.node).context("no line")?.clone();
@@ -90,17 +97,20 @@ spec:
     ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
     measurements.add("node partitioned to its fenced pod frozen", Duration::from_secs_f64((last.at - cut).max(0.0)));
     measurements.add("fenced pod frozen to replacement running", Duration::from_secs_f64(other.at - last.at));
+
     c.wait("an Event reports the release", TIMEOUT, || {
         let events = c.k("get events --field-selector involvedObject.name=keeper")?;
         ensure!(events.contains("GivenAway"), "{events}");
         Ok(true)
     })?;
+
     c.host("heal", &first.node)?;
     c.k(&format!("wait --for=condition=Ready node/{} --timeout=60s", first.node))?;
     c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &first.node, "keeper")?))?;
     let lines = log.heartbeats("keeper");
     ensure!(lines.iter().rfind(|line| line.node == first.node) == Some(&last), "the pod ran again on its old node");
     wait_for_heartbeat(c, &log, "keeper")?;
+
     disk.finish(c)?;
     c.k("delete pod/keeper deployment/many --timeout=30s")?;
     ensure!(moved < Duration::from_secs(10), "moving the stateless pods took {moved:?}");
@@ -120,6 +130,7 @@ fn stateful_set(log: &HeartbeatLog, name: &str, annotations: Value, extra_spec: 
     for (field, value) in extra_spec.as_object().into_iter().flatten() {
         spec[field] = value.clone();
     }
+
     let stateful_set = json!({
         "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name},
         "spec": {
@@ -149,6 +160,7 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     c.apply(&stateful_set(&log, "keeper", json!({}), json!({})))?;
     c.k("rollout status statefulset/keeper --timeout=60s")?;
     let cut_node = c.field("pod keeper-0", ".spec.nodeName")?;
+
     // This pod keeps running where it is, so pin it to the node that gets partitioned.
     let kubernetes = json!({"raftsman.io/fencing": "kubernetes"});
     c.apply(&stateful_set(&log, "free", kubernetes, json!({"nodeSelector": {"kubernetes.io/hostname": cut_node}})))?;
@@ -156,11 +168,13 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     for name in ["keeper", "free"] {
         wait_for_heartbeat(c, &log, name)?;
     }
+
     let first = log.last("keeper")?;
     let free = log.last("free")?;
     ensure!(first.node == cut_node && free.node == cut_node, "the pods are not on the node to be partitioned");
     let uid = c.field("pod free-0", ".metadata.uid")?;
     wait_for_witnesses(c)?;
+
     let cut = uptime()?;
     let start = Instant::now();
     c.host("cut", &cut_node)?;
@@ -170,9 +184,11 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     };
     wait_moved_from(&cut_node)?;
     measurements.add("node partitioned to StatefulSet pod running elsewhere", start.elapsed());
+
     let (last, other) = ensure_handover(&log, "keeper", &cut_node)?;
     ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
     ensure!(other.at > cut + 25.0, "the pod name was released too early, after {} s", other.at - cut);
+
     // The pod with the `kubernetes` policy has kept running and has not been replaced.
     wait_for_heartbeat(c, &log, "free")?;
     let gap = longest_gap(&log.heartbeats("free"));
@@ -182,11 +198,13 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
         "the unfenced pod was restarted"
     );
     ensure!(c.field("pod free-0", ".metadata.uid")? == uid, "the unfenced pod was replaced");
+
     c.host("heal", &cut_node)?;
     c.k(&format!("wait --for=condition=Ready node/{cut_node} --timeout=60s"))?;
     c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &cut_node, "keeper-0")?))?;
     let lines = log.heartbeats("keeper");
     ensure!(lines.iter().rfind(|line| line.node == cut_node) == Some(&last), "the pod ran again on its old node");
+
     // The pod was deleted during the partition. It terminates when the node returns, and is only then replaced.
     c.wait(
         "the unfenced pod is replaced",
@@ -202,13 +220,16 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     let killed = uptime()?;
     let start = Instant::now();
     c.host("kill", &other.node)?;
+
     wait_moved_from(&other.node)?;
     measurements.add("node killed to StatefulSet pod running elsewhere", start.elapsed());
     let moved = log.last("keeper")?.at - killed;
     ensure!(moved > 25.0, "the pod name was released too early, after {moved} s");
+
     c.host("start", &other.node)?;
     c.k(&format!("wait --for=condition=Ready node/{} --timeout=60s", other.node))?;
     c.wait("the node has cleaned up", TIMEOUT, || Ok(!node_has_pod(c, &other.node, "keeper-0")?))?;
+
     c.k("delete statefulset keeper free --cascade=foreground --timeout=60s")?;
     wait_all_pods_ready(c)
 }
@@ -224,6 +245,7 @@ pub(super) fn wait_for_witnesses(c: &Cluster) -> Result<()> {
             let complete = |set: &Value| set["members"].as_array().is_some_and(|all| all.len() + 1 == nodes.len());
             ensure!(matches!(&sets[..], [set] if set["id"] == in_use && complete(set)), "{sets:?}, in use: {in_use}");
         }
+
         Ok(true)
     })
     .map(drop)
@@ -309,6 +331,7 @@ spec:
         log.volume(),
         log.volume()
     ))?;
+
     c.k("wait --for=condition=Ready pod/keeper pod/free pod/served pod/asks pod/crashing --timeout=60s")?;
     let all = ["keeper", "free", "asks", "crashing"];
     c.wait("all pods write heartbeats", TIMEOUT, || Ok(all.iter().all(|name| log.last(name).is_ok())))?;
@@ -317,29 +340,35 @@ spec:
         Ok(c.ready_pods("app=mysql")?.len() == 1 && c.ready_pods("app=myweb")?.len() == 2)
     })?;
     super::rebalance::wait_for_sample(c)?;
+
     let before = running_pods(c)?;
     let first = log.last("keeper")?;
     let restarts = log.heartbeats("crashing").len();
     let [m1, m2, m3] = c.masters();
     wait_for_witnesses(c)?;
+
     c.host("kill", m1)?;
     c.host("kill", m2)?;
     // From here on there is no quorum, and no renewal is acknowledged.
     let down = uptime()?;
+
     c.host("stop", &first.node)?;
     c.host("start", &first.node)?;
     c.host("kill", m3)?;
+
     c.wait("the fenced pod outlives its deadline", Duration::from_secs(90), || {
         Ok(log.last("keeper")?.at > down + 40.0)
     })?;
     ensure!(longest_gap(&log.heartbeats("keeper")) < 10.0, "the fenced pod stalled");
     wait_for_heartbeat(c, &log, "free")?;
     ensure!(longest_gap(&log.heartbeats("free")) < 10.0, "the unfenced pod stalled");
+
     let since = uptime()?;
     c.wait("DNS and Services work", TIMEOUT, || Ok(log.last("asks")?.at > since))?;
     c.wait("a crashed container is restarted", Duration::from_secs(60), || {
         Ok(log.heartbeats("crashing").len() > restarts)
     })?;
+
     // Alone, the node cannot tell an outage from a partition.
     c.host("cut", &first.node)?;
     // Missing heartbeats alone may be a stall on a busy machine.
@@ -349,9 +378,11 @@ spec:
         ensure!(status.stderr.contains("default/keeper"), "{}", status.stderr);
         Ok(true)
     })?;
+
     let config = c.dir().join(&first.node).join("config.yaml");
     c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
     wait_for_heartbeat(c, &log, "keeper")?;
+
     c.host("heal", &first.node)?;
     let back = Instant::now();
     for master in c.masters() {
@@ -360,15 +391,18 @@ spec:
     let report = c.dir().join(&first.node).join("node/frozen.json");
     c.wait("fencing resumes", Duration::from_secs(60), || Ok(!report.exists()))?;
     measurements.add("masters started to fencing resumed", back.elapsed());
+
     let thawed = log.last("keeper")?;
     ensure!(
         (&thawed.node, &thawed.instance) == (&first.node, &first.instance),
         "the pod was restarted: {first:?}, {thawed:?}"
     );
+
     c.wait("kubectl succeeds", Duration::from_secs(60), || Ok(c.kubectl(&["get", "nodes"])?.code == 0))?;
     c.wait("all nodes are ready", Duration::from_secs(60), || {
         Ok(!c.k("get nodes --no-headers")?.contains("NotReady"))
     })?;
+
     // Outlast the grace period of a new leader, during which it must move nothing.
     std::thread::sleep(Duration::from_secs(8));
     c.wait("the running pods are unchanged", Duration::from_secs(60), || {
@@ -376,8 +410,10 @@ spec:
         ensure!(after == before, "before:\n{before}\nafter:\n{after}");
         Ok(true)
     })?;
+
     let counts = c.field("pod keeper", ".status.containerStatuses[0].restartCount")?;
     ensure!(counts == "0", "restarted {counts} times");
+
     c.k("delete pod/keeper pod/free pod/crashing pod/served pod/asks service/served --timeout=30s").map(drop)
 }
 
@@ -390,8 +426,10 @@ pub fn power_cut(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     wait_all_pods_ready(c)?;
     c.wait("both pods write heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok() && log.last("free").is_ok()))?;
     super::rebalance::wait_for_sample(c)?;
+
     let before = running_pods(c)?;
     let old = (log.last("keeper")?.instance, log.last("free")?.instance);
+
     let hosts: Vec<&str> = c.masters().into_iter().chain(c.nodes()).collect();
     for host in &hosts {
         c.host("kill", host)?;
@@ -399,6 +437,7 @@ pub fn power_cut(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     for host in &hosts {
         c.host("start", host)?;
     }
+
     let start = Instant::now();
     c.wait("all pods run again", Duration::from_secs(120), || {
         Ok(log.last("keeper")?.instance != old.0 && log.last("free")?.instance != old.1)
@@ -414,6 +453,7 @@ pub fn power_cut(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         Ok(true)
     })?;
     measurements.add("power cut of all hosts to full recovery", start.elapsed());
+
     c.k("delete pod/keeper pod/free --timeout=30s").map(drop)
 }
 
@@ -424,12 +464,14 @@ pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("wait --for=condition=Ready pod/keeper --timeout=60s")?;
     c.wait("the pod writes heartbeats", TIMEOUT, || Ok(log.last("keeper").is_ok()))?;
     let first = log.last("keeper")?;
+
     let not_ready_events = |c: &Cluster| -> Result<usize> {
         Ok(c.k("get events -A --field-selector reason=NodeNotReady,involvedObject.kind=Node --no-headers")?
             .lines()
             .count())
     };
     let before = not_ready_events(c)?;
+
     let spinners = std::thread::available_parallelism().map_or(4, |cores| cores.get() * 2);
     let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
@@ -444,12 +486,15 @@ pub fn overloaded(c: &Cluster, _: &mut Measurements) -> Result<()> {
         done.store(true, Relaxed);
         flooded
     })?;
+
     c.k("delete services -l flood=yes-it-is --timeout=60s")?;
+
     ensure!(not_ready_events(c)? == before, "a live node was declared dead");
     let last = log.last("keeper")?;
     ensure!((&last.node, &last.instance) == (&first.node, &first.instance), "the fenced pod was restarted");
     let gap = longest_gap(&log.heartbeats("keeper"));
     ensure!(gap < 10.0, "the fenced pod stalled for {gap} s");
+
     c.k("delete pod/keeper --timeout=30s").map(drop)
 }
 
@@ -467,12 +512,14 @@ fn flood(c: &Cluster) -> Result<()> {
             )
         };
         let all: String = (0..40).map(service).collect();
+
         // An overloaded master may reject the request.
         let output = c.kubectl_with(&["apply", "--server-side", "-f", "-"], &all)?.ok();
         succeeded += u32::from(output.is_ok());
         last = output.err();
         round += 1;
     }
+
     ensure!(succeeded > 0, "nothing was written: {last:?}");
     Ok(())
 }

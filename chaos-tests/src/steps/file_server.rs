@@ -60,6 +60,7 @@ fn serve(mut device: File) -> Result<()> {
     loop {
         let length = device.read(&mut buffer)?;
         let (header, argument) = buffer[..length].split_at_checked(HEADER_LEN).context("a request without header")?;
+
         let (error, body) = match u32::from_ne_bytes(header[4..8].try_into()?) {
             // Protocol version 7.31, with a maximum write size of one page.
             INIT => (0, encode_reply(16, &[(0, 7), (1, 31), (5, 4096)])),
@@ -69,6 +70,7 @@ fn serve(mut device: File) -> Result<()> {
             FORGET => continue,
             _ => (-ENOSYS, Vec::new()),
         };
+
         let length = u32::try_from(16 + body.len())?;
         device.write_all(&[&length.to_ne_bytes()[..], &error.to_ne_bytes(), &header[8..16], &body].concat())?;
         if argument.strip_suffix(b"\0") == Some(HANG_TRIGGER.as_bytes()) {

@@ -49,18 +49,22 @@ pub fn check_own_address(c: &Cluster) -> Result<()> {
         let objects = OBJECTS.replace(valid, invalid);
         c.kubectl_with(&["apply", "--dry-run=server", "-f", "-"], &objects)?.expect_failure(error)?;
     }
+
     let services = c.k(PROXY_SERVICES)?;
     c.apply(OBJECTS)?;
     c.k("wait --for=condition=Programmed gateway/own --timeout=60s")?;
+
     let [address, shared] = ["gateway own", "gateway shop"].map(|name| c.field(name, ".status.addresses[0].value"));
     let address = address?;
     ensure!(!address.is_empty() && address != shared?, "the Gateway has no address of its own: {address:?}");
+
     for port in [8080, 9000] {
         let url = format!("http://{address}:{port}/");
         c.wait(&format!("{url} responds"), TIMEOUT, || {
             Ok(run("curl", &["-sS", "--fail", "--max-time", "2", url.as_str()])?.trim() == "shop")
         })?;
     }
+
     c.kubectl_with(&["delete", "-f", "-"], OBJECTS)?.ok()?;
     c.wait("the Gateway's Service is deleted", TIMEOUT, || Ok(c.k(PROXY_SERVICES)? == services)).map(drop)
 }

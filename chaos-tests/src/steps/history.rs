@@ -19,16 +19,19 @@ pub fn survives_restart(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("the namespace's root CA ConfigMap", Duration::from_secs(30), || {
         c.k("-n history get configmap kube-root-ca.crt").map(|_| true)
     })?;
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         let api = MasterClients::open(c).await?;
         for n in 0..9 {
             write(&api, Method::POST, CONFIG_MAPS, &config_map(&format!("a{n}"), "first")).await?;
         }
+
         let first = api.get(0, CONFIG_MAPS).await?;
         let revision = revision_of(&first);
         let page = api.get(0, &format!("{CONFIG_MAPS}?limit=4")).await?;
         let mut watch = Watch::start(&api, 0, CONFIG_MAPS, revision).await?;
+
         // Changes after the revision of the first pages.
         write(&api, Method::PATCH, &format!("{CONFIG_MAPS}/a1"), &json!({"data": {"k": "second"}})).await?;
         write(&api, Method::PATCH, &format!("{CONFIG_MAPS}/a7"), &json!({"data": {"k": "second"}})).await?;
@@ -44,9 +47,11 @@ pub fn survives_restart(c: &Cluster, _: &mut Measurements) -> Result<()> {
             c.host("start", master)?;
         }
         c.wait_for_masters(&c.masters())?;
+
         // The old connections are dead.
         let api = MasterClients::open(c).await?;
         write(&api, Method::POST, CONFIG_MAPS, &config_map("b0", "third")).await?;
+
         for master in [1, 2, 0] {
             let exact = format!("{CONFIG_MAPS}?resourceVersion={revision}&resourceVersionMatch=Exact");
             let exact = api.get(master, &exact).await?;
@@ -58,21 +63,26 @@ pub fn survives_restart(c: &Cluster, _: &mut Measurements) -> Result<()> {
             );
             ensure_same_items(&exact["items"], &first["items"])
                 .with_context(|| format!("the list at {}", api.name(master)))?;
+
             let paged = list_remaining_pages(&api, master, &page).await?;
             ensure_same_items(&paged, &first["items"]).with_context(|| format!("the pages at {}", api.name(master)))?;
         }
+
         // Watching from the start, or from the last event seen, delivers each change exactly once.
         let all_events = Watch::start(&api, 0, CONFIG_MAPS, revision).await?.take_exactly(4).await?;
         let seen: Vec<&str> = all_events.iter().map(|(event, _)| event.as_str()).collect();
         ensure!(seen == ["MODIFIED a1", "MODIFIED a7", "DELETED a5", "ADDED b0"], "the full watch saw {seen:?}");
+
         let last = before.last().map_or(0, |(_, revision)| *revision);
         for master in [1, 2] {
             let after = Watch::start(&api, master, CONFIG_MAPS, last).await?.take_exactly(2).await?;
             let all: Vec<_> = before.iter().chain(&after).cloned().collect();
             ensure!(all == all_events, "the watch resumed at {} saw {all:?}, not {all_events:?}", api.name(master));
         }
+
         Ok::<(), Error>(())
     })?;
+
     c.k("delete namespace history --timeout=60s").map(drop)
 }
 
@@ -81,6 +91,7 @@ async fn list_remaining_pages(api: &MasterClients, master: usize, page: &Value) 
     let mut items = page["items"].as_array().cloned().unwrap_or_default();
     let mut token = page["metadata"]["continue"].as_str().unwrap_or_default().to_owned();
     ensure!(!token.is_empty(), "the first page is the last");
+
     while !token.is_empty() {
         let next = api.get(master, &format!("{CONFIG_MAPS}?limit=4&continue={token}")).await?;
         ensure!(
@@ -89,9 +100,11 @@ async fn list_remaining_pages(api: &MasterClients, master: usize, page: &Value) 
             revision_of(&next),
             revision_of(page)
         );
+
         items.extend(next["items"].as_array().cloned().unwrap_or_default());
         token = next["metadata"]["continue"].as_str().unwrap_or_default().to_owned();
     }
+
     Ok(items.into())
 }
 

@@ -100,11 +100,13 @@ pub fn disrupted(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let start = std::time::Instant::now();
     // Long enough that the second half is still running when it is disrupted.
     c.apply(&manifest("disturbed", spec, "sleep 4"))?;
+
     let mut killed = 0;
     c.wait("the job is complete", Duration::from_secs(180), || {
         let line =
             c.field("job disturbed", ".status.succeeded}{\" \"}{.status.conditions[?(@.type=='Complete')].status")?;
         let done: usize = line.split_whitespace().next().and_then(|count| count.parse().ok()).unwrap_or(0);
+
         if killed == 0 && done >= 5 {
             killed = 1;
             let leader = c.leader()?;
@@ -118,16 +120,20 @@ pub fn disrupted(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
                 c.k(&format!("delete {pod} --wait=false"))?;
             }
         }
+
         Ok(line.ends_with("True"))
     })?;
     measurements.add("20 completions, 5 at a time, a leader and a pod killed", start.elapsed());
+
     ensure!(killed == 2, "the job finished before it was disrupted");
     ensure!(c.field("job disturbed", ".status.completedIndexes")? == "0-19", "an index is missing");
     ensure!(c.field("job disturbed", ".status.succeeded")? == "20", "pods were counted twice or lost");
     ensure!(c.field("job disturbed", ".status.uncountedTerminatedPods")? == "{}", "a terminated pod is not counted");
+
     let failed: u32 = c.field("job disturbed", ".status.failed")?.parse().unwrap_or(0);
     ensure!(failed <= 1, "one pod was deleted, and {failed} failed");
     let finalizers = c.k("get pods -l job-name=disturbed -ojsonpath={.items[*].metadata.finalizers}")?;
     ensure!(finalizers.is_empty(), "finalizers were left: {finalizers}");
+
     c.k("delete job disturbed --timeout=30s").map(drop)
 }

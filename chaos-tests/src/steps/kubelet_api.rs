@@ -34,9 +34,11 @@ pub fn access(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let foreign = c.k("create token node-scraper --audience=elsewhere")?;
     let token = Some(token.trim());
     let foreign = Some(foreign.trim());
+
     for master in c.masters() {
         catch_up(c, master)?;
     }
+
     let advertised = c.field(&format!("node {NODE}"), ".status.daemonEndpoints.kubeletEndpoint.Port")?;
     let node = c.address(NODE)?;
     let other = c.address(OTHER_NODE)?;
@@ -57,6 +59,7 @@ pub fn access(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let code = status_code(c, token, &url)?;
         ensure!(code == expected, "{url} returned {code}, not {expected}");
     }
+
     ensure!(status_code(c, None, &format!("http://{node}:10249/metrics")).is_err(), "10249 is open beyond loopback");
 
     for (path, expected) in [
@@ -68,6 +71,7 @@ pub fn access(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let body = c.k(&format!("get --raw /api/v1/nodes/{NODE}{path}"))?;
         ensure!(body.contains(expected), "{path} lacks {expected}: {body}");
     }
+
     c.k("delete sa/node-scraper clusterrole/node-scraper clusterrolebinding/node-scraper").map(drop)
 }
 

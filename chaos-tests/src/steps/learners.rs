@@ -17,9 +17,11 @@ const NEW_MASTER: &str = "m4";
 pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.raftsman("members promote m9")?.expect_failure("there is no master \"m9\"; there are m")?;
     c.raftsman("members promote 99")?.expect_failure("99")?;
+
     let start = Instant::now();
     c.raftsman(&format!("host add --learner --name {}", c.name))?.ok()?;
     measurements.add("a learner joined", start.elapsed());
+
     ensure!(role(c, NEW_MASTER)? == "learner", "the new master is a {}", role(c, NEW_MASTER)?);
     let listed = c.raftsman("members list")?.ok()?;
     let row = listed
@@ -27,6 +29,7 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         .find(|line| line.split_whitespace().nth(1) == Some(NEW_MASTER))
         .context("the new master is not listed")?;
     ensure!(row.contains("learner"), "the table shows the wrong role: {row}");
+
     c.wait_for_masters(&[NEW_MASTER])?;
     ensure_serves(c, "learns")?;
     c.raftsman(&format!("members transfer {NEW_MASTER}"))?.expect_failure("vote")?;
@@ -37,14 +40,18 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let again = c.raftsman(&format!("members promote {NEW_MASTER}"))?.ok()?;
     ensure!(again.contains("(no change)"), "promoted twice: {again}");
     ensure_serves(c, "votes")?;
+
     c.raftsman(&format!("members transfer {NEW_MASTER}"))?.ok()?;
     c.wait("the promoted master leads", TIMEOUT, || Ok(role(c, NEW_MASTER)? == "leader"))?;
+
     // A demoted leader transfers leadership first, and keeps serving.
     c.raftsman(&format!("members demote {NEW_MASTER}"))?.ok()?;
     ensure!(role(c, NEW_MASTER)? == "learner", "after demote it is a {}", role(c, NEW_MASTER)?);
     ensure_serves(c, "learns-again")?;
+
     manual_join::add_master(c, NEW_MASTER)?;
     ensure_serves(c, "made-by-hand")?;
+
     c.host("remove", NEW_MASTER)?;
     ensure!(role(c, NEW_MASTER).is_err(), "the removed master is still a member");
     c.raftsman(&format!("members demote {NEW_MASTER}"))?.expect_failure("there is no master").map(drop)
@@ -79,6 +86,7 @@ fn check_quorum_guard(c: &Cluster) -> Result<()> {
     // In reverse order, because the CLI contacts the first master first.
     let mut followers = c.masters().into_iter().rev().filter(|name| *name != leader);
     let (dead, other) = followers.next().zip(followers.next()).context("two followers")?;
+
     c.host("kill", dead)?;
     let result = (|| {
         c.wait("a change that would lose the quorum is rejected", TIMEOUT, || {
@@ -87,11 +95,13 @@ fn check_quorum_guard(c: &Cluster) -> Result<()> {
             ensure!(!output.contains("modified concurrently"), "the error has irrelevant advice: {output}");
             Ok(true)
         })?;
+
         c.raftsman(&format!("members demote {other}"))?.expect_failure("would cost the cluster its quorum")?;
         ensure!(role(c, other)? == "voter", "the change was rejected, but {other} is a {}", role(c, other)?);
         c.kubectl_at(NEW_MASTER, &["create", "configmap", "two-of-three"])?.ok()?;
         c.kubectl_at(NEW_MASTER, &["delete", "configmap", "two-of-three"])?.ok()
     })();
+
     c.host("start", dead)?;
     result?;
     c.wait_for_masters(&[dead])

@@ -57,15 +57,18 @@ fn responds(url: &str) -> bool {
 pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status daemonset/balanced --timeout=60s")?;
+
     let path = ".status.loadBalancer.ingress[*].ip";
     c.wait("the Service has an address", WAIT_TIMEOUT, || Ok(!c.field("service balanced", path)?.is_empty()))?;
     let address = c.field("service balanced", path)?;
     let url = format!("http://{address}/");
     c.wait("the address responds", WAIT_TIMEOUT, || Ok(responds(&url)))?;
+
     let before = announcers(c, &address)?;
     ensure!(before.len() == 1, "{address} is announced by {before:?}");
     let victim = before.first().copied().context("no node announces the address")?;
     let waiting = IdleConnections::open(&format!("{address}:80"), 6)?;
+
     // The host's own listeners must not be reachable at the address.
     let elsewhere =
         Command::new("curl").args(["-sS", "--max-time", "2", "-k", &format!("https://{address}:6445/")]).output()?;
@@ -74,6 +77,7 @@ pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         stderr.contains("refused") || stderr.contains("Couldn't connect"),
         "the node itself responds at {address}: {stderr}"
     );
+
     // The kill command is slow, so time the outage from the client's side.
     let mut last = Instant::now();
     let kill = {
@@ -87,22 +91,26 @@ pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         last = if responded { sent_at } else { last };
         Ok(!responded)
     })?;
+
     // A slow response before the kill looks like the outage, so a response alone does not show that it is over.
     c.wait("the address responds from another node", WAIT_TIMEOUT, || {
         Ok(announcers(c, &address)?.iter().any(|node| *node != victim) && responds(&url))
     })?;
     measurements.add("load balancer node killed to its address responding from another node", last.elapsed());
     kill.join().map_err(|_| anyhow::anyhow!("the kill thread panicked"))??;
+
     let after = announcers(c, &address)?;
     ensure!(
         after.len() == 1 && after != before,
         "{address} was announced by {before:?}, and is now announced by {after:?}"
     );
+
     let reset = waiting.ensure_closed();
     c.host("start", victim)?;
     reset?;
     c.k(&format!("wait --for=condition=Ready node/{victim} --timeout=60s"))?;
     c.wait("the address responds after the node is back", WAIT_TIMEOUT, || Ok(responds(&url)))?;
+
     c.k("delete service/balanced daemonset/balanced --timeout=60s")?;
     c.wait("no node announces the address any more", WAIT_TIMEOUT, || Ok(announcers(c, &address)?.is_empty()))?;
     Ok(())

@@ -80,18 +80,22 @@ fn check_cli_failover(c: &Cluster, measurements: &mut Measurements) -> Result<()
         let path = format!("-ojsonpath={{.clusters[?(@.name=='{cluster}')].cluster.server}}");
         c.kubectl(&["config", "view", &path])?.ok()
     };
+
     let address = server(&c.name)?;
     let first = server(&c.context("m1"))?;
     ensure!(text.contains(&address) && !first.is_empty() && address != first, "no virtual IP in {address:?}");
+
     // The kubeconfig as `raftsman pki init` writes it for a cluster without a virtual IP.
     let mut file = tempfile::NamedTempFile::new()?;
     file.write_all(text.replace(&address, &first).as_bytes())?;
+
     let mut best = Duration::MAX;
     for _ in 0..3 {
         let start = Instant::now();
         c.raftsman(&format!("get nodes --kubeconfig {}", file.path().display()))?.ok()?;
         best = best.min(start.elapsed());
     }
+
     measurements.add("a command while the first master's machine is down", best);
     ensure!(best < MAX_FAILOVER_TIME, "the CLI waited for m1, which is down: {best:?}");
     Ok(())
@@ -143,6 +147,7 @@ fn port_in_use(c: &Cluster) -> Result<()> {
     let host = "m3";
     let name = &c.name;
     c.host("stop", host)?;
+
     let namespace = PathBuf::from(format!("/run/netns/{name}-{host}"));
     // Use a separate thread, because it never leaves the network namespace.
     let listener = std::thread::spawn(move || -> Result<TcpListener> {
@@ -150,8 +155,10 @@ fn port_in_use(c: &Cluster) -> Result<()> {
         Ok(TcpListener::bind(("0.0.0.0", 6443))?)
     });
     let listener = listener.join().map_err(|_| anyhow::anyhow!("the listener's thread panicked"))??;
+
     let result =
         expect_one_line_error(&mut c.raftsman_command(&format!("host start --name {name} {host}")), "port 6443");
+
     drop(listener);
     c.host("start", host)?;
     wait_healthy(c)?;
@@ -162,12 +169,14 @@ fn port_in_use(c: &Cluster) -> Result<()> {
 fn check_script_flags(c: &Cluster, up: &OsStr) -> Result<()> {
     expect_one_line_error(Command::new(up).arg("--mastres=5"), "unknown argument --mastres=5")?;
     expect_one_line_error(Command::new(up).arg("--masters"), "--masters needs a value")?;
+
     let help = Command::new(up).arg("--help").output().context("up.sh --help")?;
     let help = String::from_utf8_lossy(&help.stdout).into_owned();
     let words = |text: &str| -> BTreeSet<String> {
         let words = text.split(|letter: char| !letter.is_ascii_alphanumeric() && letter != '-');
         words.filter(|word| word.starts_with("--") && word.len() > 2).map(str::to_owned).collect()
     };
+
     let mut missing = words(&c.raftsman("up --help")?.ok()?);
     missing.retain(|flag| flag != "--help" && !words(&help).contains(flag));
     ensure!(missing.is_empty(), "up.sh does not know {missing:?}");
@@ -197,8 +206,8 @@ fn wait_healthy(c: &Cluster) -> Result<()> {
 
 /// A host's line of `status`.
 fn status_row<'a>(status: &'a str, host: &str) -> Result<&'a str> {
-    let found = status.lines().find(|line| line.split_whitespace().next() == Some(host));
-    found.with_context(|| format!("no line for {host}: {status}"))
+    let row = status.lines().find(|line| line.split_whitespace().next() == Some(host));
+    row.with_context(|| format!("no line for {host}: {status}"))
 }
 
 /// The PID of each host's process.
@@ -219,8 +228,8 @@ pub(super) fn binary_path(c: &Cluster) -> Result<PathBuf> {
         return Ok(c.raftsman.clone());
     }
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let found = std::env::split_paths(&path).map(|dir| dir.join(&c.raftsman)).find(|file| file.is_file());
-    found.with_context(|| format!("{} is not on the PATH", c.raftsman.display()))
+    let binary = std::env::split_paths(&path).map(|dir| dir.join(&c.raftsman)).find(|file| file.is_file());
+    binary.with_context(|| format!("{} is not on the PATH", c.raftsman.display()))
 }
 
 /// Copies the shell scripts to `dir`, where every user can read them, and returns the path of up.sh.

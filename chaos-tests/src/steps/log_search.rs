@@ -34,10 +34,12 @@ fn write_and_delete_pod(c: &Cluster, namespace: &str) -> Result<()> {
         } } },
     });
     c.apply(&job.to_string())?;
+
     follower.wait(c, "the line of a new pod", WAIT_TIMEOUT, start, |line| line.ends_with("/main] before"))?;
     let search = |flags: &str| c.raftsman(&format!("logs -n {namespace} {flags}"))?.ok();
     c.wait("the last line, escaped", WAIT_TIMEOUT, || Ok(search("--text red")?.contains("red ^[[31m")))?;
     c.wait("what runs on the node", WAIT_TIMEOUT, || Ok(search("--node n1")?.lines().count() == LINES.len()))?;
+
     c.k(&format!("-n {namespace} delete job writer --cascade=foreground"))?;
     ensure!(follower.lines().len() == 1, "following printed {:?}", follower.lines());
     ensure!(search("--node n1")?.is_empty(), "a search without a filter printed a deleted pod");
@@ -49,6 +51,7 @@ fn check_filters(c: &Cluster, namespace: &str) -> Result<()> {
     let records = |flags: &str| -> Result<Vec<Value>> {
         Ok(search(&format!("-o json {flags}"))?.lines().map(serde_json::from_str).collect::<Result<_, _>>()?)
     };
+
     for (flags, expected) in [
         ("--workload job/writer -l app=writer --node n1 -c main --since 1h", &LINES[..]),
         ("-l app=other", &[]),
@@ -64,8 +67,8 @@ fn check_filters(c: &Cluster, namespace: &str) -> Result<()> {
         ("--tail 2", &LINES[2..]),
         ("--limit 1", &LINES[3..]),
     ] {
-        let found = records(flags)?;
-        let texts: Vec<&str> = found.iter().filter_map(|line| line["text"].as_str()).collect();
+        let matches = records(flags)?;
+        let texts: Vec<&str> = matches.iter().filter_map(|line| line["text"].as_str()).collect();
         ensure!(texts == expected, "{flags} found {texts:?}");
     }
 
@@ -82,9 +85,10 @@ fn check_filters(c: &Cluster, namespace: &str) -> Result<()> {
     ensure!(counts.split_whitespace().eq(["3", "info", "1", "error"]), "the counts by level: {counts}");
     c.raftsman("logs --field level==error")?.expect_failure("PATH=VALUE")?;
 
-    let found = records("--limit 1")?;
-    let log = search(found[0]["pod"].as_str().unwrap_or_default())?;
+    let newest = records("--limit 1")?;
+    let log = search(newest[0]["pod"].as_str().unwrap_or_default())?;
     ensure!(log.lines().eq(LINES), "the deleted pod's log: {log:?}");
+
     c.raftsman(&format!("logs -n {namespace} absent"))?.expect_failure("not found")?;
     c.wait("the pod's Events", WAIT_TIMEOUT, || Ok(search("--events --field reason=Started")?.contains("writer")))?;
     ensure!(c.raftsman("logs --hosts --node m1 --limit 1")?.ok()?.starts_with("[m1] "), "m1 has no log");
@@ -97,17 +101,20 @@ fn check_rights(c: &Cluster, namespace: &str) -> Result<()> {
         let count = serde_json::from_str::<Value>(&histogram)?["counts"][0].clone();
         Ok((c.raftsman("logs -A --as jane --text e -C 5")?.ok()?, count))
     };
+
     let (lines, count) = visible()?;
     ensure!(lines.lines().count() == LINES.len() && count == LINES.len(), "jane counts {count} and sees {lines}");
     for flags in ["-n default --text e", &format!("-n {namespace} --events"), "--hosts"] {
         c.raftsman(&format!("logs --as jane {flags}"))?.expect_failure("forbidden")?;
     }
+
     c.k(&format!("delete namespace {namespace}"))?;
     create_namespace(c, namespace)?;
+
     let (lines, count) = visible()?;
     ensure!(lines.is_empty() && count == 0, "of the earlier namespace, jane counts {count} and sees {lines}");
-    let found = c.raftsman(&format!("logs -n {namespace} --text before"))?.ok()?;
-    ensure!(found.contains("before"), "an administrator does not see the earlier namespace");
+    let admin_output = c.raftsman(&format!("logs -n {namespace} --text before"))?.ok()?;
+    ensure!(admin_output.contains("before"), "an administrator does not see the earlier namespace");
     Ok(())
 }
 

@@ -52,6 +52,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
             ensure!(status.contains("n1: log sink rsyslog: "), "{status}");
             Ok(true)
         })?;
+
         let rsyslog = Rsyslog::start(c, "n1")?;
         let messages_of = |pod: &str| -> Result<Vec<String>> {
             let prefix = format!("n1 default {pod} ");
@@ -61,6 +62,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
             messages.sort_by_key(|message| message.starts_with("err"));
             Ok(messages)
         };
+
         let mut expected: Vec<String> = (1..=100).map(|number| format!("info {number}")).collect();
         expected.push("err panic#012 at main".to_owned());
         let has_each_line_once = || -> Result<bool> {
@@ -74,6 +76,7 @@ pub fn to_rsyslog(c: &Cluster, _: &mut Measurements) -> Result<()> {
         start_pod(c, "default", "shipped-later", "echo later")?;
         c.wait("the new agent ships", TIMEOUT, || Ok(messages_of("shipped-later")? == ["info later"]))?;
         has_each_line_once()?;
+
         let all = rsyslog.messages()?;
         ensure!(all.iter().all(|line| line.starts_with("n1 default ")), "the filter let others through: {all:?}");
         c.k("delete pod shipped shipped-later").map(drop)
@@ -91,9 +94,11 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
         // seconds have been copied.
         start_pod(c, "default", "lost", r"echo 2026-01-01; printf 'bad \377\n'; seq 2500; sleep 4; echo copied")?;
         c.wait("the pod has written", TIMEOUT, || Ok(c.k("logs lost --tail=1")?.contains("copied")))?;
+
         c.host("kill", "n1")?;
         // The pod would write its lines again when the node returns.
         c.k("delete pod lost --wait=false")?;
+
         let opensearch = OpenSearch::start(c, "n2")?;
         // More than one page of a search.
         let numbers = (1..=2500).map(|number| number.to_string());
@@ -104,6 +109,7 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
             ensure!(messages == expected, "{} lines, ending with {:?}", messages.len(), messages.last());
             Ok(true)
         };
+
         c.wait("a master ships the lost node's lines", TIMEOUT, || {
             has_each_line_once(opensearch.messages(c, "lost")?)
         })?;
@@ -113,6 +119,7 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
         start_pod(c, TEAM, "returned", "echo back")?;
         c.wait("the node ships again", TIMEOUT, || Ok(opensearch.messages(c, "returned")? == ["back"]))?;
         has_each_line_once(opensearch.messages(c, "lost")?)?;
+
         c.k("delete pod lost --ignore-not-found")?;
         c.k(&format!("-n {TEAM} delete pod returned"))?;
 
@@ -122,20 +129,26 @@ pub fn to_opensearch(c: &Cluster, _: &mut Measurements) -> Result<()> {
             output.lines().map(text).collect()
         };
         c.wait("lines in both places are found once", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
+
         configure(c, &hosts, Some(&json!({ "maxAge": "1m" })))?;
         c.wait("the hosts remove the lines", 2 * TIMEOUT, || Ok(search("-l app")?.is_empty()))?;
+
         configure(c, &hosts, Some(&logs))?;
         c.wait("the search reads OpenSearch", TIMEOUT, || has_each_line_once(search("-l app=lost")?))?;
+
         let texts = [("026-01-0", vec!["2026-01-01"]), ("BAD -i", vec!["bad \u{fffd}"]), ("absent", vec![])];
         for (text, expected) in texts {
-            let found = search(&format!("--text {text}"))?;
-            ensure!(found == expected, "--text {text} finds {found:?}");
+            let actual = search(&format!("--text {text}"))?;
+            ensure!(actual == expected, "--text {text} finds {actual:?}");
         }
+
         let visible = search("--as jane")?;
         ensure!(visible == ["back"], "jane sees {} lines", visible.len());
+
         c.k(&format!("delete namespace {TEAM}"))?;
         create_team_namespace(c)?;
         ensure!(search("--as jane")?.is_empty(), "jane sees the lines of an earlier namespace");
+
         c.k(&format!("delete namespace {TEAM}")).map(drop)
     })
 }

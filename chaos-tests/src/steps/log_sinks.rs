@@ -50,6 +50,7 @@ impl Rsyslog {
             std::env::var_os("RAFTSMAN_RSYSLOG").map(PathBuf::from).or_else(default).context("HOME is unset")?;
         let binary = tools.join("rsyslogd");
         ensure!(binary.is_file(), "{} is missing: run scripts/rsyslog.sh", binary.display());
+
         let dir = tempfile::tempdir()?;
         let config = format!(
             r#"module(load="imtcp")
@@ -66,6 +67,7 @@ input(type="imtcp" address="127.0.0.1" port="{SYSLOG_PORT}" ruleset="received")
         );
         let file = dir.path().join("rsyslog.conf");
         std::fs::write(&file, config)?;
+
         let arguments =
             [binary.as_os_str(), OsStr::new("-n"), OsStr::new("-iNONE"), OsStr::new("-f"), file.as_os_str()];
         Ok(Self { _server: Server::start(c, host, &arguments, dir.path())?, dir })
@@ -94,6 +96,7 @@ impl OpenSearch {
     pub fn start(c: &Cluster, host: &str) -> Result<Self> {
         let prefix = std::env::var_os(OPENSEARCH_ENV)
             .with_context(|| format!("set {OPENSEARCH_ENV} to a conda environment with the package opensearch"))?;
+
         let dir = tempfile::tempdir()?;
         // A copy of the installation, because OpenSearch writes into it.
         let script = format!(
@@ -106,11 +109,13 @@ chown -R {NOBODY}:{NOBODY} .
 export OPENSEARCH_JAVA_HOME="$0/lib/jvm" OPENSEARCH_JAVA_OPTS='-Xms512m -Xmx512m' OPENSEARCH_TMPDIR="$PWD/tmp"
 exec setpriv --reuid {NOBODY} --regid {NOBODY} --clear-groups home/bin/opensearch"#
         );
+
         let prefix = std::path::absolute(prefix)?;
         let address = c.address(host)?;
         let arguments =
             [OsStr::new("sh"), OsStr::new("-c"), OsStr::new(&script), prefix.as_os_str(), OsStr::new(&address)];
         let this = Self { _server: Server::start(c, host, &arguments, dir.path())?, dir, url: Self::url(c, host)? };
+
         c.wait("OpenSearch responds", Duration::from_secs(300), || c.http(&this.url).map(|_| true))
             .with_context(|| std::fs::read_to_string(this.dir.path().join("log")).unwrap_or_default())?;
         Ok(this)

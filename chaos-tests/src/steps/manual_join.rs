@@ -18,11 +18,13 @@ const WRONG_PORT: u16 = 6440;
 pub fn add_master(c: &Cluster, host: &str) -> Result<()> {
     let dir = c.dir().join(host);
     let address = c.address(host)?;
+
     c.raftsman(&format!("members remove {host}"))?.ok()?;
     c.host("stop", host)?;
     for subdir in ["store", "pki"] {
         std::fs::remove_dir_all(dir.join(subdir)).with_context(|| format!("{subdir} of {host}"))?;
     }
+
     let output = c.raftsman(&format!("members add {host} {address}:{WRONG_PORT}"))?.ok()?;
     let (_, role, id) = member_info(c, host)?;
     ensure!(
@@ -30,14 +32,17 @@ pub fn add_master(c: &Cluster, host: &str) -> Result<()> {
         "{role}, {id}: {output}"
     );
     ensure!(output.contains("`joined: true`"), "the output does not say how to start the host: {output}");
+
     issue(c, host)?;
     c.host("start", host)?;
+
     // The leader first probes the new address, so the update is rejected until the host has started.
     c.wait("the master responds at its real address", WAIT_TIMEOUT, || {
         ensure!(member_info(c, host)?.1 == "learner", "the master is a voter although it was unreachable");
         c.raftsman(&format!("members update {host} --address {address}"))?.ok().map(|_| true)
     })?;
     c.wait("the master is a voter", WAIT_TIMEOUT, || Ok(member_info(c, host)?.1 == "voter"))?;
+
     let (current_address, ..) = member_info(c, host)?;
     ensure!(current_address == format!("{address}:6444"), "unexpected address {current_address}");
     c.wait_for_masters(&[host])
@@ -61,6 +66,7 @@ fn members(c: &Cluster) -> Result<Vec<Value>> {
 fn issue(c: &Cluster, host: &str) -> Result<()> {
     let dir = c.dir().join(host);
     let work = tempfile::tempdir()?;
+
     let first: Value = serde_yaml::from_str(&std::fs::read_to_string(c.dir().join("m1/config.yaml"))?)?;
     let entry = |row: &Value| {
         let address = row["address"].as_str().and_then(|text| Some(text.rsplit_once(':')?.0));
@@ -70,15 +76,18 @@ fn issue(c: &Cluster, host: &str) -> Result<()> {
         "cluster": first["cluster"], "vip": first["vip"], "network": first["network"],
         "dataDir": dir, "configDir": dir, "hosts": members(c)?.iter().map(entry).collect::<Vec<_>>(),
     });
+
     let ca = work.path().join("ca");
     std::fs::create_dir(&ca)?;
     for name in ["ca.crt", "ca.key", "sa.key"] {
         std::fs::copy(c.dir().join("pki").join(name), ca.join(name)).context(name)?;
     }
     std::fs::write(ca.join("cluster-id"), first["clusterId"].as_str().context("no clusterId")?)?;
+
     let path = work.path().join("cluster.yaml");
     std::fs::write(&path, serde_yaml::to_string(&file)?)?;
     c.raftsman(&format!("pki issue -f {} -o {} {host}", path.display(), work.path().display()))?.ok()?;
+
     let issued = work.path().join("hosts").join(host);
     copy_all(&issued.join("pki"), &dir.join("pki"))?;
     let config = std::fs::read_to_string(issued.join("config.yaml"))?;

@@ -45,6 +45,7 @@ impl WriteLoad {
     fn start(c: &Cluster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let written = Arc::new(AtomicU64::new(0));
+
         let c = c.clone();
         let stopped = stop.clone();
         let count = written.clone();
@@ -63,8 +64,10 @@ impl WriteLoad {
                     Err(error) => failed.push(format!("{n}: {error:#}")),
                 }
             }
+
             failed
         });
+
         Self { stop, written, writer }
     }
 
@@ -106,6 +109,7 @@ fn change_members(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     measurements.add("two masters joined", start.elapsed());
     c.wait("five masters vote", TIMEOUT, || Ok(voters(c)? == set(&["m1", "m2", "m3", "m4", "m5"])))?;
     wait_for_endpoints(c, 5)?;
+
     // The new masters serve requests and hold the private keys, readable only by their owner.
     c.wait_for_masters(&["m4", "m5"])?;
     c.wait("the new masters hold the keys", TIMEOUT, || {
@@ -122,6 +126,7 @@ fn change_members(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let old = list(c)?.iter().find(|m| m["name"] == lost.as_str()).and_then(|m| m["id"].as_u64());
     let second = names(&list(c)?, |m| m["role"] == "voter").pop_last().context("no second follower")?;
     let live = leader(c)?;
+
     c.host("kill", &lost)?;
     // With two of five masters down, losing a third would lose the quorum.
     c.host("kill", &second)?;
@@ -129,9 +134,11 @@ fn change_members(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ensure!(format!("{error:#}").contains("keeps its data"), "{error:#}");
     c.host("start", &second)?;
     c.wait_for_masters(&[&second, &live])?;
+
     let start = Instant::now();
     c.host("replace", &lost)?;
     measurements.add("a dead master was replaced", start.elapsed());
+
     // The old member is removed after the new one becomes a voter.
     c.wait("the dead member is removed", TIMEOUT, || Ok(list(c)?.iter().all(|m| m["id"].as_u64() != old)))?;
     let all = list(c)?;
@@ -143,9 +150,11 @@ fn change_members(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let new_leader = ["m1", "m2", "m3"].into_iter().rfind(|name| *name != lost).context("a master that is alive")?;
     c.raftsman(&format!("members transfer {new_leader}"))?.ok()?;
     c.wait(&format!("{new_leader} leads"), TIMEOUT, || Ok(leader(c)? == new_leader))?;
+
     let start = Instant::now();
     c.raftsman(&format!("members remove {new_leader}"))?.ok()?;
     measurements.add("the leader was removed", start.elapsed());
+
     c.wait("another master leads, and the removed one is not a voter", TIMEOUT, || {
         Ok(leader(c)? != new_leader && !voters(c)?.contains(new_leader))
     })?;
@@ -161,6 +170,7 @@ fn change_members(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ensure!(output.contains(&format!("master {new_leader} has replaced m4")), "members replace: {output}");
     ensure!(voters(c)? == set(&["m1", "m2", "m3", "m5"]), "m4 was replaced by {new_leader}, and {:?} vote", voters(c)?);
     wait_removed_master_exits(c, "m4")?;
+
     c.host("remove", "m4")?;
     c.host("remove", "m5")?;
     ensure!(voters(c)? == set(&["m1", "m2", "m3"]), "the final voters are {:?}", voters(c)?);
@@ -181,6 +191,7 @@ fn check_rejections(c: &Cluster) -> Result<()> {
     c.raftsman("members remove m9")?.expect_failure("there is no master \"m9\"; there are m1, m2, m3")?;
     c.raftsman("members add m2 192.0.2.1")?.expect_failure("there is a master \"m2\"")?;
     c.raftsman("members transfer m9")?.expect_failure("there is no master")?;
+
     let scratch = std::env::temp_dir().join(format!("raftsman-{}-join", c.name));
     let server = format!("{}:6443", c.address("m1")?);
     let join = |token: &str, extra_args: &str| {
@@ -190,6 +201,7 @@ fn check_rejections(c: &Cluster) -> Result<()> {
             "serve --join {server} --token {token} --name m8 --address 192.0.2.8 --data-dir {dir} {extra_args}"
         ))
     };
+
     let token = c.raftsman("members token create --node --ttl 10m")?.ok()?.trim().to_owned();
     let (bearer, pin) = token.rsplit_once('.').context("a token")?;
     let result = (|| {
@@ -197,12 +209,14 @@ fn check_rejections(c: &Cluster) -> Result<()> {
         join(&format!("{bearer}.{}", "0".repeat(64)), "")?.expect_failure("another cluster")?;
         join(&format!("abc123.wrong.{pin}"), "")?.expect_failure("the token is not valid")?;
         join(&token, "")?.expect_failure("the token is for a node")?;
+
         let id = bearer.split('.').next().unwrap_or_default();
         c.raftsman(&format!("members token revoke {id}"))?.ok()?;
         join(&token, "--node")?.expect_failure("the token is not valid")?;
         ensure!(!c.raftsman("members token list")?.ok()?.contains(id), "the token is still listed");
         Ok(())
     })();
+
     let _ = std::fs::remove_dir_all(&scratch);
     result
 }

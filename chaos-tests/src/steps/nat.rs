@@ -26,6 +26,7 @@ impl Nat {
         // Between the hosts' addresses and the load balancer pool.
         let public = format!("{}.199", private.rsplit_once('.').context("not an IPv4 address")?.0);
         let nat = Self { namespace: format!("--net=/run/netns/{}-{NODE}", c.name), public_address: public.clone() };
+
         nat.run(&format!("ip address add {public}/32 dev lo"))?;
         nat.run(&format!(
             "nft 'table ip test-nat {{
@@ -69,12 +70,14 @@ spec:
 pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("wait --for=condition=Ready pod/hidden --timeout=60s")?;
+
     let nat = Nat::install(c)?;
     let holder = stream_master(c)?;
     let others: Vec<&str> = c.masters().into_iter().filter(|master| *master != holder).collect();
     for master in c.masters() {
         requests(c, master, "before NAT is detected", measurements)?;
     }
+
     let bulk = kubectl(c, holder, &format!("exec hidden -- head -c {BULK_BYTES} /dev/zero"))?;
     ensure!(bulk.len() == BULK_BYTES, "received {} bytes", bulk.len());
     let counted = c.kubectl_with(&["exec", "-i", "hidden", "--", "wc", "-c"], &bulk)?.ok()?;
@@ -84,17 +87,20 @@ pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let context = c.context(others[0]);
     let follow = OutputWatcher::start(c.kubectl_command(&["--context", &context, "logs", "-f", "hidden"]))?;
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "started")?;
+
     c.kill_process(holder)?;
     c.host("start", holder)?;
     let annotation = || c.field(&format!("node {NODE}"), r".metadata.annotations.raftsman\.io/behind-nat");
     c.wait("the node's new stream reveals the NAT", TIMEOUT, || Ok(annotation()? == nat.public_address))?;
     c.wait_for_masters(&c.masters())?;
+
     for master in c.masters() {
         requests(c, master, "after NAT is detected", measurements)?;
     }
     c.kubectl(&["exec", "hidden", "--", "sh", "-c", "echo survived >/proc/1/fd/1"])?.ok()?;
     follow.wait(c, "logs -f outlives the stream's master", TIMEOUT, from, |line| line == "survived")?;
     drop(follow);
+
     let witnesses = || c.field("node n1", r".metadata.annotations.raftsman\.io/fencing-witnesses");
     c.wait("the node is no witness of others", TIMEOUT, || {
         witnesses().map(|sets| sets.contains("n2") && !sets.contains(NODE))
@@ -106,6 +112,7 @@ pub fn tunnels(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.host("start", NODE)?;
     c.wait("the node is no longer behind NAT", TIMEOUT, || Ok(annotation()?.is_empty()))?;
     c.wait("the node is a witness again", TIMEOUT, || Ok(witnesses()?.contains(NODE)))?;
+
     c.k("delete pod hidden --ignore-not-found --timeout=30s").map(drop)
 }
 
@@ -122,17 +129,23 @@ fn requests(c: &Cluster, master: &str, phase: &str, measurements: &mut Measureme
         measurements.add(&format!("node behind NAT: {request}"), start.elapsed());
         ensure!(log == "started\n", "logs at {master}: {log}");
     }
+
     let health = kubectl(c, master, &format!("get --raw /api/v1/nodes/{NODE}/proxy/healthz"))?;
     ensure!(health.trim() == "ok", "the node proxy at {master}: {health}");
-    let found = kubectl(c, master, "get --raw /raftsman/v1/logs?pod=hidden")?;
-    ensure!(!found.contains(&format!(r#""host":"{NODE}""#)), "the log search at {master} lacks the node: {found}");
+    let search_response = kubectl(c, master, "get --raw /raftsman/v1/logs?pod=hidden")?;
+    ensure!(
+        !search_response.contains(&format!(r#""host":"{NODE}""#)),
+        "the log search at {master} lacks the node: {search_response}"
+    );
     ensure!(kubectl(c, master, "exec hidden -- hostname")?.trim() == "hidden", "exec at {master}");
     let top = kubectl(c, master, &format!("top node {NODE} --no-headers"))?;
     ensure!(top.starts_with(NODE) && top.contains("Mi"), "top at {master}: {top}");
+
     let from = Instant::now();
     let context = c.context(master);
     let forward = OutputWatcher::start(c.kubectl_command(&["--context", &context, "port-forward", "hidden", ":8080"]))?;
     forward.wait(c, "port-forward listens", TIMEOUT, from, |line| line.starts_with("Forwarding from"))?;
+
     let lines = forward.lines();
     let local = lines.first().and_then(|line| line.split(' ').nth(2)).context("port-forward prints no address")?;
     ensure!(c.http(&format!("http://{local}/"))?.trim() == "served", "port-forward at {master}");

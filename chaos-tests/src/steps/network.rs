@@ -31,14 +31,17 @@ spec:
 ---"#
         );
     }
+
     c.apply(&manifest)?;
     c.k("wait --for=condition=Ready pod -l app=netweb --timeout=60s")?;
+
     c.k("expose pod web-n1 --name=netweb --port=80 --target-port=8080 --selector=app=netweb --type=NodePort")?;
     let ip = c.field("service netweb", ".spec.clusterIP")?;
     let port = c.field("service netweb", ".spec.ports[0].nodePort")?;
     c.wait("three endpoints", TIMEOUT, || {
         Ok(c.field("endpoints netweb", ".subsets[0].addresses[*].ip")?.split_whitespace().count() == 3)
     })?;
+
     let fetch_from = |node: &str, url: &str| c.k(&format!("exec web-{node} -- wget -T 3 -qO- {url}"));
     concurrently(c.nodes(), |node| {
         // From each pod to all, itself included: cross-node, same-node and hairpin.
@@ -47,17 +50,20 @@ spec:
             seen.insert(fetch_from(node, &format!("http://{ip}/"))?);
             Ok(seen.len() == 3)
         })?;
+
         for name in ["netweb", "netweb.default", "netweb.default.svc.cluster.local"] {
             c.wait(&format!("by name {name} from {node}"), TIMEOUT, || {
                 fetch_from(node, &format!("http://{name}/")).map(|_| true)
             })?;
         }
+
         let mut seen = BTreeSet::new();
         let url = format!("http://{}:{port}/", c.address(node)?);
         c.wait("every endpoint was reached through a node port", TIMEOUT, || {
             seen.insert(c.http(&url)?);
             Ok(seen.len() == 3)
         })?;
+
         let pod = format!("web-{node}");
         let probe = "nc -w 2 kubernetes.default 443 </dev/null && echo reached";
         c.wait(&format!("the API from a pod on {node}"), TIMEOUT, || {
@@ -65,15 +71,19 @@ spec:
         })
         .map(drop)
     })?;
+
     let resolved =
         c.k("exec web-n1 -- nslookup netweb.default.svc.cluster.local. kube-dns.kube-system.svc.cluster.local")?;
     ensure!(resolved.contains(&ip), "the server kube-dns responded: {resolved}");
+
     localhost_ports(c, &port)?;
+
     c.wait("the kubernetes Service has three endpoints", TIMEOUT, || {
         let masters = c.field("endpointslice -n default kubernetes", ".endpoints[*].addresses[0]")?;
         ensure!(masters.split_whitespace().count() == 3, "its endpoints are {masters}");
         Ok(true)
     })?;
+
     c.k("delete pod -l app=netweb --timeout=30s")?;
     c.k("delete service netweb").map(drop)
 }
@@ -111,6 +121,7 @@ fn check_reports(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let start = std::time::Instant::now();
     let output = c.raftsman(&format!("check --image {BUSYBOX} --egress {external}"))?.ok()?;
     measurements.add("raftsman check on three nodes", start.elapsed());
+
     let mut topics: Vec<(&str, &str)> =
         ["same node", "by address", "by name", "to API", "pod egress"].map(|topic| (topic, "(3 of 3)")).into();
     topics.extend(["pod, across nodes", "large packets, across nodes"].map(|topic| (topic, "(6 of 6)")));
@@ -121,6 +132,7 @@ fn check_reports(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
             output.lines().any(|line| line.starts_with("ok") && line.contains(topic) && line.ends_with(suffix));
         ensure!(passed, "no passing line for {topic}: {output}");
     }
+
     let failed = c.raftsman(&format!("check --image {BUSYBOX} --nodes n1 --egress {}:9", c.address("m1")?))?;
     let failed = failed.expect_failure("FAILED  pod egress (0 of 1)")?;
     ensure!(failed.is_empty(), "unexpected error output besides the report: {failed}");

@@ -90,10 +90,12 @@ fn attach_pending(c: &Cluster, image: &Path, devices: &Mutex<Vec<LoopDevice>>) -
     let list = api_read::read(c, None, "/apis/storage.k8s.io/v1/volumeattachments", Duration::from_secs(3));
     // A step may stop all masters.
     let Ok(list) = list else { return Ok(()) };
+
     for attachment in list["items"].as_array().into_iter().flatten() {
         if attachment["spec"]["source"]["persistentVolumeName"] != DISK || attachment["status"]["attached"] == true {
             continue;
         }
+
         let device = LoopDevice::attach(image, attachment["spec"]["nodeName"].as_str().context("no node")?)?;
         let patch = json!({"status": {"attached": true, "attachmentMetadata": {DEVICE_KEY: device.path}}});
         {
@@ -103,9 +105,11 @@ fn attach_pending(c: &Cluster, image: &Path, devices: &Mutex<Vec<LoopDevice>>) -
             }
             devices.push(device);
         }
+
         let name = attachment["metadata"]["name"].as_str().context("no name")?;
         c.k(&format!("patch volumeattachment {name} --subresource=status --type=merge -p {patch}"))?;
     }
+
     Ok(())
 }
 
@@ -123,12 +127,15 @@ impl NetworkDisk {
         let kubelets = c.nodes().map(|node| (node, c.dir().join(node).join("kubelet")));
         let data = c.dir().join("e2e-volumes");
         let driver = CsiDriver::start(&kubelets, data.clone())?;
+
         let image = data.join(DISK);
         File::create(&image)?.set_len(mebibytes << 20)?;
         run(Command::new("mkfs.ext4").arg("-q").arg(&image))?;
+
         let devices = Arc::default();
         let attacher = Attacher::start(c.clone(), image.clone(), Arc::clone(&devices));
         let disk = Self { cluster: c.clone(), image, devices, _attacher: attacher, _driver: driver };
+
         c.apply(&format!(
             r#"
 apiVersion: storage.k8s.io/v1
@@ -155,6 +162,7 @@ spec:
   resources: {{requests: {{storage: {mebibytes}Mi}}}}
 "#
         ))?;
+
         Ok(disk)
     }
 

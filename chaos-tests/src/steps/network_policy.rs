@@ -65,9 +65,11 @@ spec:
         client_pod("polother", "default", "n2"),
         client_pod("polblue", "polteam", "n3"),
     ))?;
+
     c.k("wait --for=condition=Ready pod polweb polclient polother --timeout=60s")?;
     c.k("wait -n polteam --for=condition=Ready pod polblue --timeout=60s")?;
     c.k("expose pod polweb --port=80 --target-port=8080")?;
+
     let ip = c.field("pod polweb", ".status.podIP")?;
     let reaches = |client: &str, address: &str| -> Result<bool> {
         let namespace = if client == "polblue" { "polteam" } else { "default" };
@@ -75,6 +77,7 @@ spec:
         let output = c.kubectl(&["exec", "-n", namespace, client, "--", "timeout", "1", "wget", "-qO-", &url])?;
         Ok(output.ok().is_ok())
     };
+
     // Each client tries two targets: the Service, which maps to the port named `http`, and another port of the pod.
     let service = c.field("service polweb", ".spec.clusterIP")?;
     let other_port = format!("{ip}:8081");
@@ -93,7 +96,9 @@ spec:
     let all = |reachable: bool| {
         [("polclient", reachable, reachable), ("polother", reachable, reachable), ("polblue", reachable, reachable)]
     };
+
     expect("all clients reach a pod without policies", all(true))?;
+
     c.apply(&policy("poldeny", "[]"))?;
     // Twice, because one stall of the machine would make all probes of a round time out.
     for _ in 0..2 {
@@ -101,14 +106,17 @@ spec:
     }
     // Readiness probes from the pod's own node still pass.
     c.k("wait --for=condition=Ready pod polweb --timeout=10s")?;
+
     let friends = "[{from: [{podSelector: {matchLabels: {app: polclient}}}], ports: [{port: http}]}]";
     let blue = "[{from: [{namespaceSelector: {matchLabels: {team: blue}}}], ports: [{port: 8080, endPort: 8090}]}]";
     c.apply(&[policy("polclients", friends), policy("polblue", blue)].concat())?;
     let some = [("polclient", true, false), ("polother", false, false), ("polblue", true, true)];
     expect("a pod selector admits a named port, a namespace selector a port range", some)?;
+
     c.k("label pod polother app=polclient --overwrite")?;
     let elapsed = c.wait("the relabelled pod is admitted", TIMEOUT, || reaches("polother", &service))?;
     measurements.add("pod relabelled to admitted by a policy, including kubectl exec", elapsed);
+
     c.apply(
         r#"
 apiVersion: networking.k8s.io/v1
@@ -122,8 +130,10 @@ spec:
     )?;
     let egress_denied = [("polclient", false, false), ("polother", false, false), ("polblue", true, true)];
     expect("pods with egress limited to another CIDR do not reach the pod", egress_denied)?;
+
     c.k("delete networkpolicy poldeny polclients polblue polout")?;
     expect("all clients reach the pod again", all(true))?;
+
     c.k("delete service polweb")?;
     c.k("delete pod polweb polclient polother --timeout=30s")?;
     c.k("delete namespace polteam --timeout=60s").map(drop)

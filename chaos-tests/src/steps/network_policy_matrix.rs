@@ -30,6 +30,7 @@ fn manifest() -> String {
             "apiVersion: v1\nkind: Namespace\nmetadata: {{name: {namespace}, labels: {{team: {team}}}}}\n---\n"
         );
     }
+
     for (name, namespace, node, tier) in PODS {
         text += &format!(
             r#"
@@ -47,6 +48,7 @@ spec:
 ---"#
         );
     }
+
     text
 }
 
@@ -62,12 +64,14 @@ fn probe_matrix(c: &Cluster, addresses: &[String]) -> Result<Pairs> {
             &format!("traceroute -n -q 1 -w 1 -f 9 -m 9 -p 8000 {ip} 2>&1 | grep -q '^ 9  {ip} ' && echo UDP {name}\n");
     }
     script += "wait";
+
     let probe_from = |(name, namespace, ..): Pod| -> Result<Pairs> {
         let output = c.kubectl(&["exec", "-n", namespace, name, "--", "sh", "-c", &script])?.ok()?;
         let reached = |(to, ..): &Pod, protocol: &str| output.lines().any(|line| line == format!("{protocol} {to}"));
         let all = PODS.iter().flat_map(|to| ["TCP", "UDP"].map(|protocol| (to, protocol)));
         Ok(all.filter(|(to, protocol)| reached(to, protocol)).map(|(to, protocol)| (name, to.0, protocol)).collect())
     };
+
     std::thread::scope(|scope| {
         let handles = PODS.map(|pod| scope.spawn(move || probe_from(pod)));
         let mut all = Pairs::new();
@@ -93,6 +97,7 @@ pub fn policies(c: &Cluster, _: &mut Measurements) -> Result<()> {
     for namespace in ["mxa", "mxb"] {
         c.k(&format!("wait -n {namespace} --for=condition=Ready pod --all --timeout=60s"))?;
     }
+
     let address = |(name, namespace, ..): Pod| c.field(&format!("pod -n {namespace} {name}"), ".status.podIP");
     let addresses: Vec<String> = PODS.into_iter().map(address).collect::<Result<_>>()?;
     let expect_matrix = |description: &str, expected: Pairs| {
@@ -111,7 +116,9 @@ pub fn policies(c: &Cluster, _: &mut Measurements) -> Result<()> {
             Ok(true)
         })
     };
+
     expect_matrix("all pods reach each other", expected(|_, _, _| true))?;
+
     c.apply(
         r#"
 apiVersion: networking.k8s.io/v1
@@ -131,6 +138,7 @@ spec:
     };
     let ingress = |from: &Pod, to: &Pod, protocol: &str| to.0 != "a2" || to_back(from, protocol);
     expect_matrix("a2 is reached by TCP from its namespace, by UDP from the other", expected(ingress))?;
+
     c.apply(
         r#"
 apiVersion: networking.k8s.io/v1
@@ -149,6 +157,7 @@ spec:
         "mxb pods reach only their own namespace, and the back tier by UDP",
         expected(|from, to, protocol| ingress(from, to, protocol) && egress(from, to, protocol)),
     )?;
+
     c.k("label pod -n mxa a1 tier=back --overwrite")?;
     // a1 is now in the back tier, both as a source and as a destination.
     let with_new_label = |pod: &Pod| if pod.0 == "a1" { (pod.0, pod.1, pod.2, "back") } else { *pod };
@@ -159,12 +168,15 @@ spec:
         (!isolated || to_back(&from, protocol)) && egress(&from, &to, protocol)
     };
     expect_matrix("a pod's new label applies at both ends", expected(relabelled))?;
+
     c.k("delete networkpolicy -n mxa back")?;
     expect_matrix(
         "the second policy still applies after the first is deleted",
         expected(|from, to, protocol| egress(&with_new_label(from), &with_new_label(to), protocol)),
     )?;
+
     c.k("delete networkpolicy -n mxb out")?;
     expect_matrix("all pods reach each other again", expected(|_, _, _| true))?;
+
     c.k("delete namespace mxa mxb --timeout=60s").map(drop)
 }

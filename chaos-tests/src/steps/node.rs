@@ -42,12 +42,14 @@ fn run_exec_and_describe(c: &Cluster) -> Result<()> {
     ])?
     .ok()?;
     c.k("wait --for=condition=Ready pod/hello --timeout=60s")?;
+
     // stdout and stderr are separate pipes, with no order between them.
     c.wait("the log", TIMEOUT, || Ok(matches!(c.k("logs hello")?.as_str(), "one\ntwo\n" | "two\none\n")))?;
     ensure!(c.k("exec hello -- cat /etc/hostname")?.trim() == "hello", "the host name");
     ensure!(c.kubectl(&["exec", "hello", "--", "sh", "-c", "exit 7"])?.code == 7, "exec did not return the exit code");
     let echoed = c.kubectl_with(&["exec", "-i", "hello", "--", "cat"], "through and back")?.ok()?;
     ensure!(echoed == "through and back", "exec -i: {echoed}");
+
     let mut terminal = Command::new("script");
     let line = format!(
         "stty rows 31 cols 107; {} --kubeconfig {} exec -it hello -- sh -c '{}'",
@@ -61,6 +63,7 @@ fn run_exec_and_describe(c: &Cluster) -> Result<()> {
         tty_output.contains("/dev/pts") && tty_output.contains("31 107"),
         "expected a TTY with the size of the local terminal: {tty_output}"
     );
+
     c.wait("the pod's Events", TIMEOUT, || {
         let described = c.k("describe pod hello")?;
         let missing =
@@ -68,6 +71,7 @@ fn run_exec_and_describe(c: &Cluster) -> Result<()> {
         ensure!(missing.is_none(), "describe shows no {missing:?}: {described}");
         Ok(true)
     })?;
+
     c.k("delete pod hello --timeout=30s")?;
     Ok(())
 }
@@ -81,6 +85,7 @@ fn logs(c: &Cluster) -> Result<()> {
         .replace("\"spec\":{", r#""spec":{"volumes":[{"name":"kept","emptyDir":{}}],"#);
     c.apply(&manifest)?;
     c.wait("the first line", TIMEOUT, || Ok(c.k("logs logger")?.starts_with("early\n")))?;
+
     let from = Instant::now();
     let mut follow = OutputWatcher::start(c.kubectl_command(&["logs", "-f", "logger"]))?;
     follow.wait(c, "logs -f has started", TIMEOUT, from, |line| line == "early")?;
@@ -89,16 +94,20 @@ fn logs(c: &Cluster) -> Result<()> {
     let status = follow.wait_for_exit(c, "logs -f ends when the container exits", TIMEOUT)?;
     let followed = follow.lines();
     ensure!(status.success() && followed == ["early", "late"], "logs -f printed {followed:?}, then {status}");
+
     c.wait("the second container instance", Duration::from_secs(60), || Ok(c.k("logs logger")? == "second run\n"))?;
     ensure!(c.k("logs logger --previous")? == "early\nlate\n", "logs --previous");
+
     let stamped = c.k("logs logger --previous --timestamps")?;
     let times: Vec<&str> = stamped.lines().filter_map(|line| line.split_once(' ')).map(|(time, _)| time).collect();
     let is_rfc3339 = |time: &&str| time.len() >= 20 && time.as_bytes().get(10) == Some(&b'T') && time.ends_with('Z');
     ensure!(times.len() == 2 && times.iter().all(is_rfc3339) && times.is_sorted(), "times: {stamped}");
+
     let late = times.last().copied().unwrap_or_default();
     ensure!(c.k(&format!("logs logger --previous --since-time={late}"))? == "late\n", "logs --since-time");
     ensure!(c.k("logs logger --since=1h")? == "second run\n", "logs --since, all of it");
     c.wait("no log line is newer than a second", TIMEOUT, || Ok(c.k("logs logger --since=1s")?.is_empty()))?;
+
     c.k("delete pod logger --timeout=30s").map(drop)
 }
 
@@ -112,6 +121,7 @@ fn shared_process_namespace(c: &Cluster) -> Result<()> {
     );
     c.apply(&manifest)?;
     c.k("wait --for=condition=Ready pod/together --timeout=30s")?;
+
     let first = c.k("exec together -c side -- cat /proc/1/comm")?;
     ensure!(first.trim() == "pause", "process 1 is {first:?}");
     let seen = c.k("exec together -c main -- ps -o args")?;
@@ -119,6 +129,7 @@ fn shared_process_namespace(c: &Cluster) -> Result<()> {
         seen.contains("sleep 1234") && seen.contains("sleep 4321"),
         "the containers do not see each other's processes: {seen}"
     );
+
     c.k("delete pod together --timeout=30s").map(drop)
 }
 
@@ -144,8 +155,10 @@ pub fn container_lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
         Ok(c.field("pod fails", ".status.phase")? == "Failed"
             && c.field("pod fails", ".status.containerStatuses[0].state.terminated.exitCode")? == "3")
     })?;
+
     c.apply(&pod("again", "exit 1"))?;
     c.wait("CrashLoopBackOff", Duration::from_secs(60), || Ok(c.k("get pod again")?.contains("CrashLoopBackOff")))?;
+
     let hog =
         pod("hog", "tail /dev/zero").replace("\"command\"", r#""resources":{"limits":{"memory":"32Mi"}},"command""#);
     c.apply(&hog)?;
@@ -154,6 +167,7 @@ pub fn container_lifecycle(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let last = c.field("pod hog", ".status.containerStatuses[0].lastState.terminated.reason")?;
         Ok(now == "OOMKilled" || last == "OOMKilled")
     })?;
+
     c.apply(&format!(
         r#"
 apiVersion: v1
@@ -194,6 +208,7 @@ spec:
     - {{name: files, mountPath: /files}}
 "#
     ))?;
+
     c.k("wait --for=condition=Ready pod/whole --timeout=30s")?;
     ensure!(
         c.k("exec whole -c reader -- cat /scratch/output")?.trim() == "blue sesame whole",
@@ -201,6 +216,7 @@ spec:
     );
     ensure!(c.k("exec whole -c reader -- cat /files/file")?.trim() == "in a file", "a ConfigMap's file");
     ensure!(c.k("exec whole -c reader -- cat /host/hostname").is_ok(), "hostPath");
+
     c.k("delete pod fails again hog whole --timeout=40s")?;
     c.k("delete configmap/settings secret/hidden").map(drop)
 }

@@ -57,10 +57,12 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     c.apply(&tolerating_pod("leaves", victim, 12))?;
     c.k("rollout status deployment/moving --timeout=60s")?;
     c.k("wait --for=condition=Ready pod/stays pod/leaves --timeout=60s")?;
+
     let on_victim = c.k(&format!("get pods -l app=moving --field-selector spec.nodeName={victim} -oname"))?;
     ensure!(on_victim.lines().count() > 0, "nothing runs on {victim}");
     let dead_cidr = c.field(&format!("node {victim}"), ".spec.podCIDR")?;
     let dead_prefix = dead_cidr.rsplit_once('.').map(|(net, _)| format!("{net}.")).context("no podCIDR")?;
+
     let port = c.field("service moving", ".spec.ports[0].nodePort")?;
     let urls: Vec<String> = c
         .nodes()
@@ -71,17 +73,21 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     for url in &urls {
         c.wait("the node port responds", TIMEOUT, || c.http(url).map(|_| true))?;
     }
+
     let nodes = OutputWatcher::kubectl(c, "nodes", "{.metadata.name} {.status.conditions[?(@.type=='Ready')].status}")?;
     let available = OutputWatcher::kubectl(c, "deployment moving", "{.status.availableReplicas}")?;
     let endpoints = OutputWatcher::kubectl(c, "endpoints moving", "[{.subsets[*].addresses[*].ip}]")?;
     let leaving = OutputWatcher::kubectl(c, "pod leaves", "{.metadata.name} {.metadata.deletionTimestamp}")?;
     let mut poller = Poller::start(c, urls.into_iter().map(|url| vec![url]).collect());
+
     let killed = Instant::now();
     c.host("kill", victim)?;
     let gone = Instant::now();
+
     let unknown = format!("{victim} Unknown");
     let lost = nodes.wait(c, "the node is lost", TIMEOUT, killed, |line| line == unknown)?;
     measurements.add("node killed to Ready=Unknown", lost - killed);
+
     let all_endpoints_alive = |line: &str| {
         let ips: Vec<&str> = line.trim_matches(['[', ']']).split_whitespace().collect();
         ips.len() == 6 && !ips.iter().any(|ip| ip.starts_with(&dead_prefix))
@@ -91,6 +97,7 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     let degraded = available.wait(c, "the lost pods are unavailable", TIMEOUT, killed, |line| line != "6")?;
     let recovered = available.wait(c, "six pods run", TIMEOUT, degraded, |line| line == "6")?.max(served);
     measurements.add("node lost to all its pods running elsewhere", recovered - killed);
+
     let left = leaving.wait(c, "the pod with a 12 s toleration is evicted", TIMEOUT, lost, |line| {
         line.strip_prefix("leaves ").is_some_and(|time| !time.is_empty())
     })?;
@@ -99,24 +106,30 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
         c.field("pod stays", ".metadata.deletionTimestamp")?.is_empty(),
         "a pod with a one-hour toleration was evicted"
     );
+
     let uid = c.field("pod stays", ".metadata.uid")?;
     c.host("start", victim)?;
     c.k(&format!("wait --for=condition=Ready node/{victim} --timeout=60s"))?;
     c.wait("the old pods are gone", TIMEOUT, || Ok(c.k("get pods -l app=moving -oname")?.lines().count() == 6))?;
     c.k("wait --for=delete pod/leaves --timeout=60s")?;
+
     // The pod is restarted in place, as after a power loss.
     c.k("wait --for=condition=Ready pod/stays --timeout=60s")?;
     ensure!(c.field("pod stays", ".metadata.uid")? == uid, "the tolerating pod was replaced");
+
     // Polling also covered the node's return.
     poller.stop();
     if let Some(last) = poller.last_failure() {
         measurements.add("node killed to the last failed request through the other nodes' ports", last - killed);
     }
+
     c.k("delete pod/stays deployment/moving service/moving --timeout=60s")?;
+
     ensure!(recovered - killed < MAX_RECOVERY_TIME, "recovery took {:?}", recovered - killed);
     poller
         .ensure_no_failures_since(killed + MAX_RECOVERY_TIME)
         .context("through the surviving nodes' ports, from ten seconds after the loss")?;
+
     // A node is lost after five seconds without a heartbeat; heartbeats are sent once a second.
     ensure!(
         lost - killed > Duration::from_millis(3900),
@@ -124,6 +137,7 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
         lost - killed
     );
     ensure!(lost - gone < Duration::from_secs(7), "the node was declared lost too late, after {:?}", lost - gone);
+
     // Measured from the kill, because the watch may report the loss late. A taint's timestamp is truncated to whole
     // seconds.
     let min_delay = Duration::from_millis(3900) + Duration::from_secs(11);
@@ -137,19 +151,23 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
 pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest("removed", 3))?;
     c.k("rollout status deployment/removed --timeout=60s")?;
+
     // Avoid the node that holds the sample's database.
     let kept = c.k("get pods -l app=mysql -ojsonpath={.items[*].spec.nodeName}")?;
     let victim = c.nodes().into_iter().find(|node| !kept.contains(node)).context("no node")?;
     c.apply(&pod("bare", "sleep 100000").replace("\"spec\":{", &format!("\"spec\":{{\"nodeName\":\"{victim}\",")))?;
     c.k("wait --for=condition=Ready pod/bare --timeout=60s")?;
+
     let uid = c.field(&format!("node {victim}"), ".metadata.uid")?;
     c.host("stop", victim)?;
     c.k(&format!("delete node {victim} --timeout=60s"))?;
     c.k("wait --for=delete pod/bare --timeout=60s")?;
+
     let pods_on_victim = || c.k(&format!("get pods -A --field-selector spec.nodeName={victim} -oname"));
     c.wait("the node's pods are gone", TIMEOUT, || Ok(pods_on_victim()?.is_empty()))?;
     c.k("rollout status deployment/removed --timeout=60s")?;
     c.wait("the pods run elsewhere", TIMEOUT, || Ok(c.ready_pods("app=removed")?.len() == 3))?;
+
     c.host("start", victim)?;
     let node = format!("node {victim}");
     c.wait("the node is back", TIMEOUT, || {
@@ -157,9 +175,11 @@ pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let has_cidr = !c.field(&node, ".spec.podCIDR")?.is_empty();
         Ok(ready == "True" && has_cidr && c.field(&node, ".metadata.uid")? != uid)
     })?;
+
     let cidrs = c.k("get nodes -ojsonpath={.items[*].spec.podCIDR}")?;
     let cidrs: Vec<&str> = cidrs.split_whitespace().collect();
     ensure!(cidrs.len() == 3 && cidrs.iter().collect::<BTreeSet<_>>().len() == 3, "pod CIDRs: {cidrs:?}");
+
     // The pods that ran on the host before are removed from it, and new pods on it are reachable.
     c.apply(
         &pod("bare", "mkdir /www; hostname > /www/index.html; exec httpd -f -p 8080 -h /www")
@@ -171,6 +191,7 @@ pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("a pod on the node that came back is reached", TIMEOUT, || {
         Ok(c.k(&format!("exec {client} -- timeout 3 wget -qO- http://{address}:8080/"))?.trim() == "bare")
     })?;
+
     c.wait("the host has only the pods that the API lists", TIMEOUT, || {
         let pods_dir = c.dir().join(victim).join("node/pods");
         let kept = std::fs::read_dir(&pods_dir)
@@ -179,5 +200,6 @@ pub fn node_deleted(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ensure!(kept == in_api, "{victim} has {kept} pods on disk, but {in_api} in the API");
         Ok(true)
     })?;
+
     c.k("delete pod/bare deployment/removed service/removed --timeout=60s").map(drop)
 }

@@ -64,14 +64,17 @@ fn expect(c: &Cluster, path: &str, series: &[(&str, &str, f64)]) -> Result<()> {
             let value: f64 = sample.split(' ').next().unwrap_or_default().parse()?;
             ensure!(value >= *minimum, "less than {minimum}: {line}");
         }
+
         Ok(true)
     };
+
     c.wait(&format!("/{path} has the expected series"), TIMEOUT, check).map(drop)
 }
 
 pub fn of_a_pod(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("wait --for=condition=Ready pod/e2emeasured --timeout=120s")?;
+
     let usage =
         [("container_cpu_usage_seconds_total", POD, 0.01), ("container_memory_working_set_bytes", POD, 4.0 * MIB)];
     let cadvisor = [
@@ -84,6 +87,7 @@ pub fn of_a_pod(c: &Cluster, _: &mut Measurements) -> Result<()> {
     expect(c, "metrics/cadvisor", &[usage.as_slice(), &cadvisor].concat())?;
     expect(c, "metrics/resource", &[usage[0], usage[1], ("pod_memory_working_set_bytes", POD, 4.0 * MIB)])?;
     expect(c, "metrics/probes", &[("prober_probe_total", POD, 1.0)])?;
+
     let kubelet = [
         ("kubelet_volume_stats_capacity_bytes", r#"persistentvolumeclaim="e2emeasured""#, MIB),
         ("kubelet_running_pods", "", 1.0),
@@ -91,9 +95,11 @@ pub fn of_a_pod(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ("coredns_cache_misses_total", "", 0.0),
     ];
     expect(c, "metrics", &kubelet)?;
+
     c.wait("the summary has the pod's volumes", TIMEOUT, || {
         let summary: Value = serde_json::from_str(&get(c, "stats/summary")?)?;
         ensure!(summary["node"]["fs"]["capacityBytes"].as_u64() > Some(0), "{}", summary["node"]);
+
         let pod = summary.list("pods").iter().find(|pod| pod.text("podRef.name") == "e2emeasured");
         let pod = pod.context("the pod is missing")?;
         ensure!(pod["volume"][0].text("pvcRef.name") == "e2emeasured", "{pod}");

@@ -56,12 +56,14 @@ fn config_sections(dir: &Path, server: &HttpsServer, url: &str) -> Result<String
         "rules": [{ "level": "Metadata", "userGroups": ["lab:staff"] }],
     });
     std::fs::write(dir.join("audit-policy.yaml"), policy.to_string())?;
+
     let claim = |claim: &str| json!({ "claim": claim, "prefix": "lab:" });
     let authentication = json!({ "jwt": [{
         "issuer": { "url": url, "certificateAuthority": server.certificate, "audiences": ["lab"] },
         "claimMappings": { "username": claim("sub"), "groups": claim("groups") },
     }] });
     let audit = json!({ "policyFile": dir.join("audit-policy.yaml"), "log": { "path": dir.join("audit/audit.log") } });
+
     Ok(format!("authentication: {authentication}\naudit: {audit}\n"))
 }
 
@@ -71,8 +73,10 @@ pub fn sign_in_and_audit(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let leader = c.leader()?;
     let master = *c.masters().iter().find(|master| **master != leader).context("no other master")?;
     let dir = c.dir().join(master);
+
     let server = HttpsServer::start(c, &[], issuer_handler)?;
     let url = format!("https://{}:{}", server.ip, server.port);
+
     let config = dir.join("config.yaml");
     let before = std::fs::read_to_string(&config)?;
     std::fs::write(&config, format!("{before}{}", config_sections(&dir, &server, &url)?))?;
@@ -88,12 +92,14 @@ pub fn sign_in_and_audit(c: &Cluster, _: &mut Measurements) -> Result<()> {
         kubectl.args(["--server", &format!("https://{address}:6443"), "--certificate-authority"]).arg(ca_file.path());
         Ok(CommandOutput::from_output(kubectl.args(line.split_whitespace()).output()?))
     };
+
     let signed_in = c.wait("the user signs in", TIMEOUT, || {
         Ok(jane("auth whoami")?.ok().is_ok_and(|output| output.contains("lab:jane")))
     });
     // The master has read its configuration. Restore it, so that the next start trusts no issuer.
     std::fs::write(&config, before)?;
     signed_in?;
+
     jane("get pods")?.expect_failure("User \"lab:jane\" cannot list resource \"pods\"")?;
     c.apply(ROLE_BINDING)?;
     c.wait("the user may list pods", TIMEOUT, || Ok(jane("get pods")?.ok().is_ok()))?;
@@ -114,5 +120,6 @@ pub fn sign_in_and_audit(c: &Cluster, _: &mut Measurements) -> Result<()> {
         Ok(codes.first() == Some(&json!(403)) && codes.last() == Some(&json!(200)))
     })
     .with_context(|| format!("response codes in the audit log: {codes:?}"))?;
+
     c.k("delete rolebinding staff-views").map(drop)
 }

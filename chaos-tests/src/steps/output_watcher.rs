@@ -64,13 +64,18 @@ impl OutputWatcher {
         from: Instant,
         matches: impl Fn(&str) -> bool,
     ) -> Result<Instant> {
-        let mut found = None;
+        let mut seen_at = None;
         c.wait(description, timeout, || {
-            found = self.first(from, &matches);
-            anyhow::ensure!(found.is_some(), "seen last: {:?}", self.lines().iter().rev().take(5).collect::<Vec<_>>());
+            seen_at = self.first(from, &matches);
+            anyhow::ensure!(
+                seen_at.is_some(),
+                "seen last: {:?}",
+                self.lines().iter().rev().take(5).collect::<Vec<_>>()
+            );
             Ok(true)
         })?;
-        found.context("not seen")
+
+        seen_at.context("not seen")
     }
 }
 

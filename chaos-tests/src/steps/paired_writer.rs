@@ -27,10 +27,12 @@ impl PairedWriter {
     pub fn start(c: &Cluster, namespace: &str, names: [&str; 2]) -> Self {
         let stop = Arc::<AtomicBool>::default();
         let completed = Arc::<AtomicU64>::default();
+
         let c = c.clone();
         let stopped = Arc::clone(&stop);
         let count = Arc::clone(&completed);
         let paths = [0, 1].map(|index| format!("/api/v1/namespaces/{namespace}/{}/{}", RESOURCES[index], names[index]));
+
         let thread = std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             runtime.block_on(async {
@@ -40,6 +42,7 @@ impl PairedWriter {
                     for path in &paths {
                         write(&api, Method::PATCH, path, &body).await?;
                     }
+
                     count.store(round, Ordering::Relaxed);
                     if stopped.load(Ordering::Relaxed) {
                         break;
@@ -48,6 +51,7 @@ impl PairedWriter {
                 Ok(())
             })
         });
+
         Self { stop, completed, thread: Some(thread) }
     }
 

@@ -54,11 +54,13 @@ spec:
     ))?;
     c.apply(&pod_with("beside", "exec sleep 1000", r#""hostUsers":false,"nodeName":"n1""#))?;
     c.k("wait --for=condition=Ready pod/mapped pod/beside --timeout=60s")?;
+
     let host_root_uid =
         |map: String| -> Result<u32> { Ok(map.split_whitespace().nth(1).context("no uid_map")?.parse()?) };
     let own = host_root_uid(c.k("exec mapped -c root -- cat /proc/1/uid_map")?)?;
     let other = host_root_uid(c.k("exec beside -- cat /proc/1/uid_map")?)?;
     ensure!(own.min(other) >= 65_536 && own.abs_diff(other) >= 65_536, "root is {own} and {other} on the host");
+
     let owners =
         normalize_whitespace(&c.k("exec mapped -c root -- stat -c %u:%g /host/made /scratch/index.html /scratch/own")?);
     ensure!(owners == "0:0 0:2000 1000:2000", "owners in a hostPath and an emptyDir: {owners}");
@@ -66,15 +68,19 @@ spec:
         std::fs::metadata(host.join("made"))?.uid() == 0,
         "a file's owner on disk differs from its owner in the container"
     );
+
     ensure!(!c.k("exec mapped -c root -- cat /proc/1/mountinfo")?.contains(" /proc/"), "/proc is masked");
     let address = c.field("pod mapped", ".status.podIP")?;
     ensure!(c.k(&format!("exec beside -- wget -qO- http://{address}/"))? == "served\n", "from pod to pod");
+
     c.k(&format!("debug mapped -c look --profile=baseline --image={BUSYBOX} -- cat /proc/self/uid_map"))?;
     c.wait("an ephemeral container has the pod's ids", TIMEOUT, || {
         Ok(host_root_uid(c.k("logs mapped -c look")?)? == own)
     })?;
+
     let features = c.field("node n1", ".status.runtimeHandlers[*].features.userNamespaces")?;
     ensure!(features.starts_with("true"), "the node reports {features:?} for user namespaces");
+
     c.k("delete pod/mapped pod/beside secret/mapped --timeout=60s")?;
     Ok(std::fs::remove_dir_all(host)?)
 }
@@ -100,8 +106,10 @@ spec:
 "#
     ))?;
     c.k("wait --for=condition=Ready pod/debugged --timeout=60s")?;
+
     c.k(&format!("debug debugged -c look --target=main --profile=baseline --image={BUSYBOX} -- cat /proc/1/environ"))?;
     c.wait("the target's variables are seen", TIMEOUT, || Ok(c.k("logs debugged -c look")?.contains("OPEN=sesame")))?;
+
     c.k("delete pod debugged --timeout=60s").map(drop)
 }
 
@@ -112,6 +120,7 @@ pub fn runtime_class_fqdn_and_restart_rules(c: &Cluster, _: &mut Measurements) -
             "apiVersion: node.k8s.io/v1\nkind: RuntimeClass\nmetadata: {{name: {name}}}\nhandler: {handler}"
         ))?;
     }
+
     let fqdn = r#""setHostnameAsFQDN":true,"subdomain":"sub""#;
     c.apply(&pod_with("named", "exec sleep 1000", &format!(r#""runtimeClassName":"plain",{fqdn}"#)))?;
     c.apply(&pod_with("boxed", "exec sleep 1000", r#""runtimeClassName":"boxed""#))?;
@@ -139,20 +148,24 @@ spec:
     volumeMounts: [{{name: v, mountPath: /v}}]
 "#
     ))?;
+
     c.k("wait --for=condition=Ready pod/named --timeout=60s")?;
     let name = c.k("exec named -- uname -n")?;
     ensure!(name == "named.sub.default.svc.cluster.local\n", "the host name is {name}");
+
     for (pod, message) in [("boxed", "no runtime for \"runsc\" is configured"), ("long", "64 characters is the max")] {
         let selector = format!("involvedObject.name={pod},reason=FailedCreatePodSandBox");
         let events = || c.k(&format!("get events --field-selector={selector} -ojsonpath={{.items[*].message}}"));
         c.wait(&format!("an Event says: {message}"), TIMEOUT, || Ok(events()?.contains(message)))?;
         ensure!(c.field(&format!("pod {pod}"), ".status.phase")? == "Pending", "{pod} is not Pending");
     }
+
     c.wait("the pod succeeds after the restart", TIMEOUT, || {
         Ok(c.field("pod restarted", ".status.phase")? == "Succeeded")
     })?;
     let restarts = c.field("pod restarted", "..restartCount")?;
     ensure!(normalize_whitespace(&restarts) == "1 1 1", "restarts of its three containers: {restarts}");
+
     c.k("delete pod/named pod/boxed pod/long pod/restarted runtimeclass/plain runtimeclass/boxed --timeout=60s")
         .map(drop)
 }

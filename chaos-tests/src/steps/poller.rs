@@ -31,27 +31,32 @@ impl Poller {
         let requests = Arc::<AtomicUsize>::default();
         let failed = Arc::default();
         let started_at = Instant::now();
+
         let threads = lists.into_iter().map(|urls| {
             let c = c.clone();
             let stop = Arc::clone(&stop);
             let requests = Arc::clone(&requests);
             let failed: Arc<Mutex<Vec<Failure>>> = Arc::clone(&failed);
+
             std::thread::spawn(move || {
                 for url in urls.iter().cycle() {
                     if stop.load(Ordering::Relaxed) {
                         break;
                     }
+
                     let at = Instant::now();
                     if let Err(error) = c.http(url) {
                         failed
                             .lock()
                             .push(Failure { started_at: at, error: format!("after {:?}: {error:#}", at.elapsed()) });
                     }
+
                     requests.fetch_add(1, Ordering::Relaxed);
                     std::thread::sleep(POLL_INTERVAL);
                 }
             })
         });
+
         let threads = threads.collect();
         Self { started_at, stop, requests, failed, threads }
     }

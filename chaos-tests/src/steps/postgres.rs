@@ -111,11 +111,13 @@ enum Fault {
 pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let disk = NetworkDisk::create(c, 512)?;
     c.apply(&manifest())?;
+
     let port: u16 = c.field("service postgres", ".spec.ports[0].nodePort")?.parse()?;
     let address = |node: &str| -> Result<SocketAddr> { Ok(SocketAddr::new(c.address(node)?.parse()?, port)) };
     let addresses = c.nodes().into_iter().map(address).collect::<Result<_>>()?;
     let client = Client { addresses, commits: Mutex::default(), stopped: AtomicBool::new(false) };
     client.query(c, "CREATE TABLE IF NOT EXISTS numbers (n bigint PRIMARY KEY)")?;
+
     std::thread::scope(|scope| {
         scope.spawn(|| client.run());
         let mut faults = [Fault::Death, Fault::Isolation].into_iter();
@@ -124,12 +126,14 @@ pub fn survives_its_node(c: &Cluster, measurements: &mut Measurements) -> Result
         client.stopped.store(true, Relaxed);
         result
     })?;
+
     let stored: HashSet<String> = client.query(c, "SELECT n FROM numbers")?.into_iter().collect();
     let commits = client.commits.into_inner();
     let lost: Vec<u64> =
         commits.iter().map(|commit| commit.row).filter(|row| !stored.contains(&row.to_string())).collect();
     ensure!(lost.is_empty(), "{} of {} committed rows were lost: {lost:?}", lost.len(), commits.len());
     println!("figure  committed rows, none of them lost: {}", commits.len());
+
     disk.finish()
 }
 
@@ -148,9 +152,11 @@ fn wait_until_steady(c: &Cluster, disk: &NetworkDisk, client: &Client) -> Result
 fn restart_after_outage(c: &Cluster, disk: &NetworkDisk, client: &Client) -> Result<()> {
     let node = wait_until_steady(c, disk, client)?;
     let uid = c.field("pod postgres-0", ".metadata.uid")?;
+
     c.masters().into_iter().try_for_each(|master| c.host("kill", master))?;
     c.host("cut", &node)?;
     c.kill_process(&node)?;
+
     let dir = c.dir().join(&node);
     let wait_for_report = |description: &str, expected: Value| {
         let report = || -> Result<Value> { Ok(serde_json::from_slice(&std::fs::read(dir.join("node/frozen.json"))?)?) };
@@ -162,6 +168,7 @@ fn restart_after_outage(c: &Cluster, disk: &NetworkDisk, client: &Client) -> Res
         c.raftsman(&format!("thaw --config {}", dir.join("config.yaml").display()))?.ok()?;
         wait_for_report("the thaw is complete", json!({"pods": [], "thawed": true}))
     })?;
+
     c.host("heal", &node)?;
     c.masters().into_iter().try_for_each(|master| c.host("start", master))?;
     wait_until_steady(c, disk, client)?;
@@ -178,6 +185,7 @@ fn fail_over(
 ) -> Result<()> {
     let node = wait_until_steady(c, disk, client)?;
     let old_server = client.commits.lock().last().context("no commit")?.server.clone();
+
     let start = Instant::now();
     let (inject, recover, name) = match fault {
         Fault::Death => {
@@ -187,6 +195,7 @@ fn fail_over(
         Fault::Isolation => ("cut", "heal", "node isolated to PostgreSQL committing elsewhere"),
     };
     c.host(inject, &node)?;
+
     let first_commit_elsewhere = || {
         let commits = client.commits.lock();
         commits.iter().find(|commit| commit.at > start && commit.server != old_server).map(|commit| commit.at)
@@ -194,6 +203,7 @@ fn fail_over(
     c.wait("PostgreSQL commits on another node", TIMEOUT, || Ok(first_commit_elsewhere().is_some()))?;
     measurements.add(name, first_commit_elsewhere().context("no commit")? - start);
     ensure!(c.field("pod postgres-0", ".spec.nodeName")? != node, "the pod is still on {node}");
+
     c.host(recover, &node)?;
     c.k(&format!("wait --for=condition=Ready node/{node} --timeout=60s"))?;
     disk.wait_until_torn_down(&node)?;

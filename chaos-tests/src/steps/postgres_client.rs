@@ -29,6 +29,7 @@ impl Connection {
     fn exchange(&mut self, tag: &[u8], body: &[u8]) -> Result<Vec<String>> {
         let length = u32::try_from(body.len() + 4)?.to_be_bytes();
         self.0.write_all(&[tag, &length[..], body].concat())?;
+
         let mut rows = Vec::new();
         loop {
             let mut header = [0_u8; 5];
@@ -36,6 +37,7 @@ impl Connection {
             let [tag, length @ ..] = header;
             let mut body = vec![0; usize::try_from(u32::from_be_bytes(length))?.saturating_sub(4)];
             self.0.read_exact(&mut body)?;
+
             match tag {
                 // The value follows the number of columns and its own length.
                 b'D' => rows.push(String::from_utf8_lossy(body.get(6..).context("short row")?).into_owned()),

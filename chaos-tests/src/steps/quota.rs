@@ -19,9 +19,11 @@ pub fn concurrent_creates(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.wait("the namespace has its root CA ConfigMap", Duration::from_secs(30), || {
         Ok(c.kubectl(&["get", "-ncounted", "cm/kube-root-ca.crt"])?.ok().is_ok())
     })?;
+
     c.k(&format!("create quota few -ncounted --hard=configmaps={}", LIMIT + 1))?;
     let used = || c.k("get quota few -ncounted -ojsonpath={.status.used.configmaps}");
     c.wait("the quota is counted", Duration::from_secs(30), || Ok(used()? == "1"))?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let responses = runtime.block_on(async {
         let api = MasterClients::open(c).await?;
@@ -35,6 +37,7 @@ pub fn concurrent_creates(c: &Cluster, _: &mut Measurements) -> Result<()> {
         });
         anyhow::Ok(join_all(requests).await)
     })?;
+
     let created = responses.iter().filter(|response| matches!(response, ApiResult::Response(201, _))).count();
     let rejected = responses.iter().filter(|response| matches!(response, ApiResult::Response(403, _))).count();
     let unexpected = responses.iter().find(|response| !matches!(response, ApiResult::Response(201 | 403, _)));
@@ -42,10 +45,12 @@ pub fn concurrent_creates(c: &Cluster, _: &mut Measurements) -> Result<()> {
         (created, rejected) == (LIMIT, CLIENTS - LIMIT),
         "{created} created, {rejected} rejected, unexpected response: {unexpected:?}"
     );
+
     ensure!(
         c.k("get cm -ncounted -oname")?.lines().count() == LIMIT + 1,
         "the stored ConfigMaps do not match the responses"
     );
     ensure!(used()? == (LIMIT + 1).to_string(), "wrong usage in the quota's status");
+
     c.k("delete namespace counted --timeout=60s").map(drop)
 }

@@ -68,6 +68,7 @@ impl Registry {
         let unpacked = self.dir.path().join("busybox");
         std::fs::create_dir_all(&unpacked)?;
         run(Command::new("tar").arg("-xf").arg(busybox_archive()?).arg("-C").arg(&unpacked))?;
+
         let blob = |digest: &Value| -> Result<PathBuf> {
             let digest = digest.as_str().and_then(|digest| digest.split_once(':')).context("a digest")?;
             Ok(unpacked.join("blobs").join(digest.0).join(digest.1))
@@ -83,14 +84,17 @@ impl Registry {
         std::fs::write(self.dir.path().join("layer/etc/pulled"), content)?;
         let layer = self.dir.path().join("layer.tar");
         run(Command::new("tar").arg("-cf").arg(&layer).arg("-C").arg(self.dir.path().join("layer")).arg("etc/pulled"))?;
+
         let bottom = blob(&manifest["layers"][0]["digest"])?;
         let top = self.put_blob(image, &layer)?;
         self.put_blob(image, &bottom)?;
+
         let diffs = config["rootfs"]["diff_ids"].as_array_mut().context("no layers in busybox's configuration")?;
         diffs.push(top.clone().into());
         config["history"] = json!([]);
         let file = self.dir.path().join("config.json");
         std::fs::write(&file, config.to_string())?;
+
         let size = |path: &Path| -> Result<u64> { Ok(std::fs::metadata(path)?.len()) };
         manifest["mediaType"] = MANIFEST_MEDIA_TYPE.into();
         manifest["config"]["digest"] = self.put_blob(image, &file)?.into();
@@ -98,6 +102,7 @@ impl Registry {
         let layers = manifest["layers"].as_array_mut().context("no layers in busybox's manifest")?;
         let media_type = "application/vnd.oci.image.layer.v1.tar";
         layers.push(json!({"mediaType": media_type, "digest": top, "size": size(&layer)?}));
+
         let file = self.dir.path().join("manifest.json");
         std::fs::write(&file, manifest.to_string())?;
         self.put(&self.url(&format!("/v2/{image}/manifests/{tag}")), &file, MANIFEST_MEDIA_TYPE)
@@ -107,6 +112,7 @@ impl Registry {
     fn put_blob(&self, image: &str, file: &Path) -> Result<String> {
         let sum = run(Command::new("sha256sum").arg(file))?;
         let digest = format!("sha256:{}", sum.split_whitespace().next().context("sha256sum printed nothing")?);
+
         let upload_url = self.url(&format!("/v2/{image}/blobs/uploads/"));
         let headers = run(Command::new("curl").args(["-sS", "--fail", "-i", "-X", "POST", &upload_url]))?;
         let location = headers.lines().find_map(|line| {
@@ -114,6 +120,7 @@ impl Registry {
             name.eq_ignore_ascii_case("location").then(|| value.trim().to_owned())
         });
         let location = location.context("the registry returned no upload location")?;
+
         let separator = if location.contains('?') { '&' } else { '?' };
         self.put(&format!("{location}{separator}digest={digest}"), file, "application/octet-stream")?;
         Ok(digest)
@@ -136,8 +143,10 @@ fn serve(name: &str, dir: &Path, users: Option<&Path>) -> Result<Child> {
     if let Some(users) = users {
         settings["auth"] = json!({"htpasswd": {"realm": "test", "path": users}});
     }
+
     let path = dir.join("config.yml");
     std::fs::write(&path, serde_yaml::to_string(&settings)?)?;
+
     let mut command = Command::new("docker-registry");
     command.arg("serve").arg(&path).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().context("docker-registry (apt-get install docker-registry)")

@@ -50,6 +50,7 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&pod("renewal", "echo up; sleep 1000"))?;
     c.k("wait --for=condition=Ready pod/renewal --timeout=60s")?;
     c.masters().into_iter().try_for_each(|master| catch_up(c, master))?;
+
     let old_token = new_token(c, "m1")?;
     let for_old = c.clone();
     let for_new = c.clone();
@@ -60,6 +61,7 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         LoadClient::start(move |_| use_everywhere(&for_new, &new_token(&for_new, "m2")?), "new-token"),
         LoadClient::start(move |_| for_logs.raftsman("logs renewal"), "logs"),
     ];
+
     let mut timed = |line: &str| -> Result<()> {
         let start = Instant::now();
         c.raftsman(line)?.ok()?;
@@ -68,6 +70,7 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         let all_succeeded = || Ok(clients.iter().all(|client| client.first_success_after(end).is_some()));
         c.wait("a request of every client", TIMEOUT, all_succeeded).map(drop)
     };
+
     timed(&format!("pki names --add {EXTRA_NAME}"))?;
     let hosts = [c.masters(), c.nodes()].concat();
     let before = hosts.iter().map(|host| certificate_file(c, host)).collect::<Result<Vec<_>>>()?;
@@ -79,23 +82,28 @@ pub fn under_load(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
             c.wait(&format!("a new certificate on {host}:{port}"), TIMEOUT, is_renewed)?;
         }
     }
+
     for master in c.masters() {
         get(c, master, EXTRA_NAME, &old_token, "/api")?.ok()?;
     }
+
     let kubeconfig = || std::fs::read_to_string(c.dir().join("admin.kubeconfig"));
     let before = kubeconfig()?;
     timed("pki renew-admin")?;
     ensure!(kubeconfig()? != before, "the kubeconfig is unchanged");
+
     timed("pki rotate-token-key")?;
     for client in clients {
         for attempt in client.finish()? {
             attempt.outcome.map_err(anyhow::Error::msg).context("a request failed")?;
         }
     }
+
     let metrics = c.k("get --raw /metrics")?;
     for kind in ["ca", "master", "node", "administrator"] {
         ensure!(metrics.contains(&format!("expiration_timestamp_seconds{{kind=\"{kind}\"")), "no metric for {kind}");
     }
+
     c.k("delete pod renewal --timeout=30s")?;
     retire(c, &old_token)
 }

@@ -49,6 +49,7 @@ pub fn removed_state(c: &Cluster, measurements: &mut Measurements) -> Result<()>
     let address = address()?;
     let responds = || Ok(c.http(&format!("http://{address}/"))?.trim() == "repaired");
     c.wait("the load balancer responds", TIMEOUT, responds)?;
+
     let leader = c.leader()?;
     let tables = "nft list tables | sed 's/policies-[ab]/policies/' | sort";
     // Virtual IPs are the addresses with a lifetime.
@@ -62,11 +63,13 @@ pub fn removed_state(c: &Cluster, measurements: &mut Measurements) -> Result<()>
     ] {
         let before = on_host(c, host, list)?;
         ensure!(!before.trim().is_empty(), "{host} has no {what}");
+
         on_host(c, host, remove)?;
         let start = Instant::now();
         c.wait(&format!("{host} restores {what}"), REPAIR_TIMEOUT, || Ok(on_host(c, host, list)? == before))?;
         measurements.add(&format!("repair of {what}"), start.elapsed());
         c.wait(&format!("the load balancer responds after the repair of {what}"), REPAIR_TIMEOUT, responds)?;
     }
+
     c.k("delete pod/repaired networkpolicy/repaired service/repaired").map(drop)
 }

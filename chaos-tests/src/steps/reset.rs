@@ -87,15 +87,19 @@ fn reset_master(c: &Cluster) -> Result<()> {
     let backup = c.dir().join("m1/backups/mine.backup");
     std::fs::create_dir_all(c.dir().join("m1/backups"))?;
     std::fs::write(&backup, "")?;
+
     c.kill_process("m1")?;
     // The master may not have written its first backup yet.
     File::options().create(true).append(true).open(c.dir().join("m1/pki/backup.key"))?;
     ensure!(shell(c, "m1", NETWORK_STATE)?.contains("raftsman-vip"), "the killed master left no table to remove");
+
     let output = reset(c, "m1", "--yes")?;
     ensure!(output.stderr.contains("members remove m1"), "no warning about the master's vote: {}", output.stderr);
     ensure!(output.ok()?.contains("backups: backups"), "the backups were not reported as kept");
+
     let state = shell(c, "m1", NETWORK_STATE)?;
     ensure!(!state.contains("raftsman-vip") && !state.contains("/32"), "the virtual IP's state remains:\n{state}");
+
     let files = files(c, "m1")?;
     let are_backups = files.iter().all(|file| file.parent() == backup.parent() || file.ends_with("backup.key"));
     ensure!(are_backups && files.contains(&backup), "not exactly the backups remain: {files:?}");
@@ -145,6 +149,7 @@ spec: {{podSelector: {{matchLabels: {{app: web}}}}}}
 "#
     ))?;
     c.k("wait --for=condition=Ready pod web --timeout=90s")?;
+
     c.wait("the node has created its state", TIMEOUT, || {
         let address = c.field("service web", ".status.loadBalancer.ingress[0].ip")?;
         let state = shell(c, "n1", NETWORK_STATE)?;
@@ -175,7 +180,7 @@ fn reset(c: &Cluster, host: &str, flags: &str) -> Result<CommandOutput> {
 /// The files in a host's directory, except for those of `raftsman up`.
 fn files(c: &Cluster, host: &str) -> Result<Vec<PathBuf>> {
     let dir = c.dir().join(host);
-    let found = Command::new("find").arg(&dir).args(["!", "-type", "d"]).output().context("find")?;
-    let files = String::from_utf8_lossy(&found.stdout).lines().map(PathBuf::from).collect::<Vec<_>>();
+    let listing = Command::new("find").arg(&dir).args(["!", "-type", "d"]).output().context("find")?;
+    let files = String::from_utf8_lossy(&listing.stdout).lines().map(PathBuf::from).collect::<Vec<_>>();
     Ok(files.into_iter().filter(|file| ![dir.join("log"), dir.join("pid")].contains(file)).collect())
 }

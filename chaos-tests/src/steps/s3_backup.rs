@@ -45,11 +45,13 @@ fn restore_all_masters(
     std::fs::write(&passphrase, "correct horse battery staple\n")?;
     std::fs::write(&credentials, raftsman_s3_mock::credentials())?;
     std::fs::write(&wrong, raftsman_s3_mock::credentials().replace(raftsman_s3_mock::SECRET_KEY, "wrong"))?;
+
     let s3 = json!({
         "bucket": BUCKET, "prefix": "prod+1/é", "endpoint": endpoint, "region": "us-east-1", "caFile": ca_file,
         "credentialsFile": credentials,
     });
     let configured = BackupSection::add(c, &json!({ "passphraseFile": passphrase, "s3": s3 }))?;
+
     let pods = || c.k("-n kept get pods -ojsonpath={..containerID}");
     let pods_before = pods()?;
     c.masters().iter().try_for_each(|master| c.host("kill", master))?;
@@ -62,6 +64,7 @@ fn restore_all_masters(
     let list = || c.raftsman(&format!("backup --list {store} {credentials}"))?.ok();
     ensure!(list()?.contains(&format!("{url}/{}-", c.name)), "the list: {}", list()?);
     c.raftsman(&format!("backup --list {store} {wrong}"))?.expect_failure("SignatureDoesNotMatch")?;
+
     let checked = c.raftsman(&format!("backup --check {store} {credentials} --passphrase-file {passphrase}"))?.ok()?;
     ensure!(checked.contains("bytes, encrypted") && checked.contains(": verified"), "{checked}");
     let first_backup = list()?.split_whitespace().last().context("an empty list")?.to_owned();
@@ -70,17 +73,20 @@ fn restore_all_masters(
         c.host("kill", master)?;
         erase(&c.dir().join(master))?;
     }
+
     let start = Instant::now();
     let keys = path("keys");
     c.raftsman(&format!("restore {store} {credentials} --passphrase-file {passphrase} --keys-to {keys}"))?.ok()?;
     for (master, key) in c.masters().into_iter().flat_map(|master| CLUSTER_KEYS.map(|key| (master, key))) {
         std::fs::copy(Path::new(&keys).join(key), c.dir().join(master).join("pki").join(key))?;
     }
+
     c.raftsman(&format!("restore {url} --config {}", c.dir().join("m1/config.yaml").display()))?.ok()?;
     c.masters().iter().try_for_each(|master| c.host("start", master))?;
     c.wait_for_masters(&c.masters())?;
     wait_for_workload(c)?;
     measurements.add("restore from S3 to exec in a pod", start.elapsed());
+
     ensure!(c.field("secret s -n kept", ".data.p")? == "cQ==", "the Secret changed");
     ensure!(pods()? == pods_before, "containers were replaced: {pods_before} became {}", pods()?);
 
@@ -88,6 +94,7 @@ fn restore_all_masters(
     wait_for_upload(c)?;
     let listed = list()?;
     ensure!(listed.contains(&first_backup) && listed.matches("s3://").count() >= 2, "the list: {listed}");
+
     drop(configured);
     // The masters must not keep the address of a store that is about to disappear.
     c.masters().iter().try_for_each(|master| c.host("kill", master))?;

@@ -44,6 +44,7 @@ impl Visitor<'_> {
             text = self.c.http(&url)?;
             Ok(true)
         })?;
+
         let page = Page::parse(text)?;
         ensure!(page.ids.len() as u64 == page.visits.min(10), "the rows and the count differ: {}", page.text);
         if let Some(last) = &self.last {
@@ -51,6 +52,7 @@ impl Visitor<'_> {
             let newest = last.ids.first().context("no rows")?;
             ensure!(page.ids.contains(newest), "row {newest} is gone: {}", page.text);
         }
+
         self.last = Some(page);
         Ok(())
     }

@@ -37,18 +37,22 @@ pub fn on_by_default(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ensure!(line.matches(" ago").count() == c.masters().len(), "{status}");
         Ok(true)
     })?;
+
     for master in c.masters() {
         let dir = c.dir().join(master);
         let files =
             std::fs::read_dir(dir.join("backups"))?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
         let file = files.iter().filter(|path| path.extension().is_some_and(|extension| extension == "backup")).max();
+
         let list = format!("backup --list {}", file.context("no backup")?.display());
         c.raftsman(&list)?.expect_failure("backup.key")?;
         let listed = c.raftsman(&format!("{list} --passphrase-file {}", dir.join("pki/backup.key").display()))?.ok()?;
         ensure!(listed.contains(&format!(" by {master},")) && listed.contains("namespaces"), "{listed}");
+
         let metrics = c.kubectl_at(master, &["get", "--raw", "/metrics"])?.ok()?;
         ensure!(metrics.contains("raftsman_backup_overdue{destination=\"local\"} 0"), "no backup metric on {master}");
     }
+
     Ok(())
 }
 
@@ -71,6 +75,7 @@ pub fn taken_and_pruned(c: &Cluster, _: &mut Measurements) -> Result<()> {
         enable(c)?;
         c.raftsman(&format!("host restart --all --name {}", c.name))?.ok()?;
     }
+
     let mut files = Vec::new();
     c.wait("two backups exist, and the oldest file is pruned", Duration::from_secs(150), || {
         files = std::fs::read_dir(backup_dir(c))?.map(|entry| Ok(entry?.path())).collect::<Result<_>>()?;
@@ -78,12 +83,14 @@ pub fn taken_and_pruned(c: &Cluster, _: &mut Measurements) -> Result<()> {
         ensure!(files.len() == 2 && !files.contains(&oldest_backup(c)), "there are {files:?}");
         Ok(true)
     })?;
+
     // The names sort by age. The older backup may be pruned at any moment.
     let newest = files.iter().max().context("no file")?.display();
     let output = c.raftsman(&format!("backup {newest} --check"))?.ok()?;
     ensure!(output.contains(&format!("{newest}: verified")), "{output}");
     let listed = c.raftsman(&format!("backup {newest} --list"))?.ok()?;
     ensure!(listed.contains("replicationcontrollers"), "the sample is not in the backup: {listed}");
+
     // Return to the defaults at the next start.
     for (path, text) in configurations(c)? {
         std::fs::write(path, text.replace(&config_section, ""))?;

@@ -53,15 +53,18 @@ fn configuration(server: &HttpsServer) -> Value {
 /// other schedulers stay unscheduled.
 pub fn profiles_and_extender(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let server = HttpsServer::start(c, &[], extender)?;
+
     let mut before = Vec::new();
     for master in c.masters() {
         let file = c.dir().join(master).join("config.yaml");
         let Ok(text) = std::fs::read_to_string(&file) else { continue };
         std::fs::write(&file, format!("{text}scheduler: {}\n", configuration(&server)))?;
         before.push((file, text));
+
         c.host("restart", master)?;
         c.wait("the master serves", TIMEOUT, || Ok(c.kubectl_at(master, &["get", "--raw", "/readyz"])?.ok().is_ok()))?;
     }
+
     let result = check_placement(c);
     // The masters have read the configuration. Restore it, so that the next start uses the default scheduler settings.
     before.iter().try_for_each(|(file, text)| std::fs::write(file, text))?;
@@ -101,6 +104,7 @@ fn check_placement(c: &Cluster) -> Result<()> {
 pub fn simulated_nodes(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let output = c.raftsman("simulate 20")?.ok()?;
     ensure!(output.contains("20 created"), "{output}");
+
     let placement = "nodeSelector: {raftsman.io/simulated: \"true\"}, tolerations: [{key: raftsman.io/simulated}]";
     let container = format!("containers: [{{name: c, image: {BUSYBOX}}}]");
     c.apply(&format!(
@@ -119,9 +123,11 @@ metadata: {{name: paper}}
 spec: {{completions: 5, parallelism: 5, template: {{spec: {{restartPolicy: Never, {placement}, {container}}}}}}}
 "#
     ))?;
+
     c.k("rollout status deployment/paper --timeout=60s")?;
     c.k("wait --for=condition=Complete job/paper --timeout=60s")?;
     ensure!(c.k("get pods -l app=paper -ojsonpath={.items[*].status.podIP}")?.is_empty(), "simulated pods have IPs");
+
     c.k("delete deployment/paper job/paper --cascade=foreground --timeout=60s")?;
     let output = c.raftsman("simulate 0")?.ok()?;
     ensure!(output.contains("20 removed"), "{output}");

@@ -89,9 +89,11 @@ spec:
 "#
     ))?;
     c.k("rollout status deployment/spread --timeout=60s")?;
+
     let nodes = c.k("get pods -l app=spread -ojsonpath={.items[*].spec.nodeName}")?;
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     nodes.split_whitespace().for_each(|node| *counts.entry(node).or_default() += 1);
     ensure!(counts.len() == 3 && counts.values().all(|count| *count == 2), "six replicas on three nodes: {counts:?}");
+
     c.k("delete deployment spread --cascade=foreground --timeout=60s").map(drop)
 }

@@ -31,12 +31,15 @@ impl SeaweedFs {
         let weed = std::env::var_os(WEED_ENV).with_context(|| format!("set {WEED_ENV} to the path of `weed`"))?;
         let dir = tempfile::tempdir()?;
         let address = c.address(HOST)?;
+
         let issued = rcgen::generate_simple_self_signed([address.clone()])?;
         std::fs::write(dir.path().join("tls.crt"), issued.cert.pem())?;
         std::fs::write(dir.path().join("tls.key"), issued.signing_key.serialize_pem())?;
+
         let credentials = [json!({ "accessKey": ACCESS_KEY, "secretKey": SECRET_KEY })];
         let identity = json!({ "name": "raftsman", "credentials": credentials, "actions": ["Read", "Write", "List"] });
         std::fs::write(dir.path().join("s3.json"), json!({ "identities": [identity] }).to_string())?;
+
         let log = File::create(dir.path().join("log"))?;
         let server = command(c, &weed, dir.path())
             .args(["server", "-dir=.", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false"])
@@ -48,9 +51,11 @@ impl SeaweedFs {
             .stderr(log)
             .spawn()?;
         let this = Self { server, dir, address };
+
         let listens = || Ok(TcpStream::connect((this.address.as_str(), S3_PORT)).is_ok());
         c.wait("SeaweedFS listens", Duration::from_secs(120), listens)
             .with_context(|| std::fs::read_to_string(this.dir.path().join("log")).unwrap_or_default())?;
+
         let script = this.dir.path().join("script");
         std::fs::write(&script, format!("s3.bucket.create -name {BUCKET}\n"))?;
         let shell = command(c, &weed, this.dir.path())
@@ -59,6 +64,7 @@ impl SeaweedFs {
             .output()?;
         let output = CommandOutput::from_output(shell).ok()?;
         ensure!(output.contains("created bucket"), "weed shell: {output}");
+
         Ok(this)
     }
 

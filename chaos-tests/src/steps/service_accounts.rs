@@ -32,10 +32,12 @@ pub fn tokens(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(READER)?;
     c.apply(&pod("reader", "sleep 1000").replace("\"spec\":{", r#""spec":{"serviceAccountName":"reader","#))?;
     c.k("wait --for=condition=Ready pod/reader --timeout=60s")?;
+
     let token = c.k(&format!("exec reader -- cat {TOKEN_DIR}/token"))?;
     ensure!(c.k(&format!("exec reader -- cat {TOKEN_DIR}/namespace"))? == "default", "wrong namespace file in the pod");
     let ca_file = tempfile::NamedTempFile::new()?;
     std::fs::write(ca_file.path(), c.k(&format!("exec reader -- cat {TOKEN_DIR}/ca.crt"))?)?;
+
     let status_code = |master: &str, path: &str| -> Result<String> {
         catch_up(c, master)?;
         let url = format!("https://{}:6443{path}", c.address(master)?);
@@ -45,6 +47,7 @@ pub fn tokens(c: &Cluster, _: &mut Measurements) -> Result<()> {
         curl.args(code).args(["-H", &bearer, "--cacert"]).arg(ca_file.path()).arg(url);
         CommandOutput::from_output(curl.output()?).ok()
     };
+
     let pods = "/api/v1/namespaces/default/pods";
     for master in c.masters() {
         let codes =
@@ -53,6 +56,7 @@ pub fn tokens(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let codes = codes.into_iter().collect::<Result<Vec<_>>>()?;
         ensure!(codes == ["200", "403", "403", "403"], "{master} returned {codes:?}");
     }
+
     c.k("delete pod reader --timeout=30s")?;
     ensure!(status_code("m1", pods)? == "401", "the token outlived its pod");
     c.k("delete sa/reader role/pod-reader rolebinding/reader-reads").map(drop)

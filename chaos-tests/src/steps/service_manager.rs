@@ -55,6 +55,7 @@ impl Service {
         let dir = c.dir().join(host);
         let namespace = PathBuf::from(format!("/run/netns/{}-{host}", c.name));
         let spec = LaunchSpec { namespace, binary: binary.to_owned(), config: dir.join("config.yaml"), dir };
+
         let stop = Arc::<AtomicBool>::default();
         let thread_spec = spec.clone();
         let stopped = Arc::clone(&stop);
@@ -68,6 +69,7 @@ impl Service {
                 std::thread::sleep(RESTART_DELAY);
             }
         });
+
         Self { spec, stop, restart_thread: Some(restart_thread) }
     }
 

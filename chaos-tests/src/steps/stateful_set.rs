@@ -53,10 +53,12 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.apply(&manifest("", "blue"))?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     measurements.add("three pods of a StatefulSet, one after the other", start.elapsed());
+
     let times = c.k("get pods -l app=member -ojsonpath={.items[*].metadata.creationTimestamp}")?;
     ensure!(times.split_whitespace().is_sorted(), "not in order: {times}");
     let table = c.k("get sts member")?;
     ensure!(table.contains("3/3"), "the table: {table}");
+
     for (from, to) in [("member-0", "member-2"), ("member-2", "member-0")] {
         c.wait(&format!("{to} by its name from {from}"), TIMEOUT, || {
             Ok(c.k(&format!("exec {from} -- timeout 3 wget -qO- http://{to}.peers:8080/"))?.trim() == to)
@@ -66,10 +68,12 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     ensure!(fqdn.trim() == "member-1.peers.default.svc.cluster.local", "wrong FQDN: {fqdn}");
     let label = c.field("pod member-1", ".metadata.labels.apps\\.kubernetes\\.io/pod-index")?;
     ensure!(label == "1", "the ordinal's label: {label}");
+
     c.k("scale sts/member --replicas=1")?;
     c.k("wait --for=delete pod/member-1 pod/member-2 --timeout=30s")?;
     c.k("scale sts/member --replicas=3")?;
     c.k("rollout status statefulset/member --timeout=60s")?;
+
     let first = uid(c, "member-0")?;
     c.k("patch sts member --type=merge -p {\"spec\":{\"updateStrategy\":{\"rollingUpdate\":{\"partition\":2}}}}")?;
     c.k("set env sts/member COLOUR=green")?;
@@ -79,21 +83,26 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     })?;
     ensure!(uid(c, "member-0")? == first, "a pod below the partition was replaced");
     ensure!(c.k("exec member-2 -- env")?.contains("COLOUR=green"), "the new template");
+
     c.k("patch sts member --type=merge -p {\"spec\":{\"updateStrategy\":{\"rollingUpdate\":{\"partition\":0}}}}")?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     ensure!(c.k("exec member-0 -- env")?.contains("COLOUR=green"), "the new template");
+
     let history = c.k("rollout history statefulset/member")?;
     ensure!(history.lines().filter(|line| line.starts_with(['1', '2'])).count() == 2, "the history: {history}");
     c.k("rollout undo statefulset/member")?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     ensure!(c.k("exec member-0 -- env")?.contains("COLOUR=blue"), "undo left the new template");
+
     let before = uid(c, "member-1")?;
     c.k("rollout restart statefulset/member")?;
     c.k("rollout status statefulset/member --timeout=60s")?;
     ensure!(uid(c, "member-1")? != before, "restart left a pod");
+
     c.wait("an Event", TIMEOUT, || Ok(c.k("describe sts member")?.contains("SuccessfulCreate")))?;
     c.kubectl(&["patch", "sts", "member", "--type=merge", "-p", r#"{"spec":{"serviceName":"other"}}"#])?
         .expect_failure("updates to statefulset spec for fields other than")?;
+
     c.k("delete sts member --cascade=foreground --timeout=60s")?;
     ensure!(
         c.k("get pods,controllerrevisions -l app=member -oname")?.is_empty(),
@@ -110,11 +119,13 @@ pub fn lost_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let pod = "member-0";
     let before = uid(c, pod)?;
     let node = c.field(&format!("pod {pod}"), ".spec.nodeName")?;
+
     let cut = Instant::now();
     c.host("cut", &node)?;
     c.wait("the lost node's pod is terminating", BEFORE_FREEZE_PERIOD, || {
         Ok(!c.field(&format!("pod {pod}"), ".metadata.deletionTimestamp")?.is_empty())
     })?;
+
     // The pod must not be replaced while it may still be running.
     loop {
         let now = uid(c, pod)?;
@@ -122,6 +133,7 @@ pub fn lost_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
         if cut.elapsed() > BEFORE_FREEZE_PERIOD {
             break;
         }
+
         ensure!(
             now == before,
             "a second {pod} was created {:?} after the partition, while the first may still run",
@@ -129,11 +141,13 @@ pub fn lost_node(c: &Cluster, _: &mut Measurements) -> Result<()> {
         );
         std::thread::sleep(Duration::from_millis(200));
     }
+
     c.host("heal", &node)?;
     c.wait("the pod is replaced after the old one has terminated", Duration::from_secs(60), || {
         Ok(uid(c, pod).is_ok_and(|now| now != before) && c.field("sts member", ".status.readyReplicas")? == "3")
     })?;
     c.wait("the node is back", TIMEOUT, || Ok(c.k(&format!("get node {node}"))?.contains(" Ready")))?;
+
     c.k("delete sts member --cascade=foreground --timeout=60s")?;
     c.k("delete service peers").map(drop)
 }

@@ -79,10 +79,12 @@ fn read_as_node_agent(c: &Cluster, node: &str, uid: &str, volume: &str) -> Resul
         },
     });
     c.apply(&pod.to_string())?;
+
     let phase = || c.field("pod node-agent", ".status.phase");
     c.wait("the pod has finished", TIMEOUT, || Ok(matches!(phase()?.as_str(), "Succeeded" | "Failed")))?;
     let output = c.k("logs node-agent")?;
     ensure!(phase()? == "Succeeded" && output.starts_with("store-0\n"), "a pod with host paths printed: {output}");
+
     c.k("delete pod node-agent --timeout=30s").map(drop)
 }
 
@@ -91,28 +93,33 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.apply(&manifest())?;
     c.k("rollout status statefulset/store --timeout=60s")?;
     c.wait("two bound claims", TIMEOUT, || Ok(c.k("get pvc")?.matches("Bound").count() == 2))?;
+
     let node = c.field("pod store-0", ".spec.nodeName")?;
     let volume = c.field("pvc data-store-0", ".spec.volumeName")?;
     ensure!(c.k("get pv")?.contains("default/data-store-0"), "the volume's claim");
     let local_path = c.dir().join(&node).join("node/local-path");
     let dirs = if local_path.exists() { volume_dirs(&local_path, &volume) } else { Vec::new() };
+
     // A pod is ready as soon as its container has started, which may be before it has written.
     for pod in ["store-0", "store-1"] {
         c.wait(&format!("{pod} has written to its volume"), TIMEOUT, || {
             Ok(c.k(&format!("exec {pod} -- cat /data/log"))?.trim() == pod)
         })?;
     }
+
     let before = c.field("pod store-0", ".metadata.uid")?;
     read_as_node_agent(c, &node, &before, &volume)?;
     c.k("delete pod store-0 --timeout=30s")?;
     let kubelet_dir = c.dir().join(&node).join("kubelet/pods").join(&before);
     c.wait("the deleted pod has no kubelet directory", TIMEOUT, || Ok(!kubelet_dir.exists()))?;
+
     // The StatefulSet's status may be stale, so check the pod itself.
     wait_replaced(c, "store-0", &before)?;
     ensure!(c.field("pod store-0", ".spec.nodeName")? == node, "the pod moved away from the node with its data");
     c.wait("both pod instances are in the log", TIMEOUT, || {
         Ok(c.k("exec store-0 -- cat /data/log")?.lines().count() == 2)
     })?;
+
     // The volumes are still mounted and reclaimed after Rancher's provisioner has taken the class.
     c.apply(RANCHER_CLASS)?;
     c.k("scale sts/store --replicas=1")?;
@@ -121,10 +128,12 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     c.k("scale sts/store --replicas=2")?;
     wait_replaced(c, "store-1", "")?;
     c.wait("the claim is reused", TIMEOUT, || Ok(c.k("exec store-1 -- cat /data/log")?.lines().count() == 2))?;
+
     // A claim that is in use is not removed.
     c.k("delete pvc data-store-1 --wait=false")?;
     ensure!(!c.field("pvc data-store-1", ".metadata.deletionTimestamp")?.is_empty(), "a claim in use is gone");
     ensure!(c.k("get pvc data-store-1")?.contains("Terminating"), "a claim in use");
+
     c.k("delete sts store --timeout=40s")?;
     c.wait("claims and volumes are gone", Duration::from_secs(40), || {
         Ok(c.k("get pvc -oname")?.is_empty() && c.k("get pv -oname")?.is_empty())
@@ -132,6 +141,7 @@ pub fn claims(c: &Cluster, _: &mut Measurements) -> Result<()> {
     let left = || dirs.iter().filter(|dir| dir.exists()).count();
     c.wait("the directories are gone", TIMEOUT, || Ok(left() == 0)).context("after reclaim")?;
     ensure!(!dirs.is_empty(), "the volume's directory was not found under {}", local_path.display());
+
     c.k("delete storageclass local-path --wait=false")?;
     c.wait("the built-in class is back", TIMEOUT, || {
         Ok(c.field("storageclass local-path", ".provisioner")?.contains("raftsman"))

@@ -33,13 +33,16 @@ impl Bundle {
         let file = directory.path().join("bundle.tar.gz");
         c.raftsman(&format!("support-bundle {} {flags}", file.display()))?.ok()?;
         ensure!(fs::metadata(&file)?.permissions().mode() & 0o777 == 0o600, "others can read the bundle");
+
         let run = |program: &str, args: &[&str]| {
             Command::new(program).args(args).current_dir(directory.path()).output().map(CommandOutput::from_output)
         };
         run("tar", &["-xzf", "bundle.tar.gz", "--strip-components=1"])?.ok()?;
+
         // The second is the start of "pl4nted" in base64.
-        let found = run("grep", &["-rE", &format!("{PLANTED}|cGw0bnRl|PRIVATE KEY|last-applied"), "."])?;
-        ensure!(found.code == 1, "the bundle has secrets: {}{}", found.stdout, found.stderr);
+        let grep_output = run("grep", &["-rE", &format!("{PLANTED}|cGw0bnRl|PRIVATE KEY|last-applied"), "."])?;
+        ensure!(grep_output.code == 1, "the bundle has secrets: {}{}", grep_output.stdout, grep_output.stderr);
+
         Ok(Self { directory })
     }
 

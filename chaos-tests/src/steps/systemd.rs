@@ -27,12 +27,14 @@ pub fn service_lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result
     // Unpacking the other images would take longer than the step.
     let images = format!("--image-dir /nonexistent --image {}", busybox_archive()?.display());
     let up = cluster.raftsman(&format!("up --name {CLUSTER_NAME} --masters 1 --nodes 1 --no-sample {images}"))?;
+
     let result = up.ok().and_then(|_| {
         let systemd = Systemd::take_over(&cluster)?;
         check_startup(&systemd)?;
         check_shutdown(&cluster, &systemd, measurements)
     });
     let result = result.with_context(|| cluster.diagnostics());
+
     let down = cluster.raftsman(&format!("down --name {CLUSTER_NAME}"))?.ok();
     result?;
     down.map(drop)
@@ -42,11 +44,13 @@ fn check_startup(systemd: &Systemd) -> Result<()> {
     let unit = include_str!("../../../scripts/raftsman.service");
     let final_status = unit.lines().find_map(|line| line.strip_prefix("RestartPreventExitStatus="));
     let final_status: i32 = final_status.context("the unit has no RestartPreventExitStatus")?.parse()?;
+
     // A master records its peers next to its keys.
     let data = systemd.dir.join("data");
     let pki = systemd.dir.join("pki-copy");
     let original = systemd.config["pki"]["dir"].as_str().context("pki.dir")?;
     ensure!(Command::new("cp").args(["-a", original]).arg(&pki).status()?.success(), "failed to copy {original}");
+
     let missing = systemd.dir.join("none");
     let providers = json!({"config": missing, "binDir": missing});
     for (change, status, reason) in [
@@ -65,12 +69,14 @@ fn check_startup(systemd: &Systemd) -> Result<()> {
         let exit = service.0.wait()?;
         ensure!(exit.code() == Some(status), "{change}: {exit}");
     }
+
     // The other master is the local cluster's stopped one.
     let masters = json!([systemd.config["masters"][0], {"name": "m1", "id": 2, "address": systemd.stopped_master}]);
     let change = json!({"roles": ["master"], "masters": masters, "dataDir": data, "pki": {"dir": pki}});
     let service = systemd.start(&change)?;
     systemd.wait_for("READY=1\nSTATUS=Running as master").context("a master without a quorum")?;
     systemd.stop(service, "running")?;
+
     let service = systemd.start(&json!({"roles": ["node"]}))?;
     systemd.wait_for("READY=1\nSTATUS=Running as node").context("a node without masters")?;
     systemd.stop(service, "running")
@@ -144,6 +150,7 @@ fn has_supervisor(uid: &str) -> Result<bool> {
 fn pod(name: &str, restart_policy: &str, systemd: &Systemd) -> Value {
     let main = format!("trap 'echo TERM >>/trace/{name}; exit 1' TERM; touch /started; sleep 3600 & wait");
     let hook = format!("nslookup -type=a kubernetes.default.svc.cluster.local. && echo preStop >>/trace/{name}");
+
     json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}},
         "spec": {
@@ -217,12 +224,14 @@ impl Systemd {
             config[field] = value.clone();
         }
         fs::write(&path, serde_yaml::to_string(&config)?)?;
+
         let log = fs::OpenOptions::new().append(true).open(self.cluster.dir().join(HOST).join("log"))?;
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/{CLUSTER_NAME}-{HOST}")).arg(&self.cluster.raftsman);
         command.args(["serve", "--config"]).arg(path).stdin(Stdio::null()).stdout(Stdio::null()).stderr(log);
         command.env("NOTIFY_SOCKET", self.dir.join("notify"));
         command.env("PATH", format!("{}:{}", self.dir.display(), std::env::var("PATH")?));
+
         Ok(Service(command.spawn()?))
     }
 

@@ -28,17 +28,20 @@ pub fn all_hosts(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     let short: String = c.name.chars().take(7).collect();
     let cluster = Cluster { name: format!("{short}-up"), ..c.clone() };
     let dir = tempfile::tempdir().context("a directory for the binaries")?;
+
     let result = (|| {
         let binaries = Binaries::new(&cluster, dir.path())?;
         std::fs::create_dir_all(cluster.dir())?;
         // Hosts on one machine can share their images.
         std::os::unix::fs::symlink(c.dir().join("images"), cluster.dir().join("images"))?;
+
         let mut services = start_old_cluster(&cluster, &binaries)?;
         let pod = start_pod_on_old_node(&cluster, &binaries)?;
         upgrade(&cluster, measurements, &binaries)?;
         upgrade_node(&cluster, &binaries, &pod)?;
         check_downgrade_rejected(&cluster, &mut services[1])
     })();
+
     // On failure the cluster is kept for its logs.
     result.with_context(|| format!("`raftsman down --name {}` removes what is left", cluster.name))?;
     cluster.raftsman(&format!("down --name {}", cluster.name)).and_then(CommandOutput::ok).map(drop)
@@ -62,11 +65,13 @@ impl Binaries {
             let output = String::from_utf8_lossy(&output.stdout).into_owned();
             Ok(output.trim().rsplit_once(' ').context("no version")?.1.to_owned())
         };
+
         let new = binary_path(c)?;
         let current = version(&new)?;
         let (release, metadata) = current.split_at(current.find('+').unwrap_or(current.len()));
         let last = release.chars().last().and_then(|last| last.to_digit(10)).context("a release ends in a digit")?;
         let other = format!("{}{}{metadata}", &release[..release.len() - 1], (last + 9) % 10);
+
         let old = dir.join("old");
         let script = format!("s/{}/{other}/g", current.replace('.', "\\."));
         {
@@ -77,9 +82,11 @@ impl Binaries {
         }
         std::fs::set_permissions(&old, std::fs::metadata(&new)?.permissions())?;
         ensure!(version(&old)? == other, "the old binary reports {}, not {other}", version(&old)?);
+
         let installed = dir.join("raftsman");
         std::os::unix::fs::symlink(&old, &installed)?;
         std::fs::write(dir.join("raftsman.env"), "RAFTSMAN_LEVEL_AT_MOST=0\n")?;
+
         Ok(Self { installed, versions: [other, current], new })
     }
 
@@ -97,16 +104,20 @@ fn start_old_cluster(c: &Cluster, binaries: &Binaries) -> Result<Vec<Service>> {
     for master in c.masters() {
         std::fs::write(c.dir().join(format!("{master}.env")), "RAFTSMAN_LEVEL_AT_MOST=0\n")?;
     }
+
     // The required images are already present.
     let empty_images = binaries.installed.with_file_name("images");
     std::fs::create_dir(&empty_images)?;
     let up = format!("up --name {} --masters 3 --nodes 1 --no-sample --image-dir {}", c.name, empty_images.display());
     c.raftsman(&up)?.ok()?;
+
     c.masters().iter().try_for_each(|master| c.kill_process(master))?;
     let services = c.masters().map(|master| Service::start(c, master, &binaries.installed)).into();
     c.wait_for_masters(&c.masters())?;
+
     let output = wait_for_version(c, &binaries.versions[0])?;
     ensure!(output.contains("cluster level 0"), "the old binary's feature level is too high: {output}");
+
     c.wait("the virtual IP responds", TIMEOUT, || c.field("namespace default", ".metadata.uid").map(|_| true))?;
     c.k(&format!("create namespace {NAMESPACE}"))?;
     Ok(services)
@@ -152,6 +163,7 @@ fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) ->
     c.wait("the first requests", TIMEOUT, || {
         Ok(clients.iter().all(|client| client.first_success_after(before).is_some()))
     })?;
+
     let leader = c.leader()?;
     binaries.install()?;
     let stop = AtomicBool::new(false);
@@ -171,6 +183,7 @@ fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) ->
         (output, observer.join())
     });
     measurements.add("all masters upgraded, one after the other", start.elapsed());
+
     let after = Instant::now();
     let succeeded = c.wait("requests afterwards", TIMEOUT, || {
         Ok(clients.iter().all(|client| client.first_success_after(after).is_some()))
@@ -179,14 +192,17 @@ fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) ->
     for client in clients {
         attempts.push(client.finish()?);
     }
+
     let output = output?.ok()?;
     succeeded?;
     let order: Vec<&str> = output.lines().filter(|line| line.contains(" restarted (")).collect();
     ensure!(order.len() == 3, "not every master was restarted exactly once: {output}");
     ensure!(order[2].contains(&leader), "the leader {leader} was not upgraded last: {output}");
+
     let log = std::fs::read_to_string(c.dir().join(&leader).join("log"))?;
     ensure!(log.contains("handing over the leadership"), "{leader} did not transfer leadership before restarting");
-    let failed = attempts.iter().flatten().find_map(|attempts| attempts.outcome.as_ref().err());
+
+    let failed = attempts.iter().flatten().find_map(|attempt| attempt.outcome.as_ref().err());
     ensure!(failed.is_none(), "a request failed during the upgrade: {failed:?}");
     attempts[..2].iter().try_for_each(|attempts| ensure_none_lost(c, attempts))?;
 
@@ -201,6 +217,7 @@ fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) ->
     );
     let early = seen.iter().find(|(level, versions, _)| *level > 0 && versions.contains(old));
     ensure!(early.is_none(), "the level rose while an old binary was running: {early:?}");
+
     c.masters().into_iter().try_for_each(|master| catch_up(c, master))?;
     let output = wait_for_version(c, new)?;
     ensure!(output.contains(&format!("cluster level {FEATURE_LEVEL}")), "afterwards: {output}");
@@ -228,6 +245,7 @@ fn upgrade_node(c: &Cluster, binaries: &Binaries, pod: &CounterPod) -> Result<()
     c.wait("the node runs the new binary", TIMEOUT, || Ok(node_version(c)? == binaries.versions[1]))?;
     pod.ensure_uninterrupted(c)?;
     ensure!(c.k("exec counts -- echo reached")?.trim() == "reached", "exec in a pod created by the old binary");
+
     let uid = c.field("pod counts", ".metadata.uid")?;
     init_pid(&uid).context("before it is deleted")?;
     c.k("delete pod counts --timeout=30s")?;

@@ -43,11 +43,13 @@ impl LoadClient {
         let attempts = Arc::new(Mutex::new(Vec::new()));
         let stopped = Arc::clone(&stop);
         let all = Arc::clone(&attempts);
+
         let thread = std::thread::spawn(move || {
             let mut number = 0;
             while !stopped.load(Ordering::Relaxed) {
                 let name = format!("{prefix}-{number}");
                 number += 1;
+
                 let start = Instant::now();
                 let output = create(&name).and_then(CommandOutput::ok);
                 all.lock().push(Attempt {
@@ -57,6 +59,7 @@ impl LoadClient {
                 });
             }
         });
+
         Self { stop, attempts, thread: Some(thread) }
     }
 
@@ -108,7 +111,7 @@ impl Drop for LoadClient {
 
 /// Checks that every acknowledged write is present on every master.
 pub(super) fn ensure_none_lost(c: &Cluster, attempts: &[Attempt]) -> Result<()> {
-    let acknowledged: Vec<&String> = attempts.iter().filter_map(|attempts| attempts.outcome.as_ref().ok()).collect();
+    let acknowledged: Vec<&String> = attempts.iter().filter_map(|attempt| attempt.outcome.as_ref().ok()).collect();
     for master in c.masters() {
         let list = c.kubectl_at(master, &["-n", NAMESPACE, "get", "configmaps", "-oname"])?.ok()?;
         let stored: BTreeSet<&str> =
@@ -120,6 +123,7 @@ pub(super) fn ensure_none_lost(c: &Cluster, attempts: &[Attempt]) -> Result<()> 
             lost.map_or("", |name| name.as_str())
         );
     }
+
     Ok(())
 }
 
@@ -156,6 +160,7 @@ fn signal(c: &Cluster, host: &str, signal: &str) -> Result<()> {
 /// closed, and no write is lost.
 pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k(&format!("create namespace {NAMESPACE}"))?;
+
     for round in 0..ROUNDS {
         failover_round(c, measurements, "killed", round, |host| c.kill_process(host), |host| c.host("start", host))?;
         failover_round(
@@ -168,6 +173,7 @@ pub fn failover(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         )?;
         failover_round(c, measurements, "cut off", round, |host| c.host("cut", host), |host| c.host("heal", host))?;
     }
+
     c.k(&format!("delete namespace {NAMESPACE} --timeout=60s")).map(drop)
 }
 
@@ -187,6 +193,7 @@ fn failover_round(
     })?;
     let address = vip_address(c)?;
     ensure!(has_address(c, &leader, &address)?, "{address} responds, but is not assigned to the leader {leader}");
+
     let prefix: &'static str = match (fault_name, round) {
         ("killed", 0) => "killed-a",
         ("killed", _) => "killed-b",
@@ -199,12 +206,14 @@ fn failover_round(
     let client = LoadClient::kubectl(c, prefix, "3s");
     let before = Instant::now();
     let ready = c.wait("the first request", TIMEOUT, || Ok(client.first_success_after(before).is_some()));
+
     let start = Instant::now();
     let result = fault(&leader);
     let injected_at = Instant::now();
     let lost =
         c.wait("the former leader has released the virtual IP", TIMEOUT, || Ok(!has_address(c, &leader, &address)?));
     let lost = lost.map(|_| injected_at.elapsed());
+
     let moved = c.wait("another master holds the virtual IP", TIMEOUT, || {
         Ok(vip_holder(c).is_ok_and(|vip_holder| vip_holder != leader))
     });
@@ -212,10 +221,12 @@ fn failover_round(
     let succeeded = c.wait("a request after the virtual IP has moved", TIMEOUT, || {
         Ok(client.first_success_after(moved_at).is_some())
     });
+
     let first = client.first_success_after(start);
     let attempts = client.finish();
     let closed = idle.ensure_closed();
     let healed = heal(&leader);
+
     ready?;
     result.and(healed).with_context(|| format!("{leader} {fault_name}"))?;
     moved?;
@@ -223,8 +234,10 @@ fn failover_round(
     closed.with_context(|| format!("{leader} {fault_name}"))?;
     let lost = lost?;
     let first = first.context("no request succeeded after the fault")?;
+
     measurements.add(&format!("leader {fault_name} to the next write through the virtual IP"), first - start);
     measurements.add(&format!("leader {fault_name} to the virtual IP removed from its interface"), lost);
+
     c.wait_for_masters(&c.masters())?;
     ensure_none_lost(c, &attempts?)?;
     ensure!(lost < MAX_RELEASE_TIME, "{leader} was {fault_name} and kept the virtual IP for {lost:?}");
@@ -236,35 +249,42 @@ pub fn rolling_restart(c: &Cluster, measurements: &mut Measurements) -> Result<(
     c.k(&format!("create namespace {NAMESPACE}"))?;
     // This restart enables the backups, which a much later step checks.
     scheduled_backup::enable(c)?;
+
     let pids = || -> Result<Vec<String>> {
         let hosts = c.masters().into_iter().chain(c.nodes());
         hosts.map(|host| Ok(std::fs::read_to_string(c.dir().join(host).join("pid"))?)).collect()
     };
     let pids_before = pids()?;
+
     let clients = [LoadClient::kubectl(c, "kubectl", "20s"), LoadClient::raftsman(c, "raftsman")];
     let before = Instant::now();
     c.wait("the first requests", TIMEOUT, || {
         Ok(clients.iter().all(|client| client.first_success_after(before).is_some()))
     })?;
+
     let start = Instant::now();
     let result = c.raftsman(&format!("host restart --all --name {}", c.name));
     measurements.add("rolling restart of all hosts", start.elapsed());
+
     let after = Instant::now();
     let succeeded = c.wait("requests afterwards", TIMEOUT, || {
         Ok(clients.iter().all(|client| client.first_success_after(after).is_some()))
     });
     let attempts: Vec<Vec<Attempt>> = clients.into_iter().map(LoadClient::finish).collect::<Result<_>>()?;
+
     result?.ok()?;
     succeeded?;
     ensure!(pids_before.iter().zip(pids()?).all(|(old, new)| *old != new), "a process was not restarted");
+
     for attempts in &attempts {
-        if let Some(failed) = attempts.iter().find_map(|attempts| attempts.outcome.as_ref().err()) {
+        if let Some(failed) = attempts.iter().find_map(|attempt| attempt.outcome.as_ref().err()) {
             bail!("a request failed during the rolling restart: {failed}");
         }
-        for attempts in attempts {
-            measurements.add("a write during the rolling restart", attempts.ended - attempts.started);
+        for attempt in attempts {
+            measurements.add("a write during the rolling restart", attempt.ended - attempt.started);
         }
         ensure_none_lost(c, attempts)?;
     }
+
     c.k(&format!("delete namespace {NAMESPACE} --timeout=60s")).map(drop)
 }

@@ -69,7 +69,7 @@ impl DiskHandover {
         self.disk.ensure_no_late_writes()?;
         let rows = c.kubectl(&["exec", "disk-reader", "--", "sh", "-c", "cat /data/row-*"])?.ok()?;
         let acknowledged = self.acknowledged()?;
-        let lost: Vec<&str> = acknowledged.lines().filter(|row| !rows.lines().any(|found| found == *row)).collect();
+        let lost: Vec<&str> = acknowledged.lines().filter(|row| !rows.lines().any(|stored| stored == *row)).collect();
         ensure!(lost.is_empty(), "acknowledged rows were lost: {lost:?}");
         self.disk.finish()
     }

@@ -48,6 +48,7 @@ fn pod_objects(name: &str) -> [(String, Value); 4] {
         object[field] = content;
         (format!("/{prefix}/{api_version}/namespaces/{NAMESPACE}/{plural}"), object)
     };
+
     let pod = json!({
         "terminationGracePeriodSeconds": 1,
         "volumes": [{"name": "www", "configMap": {"name": name}}, {"name": "tmp", "emptyDir": {"medium": "Memory"}}],
@@ -59,6 +60,7 @@ fn pod_objects(name: &str) -> [(String, Value); 4] {
     });
     let service = json!({"selector": labels, "ports": [{"port": 8080}]});
     let policy = json!({"podSelector": {"matchLabels": labels}, "ingress": [{"ports": [{"port": 8080}]}]});
+
     [
         object("v1", "ConfigMap", "configmaps", "data", json!({"index.html": name})),
         object("v1", "Service", "services", "spec", service),
@@ -90,12 +92,15 @@ async fn use_crd(c: &Context, master: usize, name: &str) -> Result<()> {
     while c.api.get(master, &path).await.is_err() {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let watch = c.api.watch(master, &format!("{path}?watch=true")).await;
     let mut lines = watch.map_err(|(code, message)| anyhow::anyhow!("watch {path}: {code} {message}"))?;
+
     let api_version = format!("{GROUP}/v1");
     let kind = name.to_uppercase();
     let object = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": name}, "size": 1});
     send(c, master, Method::POST, &path, Some(&object)).await?;
+
     let line = lines.next().await.transpose()?.unwrap_or_default();
     ensure!(line.contains("ADDED"), "watch {path}: expected ADDED, got {line:?}");
     Ok(())
@@ -141,6 +146,7 @@ impl Workload for Churn {
         let mut started = 0_usize;
         let mut completed = 0;
         let mut last_error = String::new();
+
         while !c.is_stopped() {
             // The uptime distinguishes the rounds.
             let name = format!("churn{}x{started}", c.uptime().as_secs());
@@ -151,6 +157,7 @@ impl Workload for Churn {
             started += 1;
             c.pause(CYCLE_INTERVAL).await;
         }
+
         ensure!(completed > 0, "none of {started} cycles completed; the last error: {last_error}");
         c.note(format!("churn: {completed} of {started} cycles completed"));
         Ok(())

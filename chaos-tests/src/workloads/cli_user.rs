@@ -122,12 +122,14 @@ impl Workload for CliUser {
                 let error = self.run_one(c, &command).await.err().map(|error| format!("{error:#}"));
                 let stop = error.is_some();
                 let duration = c.now().saturating_sub(at);
+
                 let is_rejected = self.tool == Tool::Raftsman
                     && error.as_deref().is_some_and(|error| is_rejected_post(&command.0, error));
                 let through = if is_rejected { post_target(c).await.unwrap_or_default() } else { String::new() };
                 let error = error.map(RequestError::from_message);
                 let request = Request { stream: self.stream, through, keep_alive_client: None, at, duration, error };
                 c.record.lock().requests.push(request);
+
                 c.think(self.think_time).await;
                 // Later commands depend on this one.
                 if stop || c.is_stopped() {
@@ -135,6 +137,7 @@ impl Workload for CliUser {
                 }
             }
         }
+
         Ok(())
     }
 

@@ -59,6 +59,7 @@ impl Workload for CronJob {
         let at = c.now();
         let first = self.created.lock().as_secs() / 60 + 1;
         let last = now.as_secs() / 60;
+
         let path = format!("/apis/batch/v1/namespaces/{NAMESPACE}/jobs?labelSelector=app%3Dcron");
         let created = loop {
             let mut created = c.get_from_any_master(&path).await?["items"].as_array().cloned().unwrap_or_default();
@@ -69,6 +70,7 @@ impl Workload for CronJob {
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         };
+
         let minute = |minute: u64| CronTick {
             at: at.saturating_sub(now.saturating_sub(Duration::from_secs(minute * 60))),
             has_job: created.iter().any(|job| minute_of(job) == Some(minute)),
@@ -77,6 +79,7 @@ impl Workload for CronJob {
             .iter()
             .map(|job| jobs::job_result(&self.log_dir, job["metadata"]["name"].as_str().unwrap_or(""), job, c))
             .collect();
+
         let mut record = c.record.lock();
         record.cron_ticks = (first..=last).map(minute).collect();
         record.jobs.extend(results);

@@ -95,6 +95,7 @@ async fn step(c: &Context, replicas: u32, rollout: bool, body: &Value) -> bool {
     if !patch(c, body).await {
         return false;
     }
+
     let reached = settle(c, replicas).await;
     if let Some(last) = c.record.lock().targets.last_mut() {
         last.reached = reached;
@@ -102,6 +103,7 @@ async fn step(c: &Context, replicas: u32, rollout: bool, body: &Value) -> bool {
     if reached.is_none() && !c.is_stopped() {
         c.note(format!("Deployment {NAME} was not at {replicas} within {} s", SETTLE_TIMEOUT.as_secs()));
     }
+
     reached.is_some()
 }
 
@@ -123,10 +125,12 @@ impl Workload for Deployment {
     async fn run(&self, c: &Context) -> Result<()> {
         let mut rng = c.rng(100);
         let mut round = 0;
+
         while !c.is_stopped() {
             let replicas = rng.random_range(2..=6);
             let scaled = step(c, replicas, false, &json!({"spec": {"replicas": replicas}})).await;
             c.think(Duration::from_secs(2)).await;
+
             // A rollout's guarantees only hold from a fully available state.
             if scaled && !c.is_stopped() {
                 round += 1;
@@ -136,6 +140,7 @@ impl Workload for Deployment {
                 c.think(Duration::from_secs(2)).await;
             }
         }
+
         Ok(())
     }
 
@@ -143,6 +148,7 @@ impl Workload for Deployment {
     async fn finish(&self, c: &Context) -> Result<()> {
         let Some(replicas) = c.record.lock().targets.last().map(|target| target.replicas) else { return Ok(()) };
         let start = c.now();
+
         // The last patch may not have been applied before the workloads stopped, so repeat it.
         let body = json!({"spec": {"replicas": replicas}});
         let try_patch = async |master: usize| {
@@ -153,6 +159,7 @@ impl Workload for Deployment {
             master = (master + 1) % c.api.names().len().max(1);
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
+
         let name = format!("deployment {NAME} ends with exactly {replicas} pods");
         let mut last_error = String::new();
         let mut after = None;
@@ -163,6 +170,7 @@ impl Workload for Deployment {
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
+
         c.record.lock().recovery_checks.push(RecoveryResult { name, after, last_error });
         Ok(())
     }

@@ -57,6 +57,7 @@ impl Workload for ExternalTraffic {
         let rollout =
             format!("rollout status daemonset/gateway -n{GATEWAY_NAMESPACE} --timeout=120s --request-timeout=0");
         c.kubectl(&rollout).await?;
+
         let deadline = c.now() + SETUP_TIMEOUT;
         for entry_point in ENTRY_POINTS {
             while let Err(error) = probe(c, entry_point).await {
@@ -66,6 +67,7 @@ impl Workload for ExternalTraffic {
                 c.pause(Duration::from_millis(200)).await;
             }
         }
+
         Ok(())
     }
 

@@ -90,6 +90,7 @@ pub(crate) async fn fetch_page(address: &str) -> Result<()> {
     let fetch = async {
         let mut stream = TcpStream::connect(address).await?;
         stream.write_all(b"GET / HTTP/1.0\r\nHost: web\r\n\r\n").await?;
+
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;
         match response.lines().next() {
@@ -97,6 +98,7 @@ pub(crate) async fn fetch_page(address: &str) -> Result<()> {
             first => bail!("unexpected response: {first:?}"),
         }
     };
+
     tokio::time::timeout(REQUEST_TIMEOUT, fetch)
         .await
         .with_context(|| format!("no response within {} s", REQUEST_TIMEOUT.as_secs()))?
@@ -118,9 +120,11 @@ pub(super) async fn poll_continuously(c: &Context, stream: Stream, through: &'st
             let error = fetch_page(&address).await.err().map(|error| request_error(&error));
             context.record_request(stream, through, at, error);
         });
+
         c.pause(REQUEST_INTERVAL).await;
         while tasks.try_join_next().is_some() {}
     }
+
     while tasks.join_next().await.is_some() {}
 }
 
@@ -133,6 +137,7 @@ fn parse_request(node: &str, at: Duration, message: &str, offset: Duration) -> O
     let reason = fields.next().unwrap_or_default().trim();
     let error =
         failed.then(|| RequestError::from_message(if reason.is_empty() { "no page within 8 s" } else { reason }));
+
     Some(Request {
         stream,
         through: node.to_owned(),
@@ -202,6 +207,7 @@ mod tests {
     fn parses_client_pod_lines() {
         let at = Duration::from_millis(1500);
         let offset = Duration::from_secs(10);
+
         let good = parse_request("n1", at, "ip 11.75 ok", offset);
         let duration = Duration::from_millis(250);
         let through = "n1".to_owned();
@@ -209,9 +215,11 @@ mod tests {
             good,
             Some(Request { stream: Stream::ClusterIp, through, keep_alive_client: None, at, duration, error: None })
         );
+
         let bad =
             parse_request("n1", at, "dns 13.50 failed wget: bad address", offset).and_then(|request| request.error);
         assert_eq!(bad, Some(RequestError::from_message("wget: bad address")));
+
         assert_eq!(parse_request("n1", at, "ip", offset), None);
     }
 }

@@ -35,6 +35,7 @@ pub(super) fn spec(log_dir: &PodLogDir, completions: u32, indexed: bool) -> Valu
                   echo \"$up $NODE $instance ${JOB_COMPLETION_INDEX:-0}\" >> /podlogs/$JOB";
     let mode = if indexed { "Indexed" } else { "NonIndexed" };
     let variable = |name: &str, field: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}});
+
     json!({
         "completions": completions, "parallelism": 2, "completionMode": mode, "backoffLimit": 100,
         "template": {"spec": {
@@ -58,12 +59,14 @@ pub(super) fn is_complete(job: &Value) -> bool {
 pub(super) fn job_result(log_dir: &PodLogDir, name: &str, job: &Value, c: &Context) -> JobResult {
     let status = &job["status"];
     let lines = log_dir.read(c.uptime()).remove(name).unwrap_or_default();
+
     let mut ran: BTreeMap<u32, Vec<PodLogLine>> = BTreeMap::new();
     for line in lines {
         if let Ok(index) = line.message.trim().parse() {
             ran.entry(index).or_default().push(line);
         }
     }
+
     JobResult {
         name: name.to_owned(),
         completions: job["spec"]["completions"].as_u64().map_or(COMPLETIONS, |count| count as u32),
@@ -85,6 +88,7 @@ impl Jobs {
                 Ok(job) if is_complete(&job) => {
                     let result = job_result(&self.0, &name, &job, c);
                     c.record.lock().jobs.push(result);
+
                     let options = json!({"propagationPolicy": "Background"});
                     // A Job left behind by a failed request does no harm.
                     let _ = c.api.request(master, Method::DELETE, &path, Some(&options)).await;
@@ -109,9 +113,11 @@ impl Workload for Jobs {
         let mut pending = Vec::new();
         let mut created = 0;
         let mut master = 0;
+
         while !c.is_stopped() {
             master = (master + 1) % c.api.names().len().max(1);
             self.collect_completed(c, &mut pending, master).await;
+
             if pending.len() < MAX_ACTIVE_JOBS {
                 let name = format!("job-{created}");
                 // If an earlier request created the Job without a response, the retry gets 409.
@@ -124,8 +130,10 @@ impl Workload for Jobs {
                     pending.push(name);
                 }
             }
+
             c.think(JOB_INTERVAL / 2).await;
         }
+
         c.set_pending_jobs(pending);
         Ok(())
     }
@@ -139,11 +147,13 @@ impl Workload for Jobs {
             self.collect_completed(c, &mut pending, master).await;
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
+
         for name in pending {
             let job = c.api.get(master, &format!("{}/{name}", jobs_path())).await.unwrap_or_default();
             let result = job_result(&self.0, &name, &job, c);
             c.record.lock().jobs.push(result);
         }
+
         Ok(())
     }
 }

@@ -18,9 +18,10 @@ async fn observe(c: &Context, master: usize) {
         if let Ok(status) = c.api.get(master, "/raftsman/v1/status").await {
             let name = |id: Option<u64>| {
                 let all = status["members"].as_array().into_iter().flatten();
-                let found = all.into_iter().find(|member| member["id"].as_u64() == id)?;
-                found["name"].as_str().map(str::to_owned)
+                let entry = all.into_iter().find(|member| member["id"].as_u64() == id)?;
+                entry["name"].as_str().map(str::to_owned)
             };
+
             let term = status["term"].as_u64().unwrap_or(0);
             let leader = status["leader"].as_u64();
             let member = status["member"].as_u64();
@@ -30,6 +31,7 @@ async fn observe(c: &Context, master: usize) {
                 if let (Some(member), true) = (member, leader.is_some() && leader == member) {
                     c.record_event(Observation::Leading { member, term });
                 }
+
                 let sample = LeaderSample {
                     at: sampled_at,
                     reporter: c.api.name(master).to_owned(),
@@ -39,6 +41,7 @@ async fn observe(c: &Context, master: usize) {
                 c.record.lock().leader_samples.push(sample);
             }
         }
+
         c.pause(POLL_INTERVAL).await;
     }
 }

@@ -63,6 +63,7 @@ async fn relay(listener: TcpListener, opensearch: SocketAddr, is_up: watch::Rece
             });
         }
     };
+
     tokio::select! {
         () = accept => {}
         _ = lifetime.wait_for(|_| false) => {}
@@ -86,12 +87,14 @@ fn read_lines(cluster: &Cluster, opensearch: SocketAddr) -> Result<BTreeMap<Stri
     let query = format!("q=workloadName:{NAME}&_source=message&sort=_doc&size=5000");
     let mut url = format!("http://{opensearch}/raftsman-logs-*/_search?scroll=10s&{query}");
     let mut messages = String::new();
+
     loop {
         let page: Value = serde_json::from_str(&cluster.http(&url)?)?;
         let hits = page["hits"]["hits"].as_array().context("OpenSearch responded without hits")?;
         if hits.is_empty() {
             return Ok(parse_lines(&messages));
         }
+
         messages.extend(hits.iter().filter_map(|hit| hit["_source"]["message"].as_str()).flat_map(|text| [text, "\n"]));
         let scroll = page["_scroll_id"].as_str().context("OpenSearch responded without a scroll ID")?;
         url = format!("http://{opensearch}/_search/scroll?scroll=10s&scroll_id={}", scroll.replace('=', "%3D"));
@@ -134,6 +137,7 @@ impl Workload for LogSink {
             let result = tokio::task::spawn_blocking(move || read_lines(&cluster, opensearch)).await?;
             let error = result.as_ref().err().map(|error| format!("{error:#}"));
             let shipped = LogSearch { at, ended: c.now(), fault: None, found: result.unwrap_or_default(), error };
+
             if at >= deadline || require_shipped(&c.record.lock(), &shipped).is_ok() {
                 c.record.lock().shipped_lines = Some(shipped);
                 return Ok(());
@@ -155,16 +159,19 @@ mod tests {
         let address = front.local_addr()?;
         let (is_up, receiver) = watch::channel(true);
         let task = tokio::spawn(relay(front, back.local_addr()?, receiver));
+
         for _ in 0..2 {
             is_up.send_replace(true);
             let mut client = TcpStream::connect(address).await?;
             let (mut server, _) = back.accept().await?;
             server.write_u8(7).await?;
             assert_eq!(client.read_u8().await?, 7);
+
             is_up.send_replace(false);
             assert!(client.read_u8().await.is_err());
             assert!(TcpStream::connect(address).await?.read_u8().await.is_err());
         }
+
         drop(is_up);
         Ok(task.await?)
     }

@@ -108,18 +108,22 @@ impl Workload for Markers {
             let name = format!("marker-{}", c.unique_value());
             let marker = write_marker(c, &name).await?;
             send(c, Method::DELETE, &format!("pods/{name}"), None).await;
+
             // A volume that the masters are about to forget is kept: it is what a restore must not delete.
             let pending = |span: &FaultSpan| rolls_back(span) && span.healed.is_none();
             let release = release_next && !c.record.lock().faults.iter().any(pending);
             if marker.is_none() || release {
                 send(c, Method::DELETE, &format!("persistentvolumeclaims/{name}"), None).await;
             }
+
             if let Some(marker) = marker {
                 c.record.lock().markers.push(VolumeMarker { released: release, ..marker });
                 release_next = !release;
             }
+
             c.pause(CREATE_INTERVAL).await;
         }
+
         Ok(())
     }
 

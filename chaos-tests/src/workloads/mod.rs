@@ -81,6 +81,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
             Arc::new(pods::Pods),
         ]);
     }
+
     all.extend([
         Arc::new(http::Http) as Arc<dyn Workload>,
         Arc::new(policy::Policy),
@@ -92,6 +93,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
         Arc::new(vip::Vip),
         Arc::new(markers::Markers),
     ]);
+
     if !loses_writes {
         all.extend([
             Arc::new(deployment::Deployment) as Arc<dyn Workload>,
@@ -104,6 +106,7 @@ pub fn all(log_dir: &PodLogDir, loses_writes: bool) -> Vec<Arc<dyn Workload>> {
             Arc::new(scheduling_probes::SchedulingProbes),
         ]);
     }
+
     all
 }
 
@@ -281,9 +284,11 @@ impl Context {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(input.as_bytes()).await?;
         }
+
         let result = tokio::time::timeout(CLI_TIMEOUT, child.wait_with_output()).await;
         let output =
             result.with_context(|| format!("raftsman {line}: timed out after {} s", CLI_TIMEOUT.as_secs()))??;
+
         let stderr = String::from_utf8_lossy(&output.stderr);
         anyhow::ensure!(output.status.success(), "raftsman {line}: {}", stderr.trim());
         Ok(String::from_utf8_lossy(&output.stdout).into_owned())

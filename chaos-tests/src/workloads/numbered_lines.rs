@@ -26,6 +26,7 @@ fn manifest(c: &Context) -> String {
     let dir = c.log_dir.dir().display();
     let nodes = c.cluster.nodes().join(", ");
     let run = c.log_dir.name();
+
     format!(
         r#"
 apiVersion: apps/v1
@@ -66,17 +67,18 @@ spec:
 
 /// Finds the lines that end with `line INSTANCE NUMBER`. What precedes that is the prefix that names the pod.
 pub(super) fn parse_lines(output: &str) -> BTreeMap<String, Vec<u64>> {
-    let mut found: BTreeMap<_, Vec<u64>> = BTreeMap::new();
+    let mut numbers_by_instance: BTreeMap<_, Vec<u64>> = BTreeMap::new();
     for line in output.lines() {
         let fields: Vec<&str> = line.split_whitespace().collect();
         if let [.., "line", instance, number] = fields[..]
             && let Ok(number) = number.parse::<u64>()
         {
-            found.entry(instance.to_owned()).or_default().push(number);
+            numbers_by_instance.entry(instance.to_owned()).or_default().push(number);
         }
     }
-    found.values_mut().for_each(|numbers| numbers.sort_unstable());
-    found
+
+    numbers_by_instance.values_mut().for_each(|numbers| numbers.sort_unstable());
+    numbers_by_instance
 }
 
 /// Whether a failed command has searched all copies. Nodes and the sink hold none, and a damaged copy is lost rather than late.
@@ -92,11 +94,13 @@ async fn search(c: &Context, fault: Option<usize>) -> Result<LogSearch> {
     // The hosts retain the lines of earlier runs too.
     let line = format!("logs -n {NAMESPACE} -l run={} --text line", c.log_dir.name());
     let mut command = tokio::process::Command::from(c.cluster.raftsman_command(&line));
+
     let at = c.now();
     let Ok(output) = tokio::time::timeout(CLI_TIMEOUT, command.kill_on_drop(true).output()).await else {
         let error = Some(format!("timed out after {} s", CLI_TIMEOUT.as_secs()));
         return Ok(LogSearch { at, ended: c.now(), fault, error, ..LogSearch::default() });
     };
+
     let output = output.context("raftsman logs")?;
     let stderr = String::from_utf8_lossy(&output.stderr);
     let is_complete = output.status.success() || (fault.is_some() && has_searched_all_copies(stderr.trim()));
@@ -171,11 +175,13 @@ impl Workload for NumberedLines {
     async fn finish(&self, c: &Context) -> Result<()> {
         let files = c.log_dir.read(c.uptime()).into_iter().filter(|(file, _)| file.starts_with(NAME));
         c.record.lock().numbered_lines = files.flat_map(|(_, lines)| lines).collect();
+
         let deadline = c.now() + FINAL_SEARCH_TIMEOUT;
         loop {
             let search = search(c, None).await?;
             let is_last = search.at >= deadline || require_retained(&c.record.lock(), &search).is_ok();
             record_search(c, search);
+
             if is_last {
                 return Ok(());
             }
@@ -190,9 +196,9 @@ mod tests {
 
     #[test]
     fn finds_numbered_lines_behind_any_prefix() {
-        let found =
+        let parsed =
             parse_lines("[pod/numbered-x/c] line a 2\nline a 1\nchaos/numbered-x line a 2\nline a x\nother a 3\n");
-        assert_eq!(found, BTreeMap::from([("a".to_owned(), vec![1, 2, 2])]));
+        assert_eq!(parsed, BTreeMap::from([("a".to_owned(), vec![1, 2, 2])]));
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub(super) fn change(pod: &Value, deleted: bool, at: Duration) -> Option<PodChan
     let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
     let ready = conditions.into_iter().any(|item| item["type"] == "Ready" && item["status"] == "True");
     let restarts = pod["status"]["containerStatuses"].as_array().into_iter().flatten();
+
     Some(PodChange {
         at,
         revision: metadata["resourceVersion"].as_str()?.parse().ok()?,
@@ -38,6 +39,7 @@ pub(super) fn change(pod: &Value, deleted: bool, at: Duration) -> Option<PodChan
 fn describe_status(status: &Value) -> String {
     let mut parts: Vec<String> =
         ["phase", "reason"].into_iter().filter_map(|field| status[field].as_str()).map(str::to_owned).collect();
+
     for list in ["initContainerStatuses", "containerStatuses"] {
         for container in status[list].as_array().into_iter().flatten() {
             let name = container["name"].as_str().unwrap_or_default();
@@ -54,6 +56,7 @@ fn describe_status(status: &Value) -> String {
             }
         }
     }
+
     parts.join("; ")
 }
 
@@ -85,6 +88,7 @@ impl Workload for Pods {
         for pod in list["items"].as_array().into_iter().flatten() {
             record_pod(c, pod, false);
         }
+
         let mut after: u64 =
             list["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).unwrap_or_default();
         while !c.is_stopped() {
@@ -99,6 +103,7 @@ impl Workload for Pods {
                     else {
                         break;
                     };
+
                     after = revision;
                     if event["type"] != "BOOKMARK" {
                         record_pod(c, &event["object"], event["type"] == "DELETED");
@@ -107,8 +112,10 @@ impl Workload for Pods {
             } else {
                 c.pause(Duration::from_millis(100)).await;
             }
+
             master = (master + 1) % c.api.names().len().max(1);
         }
+
         Ok(())
     }
 

@@ -102,6 +102,7 @@ impl Registers {
     async fn client(&self, c: &Context, master: usize, number: u64) {
         let mut rng = c.rng(number);
         let mut known: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+
         while !c.is_stopped() {
             let key = format!("r-{}", rng.random_range(0..KEYS));
             let op = match (rng.random_range(0..10), known.get(&key)) {
@@ -111,6 +112,7 @@ impl Registers {
                 (_, None) => RegisterOp::Swap(None, c.unique_value()),
             };
             let version = known.get(&key).map(|(_, revision)| *revision);
+
             let invoked = c.now();
             let response = match &op {
                 RegisterOp::Read => c.api.request(master, Method::GET, &path(&key), None).await,
@@ -126,12 +128,14 @@ impl Registers {
                 }
             };
             let returned = c.now();
+
             let (action, observed, error) = interpret(&op, &response);
             match observed {
                 Some(observed) => drop(known.insert(key.clone(), observed)),
                 // The remembered value is stale.
                 None => drop(known.remove(&key)),
             }
+
             let stream = if matches!(op, RegisterOp::Read) { Stream::Read } else { Stream::Write };
             c.record_client_request(
                 response.was_sent().then_some(number),
@@ -140,6 +144,7 @@ impl Registers {
                 invoked,
                 error.as_deref().map(RequestError::from_message),
             );
+
             if let Some(action) = action {
                 let member = self.members.lock().get(c.api.name(master)).copied().unwrap_or(master as u64);
                 // An operation without a result may still take effect later.
@@ -153,6 +158,7 @@ impl Registers {
                     action,
                 }));
             }
+
             c.pause(OPERATION_INTERVAL * c.request_pause_factor).await;
         }
     }
@@ -193,6 +199,7 @@ impl Workload for Registers {
         for master in 0..c.api.names().len() {
             let list = format!("/api/v1/namespaces/{NAMESPACE}/configmaps?labelSelector=chaos%3Dregister");
             let list = c.api.get(master, &list).await?;
+
             let revision = list["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
             let named =
                 |object: &Value| Some((object["metadata"]["name"].as_str()?.to_owned(), value_and_revision(object)?.0));
@@ -201,6 +208,7 @@ impl Workload for Registers {
                 c.record_event(Observation::View { member: master as u64, revision, content });
             }
         }
+
         Ok(())
     }
 }
@@ -214,10 +222,12 @@ mod tests {
         let response_with = |code| ApiResult::Response(code, object("r-0", 5, Some(9)));
         let put = RegisterOp::Put(5);
         let swap = RegisterOp::Swap(Some(4), 5);
+
         let revision = MaybeKnown::Known(9);
         assert_eq!(interpret(&put, &response_with(200)).0, Some(Action::Put { value: 5, revision }));
         let lost = Action::Swap { expected: Some(4), value: Some(5), revision: MaybeKnown::Known(None) };
         assert_eq!(interpret(&swap, &response_with(409)), (Some(lost), None, None));
+
         // The write may still be applied.
         for response in [ApiResult::Unknown("late".to_owned()), response_with(503), response_with(504)] {
             assert_eq!(
@@ -226,6 +236,7 @@ mod tests {
                 "{response:?}"
             );
         }
+
         assert_eq!(interpret(&put, &ApiResult::NotSent("refused".to_owned())).0, None);
         assert_eq!(interpret(&RegisterOp::Read, &ApiResult::Unknown("late".to_owned())).0, None);
         assert_eq!(interpret(&RegisterOp::Read, &response_with(404)).0, Some(Action::Read { found: None }));

@@ -45,6 +45,7 @@ async fn probe(c: &Context, fault: usize, masters: Vec<usize>) {
     let name = format!("beat-{fault}");
     let at = c.now();
     let mut probe = SchedulingProbe { fault, at, acknowledged: None, bound: None };
+
     let mut rotation = masters.iter().copied().cycle();
     let pods = format!("/api/v1/namespaces/{NAMESPACE}/pods?labelSelector=app%3D{name}");
     while let Some(master) = rotation.next().filter(|_| probe.bound.is_none() && c.now() < at + PROBE_TIMEOUT) {
@@ -60,7 +61,9 @@ async fn probe(c: &Context, fault: usize, masters: Vec<usize>) {
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     c.record.lock().scheduling_probes.push(probe);
+
     let path = format!("{}/{name}", replica_sets_path());
     let options = json!({"propagationPolicy": "Background"});
     for master in masters {
@@ -83,6 +86,7 @@ impl Workload for SchedulingProbes {
     async fn run(&self, c: &Context) -> Result<()> {
         let mut tasks = tokio::task::JoinSet::new();
         let mut probed = BTreeSet::new();
+
         while !c.is_stopped() {
             let hits: Vec<_> = {
                 let record = c.record.lock();
@@ -93,6 +97,7 @@ impl Workload for SchedulingProbes {
                 let hits = record.faults.iter().enumerate().filter(|(fault, span)| new(fault, span));
                 hits.map(|(fault, span)| (fault, span.impact.hosts.clone())).collect()
             };
+
             for (fault, hosts) in hits {
                 probed.insert(fault);
                 let others = c.api.names().iter().enumerate().filter(|(_, name)| !hosts.contains(*name));
@@ -100,8 +105,10 @@ impl Workload for SchedulingProbes {
                 let masters = others.map(|(at, _)| at).collect();
                 tasks.spawn(async move { probe(&context, fault, masters).await });
             }
+
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         while tasks.join_next().await.is_some() {}
         Ok(())
     }

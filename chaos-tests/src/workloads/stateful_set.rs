@@ -29,6 +29,7 @@ impl StatefulSet {
         let Self { name, replicas, .. } = self;
         let dir = self.log_dir.dir().display();
         let policy = if self.has_volume { "OrderedReady" } else { "Parallel" };
+
         let (mount, init, count) = match self.has_volume {
             // Keep counting even if the write fails; the check decides later whether a loss was acceptable.
             true => (
@@ -47,6 +48,7 @@ impl StatefulSet {
             }
             false => "",
         };
+
         format!(
             r#"
 apiVersion: v1
@@ -124,6 +126,7 @@ mod tests {
     fn manifests_are_valid_yaml_with_expected_fields() -> Result<()> {
         let scratch = tempfile::tempdir()?;
         let log_dir = PodLogDir::new(scratch.path())?;
+
         for (set, policy, claims) in [
             (StatefulSet::stateless(&log_dir), "Parallel", 0),
             (StatefulSet::with_volumes(&log_dir), "OrderedReady", 1),
@@ -131,9 +134,11 @@ mod tests {
             let text = set.manifest();
             let documents: Vec<&str> = text.split("---").collect();
             let object: serde_json::Value = serde_yaml::from_str(documents.last().unwrap_or(&""))?;
+
             assert_eq!(object["spec"]["podManagementPolicy"], policy);
             assert_eq!(object["spec"]["volumeClaimTemplates"].as_array().map_or(0, Vec::len), claims, "{text}");
         }
+
         Ok(())
     }
 }

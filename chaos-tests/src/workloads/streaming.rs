@@ -60,11 +60,13 @@ async fn follow(c: &Context, host: &str, args: &[&str], parse: fn(&str) -> Optio
         let mut command = tokio::process::Command::from(c.cluster.raftsman_command(""));
         command.args(args).args(["-n", NAMESPACE]).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().context("raftsman")?;
+
         let stdout = child.stdout.take();
         let stderr = child.stderr.take();
         let mut lines = BufReader::new(stdout.context("no stdout")?).lines();
         let mut entry =
             StreamingCommand { command: command_line.clone(), host: host.to_owned(), ..StreamingCommand::default() };
+
         loop {
             match tokio::time::timeout(Duration::from_millis(200), lines.next_line()).await {
                 Ok(Ok(Some(line))) if line.is_empty() => {}
@@ -75,6 +77,7 @@ async fn follow(c: &Context, host: &str, args: &[&str], parse: fn(&str) -> Optio
                         // Best effort: keep whatever could be read.
                         let _ = stderr.read_to_string(&mut message).await;
                     }
+
                     let status = child.wait().await.context("raftsman")?;
                     entry.ended = Some((c.now(), format!("{status}: {}", message.trim())));
                     break;
@@ -83,9 +86,11 @@ async fn follow(c: &Context, host: &str, args: &[&str], parse: fn(&str) -> Optio
                 Err(_) => {}
             }
         }
+
         c.record.lock().streaming_commands.push(entry);
         tokio::time::sleep(RESTART_DELAY).await;
     }
+
     Ok(())
 }
 

@@ -52,6 +52,7 @@ async fn write_on_new_connections(c: &Context) -> Result<()> {
         if c.is_stopped() {
             break;
         }
+
         let context = c.clone();
         let client = c.api.vip_client()?;
         tasks.spawn(async move {
@@ -59,9 +60,11 @@ async fn write_on_new_connections(c: &Context) -> Result<()> {
             let error = failure(&write(&context, &client, object).await).map(RequestError::from_message);
             context.record_request(Stream::Vip, "", at, error);
         });
+
         c.pause(REQUEST_INTERVAL).await;
         while tasks.try_join_next().is_some() {}
     }
+
     while tasks.join_next().await.is_some() {}
     Ok(())
 }
@@ -79,8 +82,10 @@ async fn write_on_keep_alive(c: &Context) -> Result<()> {
             at,
             failure(&response).map(RequestError::from_message),
         );
+
         c.pause(REQUEST_INTERVAL).await;
     }
+
     Ok(())
 }
 

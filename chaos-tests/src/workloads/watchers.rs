@@ -34,8 +34,10 @@ async fn watcher(c: &Context, number: usize) {
             None => c.pause(Duration::from_millis(100)).await,
         }
     };
+
     let watcher = number as u64;
     c.record_event(Observation::Watching { watcher, after });
+
     while !c.is_closed() {
         match c.api.watch(master, &path(after)).await {
             Ok(mut lines) => {
@@ -50,6 +52,7 @@ async fn watcher(c: &Context, number: usize) {
                         ));
                         break;
                     }
+
                     let Some(revision) =
                         event["object"]["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok())
                     else {
@@ -68,6 +71,7 @@ async fn watcher(c: &Context, number: usize) {
                         c.record_event(Observation::Change { member, revision, key: key.clone(), value });
                         c.record_event(Observation::Watched { watcher, member, revision, key, value });
                     }
+
                     after = revision;
                 }
             }
@@ -80,6 +84,7 @@ async fn watcher(c: &Context, number: usize) {
             }
             Err(_) => c.pause(Duration::from_millis(50)).await,
         }
+
         master = (master + 1) % masters.max(1);
     }
 }

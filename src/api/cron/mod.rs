@@ -70,12 +70,14 @@ impl Schedule {
         if text.is_empty() {
             return Err("empty spec string".to_owned());
         }
+
         if let Some(delay) = text.strip_prefix("@every ") {
             let delay = duration::parse(delay)
                 .ok_or_else(|| format!("failed to parse duration {text}: time: invalid duration {delay:?}"))?;
             let seconds = i64::try_from(delay.as_secs()).unwrap_or(i64::MAX).max(1);
             return Ok(Self { spec: Spec::Every(SignedDuration::from_secs(seconds)), zone });
         }
+
         let expanded = match text {
             "@yearly" | "@annually" => "0 0 1 1 *",
             "@monthly" => "0 0 1 * *",
@@ -85,11 +87,13 @@ impl Schedule {
             _ if text.starts_with('@') => return Err(format!("unrecognized descriptor: {text}")),
             _ => text,
         };
+
         let fields: Vec<&str> = expanded.split_whitespace().collect();
         let [minute, hour, day, month, weekday] = fields[..] else {
             let shown = fields.join(" ");
             return Err(format!("expected exactly 5 fields, found {}: [{shown}]", fields.len()));
         };
+
         let spec = Spec::At {
             minute: parse_field(minute, &MINUTE)?,
             hour: parse_field(hour, &HOUR)?,
@@ -120,6 +124,7 @@ impl Schedule {
     pub fn last(&self, since: Timestamp, until: Timestamp) -> Option<Timestamp> {
         let next = |after| self.next(since, after).filter(|time| *time <= until);
         let mut last = next(since)?;
+
         // Invariant: no scheduled time lies between `high` and `until`.
         let mut low = last;
         let mut high = until;
@@ -130,23 +135,28 @@ impl Schedule {
                 None => high = middle,
             }
         }
+
         while let Some(later) = next(last) {
             last = later;
         }
+
         Some(last)
     }
 
     fn next_at(&self, after: Timestamp) -> Option<Timestamp> {
         let Spec::At { minute, hour, .. } = &self.spec else { return None };
+
         // Start at the next whole minute.
         let mut time =
             Timestamp::from_second(after.as_second().div_euclid(60).checked_add(1)?.checked_mul(60)?).ok()?;
         let last_year = self.zone.to_datetime(time).year().checked_add(MAX_SEARCH_YEARS)?;
+
         loop {
             let civil = self.zone.to_datetime(time);
             if civil.year() > last_year {
                 return None;
             }
+
             if !self.day_matches(civil.date()) {
                 let day = self.next_day(civil.date(), last_year)?;
                 // A day starts at its first existing hour. Always advance, whatever the zone's transitions.
@@ -156,6 +166,7 @@ impl Schedule {
                 }
                 continue;
             }
+
             let ahead = if hour.contains(civil.hour()) {
                 (civil.minute()..60).position(|value| minute.contains(value))
             } else {
@@ -197,6 +208,7 @@ fn parse_field(text: &str, field: &Field) -> Result<ValueSet, String> {
             [range, step] => (range, Some(parse_number(step)?)),
             _ => return Err(format!("too many slashes: {part}")),
         };
+
         let ends: Vec<&str> = range.split('-').collect();
         let star = matches!(ends[0], "*" | "?");
         let (first, mut last) = match ends[..] {
@@ -209,6 +221,7 @@ fn parse_field(text: &str, field: &Field) -> Result<ValueSet, String> {
             // `5/15` means from 5 to the maximum.
             last = field.max;
         }
+
         if first < field.min {
             return Err(format!("beginning of range ({first}) below minimum ({}): {part}", field.min));
         }
@@ -218,14 +231,17 @@ fn parse_field(text: &str, field: &Field) -> Result<ValueSet, String> {
         if first > last {
             return Err(format!("beginning of range ({first}) beyond end of range ({last}): {part}"));
         }
+
         let step = step.unwrap_or(1);
         if step == 0 {
             return Err(format!("step of range should be a positive number: {part}"));
         }
+
         all.star |= star && step == 1;
         let steps = (first..=last).step_by(usize::try_from(step).unwrap_or(usize::MAX));
         all.bits |= steps.fold(0, |bits, value| bits | 1 << value);
     }
+
     Ok(all)
 }
 

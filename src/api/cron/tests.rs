@@ -26,9 +26,10 @@ fn next_time_matches_upstream() {
         ("@weekly", "2026-03-06T00:00:00Z", "2026-03-08T00:00:00Z"),
         ("@yearly", "2026-03-06T00:00:00Z", "2027-01-01T00:00:00Z"),
     ] {
-        let found = schedule(text, "UTC").next(Timestamp::UNIX_EPOCH, time(after));
-        assert_eq!(found, Some(time(next)), "{text} after {after}");
+        let actual = schedule(text, "UTC").next(Timestamp::UNIX_EPOCH, time(after));
+        assert_eq!(actual, Some(time(next)), "{text} after {after}");
     }
+
     assert_eq!(schedule("0 0 30 2 *", "UTC").next(Timestamp::UNIX_EPOCH, time("2026-01-01T00:00:00Z")), None);
 }
 
@@ -56,9 +57,10 @@ fn finds_last_scheduled_time() {
         ("* * * * 1", "2020-01-01T00:00:00Z", "2026-03-08T12:00:00Z", Some("2026-03-02T23:59:00Z")),
         ("@every 90m", "2026-01-01T00:10:05Z", "2026-01-01T04:00:00Z", Some("2026-01-01T03:10:05Z")),
     ] {
-        let found = schedule(text, "UTC").last(time(since), time(until));
-        assert_eq!(found, last.map(time), "{text}");
+        let actual = schedule(text, "UTC").last(time(since), time(until));
+        assert_eq!(actual, last.map(time), "{text}");
     }
+
     let every = schedule("@every 1h30m", "UTC");
     let since = time("2026-01-01T00:10:05Z");
     assert_eq!(every.next(since, time("2026-01-01T01:40:05Z")), Some(time("2026-01-01T03:10:05Z")));

@@ -48,6 +48,7 @@ pub fn check_eviction(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestam
     if is_terminal(pod) || pod.phase() == "Pending" || pod.metadata.deletion_timestamp.is_some() {
         return EvictionDecision::Allowed;
     }
+
     let labels = pod.metadata.labels.as_ref();
     let label = |key: &str| labels?.get(key).map(String::as_str);
     let mut covering = budgets.iter().enumerate().filter(|(_, budget)| covers(budget, label));
@@ -59,6 +60,7 @@ pub fn check_eviction(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestam
             "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
         return EvictionDecision::Denied(Box::new(Status::new(500, "", message)));
     }
+
     let current = budget.status.clone().unwrap_or_default();
     if !is_ready(pod) {
         let policy = budget.spec.as_ref().and_then(|spec| spec.unhealthy_pod_eviction_policy.as_deref());
@@ -68,6 +70,7 @@ pub fn check_eviction(pod: &Pod, budgets: &[&PodDisruptionBudget], now: Timestam
             return EvictionDecision::AllowedAtRevision;
         }
     }
+
     match check_and_decrement(budget, current, pod.metadata.name.as_deref().unwrap_or(""), now) {
         Ok(status) => EvictionDecision::ConsumesBudget(index, Box::new(status)),
         Err(error) => EvictionDecision::Denied(error),
@@ -86,6 +89,7 @@ fn check_and_decrement(
         let cause = format!("The disruption budget {name} is still being processed by the server.");
         return Err(Box::new(too_many_requests(&cause, 10)));
     }
+
     let forbidden = |cause: &str| Box::new(Status::forbidden("policy", "poddisruptionbudget", name, cause));
     let allowed = status.disruptions_allowed.unwrap_or(0);
     if allowed < 0 {
@@ -97,11 +101,13 @@ fn check_and_decrement(
     if allowed == 0 {
         return Err(Box::new(too_many_requests(&exhausted_message(name, &status), 0)));
     }
+
     status.disruptions_allowed = Some(allowed - 1);
     if allowed == 1 {
         update_allowed_condition(&mut status, now);
     }
     status.disrupted_pods.get_or_insert_default().insert(pod.to_owned(), Time(now));
+
     Ok(status)
 }
 
@@ -112,6 +118,7 @@ fn exhausted_message(name: &str, status: &PodDisruptionBudgetStatus) -> String {
     let desired = status.desired_healthy.unwrap_or(0);
     let healthy = status.current_healthy.unwrap_or(0);
     let prefix = format!("The disruption budget {name} does not allow evicting pods currently");
+
     match condition {
         Some(failed) if failed.reason == SYNC_FAILED => {
             format!("{prefix} because it failed sync: {}", failed.message)

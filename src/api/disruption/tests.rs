@@ -64,16 +64,19 @@ fn evictions_consume_budget_until_exhausted() {
     assert_eq!((status.disruptions_allowed, status.disrupted_pods.unwrap()["web-1"].0), (Some(0), now()));
     let condition = &status.conditions.unwrap()[0];
     assert_eq!((condition.status.as_str(), condition.reason.as_str()), ("False", "InsufficientPods"));
+
     let spent = json!({ "disruptionsAllowed": 0, "currentHealthy": 2 });
     assert_eq!(
         denial(check_eviction(&pod("Running", true), &[&web(spent)], now())),
         (429, "The disruption budget pdb needs 2 healthy pods and has 2 currently".to_owned())
     );
+
     let unseen = json!({ "observedGeneration": 0 });
     assert_eq!(
         denial(check_eviction(&pod("Running", true), &[&web(unseen)], now())),
         (429, "The disruption budget pdb is still being processed by the server.".to_owned())
     );
+
     let failed = json!({ "disruptionsAllowed": 0, "conditions": [{
         "type": "DisruptionAllowed", "status": "False", "reason": "SyncFailed", "message": "no scale", "lastTransitionTime": "2026-01-01T00:00:00Z",
     }] });

@@ -194,6 +194,7 @@ mod tests {
     fn only_single_host_volumes_are_pinned() {
         let term = |key: &str, operator: &str, values: Value| json!({ "matchExpressions": [{ "key": key, "operator": operator, "values": values }] });
         let host = |name: &str| term(HOSTNAME, "In", json!([name]));
+
         for (terms, expected) in [
             (json!([host("n1")]), Mobility::Pinned),
             (json!([host("n1"), host("n2")]), Mobility::Movable),

@@ -264,6 +264,7 @@ mod tests {
         let claim = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
         let scratch = json!([{ "name": "v", "emptyDir": {} }]);
         let chosen = |mode: &str| json!({ "annotations": { ANNOTATION: mode } });
+
         for (metadata, volumes, with, without) in [
             (owned("StatefulSet"), json!([]), true, false),
             (owned("ReplicaSet"), json!([]), false, false),
@@ -301,6 +302,7 @@ mod tests {
             pod.status = serde_json::from_value(grant).unwrap();
             pod
         };
+
         assert!(policy.fences(&granted(json!({}), "True")));
         assert!(!policy.fences(&granted(json!({}), "False")));
         let chosen = json!({ "annotations": { ANNOTATION: KUBERNETES } });
@@ -313,12 +315,14 @@ mod tests {
             let policy = FencingPolicy { freeze: true, deadline: Duration::from_secs(seconds) };
             assert!(policy.release_delay() >= policy.deadline.mul_f64(1.02) + FREEZE_GRACE_PERIOD);
         }
+
         let min_deadline = Duration::from_secs(30);
         for (value, seconds) in [(Some("60"), 60), (Some("10"), 30), (Some("soon"), 30), (None, 30)] {
             let policy =
                 FencingPolicy::from_annotations(min_deadline, |name| value.filter(|_| name == DEADLINE_ANNOTATION));
             assert_eq!(policy, FencingPolicy { freeze: false, deadline: Duration::from_secs(seconds) }, "{value:?}");
         }
+
         for (value, freeze) in [(Some(FREEZE), true), (Some(KUBERNETES), false), (None, false)] {
             let policy = FencingPolicy::from_annotations(min_deadline, |name| value.filter(|_| name == ANNOTATION));
             assert_eq!(policy.freeze, freeze, "{value:?}");

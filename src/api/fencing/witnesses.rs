@@ -70,6 +70,7 @@ pub fn next_witness_sets(
 ) -> Vec<WitnessSet> {
     let retired = listed.iter().position(|set| set.id == in_use).unwrap_or(0);
     let mut sets: Vec<WitnessSet> = listed.iter().skip(retired).cloned().collect();
+
     if let Some(desired) = desired
         && sets.len() < 2
         && sets.last().is_none_or(|newest| newest.members != desired)
@@ -77,6 +78,7 @@ pub fn next_witness_sets(
         let id = revision.max(sets.last().map_or(0, |newest| newest.id).saturating_add(1));
         sets.push(WitnessSet { id, members: desired.to_vec() });
     }
+
     sets
 }
 

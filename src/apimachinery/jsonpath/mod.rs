@@ -54,12 +54,13 @@ const OPERATORS: [(&str, Operator); 6] = [
 ];
 
 impl Operator {
-    fn matches(self, found: &Value, expected: &str) -> bool {
-        let text = display_value(found);
+    fn matches(self, actual: &Value, expected: &str) -> bool {
+        let text = display_value(actual);
         let order = match (text.parse::<f64>(), expected.parse::<f64>()) {
-            (Ok(found), Ok(expected)) => found.total_cmp(&expected),
+            (Ok(actual), Ok(expected)) => actual.total_cmp(&expected),
             _ => text.as_str().cmp(expected),
         };
+
         match self {
             Self::Equal => text == expected,
             Self::NotEqual => text != expected,
@@ -122,33 +123,36 @@ impl Template {
 }
 
 fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathError> {
-    let mut found = Vec::new();
+    let mut pieces = Vec::new();
     loop {
         let Some((text, action)) = rest.split_once('{') else {
             if in_range {
                 return fail("{range …} without {end}");
             }
             if !rest.is_empty() {
-                found.push(Piece::Text((*rest).to_owned()));
+                pieces.push(Piece::Text((*rest).to_owned()));
             }
-            return Ok(found);
+            return Ok(pieces);
         };
+
         if !text.is_empty() {
-            found.push(Piece::Text(text.to_owned()));
+            pieces.push(Piece::Text(text.to_owned()));
         }
+
         let end = find_closing_brace(action).ok_or_else(|| JsonPathError(format!("{{{action}: unclosed action")))?;
         let inner = action.get(..end).unwrap_or_default().trim();
         *rest = action.get(end + 1..).unwrap_or_default();
+
         if inner == "end" {
-            return if in_range { Ok(found) } else { fail("{end} without {range …}") };
+            return if in_range { Ok(pieces) } else { fail("{end} without {range …}") };
         }
         if let Some(path) = inner.strip_prefix("range ") {
             let path = parse_steps(path.trim())?;
-            found.push(Piece::Range(path, parse_pieces(rest, true)?));
+            pieces.push(Piece::Range(path, parse_pieces(rest, true)?));
         } else if inner.starts_with(['"', '\'']) {
-            found.push(Piece::Text(unquote(inner)?));
+            pieces.push(Piece::Text(unquote(inner)?));
         } else {
-            found.push(Piece::Path(parse_steps(inner)?));
+            pieces.push(Piece::Path(parse_steps(inner)?));
         }
     }
 }
@@ -167,6 +171,7 @@ fn find_closing_brace(action: &str) -> Option<usize> {
             _ => {}
         }
     }
+
     None
 }
 
@@ -174,6 +179,7 @@ fn unquote(text: &str) -> Result<String, JsonPathError> {
     let inner = text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     let inner = inner.or_else(|| text.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')));
     let Some(inner) = inner else { return fail(format!("{text}: invalid quoted string")) };
+
     let mut out = String::new();
     let mut chars = inner.chars();
     while let Some(ch) = chars.next() {
@@ -188,33 +194,37 @@ fn unquote(text: &str) -> Result<String, JsonPathError> {
             other => out.push(other),
         }
     }
+
     Ok(out)
 }
 
 fn parse_steps(text: &str) -> Result<Vec<Step>, JsonPathError> {
-    let mut found = Vec::new();
+    let mut steps = Vec::new();
     let mut rest = text.strip_prefix(['$', '@']).unwrap_or(text);
     if !rest.is_empty() && !rest.starts_with(['.', '[']) {
         return fail(format!("{text}: a path must begin with a dot"));
     }
+
     while !rest.is_empty() {
         if let Some(after) = rest.strip_prefix("..") {
             if after.is_empty() {
                 return fail(format!("{text}: a name is expected after `..`"));
             }
-            found.push(Step::RecursiveDescent);
+            steps.push(Step::RecursiveDescent);
             // Keep the second dot as the start of the field step.
             rest = if after.starts_with('[') { after } else { &rest[1..] };
             continue;
         }
+
         if let Some(inner) = rest.strip_prefix('[') {
             // A filter may have brackets of its own.
             let end = if inner.starts_with('?') { inner.find(")]").map(|at| at + 1) } else { inner.find(']') };
             let Some(end) = end else { return fail(format!("{text}: unclosed [")) };
-            found.push(parse_bracket(inner.get(..end).unwrap_or_default())?);
+            steps.push(parse_bracket(inner.get(..end).unwrap_or_default())?);
             rest = inner.get(end + 1..).unwrap_or_default();
             continue;
         }
+
         let field = rest.strip_prefix('.').unwrap_or(rest);
         let mut name = String::new();
         let mut length = 0;
@@ -230,14 +240,16 @@ fn parse_steps(text: &str) -> Result<Vec<Step>, JsonPathError> {
                 name.push(ch);
             }
         }
+
         match name.as_str() {
             "" => {}
-            "*" => found.push(Step::Wildcard),
-            _ => found.push(Step::Field(name)),
+            "*" => steps.push(Step::Wildcard),
+            _ => steps.push(Step::Field(name)),
         }
         rest = field.get(length..).unwrap_or_default();
     }
-    Ok(found)
+
+    Ok(steps)
 }
 
 fn parse_bracket(inner: &str) -> Result<Step, JsonPathError> {
@@ -247,6 +259,7 @@ fn parse_bracket(inner: &str) -> Result<Step, JsonPathError> {
     if let Ok(index) = inner.parse() {
         return Ok(Step::Index(index));
     }
+
     if let Some(test) = inner.strip_prefix("?(").and_then(|test| test.strip_suffix(')')) {
         for (text, operator) in OPERATORS {
             if let Some((path, expected)) = test.split_once(text) {
@@ -257,31 +270,35 @@ fn parse_bracket(inner: &str) -> Result<Step, JsonPathError> {
         }
         return Ok(Step::Filter(parse_steps(test.trim())?, Operator::Exists, String::new()));
     }
+
     if inner.contains(',') {
         return inner.split(',').map(|item| parse_bracket(item.trim())).collect::<Result<_, _>>().map(Step::Union);
     }
     if inner.starts_with(['\'', '"']) {
         return Ok(Step::Field(unquote(inner)?));
     }
+
     let bound = |text: &str| if text.is_empty() { Ok(None) } else { text.trim().parse().map(Some) };
     if let Some((from, to)) = inner.split_once(':')
         && let (Ok(from), Ok(to)) = (bound(from), bound(to))
     {
         return Ok(Step::Slice(from, to));
     }
+
     fail(format!("invalid subscript [{inner}]: use [*], [N], [N:M], ['NAME'] or [?(@.FIELD==\"VALUE\")]"))
 }
 
 fn find<'a>(steps: &[Step], value: &'a Value) -> Vec<&'a Value> {
-    let mut found = vec![value];
+    let mut matches = vec![value];
     for step in steps {
-        found = found.into_iter().flat_map(|value| apply_step(step, value)).take(MAX_MATCHES).collect();
+        matches = matches.into_iter().flat_map(|value| apply_step(step, value)).take(MAX_MATCHES).collect();
     }
-    found
+    matches
 }
 
 fn apply_step<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
     let items = || value.as_array().map(Vec::as_slice).unwrap_or_default();
+
     match step {
         Step::Field(name) => value.get(name).into_iter().collect(),
         Step::Wildcard => match value {
@@ -299,6 +316,7 @@ fn apply_step<'a>(step: &Step, value: &'a Value) -> Vec<&'a Value> {
                 let offset = usize::try_from(bound.unsigned_abs()).unwrap_or(usize::MAX);
                 if bound < 0 { length.saturating_sub(offset) } else { offset.min(length) }
             };
+
             items().get(from.map_or(0, resolve)..to.map_or(length, resolve)).into_iter().flatten().collect()
         }
         Step::Union(steps) => steps.iter().flat_map(|step| apply_step(step, value)).take(MAX_MATCHES).collect(),
@@ -339,23 +357,26 @@ fn require(pieces: &[Piece], value: &Value) -> Result<(), JsonPathError> {
             Piece::Path(steps) => (steps, &[][..]),
             Piece::Range(steps, body) => (steps, &body[..]),
         };
-        let mut found = vec![value];
+
+        let mut matches = vec![value];
         for step in steps {
-            let next: Vec<&Value> = found.iter().flat_map(|value| apply_step(step, value)).collect();
+            let next: Vec<&Value> = matches.iter().flat_map(|value| apply_step(step, value)).collect();
             match step {
-                Step::Field(name) if next.is_empty() && !found.is_empty() => {
+                Step::Field(name) if next.is_empty() && !matches.is_empty() => {
                     return fail(format!("{name} is not found"));
                 }
-                Step::Index(index) if next.is_empty() && !found.is_empty() => {
+                Step::Index(index) if next.is_empty() && !matches.is_empty() => {
                     return fail(format!("[{index}] is not found"));
                 }
-                _ => found = next,
+                _ => matches = next,
             }
         }
-        for item in found {
+
+        for item in matches {
             require(body, item)?;
         }
     }
+
     Ok(())
 }
 

@@ -56,6 +56,7 @@ fn require_names_the_missing_field() {
     ] {
         assert_eq!(check(template), Ok(()), "{template}");
     }
+
     for (template, name) in [
         ("{.nope.deeper}", "nope"),
         ("{.items[7].spec}", "[7]"),

@@ -76,11 +76,12 @@ fn identify(location: &str, value: Value) -> Result<Document, String> {
     if !value.is_object() {
         return Err(format!("an object with apiVersion, kind and metadata is expected, this is {}", type_name(&value)));
     }
+
     let text = |path: &str, example: &str| match value.pointer(path) {
         Some(Value::String(text)) if !text.is_empty() => Ok(text.clone()),
-        found => {
+        actual => {
             let field = path[1..].replace('/', ".");
-            let problem = match found {
+            let problem = match actual {
                 None | Some(Value::Null) => "is missing".to_owned(),
                 Some(Value::String(_)) => "is empty".to_owned(),
                 Some(other) => format!("is {}, a string is expected", type_name(other)),
@@ -88,6 +89,7 @@ fn identify(location: &str, value: Value) -> Result<Document, String> {
             Err(format!("{field}: {problem}; for example {example}"))
         }
     };
+
     let api_version = text("/apiVersion", "`v1` or `apps/v1`")?;
     let kind = text("/kind", "`Pod` or `Deployment`")?;
     let name = match text("/metadata/name", "`web`") {
@@ -101,6 +103,7 @@ fn identify(location: &str, value: Value) -> Result<Document, String> {
             return Err(format!("{kind} {name}: metadata.namespace: is {}, a string is expected", type_name(other)));
         }
     };
+
     Ok(Document { location: location.to_owned(), api_version, kind, name, namespace, value })
 }
 

@@ -27,6 +27,7 @@ fn split_yaml(text: &str) -> Vec<RawDocument<'_>> {
     let mut begin = 0;
     let mut first_line = 1;
     let mut offset = 0;
+
     for (number, line) in text.split_inclusive('\n').enumerate() {
         let marker =
             line.strip_prefix("---").is_some_and(|rest| rest.is_empty() || rest.starts_with([' ', '\t', '\r', '\n']));
@@ -38,6 +39,7 @@ fn split_yaml(text: &str) -> Vec<RawDocument<'_>> {
         }
         offset += line.len();
     }
+
     documents.push(RawDocument { line: first_line, text: &text[begin..], json: false });
     documents
 }
@@ -53,25 +55,29 @@ impl<'a> RawDocument<'a> {
         if !self.text.trim_start().starts_with('{') {
             return None;
         }
-        let mut found = Vec::new();
+
+        let mut documents = Vec::new();
         let mut values = serde_json::Deserializer::from_str(self.text).into_iter::<IgnoredAny>();
         let mut begin = 0;
         while let Some(next) = values.next() {
             let broken = next.is_err();
             // A brace may also start a YAML flow mapping, possibly followed by a comment.
-            if broken && (found.is_empty() || yaml::read(self.text).is_ok()) {
+            if broken && (documents.is_empty() || yaml::read(self.text).is_ok()) {
                 return None;
             }
+
             let end = if broken { self.text.len() } else { values.byte_offset() };
             let text = self.text[begin..end].trim_start();
             let line = self.line + self.text[..end - text.len()].matches('\n').count();
-            found.push(Self { line, text, json: true });
+            documents.push(Self { line, text, json: true });
+
             if broken {
                 break;
             }
             begin = end;
         }
-        Some(found)
+
+        Some(documents)
     }
 
     /// Decodes the document.

@@ -68,6 +68,7 @@ impl<'a> Budget<'a> {
         let Some(source) = object.pointer(from) else {
             return Ok(());
         };
+
         let size = |input: &&Value| size_within(input, MAX_BODY_BYTES).unwrap_or(MAX_BODY_BYTES);
         let limit = *self.copy_limit.get_or_insert_with(|| expansion_limit(self.inputs.iter().map(size).sum()));
         self.copied += size_within(source, limit - self.copied).ok_or_else(|| {
@@ -75,6 +76,7 @@ impl<'a> Budget<'a> {
                 "the operations of this JSON patch may copy and move {limit} bytes at most"
             ))
         })?;
+
         self.charge_shift(object, to)?;
         check_depth(to, source)
     }

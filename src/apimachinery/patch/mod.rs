@@ -52,6 +52,7 @@ pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
         let message = format!("The allowed maximum operations in a JSON patch is {MAX_OPERATIONS}, got {count}");
         return Err(PatchError { code: 413, message, test_failed: false });
     }
+
     let mut patched = object.clone();
     let mut budget = Budget::new(object, patch);
     for (index, operation) in operations.into_iter().enumerate() {
@@ -63,6 +64,7 @@ pub fn json(object: &Value, patch: &Value) -> Result<Value, PatchError> {
         json_patch::patch_unsafe(&mut patched, std::slice::from_ref(&operation))
             .map_err(|error| operation::failed(index, &error))?;
     }
+
     Ok(patched)
 }
 
@@ -73,6 +75,7 @@ fn parse_operations(patch: &Value) -> Result<Vec<&Map<String, Value>>, PatchErro
     let Value::Array(operations) = patch else {
         return Err(malformed(format!("{} into Go value of type []handlers.jsonPatchOp", go_type_name(patch))));
     };
+
     for operation in operations {
         let Value::Object(operation) = operation else {
             return Err(malformed(format!("{} into Go value of type handlers.jsonPatchOp", go_type_name(operation))));
@@ -84,6 +87,7 @@ fn parse_operations(patch: &Value) -> Result<Vec<&Map<String, Value>>, PatchErro
             }
         }
     }
+
     Ok(operations.iter().filter_map(Value::as_object).collect())
 }
 
@@ -198,14 +202,17 @@ mod tests {
         let patched = |op: &str, path: &str, value: serde_json::Value| {
             super::json(&object, &json!([{ "op": op, "path": path, "value": value }])).map(|mut new| new["spec"].take())
         };
+
         // `replace` sets a missing field, and a missing field tests as null.
         assert_eq!(patched("replace", "/spec/a~1b", json!(1)).unwrap(), json!({ "args": ["1", "2"], "a/b": 1 }));
         assert_eq!(patched("test", "/spec/mine", json!(null)).unwrap(), object["spec"]);
+
         // Negative indices count from the end.
         assert_eq!(patched("replace", "/spec/args/-1", json!("3")).unwrap(), json!({ "args": ["1", "3"] }));
         assert_eq!(patched("add", "/spec/args/-1", json!("3")).unwrap(), json!({ "args": ["1", "2", "3"] }));
         assert_eq!(patched("add", "/spec/args/-2", json!("3")).unwrap(), json!({ "args": ["1", "3", "2"] }));
         assert_eq!(patched("remove", "/spec/args/-2", json!(null)).unwrap(), json!({ "args": ["2"] }));
+
         for (op, path, value) in [
             ("replace", "/none/a", json!(1)),
             ("replace", "/spec/args/2", json!(1)),
@@ -227,19 +234,23 @@ mod tests {
     #[test]
     fn json_patch_limits_copying_and_nesting() {
         let copy = |from: &str, path: &str| json!({ "op": "copy", "from": from, "path": path });
+
         // Each operation doubles the object, which would grow by a factor of 2^64.
         let doubling: Vec<_> = (0..64).map(|n| copy("", &format!("/x{n}"))).collect();
         let error = super::json(&json!({ "a": "b" }), &doubling.into()).unwrap_err();
         assert_eq!(error.code, 422);
         assert!(error.message.contains("copy and move"), "{error}");
+
         // Each operation adds one nesting level.
         let deepening: Vec<_> = (0..9_000).map(|_| copy("", "/a")).collect();
         let error = super::json(&json!({}), &deepening.into()).unwrap_err();
         assert_eq!(error.code, 422);
+
         let nested = || (0..100).fold(json!({}), |inner, _| json!({ "a": inner }));
         let stacking = json!([{ "op": "move", "from": "/y", "path": format!("/x{}", "/a".repeat(100)) }]);
         let error = super::json(&json!({ "x": nested(), "y": nested() }), &stacking).unwrap_err();
         assert!(error.code == 422 && error.message.contains("levels deep"), "{error}");
+
         // Ordinary patches are far below the limits.
         let some = json!([copy("/a", "/b"), { "op": "move", "from": "/b", "path": "/c" }]);
         assert_eq!(super::json(&json!({ "a": [1] }), &some).unwrap(), json!({ "a": [1], "c": [1] }));

@@ -65,6 +65,7 @@ fn resolve_negative_indices(object: &Value, path: &str, adds: bool) -> String {
     let mut out = String::with_capacity(path.len());
     let mut steps = path.split('/').peekable();
     out.push_str(steps.next().unwrap_or_default());
+
     while let Some(step) = steps.next() {
         let mut step = step.to_owned();
         if let Some(Value::Array(items)) = current
@@ -73,10 +74,12 @@ fn resolve_negative_indices(object: &Value, path: &str, adds: bool) -> String {
         {
             step = index.to_string();
         }
+
         out.push('/');
         out.push_str(&step);
         current = current.and_then(|value| value.pointer(&format!("/{step}")));
     }
+
     out
 }
 

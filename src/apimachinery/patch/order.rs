@@ -18,6 +18,7 @@ pub(super) fn positions<'a>(list: &'a [Value], key: &str) -> HashMap<&'a Value, 
 pub(super) fn interleave(merged: Vec<Value>, order: &[Value], server: &[Value], key: &str) -> Vec<Value> {
     let order = positions(order, key);
     let server = positions(server, key);
+
     let mut out = Vec::with_capacity(merged.len());
     let mut listed = Vec::new();
     let mut others = Vec::new();
@@ -28,8 +29,10 @@ pub(super) fn interleave(merged: Vec<Value>, order: &[Value], server: &[Value], 
             None => others.push((on_server.unwrap_or(usize::MAX), item)),
         }
     }
+
     listed.sort_by_key(|(at, ..)| *at);
     others.sort_by_key(|(at, _)| *at);
+
     let mut others = others.into_iter().peekable();
     for (_, on_server, item) in listed {
         while let Some((_, other)) = others.next_if(|(at, _)| on_server.is_some_and(|position| *at < position)) {
@@ -38,6 +41,7 @@ pub(super) fn interleave(merged: Vec<Value>, order: &[Value], server: &[Value], 
         out.push(item);
     }
     out.extend(others.map(|(_, item)| item));
+
     out
 }
 
@@ -68,17 +72,20 @@ mod tests {
             let merged = numbers(&[server.clone(), added].concat());
             let out = interleave(merged.clone(), &numbers(order), &numbers(&server), "name");
             let names: Vec<u8> = out.iter().map(|item| u8::try_from(item["name"].as_u64().unwrap_or(99)).unwrap_or(99)).collect();
+
             let mut sorted = names.clone();
             sorted.sort_unstable();
             let mut all: Vec<u8> = server.iter().chain(order).copied().collect();
             all.sort_unstable();
             all.dedup();
             prop_assert_eq!(sorted, all, "no item is lost or duplicated");
+
             let listed: Vec<u8> = names.iter().filter(|item| order.contains(item)).copied().collect();
             prop_assert_eq!(listed, order);
             let others: Vec<u8> = names.iter().filter(|item| !order.contains(item)).copied().collect();
             let expected: Vec<u8> = server.iter().filter(|item| !order.contains(item)).copied().collect();
             prop_assert_eq!(others, expected);
+
             // An order that matches the server's moves nothing.
             let agreed: Vec<u8> = server.iter().filter(|item| order.contains(item)).copied().collect();
             let unmoved = interleave(numbers(&server), &numbers(&agreed), &numbers(&server), "name");

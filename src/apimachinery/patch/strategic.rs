@@ -82,6 +82,7 @@ impl<'a> Merger<'a> {
             Some(Some("delete")) => return Ok(Map::new()),
             Some(other) => return Err(unknown_directive(other, patch.get(DIRECTIVE))),
         }
+
         if let Some(kept) = patch.get(RETAIN_KEYS) {
             let kept = kept.as_array().ok_or_else(|| PatchError::malformed("$retainKeys must be a list"))?;
             let kept: HashSet<&str> = kept.iter().filter_map(Value::as_str).collect();
@@ -95,6 +96,7 @@ impl<'a> Merger<'a> {
             }
             original.retain(|name, _| keeps(name));
         }
+
         for (name, value) in patch {
             if let Some(field) = name.strip_prefix(DELETE_FROM) {
                 delete_scalars(&mut original, field, value)?;
@@ -107,6 +109,7 @@ impl<'a> Merger<'a> {
                 self.merge_field(shape, &mut original, patch, name, value)?;
             }
         }
+
         Ok(original)
     }
 
@@ -204,6 +207,7 @@ impl<'a> Merger<'a> {
             // The remaining patch items replace the list.
             return Ok(patch.iter().filter(|item| !is_replace(item)).map(strip_directives).collect());
         }
+
         // Deletions are applied before merges.
         let mut merges = Vec::new();
         let mut deleted = HashSet::new();
@@ -224,6 +228,7 @@ impl<'a> Merger<'a> {
             }
         }
         original.retain(|existing| existing.get(key).is_none_or(|id| !deleted.contains(id)));
+
         let mut merged = original.clone();
         let mut index: HashMap<&Value, usize> = positions(&original, key);
         let mut merged_before = HashSet::new();
@@ -242,6 +247,7 @@ impl<'a> Merger<'a> {
             let current = if let Value::Object(current) = existing.take() { current } else { Map::new() };
             *existing = Value::Object(self.merge_map(shape, current, map)?);
         }
+
         let order: Vec<Value> = merges.iter().map(|(id, _)| json!({ key: id })).collect();
         Ok(interleave(merged, &order, &original, key))
     }
@@ -270,6 +276,7 @@ impl<'a> Merger<'a> {
         if !rule.merges {
             return Ok(merged);
         }
+
         let kept: Vec<Value> = patch.iter().filter(|item| item.get(DIRECTIVE).is_none()).cloned().collect();
         if !order.is_empty() && !is_subsequence(&kept, order, rule.key) {
             let patch = Value::from(kept);
@@ -278,6 +285,7 @@ impl<'a> Merger<'a> {
                 format!("the order in the patch's list {name}, {patch}, does not match {ORDER}{name}, {order}");
             return Err(PatchError::malformed(message));
         }
+
         Ok(interleave(merged, order, original, rule.key))
     }
 }

@@ -150,12 +150,14 @@ impl FromStr for Quantity {
             Some(b'+') => (false, &text[1..]),
             _ => (false, text),
         };
+
         let end = rest.bytes().position(|byte| !byte.is_ascii_digit() && byte != b'.').unwrap_or(rest.len());
         let (number, suffix) = rest.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
         if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
             return Err(ParseQuantityError);
         }
+
         let (format, scale) = parse_suffix(suffix)?;
         let nanos = to_nanos(whole, fraction, scale);
         Ok(Self { nanos: if negative { -nanos } else { nanos }, format })
@@ -186,6 +188,7 @@ fn to_nanos(whole: &str, fraction: &str, scale: Scale) -> i128 {
     if digits.is_empty() {
         return 0;
     }
+
     let places = i32::try_from(fraction.len()).unwrap_or(i32::MAX);
     let (power, factor) = match scale {
         Scale::Decimal(power) => (power, 1),
@@ -193,16 +196,19 @@ fn to_nanos(whole: &str, fraction: &str, scale: Scale) -> i128 {
     };
     // The value is digits · factor · 10^exponent billionths.
     let exponent = power.saturating_sub(places).saturating_add(9);
+
     // 30 digits cover the 28 of the cap; further digits can only round up.
     let (kept, dropped) = digits.split_at(digits.len().min(18 + 12));
     let exponent = exponent.saturating_add(i32::try_from(dropped.len()).unwrap_or(i32::MAX));
     let inexact = dropped.bytes().any(|byte| byte != b'0');
+
     let mantissa: i128 = kept.parse().unwrap_or(i128::MAX);
     let Some(mantissa) = mantissa.checked_mul(factor) else {
         // Overflow: the value either exceeds the cap or is a fraction with very many digits.
         let whole = if exponent >= 0 { MAX_NANOS } else { scale_down(mantissa, exponent, inexact) };
         return whole.saturating_mul(factor).min(MAX_NANOS);
     };
+
     if exponent >= 0 {
         let scaled = 10_i128.checked_pow(exponent.unsigned_abs()).and_then(|tens| mantissa.checked_mul(tens));
         return scaled.unwrap_or(MAX_NANOS).min(MAX_NANOS);
@@ -223,6 +229,7 @@ impl fmt::Display for Quantity {
         if self.nanos == 0 {
             return f.write_str("0");
         }
+
         let whole = self.nanos % NANO == 0;
         if self.format == Format::BinarySi && whole && self.nanos.abs() >= 1024 * NANO {
             let mut mantissa = self.nanos / NANO;
@@ -233,12 +240,14 @@ impl fmt::Display for Quantity {
             }
             return write!(f, "{mantissa}{}", BINARY_SUFFIXES.get(power).copied().unwrap_or(""));
         }
+
         let mut mantissa = self.nanos;
         let mut exponent = -9;
         while mantissa % 1000 == 0 && exponent < 18 {
             mantissa /= 1000;
             exponent += 3;
         }
+
         if self.format == Format::DecimalExponent {
             return if exponent == 0 { write!(f, "{mantissa}") } else { write!(f, "{mantissa}e{exponent}") };
         }

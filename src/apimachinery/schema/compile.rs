@@ -16,15 +16,16 @@ impl Definitions {
         static DEFINITIONS: OnceLock<Definitions> = OnceLock::new();
         DEFINITIONS.get_or_init(|| {
             let types = facts::all().iter().enumerate();
-            let shape = |(index, found)| (special_shape(found).unwrap_or(Shape::Struct(index)), OnceLock::new());
+            let shape =
+                |(index, type_facts)| (special_shape(type_facts).unwrap_or(Shape::Struct(index)), OnceLock::new());
             Self { types: types.map(shape).collect() }
         })
     }
 
     pub fn get(&self, index: usize) -> Option<&Struct> {
         let (shape, compiled) = self.types.get(index)?;
-        let found = facts::all().get(index).filter(|_| matches!(shape, Shape::Struct(_)))?;
-        Some(compiled.get_or_init(|| self.compile(found)))
+        let type_facts = facts::all().get(index).filter(|_| matches!(shape, Shape::Struct(_)))?;
+        Some(compiled.get_or_init(|| self.compile(type_facts)))
     }
 
     pub fn by_name(&self, name: &str) -> Option<&Shape> {
@@ -35,10 +36,10 @@ impl Definitions {
         self.types.get(facts::index_of_kind(group, version, kind)?).map(|(shape, _)| shape)
     }
 
-    fn compile(&self, found: &TypeFacts) -> Struct {
-        let fields = found.fields().map(|facts| Field {
+    fn compile(&self, type_facts: &TypeFacts) -> Struct {
+        let fields = type_facts.fields().map(|facts| Field {
             name: facts.name,
-            shape: self.shape(found.package, facts.shape),
+            shape: self.shape(type_facts.package, facts.shape),
             required: facts.is_required(),
             keeps_zero: facts.is_pointer() || facts.is_written_when_empty(),
             by_value: !facts.is_pointer(),
@@ -46,10 +47,11 @@ impl Definitions {
             rule: FieldRule::from_facts(&facts),
             facts,
         });
+
         Struct {
-            name: found.definition(),
+            name: type_facts.definition(),
             fields: Fields::new(fields.collect()),
-            atomic: found.attribute("map-type") == Some("atomic"),
+            atomic: type_facts.attribute("map-type") == Some("atomic"),
         }
     }
 
@@ -60,6 +62,7 @@ impl Definitions {
         if let Some(values) = type_expr.strip_prefix("{}") {
             return Shape::Map(Box::new(self.shape(package, values)));
         }
+
         match type_expr {
             "string" => Shape::Text,
             "byte" => Shape::Bytes,
@@ -82,8 +85,8 @@ fn is_always_written(field: &FieldFacts) -> bool {
 }
 
 /// Returns the shape of types that are not structs in JSON.
-fn special_shape(found: &TypeFacts) -> Option<Shape> {
-    Some(match found.name {
+fn special_shape(type_facts: &TypeFacts) -> Option<Shape> {
+    Some(match type_facts.name {
         "Quantity" => Shape::Quantity,
         "IntOrString" => Shape::IntOrString,
         "Time" => Shape::Time,

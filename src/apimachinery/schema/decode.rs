@@ -65,8 +65,8 @@ impl Decoder<'_> {
     fn decode_value(&mut self, shape: &Shape, value: &mut Value, path: &Path<'_>) {
         match (shape, &mut *value) {
             (Shape::Struct(index), Value::Object(map)) => {
-                if let Some(found) = self.definitions.get(*index) {
-                    self.decode_fields(found, map, path);
+                if let Some(definition) = self.definitions.get(*index) {
+                    self.decode_fields(definition, map, path);
                 }
             }
             (Shape::Struct(_), _) => self.wrong_type(path, value, "an object"),
@@ -110,15 +110,20 @@ impl Decoder<'_> {
         }
     }
 
-    fn decode_fields(&mut self, found: &Struct, map: &mut Map<String, Value>, path: &Path<'_>) {
+    fn decode_fields(&mut self, definition: &Struct, map: &mut Map<String, Value>, path: &Path<'_>) {
         self.structs += 1;
+
         map.retain(|name, value| {
             let path = Path::Field(path, name);
-            match found.fields.get(name) {
+            match definition.fields.get(name) {
                 None if self.unknown.len() >= MAX_REPORTED => false,
                 None => {
-                    let unknown =
-                        UnknownField::new(truncated(&path.render()), name, found.fields.names(), self.unknown.len());
+                    let unknown = UnknownField::new(
+                        truncated(&path.render()),
+                        name,
+                        definition.fields.names(),
+                        self.unknown.len(),
+                    );
                     self.unknown.push(unknown);
                     false
                 }

@@ -122,7 +122,7 @@ pub fn all() -> &'static [TypeFacts] {
 /// Returns the index in [`all`] of a definition name (`io.k8s.api.core.v1.Pod`).
 pub fn index_of(definition: &str) -> Option<usize> {
     let wanted = definition.rsplit_once('.')?;
-    all().binary_search_by(|found| (found.package, found.name).cmp(&wanted)).ok()
+    all().binary_search_by(|facts| (facts.package, facts.name).cmp(&wanted)).ok()
 }
 
 /// Returns the index in [`all`] of a kind's type, or `None` if the kind is not built in.
@@ -130,7 +130,7 @@ pub fn index_of_kind(group: &str, version: &str, kind: &str) -> Option<usize> {
     static KINDS: OnceLock<HashMap<[&str; 3], usize>> = OnceLock::new();
     let kinds = KINDS.get_or_init(|| {
         let entries =
-            |(index, found): (usize, &TypeFacts)| found.kinds().map(move |kind| (kind, index)).collect::<Vec<_>>();
+            |(index, facts): (usize, &TypeFacts)| facts.kinds().map(move |kind| (kind, index)).collect::<Vec<_>>();
         all().iter().enumerate().flat_map(entries).collect()
     });
     kinds.get(&[group, version, kind]).copied()
@@ -148,21 +148,25 @@ fn parse(text: &'static str) -> Vec<TypeFacts> {
     let mut all = Vec::new();
     let mut package = "";
     let mut rest = text;
+
     while let Some((line, after)) = rest.split_once('\n') {
         rest = after;
         let Some(head) = line.strip_prefix(' ') else {
             package = line;
             continue;
         };
+
         let mut end = 0;
         while after.get(end..).is_some_and(|fields| fields.starts_with("  ")) {
             end += after.get(end..).and_then(|fields| fields.find('\n')).map_or(after.len(), |length| length + 1);
         }
         let (fields, after) = after.split_at_checked(end).unwrap_or((after, ""));
         rest = after;
+
         let (name, attributes) = head.split_once(' ').unwrap_or((head, ""));
         all.push(TypeFacts { package, name, attributes, fields });
     }
+
     all
 }
 
@@ -177,12 +181,12 @@ mod tests {
     #[test]
     fn all_types_and_references_resolve() {
         assert!(all().len() > 700, "{}", all().len());
-        for (index, found) in all().iter().enumerate() {
-            assert_eq!(index_of(&found.definition()), Some(index));
-            for field in found.fields() {
+        for (index, facts) in all().iter().enumerate() {
+            assert_eq!(index_of(&facts.definition()), Some(index));
+            for field in facts.fields() {
                 let word = field.shape.trim_start_matches(['[', ']', '{', '}']);
-                if let Some(name) = reference(found.package, word) {
-                    assert!(index_of(&name).is_some(), "{}.{}: {name}", found.name, field.name);
+                if let Some(name) = reference(facts.package, word) {
+                    assert!(index_of(&name).is_some(), "{}.{}: {name}", facts.name, field.name);
                 }
             }
         }
@@ -194,15 +198,19 @@ mod tests {
         assert_eq!(protocol.enum_values().collect::<Vec<_>>(), ["SCTP", "TCP", "UDP"]);
         assert_eq!(protocol.attribute("default"), Some("\"TCP\""));
         assert_eq!(protocol.protobuf_numbers().collect::<Vec<_>>(), [2]);
+
         let exec = field("io.k8s.api.core.v1.Probe", "exec");
         assert!(exec.is_pointer() && !exec.is_required());
         assert_eq!(exec.protobuf_numbers().collect::<Vec<_>>(), [1, 1], "nested in the handler, which JSON inlines");
+
         let kind = field("io.k8s.api.core.v1.Pod", "kind");
         assert_eq!(kind.protobuf_numbers().count(), 0);
         assert!(field("io.k8s.apimachinery.pkg.apis.meta.v1.APIResource", "verbs").is_wrapped());
+
         let usages = field("io.k8s.api.certificates.v1.CertificateSigningRequestSpec", "usages");
         assert!(usages.enum_values().any(|value| value == "server auth"), "values may have spaces");
         assert_eq!(field("io.k8s.api.core.v1.HostPathVolumeSource", "type").enum_values().next(), Some(""));
+
         let pod = all()[index_of("io.k8s.api.core.v1.Pod").unwrap()];
         assert_eq!(pod.kinds().collect::<Vec<_>>(), [["", "v1", "Pod"]]);
         assert_eq!(index_of_kind("apps", "v1", "Deployment"), index_of("io.k8s.api.apps.v1.Deployment"));

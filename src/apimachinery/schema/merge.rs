@@ -62,15 +62,18 @@ impl FieldRule {
             (_, Some("granular")) => ListKind::GranularMap,
             _ => ListKind::Untagged,
         };
+
         let strategy = match field.attribute("patch-strategy") {
             Some("merge") => PatchStrategy::Merge,
             Some("merge,retainKeys" | "retainKeys,merge") => PatchStrategy::MergeRetainKeys,
             Some("retainKeys") => PatchStrategy::RetainKeys,
             _ => PatchStrategy::Replace,
         };
+
         if list == ListKind::Untagged && strategy == PatchStrategy::Replace {
             return None;
         }
+
         let merge_key = field.attribute("patch-merge-key").unwrap_or("");
         Some(Box::leak(Box::new(Self { list, strategy, merge_key })))
     }
@@ -82,12 +85,13 @@ pub fn key_default(key: &str) -> Option<&'static Value> {
     static DEFAULTS: OnceLock<HashMap<&str, Value>> = OnceLock::new();
     let defaults = DEFAULTS.get_or_init(|| {
         let mut defaults = HashMap::new();
-        for found in facts::all() {
-            for field in found.fields() {
-                let items = field.shape.strip_prefix("[]").and_then(|word| facts::reference(found.package, word));
+        for type_facts in facts::all() {
+            for field in type_facts.fields() {
+                let items = field.shape.strip_prefix("[]").and_then(|word| facts::reference(type_facts.package, word));
                 let (Some(items), Some(keys)) = (items, field.attribute("list-map-keys")) else {
                     continue;
                 };
+
                 let items = facts::index_of(&items).and_then(|index| facts::all().get(index));
                 let keyed = items
                     .into_iter()
@@ -99,7 +103,9 @@ pub fn key_default(key: &str) -> Option<&'static Value> {
                 defaults.extend(declared.filter(|(_, value)| value.as_str() != Some("") && value.as_i64() != Some(0)));
             }
         }
+
         defaults
     });
+
     defaults.get(key)
 }

@@ -16,6 +16,7 @@ impl Path<'_> {
     /// huge key do not each copy it.
     pub(super) fn render(&self) -> String {
         let is_plain = |key: &str| key.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+
         match self {
             Self::Root => String::new(),
             Self::Item(parent, index) => format!("{}[{index}]", parent.render()),

@@ -32,6 +32,7 @@ impl FieldSelector {
             if part.is_empty() {
                 continue;
             }
+
             let (field, equal, value) =
                 parse_term(&part).ok_or_else(|| FieldSelectorError::Malformed(text.to_owned(), part.clone()))?;
             if !matches!(field.as_str(), "metadata.name" | "metadata.namespace")
@@ -39,8 +40,10 @@ impl FieldSelector {
             {
                 return Err(FieldSelectorError::NotSupported(field));
             }
+
             terms.push((field, equal, value));
         }
+
         Ok(Self { terms })
     }
 
@@ -66,8 +69,8 @@ impl FieldSelector {
 
     /// The value that `field` must equal, if any. Lets a caller look up one object instead of listing all.
     pub fn exact_match(&self, field: &str) -> Option<&str> {
-        let found = self.terms.iter().find(|(path, equal, _)| *equal && path == field)?;
-        Some(&found.2)
+        let term = self.terms.iter().find(|(path, equal, _)| *equal && path == field)?;
+        Some(&term.2)
     }
 
     /// Whether the selector is empty and so matches everything.
@@ -91,11 +94,13 @@ fn split_terms(text: &str) -> Vec<String> {
             parts.push(String::new());
             continue;
         }
+
         escaped = c == '\\' && !escaped;
         if let Some(part) = parts.last_mut() {
             part.push(c);
         }
     }
+
     parts
 }
 
@@ -147,12 +152,15 @@ mod tests {
                 _ => Some(phase),
             }
         };
+
         assert!(selector.matches(object("Running")));
         assert!(!selector.matches(object("Failed")));
         assert_eq!(selector.exact_match("metadata.name"), Some("a,b"));
         assert_eq!(selector.exact_match("status.phase"), None);
+
         assert_eq!(FieldSelector::parse(&selector.to_string(), fields).unwrap(), selector);
         assert!(FieldSelector::parse("", fields).unwrap().is_everything());
+
         assert_eq!(
             FieldSelector::parse("spec.foo=1", fields).unwrap_err().to_string(),
             "field label not supported: spec.foo"

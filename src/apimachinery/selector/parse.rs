@@ -13,8 +13,8 @@ impl SelectorError {
         Self(message.into())
     }
 
-    pub(super) fn invalid_operator(found: &str) -> Self {
-        Self(format!("\"{found}\" is not a valid label selector operator"))
+    pub(super) fn invalid_operator(operator: &str) -> Self {
+        Self(format!("\"{operator}\" is not a valid label selector operator"))
     }
 }
 
@@ -47,10 +47,12 @@ fn tokenize(text: &str) -> Vec<Token> {
             rest = rest[symbol.len()..].trim_start();
             continue;
         }
+
         let end = rest.find(|c: char| c.is_whitespace() || "=!(),><".contains(c)).unwrap_or(rest.len());
         out.push(Token::Identifier(rest[..end].to_owned()));
         rest = rest[end..].trim_start();
     }
+
     out
 }
 
@@ -75,6 +77,7 @@ impl Parser {
         if absent {
             self.position += 1;
         }
+
         let key = match self.next() {
             Token::Identifier(identifier) => identifier,
             other => return Err(unexpected(&other, "identifier")),
@@ -83,6 +86,7 @@ impl Parser {
         if absent {
             return Ok(Requirement::new(key, Operator::DoesNotExist, Vec::new()));
         }
+
         let operator = match self.peek() {
             Token::End | Token::Symbol(",") => {
                 return Ok(Requirement::new(key, Operator::Exists, Vec::new()));
@@ -98,6 +102,7 @@ impl Parser {
             Token::Identifier(identifier) if identifier == "notin" => (Operator::NotIn, self.values()?),
             other => return Err(unexpected(other, "in, notin, =, ==, !=, >, <")),
         };
+
         if matches!(operator, Operator::GreaterThan | Operator::LessThan)
             && values.iter().any(|value| value.parse::<i64>().is_err())
         {
@@ -108,6 +113,7 @@ impl Parser {
             return Err(SelectorError(message));
         }
         values.iter().try_for_each(|value| check_value(&key, value))?;
+
         Ok(Requirement::new(key, operator, values))
     }
 
@@ -127,6 +133,7 @@ impl Parser {
             Token::Symbol("(") => {}
             other => return Err(unexpected(&other, "'('")),
         }
+
         let mut values = Vec::new();
         loop {
             match self.next() {
@@ -152,8 +159,8 @@ impl Parser {
     }
 }
 
-fn unexpected(found: &Token, expected: &str) -> SelectorError {
-    SelectorError(format!("unable to parse requirement: found '{}', expected: {expected}", found.as_str()))
+fn unexpected(actual: &Token, expected: &str) -> SelectorError {
+    SelectorError(format!("unable to parse requirement: found '{}', expected: {expected}", actual.as_str()))
 }
 
 fn check_key(key: &str) -> Result<(), SelectorError> {
@@ -180,6 +187,7 @@ pub(super) fn labels(text: &str) -> Result<Vec<Requirement>, SelectorError> {
     if parser.peek() == &Token::End {
         return Ok(out);
     }
+
     loop {
         out.push(parser.requirement()?);
         match parser.next() {
@@ -192,6 +200,7 @@ pub(super) fn labels(text: &str) -> Result<Vec<Requirement>, SelectorError> {
             other => return Err(unexpected(&other, "',' or 'end of string'")),
         }
     }
+
     out.sort_by(|a, b| a.key.cmp(&b.key));
     Ok(out)
 }

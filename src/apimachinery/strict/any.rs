@@ -106,6 +106,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<Value, A::Error> {
         let ValueSeed { duplicates, path } = self;
         let mut out = Map::new();
+
         while let Some(key) = map.next_key_seed(KeySeed)? {
             let before = duplicates.len();
             let value =
@@ -115,6 +116,7 @@ impl<'de> Visitor<'de> for ValueSeed<'_> {
             }
             out.insert(key, value);
         }
+
         Ok(Value::Object(out))
     }
 }

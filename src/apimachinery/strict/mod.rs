@@ -46,6 +46,7 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
     {
         return vec![Document { number: 1, line: 1, parsed: Ok((value, duplicates)) }];
     }
+
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text.strip_prefix('\u{feff}').unwrap_or(text),
         Err(error) => {
@@ -54,6 +55,7 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
             return vec![Document { number: 1, line, parsed: Err(cause) }];
         }
     };
+
     let mut documents = Vec::new();
     let mut budget = AliasBudget::for_input(text.len());
     for (line, text) in split_documents(text) {
@@ -63,6 +65,7 @@ pub fn parse_yaml_documents(bytes: &[u8]) -> Vec<Document> {
         }
         documents.push(Document { number: documents.len() + 1, line, parsed });
     }
+
     documents
 }
 
@@ -119,14 +122,17 @@ mod tests {
         let text =
             "# only a comment\n---\na: 1\na: 2\n---\n\n---\nb:\n\t- c\n--- # third\nd: [1, x, 0x10, 1.5, ~]\n1: one\n";
         let documents = parse_yaml_documents(text.as_bytes());
+
         assert_eq!(documents.len(), 3);
         assert_eq!(
             documents[0].parsed,
             Ok((json!({ "a": 2 }), vec!["line 4: key \"a\" already set in map".to_owned()]))
         );
+
         assert_eq!((documents[1].number, documents[1].line), (2, 7));
         let broken = documents[1].parsed.clone().unwrap_err().message;
         assert_eq!(broken, "line 9: a tab cannot indent YAML: use spaces");
+
         assert_eq!(documents[2].parsed.clone().unwrap().0, json!({ "d": [1, "x", 16, 1.5, null], "1": "one" }));
     }
 

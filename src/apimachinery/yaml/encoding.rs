@@ -24,6 +24,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
             })?
         }
     };
+
     // Convert CR-only line endings.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
@@ -62,11 +63,14 @@ mod tests {
         };
         let mut with_bom = b"\xef\xbb\xbf".to_vec();
         with_bom.extend_from_slice(expected.as_bytes());
+
         for bytes in [expected.as_bytes().to_vec(), with_bom, utf16(u16::to_le_bytes), utf16(u16::to_be_bytes)] {
             assert_eq!(decode_text(&bytes).unwrap(), expected);
         }
+
         assert_eq!(decode_text(b"a: 1\rb: 2\r").unwrap(), "a: 1\nb: 2\n");
         assert_eq!(decode_text(b"a: 1\r\nb: 2\r\n").unwrap(), "a: 1\r\nb: 2\r\n");
+
         assert!(decode_text(b"a: 1\nb: \xfc\n").unwrap_err().starts_with("line 2: a character that is not UTF-8"));
         assert!(decode_text(b"\xff\xfea").unwrap_err().contains("UTF-16"));
     }

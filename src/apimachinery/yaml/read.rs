@@ -91,6 +91,7 @@ pub fn read(text: &str) -> Result<Value, ParseError> {
 pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Vec<ParseError>), ParseError> {
     let mut options = Options::default();
     options.emit_comments = false;
+
     let mut reader = Reader::default();
     for next in Parser::new_from_str_with_options(text, options) {
         let (event, span) = next.map_err(|error| {
@@ -101,11 +102,13 @@ pub fn read_leniently(text: &str, budget: &mut AliasBudget) -> Result<(Value, Ve
             let nbsp_error = near.find_map(|(index, text)| no_break_space_in_line(text, index + 1));
             nbsp_error.unwrap_or_else(|| ParseError { line, column, problem: error.info() })
         })?;
+
         reader.handle_event(event, budget).map_err(|problem| error_at(&span, problem))?;
         if let Some(key) = reader.duplicate_key.take().filter(|_| reader.duplicates.len() < MAX_REPORTED) {
             reader.duplicates.push(error_at(&span, format!("key {:?} already set in map", truncated(&key))));
         }
     }
+
     Ok((reader.root.unwrap_or_default(), reader.duplicates))
 }
 
@@ -154,8 +157,10 @@ impl Reader {
                 if self.open.len() + anchor.depth > MAX_DEPTH {
                     return Err(too_deep());
                 }
+
                 budget.aliases = budget.aliases.checked_sub(anchor.bytes).ok_or_else(|| budget.exceeded())?;
                 budget.alias_memory = budget.alias_memory.checked_sub(anchor.memory).ok_or_else(too_many_values)?;
+
                 let value = anchor.value.clone();
                 return self.put(value, None);
             }
@@ -173,6 +178,7 @@ impl Reader {
                 let Some((open, anchor)) = self.open.pop() else {
                     return Ok(());
                 };
+
                 let value = match open {
                     Collection::List(items) => Value::Array(items),
                     Collection::Map { mut map, merged, .. } => {
@@ -182,11 +188,13 @@ impl Reader {
                         Value::Object(map)
                     }
                 };
+
                 self.record_anchor(anchor, &value, budget)?;
                 return self.put(value, None);
             }
             _ => {}
         }
+
         Ok(())
     }
 
@@ -230,6 +238,7 @@ impl Reader {
                 }
             },
         }
+
         Ok(())
     }
 }

@@ -52,15 +52,18 @@ fn number(text: &str) -> Option<Scalar> {
     if let Some(number) = integer(&plain) {
         return Some(Scalar::Number(number));
     }
+
     if !is_float(&plain) {
         return None;
     }
+
     let float: f64 = plain.parse().ok()?;
     // 2^53: larger integers are not exact in an `f64` or in common JSON parsers.
     const MAX_EXACT_INTEGER: f64 = 9_007_199_254_740_992.0;
     if float.fract() == 0.0 && float.abs() <= MAX_EXACT_INTEGER {
         return Some(Scalar::Number(Number::from(float as i64)));
     }
+
     // A number that overflows stays a string.
     Number::from_f64(float).map(Scalar::Number)
 }
@@ -78,9 +81,11 @@ fn integer(text: &str) -> Option<Number> {
         [b'0', _, ..] => (&digits[1..], 8),
         _ => (digits, 10),
     };
+
     if !digits.starts_with(|c: char| c.is_ascii_alphanumeric()) {
         return None;
     }
+
     if negative {
         return i64::from_str_radix(&format!("-{digits}"), radix).ok().map(Number::from);
     }

@@ -40,6 +40,7 @@ fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: boo
             out.extend(std::iter::repeat_n(' ', indent));
         }
     };
+
     match value {
         Value::Object(map) => {
             for (key, value) in map {
@@ -51,6 +52,7 @@ fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: boo
                     out.push_str(&key);
                 }
                 out.push(':');
+
                 if is_block(value) {
                     out.push('\n');
                     write_block(out, value, if value.is_array() { indent } else { indent + 2 }, true);
@@ -94,6 +96,7 @@ fn flow_scalar(text: &str) -> String {
     if is_ambiguous(text) {
         return double_quoted(text);
     }
+
     let mut chars = text.chars();
     let first = chars.next().unwrap_or(' ');
     let starts_with_indicator = "-?:".contains(first) && matches!(chars.next(), None | Some(' '));
@@ -105,6 +108,7 @@ fn flow_scalar(text: &str) -> String {
         && !text.contains(" #")
         && !text.starts_with("---")
         && !text.starts_with("...");
+
     if plain { text.to_owned() } else { format!("'{}'", text.replace('\'', "''")) }
 }
 
@@ -112,6 +116,7 @@ fn flow_scalar(text: &str) -> String {
 fn double_quoted(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 2);
     out.push('"');
+
     for c in text.chars() {
         match c {
             '"' | '\\' => out.extend(['\\', c]),
@@ -124,6 +129,7 @@ fn double_quoted(text: &str) -> String {
             c => drop(write!(out, "\\U{:08X}", u32::from(c))),
         }
     }
+
     out.push('"');
     out
 }
@@ -144,12 +150,14 @@ fn write_literal(out: &mut String, text: &str, indent: usize) {
     if text.starts_with([' ', '\n', '\t']) {
         out.push('2');
     }
+
     let content = text.strip_suffix('\n').unwrap_or(text);
     if content.len() == text.len() {
         out.push('-');
     } else if content.is_empty() || content.ends_with('\n') {
         out.push('+');
     }
+
     for line in content.split('\n') {
         out.push('\n');
         if !line.is_empty() {
@@ -228,15 +236,18 @@ mod tests {
             ".inf",
             "2001-01-02",
         ];
+
         let long = "k ".repeat(700);
         let texts = pieces
             .iter()
             .flat_map(|a| pieces.iter().flat_map(move |b| ["", "x", "\n"].map(|c| format!("{a}{b}{c}{a}"))));
         let texts: Vec<String> = texts.chain([long]).collect();
+
         for text in &texts {
             let value = json!({ text: [text, { "a": text, "b": [[text]] }], "z": { "y": text } });
             let written = write(&value);
             assert_eq!(read(&written).map_err(|error| error.to_string()), Ok(value), "{text:?}:\n{written}");
+
             // A YAML 1.2 parser must read it back too.
             let other: Result<Value, String> = serde_yaml::from_str(&written).map_err(|error| error.to_string());
             assert_eq!(
@@ -245,6 +256,7 @@ mod tests {
                 "{text:?}: {other:?}:\n{written}"
             );
         }
+
         for value in [json!("no"), json!(null), json!([]), json!({}), json!("a\nb\n")] {
             assert_eq!(read(&write(&value)).unwrap(), value);
         }

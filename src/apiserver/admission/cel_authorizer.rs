@@ -44,6 +44,7 @@ impl Authorizer for CelAuthorizer<'_> {
             name: check.name.clone(),
             path: check.path.clone().unwrap_or_default(),
         };
+
         let account =
             check.service_account.as_ref().map(|(namespace, name)| UserInfo::service_account(namespace, name));
         match self.access.authorize(self.view, account.as_ref().unwrap_or(self.user), &attributes) {

@@ -37,6 +37,7 @@ impl AdmissionPlugin for ClaimResize {
         let Some(old) = review.old.filter(|old| requested_storage(review.object) > requested_storage(old)) else {
             return Ok(());
         };
+
         let forbidden =
             |reason: &str| Err(Status::forbidden("", "persistentvolumeclaims", &target.name, reason).into());
         if old.text("status.phase") != "Bound" {
@@ -47,6 +48,7 @@ impl AdmissionPlugin for ClaimResize {
                 "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize",
             );
         }
+
         Ok(())
     }
 }
@@ -67,15 +69,18 @@ mod tests {
         let caller = Caller::system("system:test", "test");
         let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
+
         let classes = Target::named("storage.k8s.io", "v1", "storageclasses", "", "").unwrap();
         let claims = Target::named("", "v1", "persistentvolumeclaims", "default", "").unwrap();
         for (name, grows) in [("fixed", false), ("grows", true)] {
             let class = json!({ "metadata": { "name": name }, "provisioner": "p", "allowVolumeExpansion": grows });
             api.create(&caller, &classes, class, &options).await.unwrap();
+
             let spec = json!({ "accessModes": ["ReadWriteOnce"], "storageClassName": name,
                 "resources": { "requests": { "storage": "1Gi" } } });
             let claim = json!({ "metadata": { "name": name }, "spec": spec });
             api.create(&caller, &claims, claim, &options).await.unwrap();
+
             let target = claims.with_name(name);
             let grow = async || {
                 let change = |claim: &serde_json::Value| {
@@ -86,6 +91,7 @@ mod tests {
                 api.modify(&caller, &target, change).await
             };
             assert!(grow().await.is_err(), "an unbound claim cannot be expanded");
+
             let status = target.with_subresource(Subresource::Status);
             let bind = api.modify(&caller, &status, |claim| {
                 let mut new = claim.clone();

@@ -56,6 +56,7 @@ mod tests {
                 &["other", "is-default"],
             )
         };
+
         let all = [class("a", 1, "true"), class("c", 2, "true"), class("b", 2, "true"), class("d", 3, "false")];
         let all: Vec<Class> = all.into_iter().flatten().collect();
         assert_eq!(newest(&all).map(|class| class.name.as_str()), Some("b"));

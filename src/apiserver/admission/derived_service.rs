@@ -23,6 +23,7 @@ impl AdmissionPlugin for DerivedService {
         if !is_write || !review.target.is_core("services") || !is_derived_name(meta::name(review.object)) {
             return Ok(());
         }
+
         // Labels decide whether nodes proxy the Service. The garbage collector changes only other metadata.
         let is_same =
             |old: &Value| ["spec", "metadata.labels"].iter().all(|path| old.at(path) == review.object.at(path));
@@ -31,6 +32,7 @@ impl AdmissionPlugin for DerivedService {
         if is_controller || review.old.is_some_and(is_same) {
             return Ok(());
         }
+
         let attributes = Attributes {
             verb: "update".to_owned(),
             group: "multicluster.x-k8s.io".to_owned(),

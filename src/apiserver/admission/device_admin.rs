@@ -113,9 +113,11 @@ mod tests {
         let caller = Caller { term: None, ..Caller::leader(0) };
         let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
+
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let admins = json!({"metadata": {"name": "admins", "labels": {ADMIN_ACCESS_LABEL: "true"}}});
         api.create(&caller, &namespaces, admins, &options).await.unwrap();
+
         let spec =
             json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c", "adminAccess": true}}]}});
         for (plural, spec) in [("resourceclaims", spec.clone()), ("resourceclaimtemplates", json!({"spec": spec}))] {

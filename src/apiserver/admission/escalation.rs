@@ -27,6 +27,7 @@ impl AdmissionPlugin for Escalation {
         if info.group != GROUP || review.operation == Operation::Delete || review.user.is_in_group(MASTERS) {
             return Ok(());
         }
+
         let name = review.object.text("metadata.name");
         let namespace = review.target.namespace.as_str();
         let is_binding = info.plural.ends_with("bindings");
@@ -37,15 +38,17 @@ impl AdmissionPlugin for Escalation {
         if review.old.is_some_and(is_unchanged) {
             return Ok(());
         }
+
         let (granted, verb, resource, role) = if is_binding {
             let role = review.object.at("roleRef");
             let plural = if role.text("kind") == "Role" { "roles" } else { "clusterroles" };
             let role_ref = RoleRef::deserialize(role).unwrap_or_default();
-            let found = self.0.role(review.context.view, &role_ref, namespace);
-            (found.map(|rules| rules.to_vec()), "bind", plural, role.text("name"))
+            let role_rules = self.0.role(review.context.view, &role_ref, namespace);
+            (role_rules.map(|rules| rules.to_vec()), "bind", plural, role.text("name"))
         } else {
             (Some(rules(review.object)), "escalate", info.plural, name)
         };
+
         let text = str::to_owned;
         let attributes = Attributes {
             verb: text(verb),
@@ -58,6 +61,7 @@ impl AdmissionPlugin for Escalation {
         if matches!(self.0.decide(review.context.view, review.user, &attributes), Decision::Allowed(_)) {
             return Ok(());
         }
+
         // Checked only now: a user who may bind the role may do so before it exists.
         let granted = granted.ok_or_else(|| Status::not_found(GROUP, resource, role))?;
         if namespace.is_empty() {
@@ -66,11 +70,13 @@ impl AdmissionPlugin for Escalation {
                 review.access.authorize(review.context.view, review.user, &route)?;
             }
         }
+
         let missing = uncovered(&granted, &self.0.rules(review.context.view, review.user, namespace))
             .map_err(|error| Status::forbidden(GROUP, info.plural, name, &error.to_string()))?;
         if missing.is_empty() {
             return Ok(());
         }
+
         let missing: Vec<String> = missing.iter().map(ToString::to_string).collect();
         let groups: Vec<String> = review.user.groups.iter().map(|group| format!("{group:?}")).collect();
         let reason = format!(

@@ -36,6 +36,7 @@ impl AdmissionPlugin for Federation {
         } else {
             Ok(())
         };
+
         checked.map_err(|reason| Status::forbidden(info.group, info.plural, meta::name(review.object), &reason).into())
     }
 }
@@ -60,10 +61,12 @@ fn check_report(review: &AdmissionContext<'_>) -> Result<(), String> {
             return Err(format!("a member's report cannot have {field}"));
         }
     }
+
     let size = review.object.to_string().len();
     if review.old.is_some_and(|old| size <= old.to_string().len()) {
         return Ok(());
     }
+
     let resource = review.target.resource();
     let name = meta::name(review.object);
     let reports = review.context.view.list(&resource, Some(&review.target.namespace));
@@ -75,6 +78,7 @@ fn check_report(review: &AdmissionContext<'_>) -> Result<(), String> {
             MAX_REPORT_BYTES >> 20
         ));
     }
+
     Ok(())
 }
 
@@ -94,12 +98,14 @@ mod tests {
         let options = WriteOptions::default();
         let jane = Caller::client(UserInfo::named("jane"), "test");
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
+
         for name in ["raftsman-federation", "raftsman-federation-shared", "raftsman-member-east"] {
             let namespace = json!({"metadata": {"name": name}});
             let error = api.create(&jane, &namespaces, namespace.clone(), &options).await.err().unwrap();
             assert!(error.message.contains("is reserved"), "{error}");
             api.create(&admin, &namespaces, namespace, &options).await.unwrap();
         }
+
         api.create(&jane, &namespaces, json!({"metadata": {"name": "raftsman-tests"}}), &options).await.unwrap();
     }
 }

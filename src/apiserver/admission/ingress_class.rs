@@ -34,6 +34,7 @@ impl AdmissionPlugin for DefaultIngressClass {
         {
             return Ok(());
         }
+
         if let Some(class) = self.0.name(review.context.view) {
             set(review.object, "spec.ingressClassName", class);
         }

@@ -19,6 +19,7 @@ impl AdmissionPlugin for NamespaceLifecycle {
     fn mutate(&self, review: &mut AdmissionContext<'_>) -> Result<(), PlanError> {
         let target = review.target;
         let info = target.info();
+
         match review.operation {
             Operation::Delete
                 if target.is_core("namespaces") && IMMORTAL_NAMESPACES.contains(&target.name.as_str()) =>
@@ -33,6 +34,7 @@ impl AdmissionPlugin for NamespaceLifecycle {
                 if !namespace.meta.deleting {
                     return Ok(());
                 }
+
                 let reason = format!(
                     "unable to create new content in namespace {} because it is being terminated",
                     target.namespace

@@ -49,6 +49,7 @@ impl Rule {
             // `*` alone matches every resource but no subresource.
             resource_matches && (subresource_pattern == "*" || subresource_pattern == subresource)
         };
+
         contains_or_wildcard(&self.operations, review.operation.as_str())
             && contains_or_wildcard(&self.groups, info.group)
             && contains_or_wildcard(&self.versions, info.version)
@@ -78,6 +79,7 @@ impl Matcher {
             (!selector.is_null()).then(|| Selector::from_json(selector).unwrap_or_default())
         };
         let rules_field = if json.has("resourceRules") { "resourceRules" } else { "rules" };
+
         Self {
             rules: rules(rules_field),
             excluded: rules("excludeResourceRules"),
@@ -89,8 +91,8 @@ impl Matcher {
 
     /// The kind (version) under which the request matches, or `None` if it does not match.
     pub fn matching_kind(&self, review: &AdmissionContext<'_>) -> Option<Arc<dyn Strategy>> {
-        let found = self.matching_version(review, |matches| self.rules.iter().any(matches))?;
-        (self.namespace_matches(review) && self.object_matches(review)).then_some(found)
+        let kind = self.matching_version(review, |matches| self.rules.iter().any(matches))?;
+        (self.namespace_matches(review) && self.object_matches(review)).then_some(kind)
     }
 
     /// Whether a request that matches a policy also matches its binding. A binding without rules matches any resource.
@@ -108,6 +110,7 @@ impl Matcher {
     ) -> Option<Arc<dyn Strategy>> {
         let is_excluded = |kind: &Arc<dyn Strategy>| self.excluded.iter().any(|rule| rule.matches(review, kind.info()));
         let is_included = |kind: &Arc<dyn Strategy>| includes(&|rule| rule.matches(review, kind.info()));
+
         let requested = &review.target.kind;
         if is_excluded(requested) {
             return None;
@@ -118,11 +121,13 @@ impl Matcher {
         if !self.equivalent {
             return None;
         }
+
         let resource = review.target.resource();
         let is_equivalent = |kind: &&Arc<dyn Strategy>| {
             let stored = kind.stored_as().map_or_else(|| kind.info(), Strategy::info);
             stored.group == resource.group() && stored.plural == resource.plural()
         };
+
         review
             .context
             .kinds

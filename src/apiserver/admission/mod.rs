@@ -202,6 +202,7 @@ impl Api {
         let Requester { caller, dry_run, warnings } = requester;
         let config = &self.config;
         let access = &self.access;
+
         AdmissionContext {
             context,
             config,
@@ -256,6 +257,7 @@ impl Api {
         if requester.caller.skips_admission {
             return Ok(effects);
         }
+
         let review = self.review(context, requester, operation, target, object, old);
         self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
         Ok(effects)

@@ -90,6 +90,7 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
     if review.old.is_some_and(|old| old.at("spec") == spec) {
         return Ok(());
     }
+
     if !is_template_namespace(review) {
         let reason = format!(
             "{} is not a template namespace; create one with the label {TEMPLATE_LABEL}",
@@ -110,9 +111,11 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
     for selector in selectors.chain(spec.list("resources").iter().map(|selected| selected.at("selector"))) {
         Selector::from_json(selector).map_err(|error| forbidden(review, &format!("invalid selector: {error}")))?;
     }
+
     for selected in spec.list("resources") {
         check_selection(review, selected)?;
     }
+
     for rule in spec.list("overrides") {
         let is_same =
             |selected: &Value| ["group", "resource"].iter().all(|field| selected.text(field) == rule.text(field));
@@ -123,6 +126,7 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
             return Err(forbidden(review, &reason));
         }
     }
+
     let has_workloads = spec.list("resources").iter().any(|selected| {
         ["apps", "batch"].contains(&selected.text("group")) || selected.text("resource") == "replicationcontrollers"
     });
@@ -131,6 +135,7 @@ fn check_policy(review: &AdmissionContext<'_>) -> Result<(), Status> {
             require(review, "spec.dependencies", &attributes("get", "", resource, &review.target.namespace, ""))?;
         }
     }
+
     Ok(())
 }
 
@@ -157,12 +162,14 @@ fn check_selection(review: &AdmissionContext<'_>, selected: &Value) -> Result<()
             &format!("spec.resources: {resource} belong to one cluster and cannot be placed"),
         ));
     }
+
     let kind = review.context.kinds.stored(group, resource);
     if kind.is_none() {
         review.warnings.add(format!(
             "spec.resources: there is no resource {resource:?} in group {group:?}; see `kubectl api-resources`"
         ));
     }
+
     // A resource that does not exist yet may turn out to be cluster-scoped.
     let is_namespaced = kind.is_some_and(|kind| kind.info().namespaced);
     let namespace = if is_namespaced { review.target.namespace.as_str() } else { "" };
@@ -170,6 +177,7 @@ fn check_selection(review: &AdmissionContext<'_>, selected: &Value) -> Result<()
         let name = if verb == "create" { "" } else { selected.text("name") };
         require(review, "spec.resources", &attributes(verb, group, resource, namespace, name))?;
     }
+
     // Copies and overrides do not pass the check that their author holds the permissions that they grant.
     let (verb, roles): (&str, &[&str]) = match (group, resource) {
         (RBAC_GROUP, "roles" | "clusterroles") => ("escalate", &[resource]),

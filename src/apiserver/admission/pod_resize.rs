@@ -83,8 +83,10 @@ mod tests {
         let caller = Caller::system("system:test", "test");
         let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
+
         let nodes = Target::named("", "v1", "nodes", "", "").unwrap();
         api.create(&caller, &nodes, json!({ "metadata": { "name": "n1" } }), &options).await.unwrap();
+
         let change = async |target: &Target, path: &str, value: Value| {
             let change = |object: &Value| {
                 let mut new = object.clone();
@@ -93,16 +95,19 @@ mod tests {
             };
             api.modify(&caller, target, change).await
         };
+
         let status = nodes.with_name("n1").with_subresource(Subresource::Status);
         change(&status, "status.allocatable", json!({ "cpu": "2" })).await.unwrap();
         let pods = Target::named("", "v1", "pods", "default", "").unwrap();
         let spec = json!({ "nodeName": "n1", "resources": { "requests": { "cpu": "4" } },
             "containers": [{ "name": "c", "image": "i" }] });
         api.create(&caller, &pods, json!({ "metadata": { "name": "p" }, "spec": spec }), &options).await.unwrap();
+
         let resize = pods.with_name("p").with_subresource(Subresource::Resize);
         for cpu in ["3", "1", "2"] {
             change(&resize, "spec.resources.requests.cpu", cpu.into()).await.unwrap();
         }
+
         let error = change(&resize, "spec.resources.requests.cpu", "2100m".into()).await.err().unwrap();
         assert!(error.message.ends_with("allocatable resources: cpu, requested: 2100, allocatable: 2000"), "{error}");
         assert_eq!((error.code, &error.details.unwrap()["causes"]), (403, &json!([{ "reason": "NodeCapacity" }])));

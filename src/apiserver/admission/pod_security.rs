@@ -56,32 +56,36 @@ fn check_pod(review: &AdmissionContext<'_>, is_pod: bool) -> Result<(), PlanErro
         return Ok(());
     };
     let (Policy { enforce, audit, warn }, _) = namespace_policy(|key| namespace.meta.label(key));
+
     if is_pod {
         if review.old.is_some_and(|old| !is_significant_update(pod, old)) {
             return Ok(());
         }
+
         audit::annotate("pod-security.kubernetes.io/enforce-policy", enforce.to_string());
         audit_violations(audit, pod);
-        let found = violations(enforce, pod);
-        if !found.is_empty() {
-            let reason = format!("violates PodSecurity \"{enforce}\": {}", found.details());
+        let enforced = violations(enforce, pod);
+        if !enforced.is_empty() {
+            let reason = format!("violates PodSecurity \"{enforce}\": {}", enforced.details());
             return Err(Status::forbidden("", "pods", &target.name, &reason).into());
         }
     } else {
         audit_violations(audit, pod);
     }
-    let found = violations(warn, pod);
-    if !found.is_empty() {
-        review.warnings.add(format!("would violate PodSecurity \"{warn}\": {}", found.details()));
+
+    let warned = violations(warn, pod);
+    if !warned.is_empty() {
+        review.warnings.add(format!("would violate PodSecurity \"{warn}\": {}", warned.details()));
     }
+
     Ok(())
 }
 
 /// Records violations of a standard as an audit annotation.
 fn audit_violations(standard: LevelVersion, pod: &Value) {
-    let found = if audit::is_enabled() { violations(standard, pod) } else { return };
-    if !found.is_empty() {
-        let text = format!("would violate PodSecurity \"{standard}\": {}", found.details());
+    let audited = if audit::is_enabled() { violations(standard, pod) } else { return };
+    if !audited.is_empty() {
+        let text = format!("would violate PodSecurity \"{standard}\": {}", audited.details());
         audit::annotate("pod-security.kubernetes.io/audit-violations", text);
     }
 }
@@ -95,6 +99,7 @@ fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), PlanError> {
     if !errors.is_empty() && before.as_ref().is_none_or(|(_, old_errors)| *old_errors != errors) {
         return Err(Status::invalid("", "Namespace", name, errors).into());
     }
+
     let Some((Policy { enforce: before, .. }, _)) = before else {
         return Ok(());
     };
@@ -102,6 +107,7 @@ fn check_namespace(review: &AdmissionContext<'_>) -> Result<(), PlanError> {
     if enforce.level == Level::Privileged || relaxed {
         return Ok(());
     }
+
     let pods = review.context.view.list(&Resource::from("pods"), Some(name)).map(|pod| {
         let controller = pod.meta.controller().map(|owner| &*owner.uid);
         (pod.key.name(), controller, move || serde_json::from_slice(&pod.json()).ok())

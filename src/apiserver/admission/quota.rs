@@ -44,6 +44,7 @@ impl AdmissionPlugin for ResourceQuota {
         let target = review.target;
         let object = &*review.object;
         let info = target.info();
+
         if target.is_core("namespaces") {
             let key = marker_key(&target.name);
             // The namespace is empty by now.
@@ -54,10 +55,12 @@ impl AdmissionPlugin for ResourceQuota {
         if !info.namespaced {
             return Ok(());
         }
+
         let key = marker_key(&target.namespace);
         if target.is_core("resourcequotas") && changes_quota_spec(review) {
             effects.ops.push(touch_marker(&target.namespace));
         }
+
         let measure = Evaluator::for_resource(info.group, info.plural);
         let Some(measure) = measure.filter(|measure| affects_usage(review, measure)) else {
             return Ok(());
@@ -66,12 +69,14 @@ impl AdmissionPlugin for ResourceQuota {
             Some(marker) => Compare::Revision(key, marker.revision),
             None => Compare::Absent(key),
         });
+
         let timestamp = &review.context.request_time.now;
         let now = time::parse(timestamp).unwrap_or_default();
         let (objects, quotas) = matching_quotas(view, &target.namespace, &measure, now);
         if quotas.is_empty() {
             return Ok(());
         }
+
         let reports_usage = target.subresource == Some(Subresource::Status);
         let write = Write { evaluator: &measure, new: object, old: review.old, now, reports_usage };
         let charged = quota::charge(&write, &quotas)
@@ -87,6 +92,7 @@ impl AdmissionPlugin for ResourceQuota {
             effects.compares.push(compare);
             effects.ops.push(op);
         }
+
         Ok(())
     }
 }
@@ -123,6 +129,7 @@ fn matching_quotas(
         if !rules.tracks_kind(measure) {
             return None;
         }
+
         let hard = quota::parse_resources(&spec.hard);
         let mut used = quota::parse_resources(&status.used);
         let same_resources = quota::parse_resources(&status.hard).keys().eq(hard.keys());
@@ -130,8 +137,10 @@ fn matching_quotas(
             // The quota controller has not computed the usage yet.
             used = compute_usage(view, namespace, &rules, now);
         }
+
         Some((object.clone(), Quota { name: object.key.name().to_owned(), rules, hard, used }))
     });
+
     read.unzip()
 }
 
@@ -142,6 +151,7 @@ fn compute_usage(view: &View, namespace: &str, rules: &Rules, now: Timestamp) ->
         let measure =
             Evaluator::for_resource(resource.group(), resource.plural()).filter(|measure| rules.tracks_kind(measure));
         let Some(measure) = measure else { continue };
+
         for object in view.list(resource, Some(namespace)) {
             let json: Value = if measure.depends_on_content() {
                 serde_json::from_slice(&object.json()).unwrap_or_default()
@@ -151,5 +161,6 @@ fn compute_usage(view: &View, namespace: &str, rules: &Rules, now: Timestamp) ->
             quota::add(&mut used, &rules.usage(&measure, &json, now));
         }
     }
+
     used
 }

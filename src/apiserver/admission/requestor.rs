@@ -20,10 +20,12 @@ impl AdmissionPlugin for Requestor {
         if review.operation != Operation::Create || !is_csr || target.subresource.is_some() {
             return Ok(());
         }
+
         let user = review.user;
         for field in ["username", "uid", "groups", "extra"] {
             remove(review.object, &format!("spec.{field}"));
         }
+
         set(review.object, "spec.username", user.name.as_str());
         set(review.object, "spec.groups", json!(user.groups));
         if !user.uid.is_empty() {
@@ -32,6 +34,7 @@ impl AdmissionPlugin for Requestor {
         if !user.extra.is_empty() {
             set(review.object, "spec.extra", json!(user.extra));
         }
+
         Ok(())
     }
 }

@@ -61,6 +61,7 @@ fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
         }
         set(pod, "spec.overhead", overhead.clone());
     }
+
     let mut selector = pod.at("spec.nodeSelector").as_object().cloned().unwrap_or_default();
     for (key, value) in class.at("scheduling.nodeSelector").as_object().into_iter().flatten() {
         match selector.get(key) {
@@ -77,11 +78,13 @@ fn apply(pod: &mut Value, class: &Value) -> Result<(), String> {
     if !selector.is_empty() {
         set(pod, "spec.nodeSelector", Value::Object(selector));
     }
+
     let class_tolerations = class.list("scheduling.tolerations");
     if !class_tolerations.is_empty() {
         let merged = merge_tolerations(&[pod.list("spec.tolerations"), class_tolerations].concat());
         set(pod, "spec.tolerations", merged);
     }
+
     Ok(())
 }
 
@@ -136,6 +139,7 @@ mod tests {
         });
         let own = json!({ "key": "vm", "operator": "Equal", "value": "a", "effect": "NoSchedule" });
         let mut pod = json!({ "spec": { "nodeSelector": { "disk": "ssd" }, "tolerations": [own] } });
+
         assert_eq!(apply(&mut pod, &class), Ok(()));
         let spec = json!({
             "overhead": { "cpu": "10m", "memory": "1Mi" },
@@ -143,6 +147,7 @@ mod tests {
             "tolerations": [{ "key": "vm", "operator": "Exists" }, { "key": "x", "operator": "Exists" }],
         });
         assert_eq!(pod["spec"], spec);
+
         // An equivalent value is left as it is.
         pod["spec"]["overhead"]["cpu"] = json!("0.010");
         let before = pod.clone();
@@ -155,6 +160,7 @@ mod tests {
         let class = json!({
             "overhead": { "podFixed": { "cpu": "10m" } }, "scheduling": { "nodeSelector": { "vm": "yes" } },
         });
+
         for (class, spec, reason) in [
             (&class, json!({ "overhead": { "cpu": "20m" } }), "doesn't match RuntimeClass's defined Overhead"),
             (
@@ -164,8 +170,9 @@ mod tests {
             ),
         ] {
             let result = apply(&mut json!({ "spec": spec }), class);
-            assert!(result.as_ref().is_err_and(|result| result.ends_with(reason)), "{result:?}");
+            assert!(result.as_ref().is_err_and(|error| error.ends_with(reason)), "{result:?}");
         }
+
         assert_eq!(apply(&mut json!({ "spec": {} }), &Value::Null), Ok(()));
     }
 

@@ -127,6 +127,7 @@ fn mount_token(pod: &mut Value, random: impl FnMut() -> u32) {
     let mut volumes = pod.list("spec.volumes").iter().map(|volume| volume.text("name"));
     let existing = volumes.find(|name| name.starts_with(TOKEN_VOLUME_PREFIX)).map(str::to_owned);
     let name = existing.clone().unwrap_or_else(|| names::generate(TOKEN_VOLUME_PREFIX, random));
+
     let mut mounted = false;
     for list in ["spec.initContainers", "spec.containers"] {
         for container in list_mut(pod, list) {
@@ -137,6 +138,7 @@ fn mount_token(pod: &mut Value, random: impl FnMut() -> u32) {
             mounted = true;
         }
     }
+
     if mounted && existing.is_none() {
         push(pod, "spec.volumes", token_volume(&name));
     }
@@ -175,6 +177,7 @@ mod tests {
         let automount = |automount: Option<bool>| {
             automount.map_or(json!({}), |automount| json!({ "automountServiceAccountToken": automount }))
         };
+
         for (account, pod, mounted) in [
             (None, None, true),
             (Some(false), None, false),
@@ -184,6 +187,7 @@ mod tests {
             let admitted = admitted_pod(&automount(account), &automount(pod));
             assert_eq!(admitted.list("spec.volumes").len(), usize::from(mounted), "{account:?} {pod:?}");
         }
+
         let admitted = admitted_pod(&Value::Null, &json!({}));
         assert_eq!(admitted["spec"]["volumes"][0]["name"], "kube-api-access-bbbbb");
         for list in ["containers", "initContainers"] {

@@ -104,6 +104,7 @@ mod tests {
         let pods = Target::named("", "v1", "pods", "d", "").unwrap();
         let events = Target::named("", "v1", "events", "d", "").unwrap();
         let targets = [pods.with_subresource(Subresource::Status), pods, events];
+
         for (group, resource, expected) in [
             ("", "pods", [false, true, false]),
             ("", "pods/status", [true, false, false]),

@@ -44,6 +44,7 @@ impl AdmissionPlugin for Signers {
             return Ok(());
         }
         let Some(verb) = required_verb(review) else { return Ok(()) };
+
         let name = review.object.text("metadata.name");
         let signer = review.object.text("spec.signerName");
         let domain = signer.split('/').next().unwrap_or_default();
@@ -58,6 +59,7 @@ impl AdmissionPlugin for Signers {
             let reason = format!("user not permitted to {verb} {phrase} signerName {signer:?}");
             return Err(Status::forbidden(info.group, info.plural, name, &reason).into());
         }
+
         let not_before = review.object.text("status.notBefore");
         if time::elapsed(not_before, &review.context.request_time.now)
             .is_some_and(|seconds| seconds.abs() >= MAX_CLOCK_SKEW_SECS)
@@ -69,6 +71,7 @@ impl AdmissionPlugin for Signers {
             );
             return Err(Status::invalid(info.group, info.kind, name, vec![cause]).into());
         }
+
         Ok(())
     }
 }

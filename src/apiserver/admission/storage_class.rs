@@ -48,6 +48,7 @@ mod tests {
         let caller = Caller::system("system:test", "test");
         let options = WriteOptions::default();
         crate::bootstrap(&api, &caller).await.unwrap();
+
         let claims = Target::named("", "v1", "persistentvolumeclaims", "default", "").unwrap();
         for (name, class, expected) in
             [("unset", None, "local-path"), ("empty", Some(""), ""), ("own", Some("fast"), "fast")]
@@ -60,6 +61,7 @@ mod tests {
             api.create(&caller, &claims, json!({ "metadata": { "name": name }, "spec": spec }), &options)
                 .await
                 .unwrap();
+
             let json = api.store().view().get(&claims.with_name(name).key()).unwrap().json();
             let stored: Value = serde_json::from_slice(&json).unwrap();
             assert_eq!(stored["spec"]["storageClassName"], expected, "{name}");

@@ -34,6 +34,7 @@ fn add_missing(pod: &mut Value, seconds: i64) {
             }));
         }
     }
+
     if tolerations.len() > old_len {
         set(pod, "spec.tolerations", tolerations);
     }
@@ -71,6 +72,7 @@ mod tests {
             let mut pod = json!({ "spec": { "tolerations": own } });
             add_missing(&mut pod, 0);
             assert_eq!(pod.list("spec.tolerations").len(), old_len + added);
+
             let once = pod.clone();
             add_missing(&mut pod, 0);
             assert_eq!(pod, once);

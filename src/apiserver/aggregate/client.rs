@@ -23,5 +23,6 @@ pub async fn read_group(
             ApiService::parse(object, &serde_json::from_slice(&object.json()).ok()?).pop()
         })?
     };
+
     Some(service.get((api, nodes), user, &format!("/apis/{group}/{}{path}", service.version)).await)
 }

@@ -100,6 +100,7 @@ fn entries(service: &ApiService, list: &Value) -> Vec<Value> {
         let version = if resource.text("version").is_empty() { &service.version } else { resource.text("version") };
         json!({ "group": group, "version": version, "kind": resource.text("kind") })
     };
+
     let all = list.list("resources");
     let main = all.iter().filter(|resource| !resource.text("name").contains('/'));
     main.map(|resource| {
@@ -108,6 +109,7 @@ fn entries(service: &ApiService, list: &Value) -> Vec<Value> {
         let subresources: Vec<Value> = subresources
             .map(|(name, subresource)| json!({ "subresource": name, "responseKind": kind(subresource), "verbs": subresource["verbs"] }))
             .collect();
+
         let mut entry = json!({
             "resource": name, "responseKind": kind(resource), "verbs": resource["verbs"], "singularResource": resource.text("singularName"),
             "scope": if resource.flag("namespaced") { "Namespaced" } else { "Cluster" },
@@ -120,6 +122,7 @@ fn entries(service: &ApiService, list: &Value) -> Vec<Value> {
         if !subresources.is_empty() {
             entry["subresources"] = subresources.into();
         }
+
         entry
     })
     .collect()

@@ -45,7 +45,8 @@ impl Aggregator {
     /// All aggregated APIServices, sorted by name. One for the built-in metrics API counts only while it is available.
     pub(crate) fn all(&self, view: &View) -> Arc<Vec<ApiService>> {
         self.services.get(view, |object, json| {
-            let is_available = meta::condition(json, "Available").is_some_and(|found| found.text("status") == "True");
+            let is_available =
+                meta::condition(json, "Available").is_some_and(|available| available.text("status") == "True");
             let mut services = ApiService::parse(object, json);
             services.retain(|service| is_available || service.group != usage::GROUP);
             services

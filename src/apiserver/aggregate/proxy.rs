@@ -72,18 +72,21 @@ impl ApiService {
         // A 404 would tell the client that the object which it asked for is gone.
         let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)
             .map_err(|error| if error.code == 404 { Status::unavailable(error.message) } else { error })?;
+
         let host = format!("{}.{}.svc", self.service, self.namespace);
         let trust = match &self.ca_bundle {
             None => Trust::SkipVerify,
             Some(pem) if pem.is_empty() => Trust::System,
             Some(pem) => Trust::CaBundle(pem),
         };
+
         let io = dial(nodes, &backend).await?;
         let identity = nodes.identity();
         let io = tls_connect(io, &host, &trust, identity.as_ref()).await.map_err(|error| self.unreachable(&error))?;
         let (mut sender, connection) =
             http1::handshake(TokioIo::new(io)).await.map_err(|error| self.unreachable(&error))?;
         task::spawn(connection.with_upgrades());
+
         set_identity_headers(user, request.headers_mut());
         if let Ok(host) = HeaderValue::from_str(&host) {
             request.headers_mut().insert(HOST, host);
@@ -112,12 +115,14 @@ impl ApiService {
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         *request.uri_mut() = path.parse().unwrap_or_else(|_| Uri::from_static("/"));
         *request.headers_mut() = headers.clone();
+
         let forwarded = request.headers_mut();
         forwarded.remove(TRANSFER_ENCODING);
         if upgrade.is_none() {
             forwarded.remove(CONNECTION);
             forwarded.remove(UPGRADE);
         }
+
         let mut response = self.send((&handler.api, &handler.nodes), user, request).await?;
         if response.status() == StatusCode::SWITCHING_PROTOCOLS
             && let Some(client) = upgrade
@@ -130,6 +135,7 @@ impl ApiService {
             });
             return Ok(Response::from_parts(response.into_parts().0, buffered(Bytes::new())));
         }
+
         let (mut parts, body) = response.into_parts();
         let is_chunked = parts.headers.remove(TRANSFER_ENCODING).is_some();
         parts.headers.remove(CONNECTION);
@@ -161,6 +167,7 @@ impl ApiService {
             let body =
                 Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| self.unreachable(&error))?;
             let json = serde_json::from_slice::<Value>(&body.to_bytes());
+
             if head.status.is_success() {
                 return json.map_err(|error| self.unreachable(&error));
             }
@@ -169,6 +176,7 @@ impl ApiService {
                 None => self.unreachable(&format!("unexpected status {} for {path}", head.status)),
             })
         };
+
         tokio::time::timeout(REQUEST_TIMEOUT, fetch)
             .await
             .unwrap_or_else(|_| Err(self.unreachable(&"request timed out")))
@@ -184,6 +192,7 @@ fn set_identity_headers(user: &UserInfo, headers: &mut HeaderMap) {
         .collect();
     supplied.iter().for_each(|name| drop(headers.remove(name)));
     headers.remove(AUTHORIZATION);
+
     let mut append = |name: &str, value: &str| {
         if let (Ok(name), Ok(value)) = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value)) {
             headers.append(name, value);

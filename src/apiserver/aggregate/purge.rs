@@ -31,11 +31,13 @@ pub async fn purge_namespace(api: &Api, nodes: &NodeClients, namespace: &str, ui
     if !current.is_some_and(|current| current.meta.deleting && *current.meta.uid == *uid) {
         return Err(Status::not_found("", "namespaces", namespace));
     }
+
     let purges = services(&view, namespace).into_iter().map(|service| async move {
         let root = format!("/apis/{}/{}", service.group, service.version);
         let failure = purge(&Remote { api, nodes, service: &service }, &root, namespace).await.err()?;
         Some(format!("APIService {}: {failure}", service.name))
     });
+
     let failures: Vec<String> = futures::future::join_all(purges).await.into_iter().flatten().collect();
     if failures.is_empty() { Ok(()) } else { Err(Status::new(424, "FailedDependency", failures.join("; "))) }
 }
@@ -65,12 +67,14 @@ impl Server for Remote<'_> {
         let user = UserInfo::new("system:serviceaccount:kube-system:namespace-controller", [MASTERS.to_owned()]);
         let request = Request::builder().method(method).uri(path).body(Full::new(Bytes::new()));
         let request = request.map_err(|error| error.to_string())?;
+
         let exchange = async {
             let response = self.service.send((self.api, self.nodes), &user, request).await;
             let (head, body) = response.map_err(|status| status.message)?.into_parts();
             let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| error.to_string())?;
             Ok((head.status.as_u16(), serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
         };
+
         tokio::time::timeout(REQUEST_TIMEOUT, exchange)
             .await
             .unwrap_or_else(|_| Err("the request timed out".to_owned()))
@@ -94,6 +98,7 @@ async fn purge(server: &impl Server, root: &str, namespace: &str) -> Result<(), 
     let undiscovered = |why: &str| format!("discovery failed ({why}); repair its server or delete the APIService");
     let discovery = call(server, Method::GET, root).await.map_err(|why| undiscovered(&why))?;
     let discovery = discovery.filter(Value::is_object).ok_or_else(|| undiscovered("no APIResourceList"))?;
+
     let mut failures = Vec::new();
     for resource in discovery.list("resources") {
         let name = resource.text("name");
@@ -102,6 +107,7 @@ async fn purge(server: &impl Server, root: &str, namespace: &str) -> Result<(), 
             failures.extend(purge_resource(server, resource, &path).await.err().map(|why| format!("{name}: {why}")));
         }
     }
+
     if failures.is_empty() { Ok(()) } else { Err(failures.join(", ")) }
 }
 
@@ -110,11 +116,13 @@ async fn purge_resource(server: &impl Server, resource: &Value, path: &str) -> R
     if !supports(resource, "list") {
         return Ok(());
     }
+
     if !deleted {
         for name in names(server, path).await? {
             delete(server, &format!("{path}/{}", segment(&name))).await?;
         }
     }
+
     match names(server, path).await?.first() {
         Some(name) => Err(format!("objects remain, such as {name:?}")),
         None => Ok(()),
@@ -162,12 +170,14 @@ mod tests {
                 ];
                 return Ok((200, json!({ "resources": resources })));
             }
+
             let mut objects = self.0.lock();
             match method {
                 Method::DELETE if path.ends_with("/single") => return Ok((500, Value::Null)),
                 Method::DELETE => objects.retain(|object| !object.starts_with(path) || object.ends_with("/held")),
                 _ => {}
             }
+
             let names = objects.iter().filter_map(|object| object.strip_prefix(path)?.strip_prefix('/'));
             Ok((200, json!({"items": names.map(|name| json!({"metadata": {"name": name}})).collect::<Vec<_>>()})))
         }
@@ -191,8 +201,10 @@ mod tests {
         let nodes = NodeClients::plain();
         let caller = Caller::system("system:test", "test");
         let options = WriteOptions::default();
+
         let namespaces = Target::named("", "v1", "namespaces", "", "").unwrap();
         let namespace = api.create(&caller, &namespaces, json!({"metadata": {"name": "x"}}), &options).await.unwrap();
+
         let services = Target::named("apiregistration.k8s.io", "v1", "apiservices", "", "").unwrap();
         for (group, home) in [("down.example.com", "y"), ("inside.example.com", "x"), ("metrics.k8s.io", "y")] {
             let spec = json!({
@@ -202,8 +214,10 @@ mod tests {
             let service = json!({"metadata": {"name": format!("v1.{group}")}, "spec": spec});
             api.create(&caller, &services, service, &options).await.unwrap();
         }
+
         let uid = &*namespace.meta.uid;
         assert_eq!(purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().code, 404);
+
         api.delete(&caller, &namespaces.with_name("x"), &DeleteOptions::default()).await.unwrap();
         assert_eq!(purge_namespace(&api, &nodes, "x", "another").await.unwrap_err().code, 404);
         let message = purge_namespace(&api, &nodes, "x", uid).await.unwrap_err().message;

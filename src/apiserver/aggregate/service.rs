@@ -32,6 +32,7 @@ impl ApiService {
         if service.is_null() {
             return Vec::new();
         }
+
         let ca_bundle =
             (!spec.flag("insecureSkipTLSVerify")).then(|| STANDARD.decode(spec.text("caBundle")).unwrap_or_default());
         vec![Self {

@@ -29,6 +29,7 @@ pub(crate) fn allocate(
     if target.subresource.is_some() {
         return Ok(Effects::default());
     }
+
     let allocated = if target.is_core("services") {
         services::allocate(view, config, target, old, object, moment)
     } else if target.is_core("nodes") {
@@ -39,6 +40,7 @@ pub(crate) fn allocate(
     let info = target.info();
     let allocated = allocated.map_err(|causes| Status::invalid(info.group, info.kind, &target.name, causes))?;
     let Effects { compares, mut ops } = allocated;
+
     // Release what the old object held and the new one does not.
     if let Some(old) = old {
         let kept = reserved_keys(view, target, object);
@@ -49,6 +51,7 @@ pub(crate) fn allocate(
                 .map(|key| Op::Delete { key }),
         );
     }
+
     Ok(Effects { compares, ops })
 }
 

@@ -48,6 +48,7 @@ pub(super) fn allocate(
     if new.is_empty() {
         return Ok(Vec::new());
     }
+
     for range in &new {
         let mut reserved = candidates(view, range).into_iter().filter_map(|object| reservation(object));
         let other = reserved.find(|(existing, node)| overlap(existing, range) && *node != target.name);
@@ -56,6 +57,7 @@ pub(super) fn allocate(
             return Err(Cause::invalid("spec.podCIDR", range.to_string(), message));
         }
     }
+
     let reserve =
         |range: &IpNet| internal_reservation(key(range), &json!({ "node": target.name, "range": range.to_string() }));
     Ok(new.iter().map(reserve).collect())
@@ -72,16 +74,21 @@ fn reservation(object: &Object) -> Option<(IpNet, String)> {
 fn candidates<'a>(view: &'a View, range: &IpNet) -> Vec<&'a Arc<Object>> {
     let resource = Resource::from(RESOURCE);
     let Some(table) = view.table(&resource) else { return Vec::new() };
+
     let mut starts: Vec<IpAddr> =
         std::iter::successors(Some(*range), IpNet::supernet).map(|wider| wider.network()).collect();
     starts.dedup();
-    let mut found: Vec<&Arc<Object>> = starts.iter().filter_map(|start| table.get("", &start.to_string())).collect();
+    let mut reservations: Vec<&Arc<Object>> =
+        starts.iter().filter_map(|start| table.get("", &start.to_string())).collect();
+
     for prefix in text_prefixes(range) {
         let after = Key::new(&resource, "", &prefix).object;
         let similar = table.list(None, Some(&after)).take_while(|object| object.key.name().starts_with(&prefix));
-        found.extend(similar.filter(|object| object.key.name().parse::<IpAddr>().is_ok_and(|ip| range.contains(&ip))));
+        reservations
+            .extend(similar.filter(|object| object.key.name().parse::<IpAddr>().is_ok_and(|ip| range.contains(&ip))));
     }
-    found
+
+    reservations
 }
 
 /// The text of every address in `range` but the first starts with one of these.
@@ -89,6 +96,7 @@ fn text_prefixes(range: &IpNet) -> Vec<String> {
     let mut prefixes = Vec::new();
     let mut fixed = String::new();
     let bits = usize::from(range.prefix_len());
+
     match range.network() {
         IpAddr::V4(address) => {
             for octet in address.octets().into_iter().take(bits / 8) {
@@ -105,6 +113,7 @@ fn text_prefixes(range: &IpNet) -> Vec<String> {
             }
         }
     }
+
     prefixes.push(fixed);
     prefixes
 }
@@ -149,6 +158,7 @@ mod tests {
             "fd00:0:1:2:3:4:5:600/120",
         ];
         let ranges = ranges.map(|range| range.parse::<IpNet>().unwrap());
+
         for reserved in ranges {
             let view = reserving(&[reserved]);
             for range in ranges.iter().filter(|range| overlap(range, &reserved)) {

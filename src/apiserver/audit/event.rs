@@ -104,6 +104,7 @@ impl Entry {
     pub(super) fn to_json_line(&self) -> String {
         let Self { request, collected, stage, time } = self;
         let AuditSettings { level, omit_managed_fields, .. } = request.settings;
+
         let is_patch = request.info.verb == "patch";
         let mut object_ref = request.info.object.clone();
         let mut request_body = collected.request_body.as_ref().filter(|_| object_ref.is_some()).and_then(|body| {
@@ -113,6 +114,7 @@ impl Entry {
         if let (Some(reference), Some(request_body), false) = (&mut object_ref, &request_body, is_patch) {
             reference.fill_from(request_body);
         }
+
         let mut status = None;
         let mut response_object = None;
         if let Some(response) = &collected.response {
@@ -125,9 +127,11 @@ impl Entry {
                 "metadata": {}, "status": "Success", "message": "Connection closed early", "code": 200,
             }));
         }
+
         if omit_managed_fields {
             request_body.iter_mut().chain(&mut response_object).for_each(objects::strip_managed_fields);
         }
+
         let event = Event {
             kind: "Event",
             api_version: "audit.k8s.io/v1",
@@ -183,6 +187,7 @@ impl ResponseInfo {
                 }
             }
         }
+
         status
     }
 }

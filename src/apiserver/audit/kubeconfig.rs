@@ -21,8 +21,8 @@ pub(super) struct Kubeconfig {
 
 /// The entry of a list that has this name.
 fn find_named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a Value {
-    let found = config.list(list).iter().find(|entry| entry.text("name") == name);
-    found.map_or(&Value::Null, |entry| entry.at(field))
+    let named = config.list(list).iter().find(|entry| entry.text("name") == name);
+    named.map_or(&Value::Null, |entry| entry.at(field))
 }
 
 /// Reads `FIELD-data`, or else the file that `FIELD` names, relative to the kubeconfig.
@@ -43,6 +43,7 @@ impl Kubeconfig {
         let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
         let config: Value = serde_yaml::from_str(&text).map_err(|error| error.to_string())?;
         let base_dir = path.parent().unwrap_or(Path::new("/"));
+
         let current = config.text("current-context");
         let context = find_named(&config, "contexts", current, "context");
         let cluster = find_named(&config, "clusters", context.text("cluster"), "cluster");
@@ -50,6 +51,7 @@ impl Kubeconfig {
         if url.is_empty() {
             return Err(format!("current context {current:?} names no server"));
         }
+
         let user = find_named(&config, "users", context.text("user"), "user");
         let ca_bundle = inline_or_file(cluster, "certificate-authority", base_dir)?.unwrap_or_default();
         let identity = match (
@@ -60,6 +62,7 @@ impl Kubeconfig {
             (None, None) => None,
             _ => return Err("client-certificate and client-key must be set together".to_owned()),
         };
+
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let token = match user.text("tokenFile") {
             "" => non_empty(user.text("token")),
@@ -68,6 +71,7 @@ impl Kubeconfig {
                 Some(text.map_err(|error| format!("tokenFile {file}: {error}"))?.trim().to_owned())
             }
         };
+
         let insecure_skip_verify = cluster.flag("insecure-skip-tls-verify");
         Ok(Self {
             url,

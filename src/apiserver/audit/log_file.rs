@@ -37,6 +37,7 @@ fn expired_backups<'a>(config: &AuditLogConfig, names: &'a [String], now: Timest
     };
     let mut rotated: Vec<(Timestamp, &str)> = names.iter().filter_map(parse).collect();
     rotated.sort_by(|a, b| b.cmp(a));
+
     let is_kept = |index: usize, time: Timestamp| {
         let age = now.as_second().saturating_sub(time.as_second());
         (config.max_backups == 0 || index < config.max_backups as usize)
@@ -102,17 +103,20 @@ impl LogFile {
     fn rotate(&mut self, now: Timestamp) -> io::Result<()> {
         self.flush()?;
         self.open = None;
+
         let (name, suffix) = backup_affixes(&self.config.path);
         let stamp = now.strftime(TIMESTAMP_FORMAT);
         std::fs::rename(&self.config.path, self.directory().join(format!("{name}{stamp}{suffix}")))?;
-        let found = std::fs::read_dir(self.directory())?;
-        let names: Vec<String> = found.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
+
+        let entries = std::fs::read_dir(self.directory())?;
+        let names: Vec<String> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();
         for old in expired_backups(&self.config, &names, now) {
             let old: PathBuf = self.directory().join(old);
             if let Err(error) = std::fs::remove_file(&old) {
                 tracing::warn!(file = %old.display(), %error, "failed to remove an old audit log");
             }
         }
+
         Ok(())
     }
 }
@@ -139,6 +143,7 @@ mod tests {
         let now: Timestamp = "2026-01-03T12:00:00Z".parse().unwrap();
         let expired =
             |age: u32, backups: u32| expired_backups(&config(Path::new("/l/audit.log"), 1, age, backups), &names, now);
+
         assert_eq!(expired(0, 0), Vec::<&str>::new());
         assert_eq!(expired(0, 2), ["audit-2026-01-01T00-00-00.000.log"]);
         assert_eq!(expired(1, 0), ["audit-2026-01-02T00-00-00.000.log", "audit-2026-01-01T00-00-00.000.log"]);
@@ -151,19 +156,23 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("new/audit.log");
         let mut log = LogFile::open(&config(&path, 1, 0, 1)).unwrap();
+
         let line = "x".repeat(700_000);
         for _ in 0..3 {
             log.write(&line).unwrap();
             std::thread::sleep(std::time::Duration::from_millis(2));
         }
         log.flush().unwrap();
+
         assert_eq!(std::fs::read_to_string(&path).unwrap().len(), 700_001);
         let files = std::fs::read_dir(path.parent().unwrap()).unwrap().count();
         assert_eq!(files, 2, "one backup should have been removed");
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+
         drop(log);
         LogFile::open(&config(&path, 0, 0, 0)).unwrap().write("more").unwrap();
         assert!(std::fs::read_to_string(&path).unwrap().ends_with("x\nmore\n"));
+
         assert!(LogFile::open(&config(Path::new("/dev/null/x"), 0, 0, 0)).is_err());
     }
 }

@@ -22,6 +22,7 @@ impl Default for AuditMetrics {
         let dropped = registry.counter_family("apiserver_audit_error_total", help, ["plugin"]);
         let help = "Number of requests by audit policy level.";
         let levels = registry.counter_family("apiserver_audit_level_total", help, ["level"]);
+
         Self {
             registry,
             events,

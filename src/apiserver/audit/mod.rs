@@ -74,10 +74,12 @@ impl Auditor {
         let text = std::fs::read_to_string(&config.policy_file).map_err(|error| error.to_string());
         let policy = text.and_then(|text| Policy::parse(&text));
         let policy = policy.map_err(|reason| format!("audit.policyFile {}: {reason}", config.policy_file.display()))?;
+
         let log = config
             .log
             .as_ref()
             .map(|log| LogFile::open(log).map_err(|error| format!("audit.log.path {}: {error}", log.path.display())));
+
         let metrics = Arc::<AuditMetrics>::default();
         let mut webhook_task = JoinSet::new();
         let webhook = match &config.webhook {
@@ -91,6 +93,7 @@ impl Auditor {
                 Some(Arc::new(queue))
             }
         };
+
         let (entries, receiver) = queue();
         let log = log.transpose()?;
         let webhook_queue = webhook.clone();
@@ -99,6 +102,7 @@ impl Auditor {
             .name("audit".to_owned())
             .spawn(move || write_events(receiver, log, webhook_queue.as_deref(), &thread_metrics))
             .map_err(|error| format!("failed to start the audit log thread: {error}"))?;
+
         Ok(Arc::new(Self { policy, entries, webhook, metrics, _webhook_task: webhook_task }))
     }
 
@@ -142,6 +146,7 @@ fn write_events(
         let mut lines = 0;
         let mut flush_waiters = Vec::new();
         let mut failure = None;
+
         while let Some(message) = next {
             match message {
                 Message::Flush(done) => flush_waiters.push(done),
@@ -158,6 +163,7 @@ fn write_events(
             // Flush at least every 1000 lines.
             next = if lines < 1000 { entries.try_recv() } else { None };
         }
+
         let failure = log.as_mut().and_then(|log| log.flush().err()).or(failure);
         if let Some(error) = &failure {
             metrics.record_dropped("log", lines);
@@ -166,6 +172,7 @@ fn write_events(
             }
         }
         failing = failure.is_some();
+
         for done in flush_waiters {
             let _ = done.send(());
         }

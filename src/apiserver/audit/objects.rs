@@ -19,6 +19,7 @@ pub(super) fn decode(body: &[u8], content_type: &str, gzipped: bool) -> Option<V
     } else {
         body
     };
+
     let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     if kind == protobuf::CONTENT_TYPE {
         return protobuf::decode(body).ok();
@@ -26,6 +27,7 @@ pub(super) fn decode(body: &[u8], content_type: &str, gzipped: bool) -> Option<V
     if kind.ends_with("cbor") {
         return cbor::decode(body).ok();
     }
+
     let value: Value = if kind.ends_with("yaml") {
         yaml::read(str::from_utf8(body).ok()?).ok()?
     } else {
@@ -57,12 +59,15 @@ mod tests {
         let text = object.to_string();
         assert_eq!(decode(text.as_bytes(), "application/json; charset=utf-8", false), Some(object.clone()));
         assert_eq!(decode(text.as_bytes(), "", false), Some(object.clone()));
+
         let yaml = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
         assert_eq!(decode(yaml, "application/apply-patch+yaml", false), Some(object.clone()));
         assert_eq!(decode(&cbor::body(text.as_bytes()), "application/apply-patch+CBOR", false), Some(object.clone()));
+
         let encoded = protobuf::body(text.as_bytes()).unwrap_or_default();
-        let found = decode(&encoded, protobuf::CONTENT_TYPE, false).unwrap_or_default();
-        assert_eq!(found.text("metadata.name"), "a");
+        let decoded = decode(&encoded, protobuf::CONTENT_TYPE, false).unwrap_or_default();
+        assert_eq!(decoded.text("metadata.name"), "a");
+
         for (body, kind, encoded) in [("", "", false), ("x", "", false), ("{}", "application/json", true)] {
             assert_eq!(decode(body.as_bytes(), kind, encoded), None, "{body}");
         }

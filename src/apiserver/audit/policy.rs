@@ -102,12 +102,13 @@ impl Policy {
     pub(super) fn parse(text: &str) -> Result<Self, String> {
         let policy: Self = serde_yaml::from_str(text).map_err(|error| error.to_string())?;
         if (policy.api_version.as_str(), policy.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
-            let found = (&policy.api_version, &policy.kind);
-            return Err(format!("the file must be an audit.k8s.io/v1 Policy, not {:?} {:?}", found.0, found.1));
+            let Self { api_version, kind, .. } = &policy;
+            return Err(format!("the file must be an audit.k8s.io/v1 Policy, not {api_version:?} {kind:?}"));
         }
         if policy.rules.is_empty() {
             return Err("rules: a policy without rules records nothing".to_owned());
         }
+
         let problems = policy.rules.iter().enumerate().flat_map(|(index, rule)| {
             rule.problems().into_iter().map(move |(field, message)| format!("rules[{index}].{field}: {message}"))
         });
@@ -133,6 +134,7 @@ impl Rule {
     fn problems(&self) -> Vec<(String, String)> {
         let mut problems = Vec::new();
         let mut add = |field: String, message: &str| problems.push((field, message.to_owned()));
+
         for (index, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
             let field = format!("nonResourceURLs[{index}]");
             if !url.starts_with('/') {
@@ -142,9 +144,11 @@ impl Rule {
                 add(field, "non-resource URL wildcards '*' must be the final character of the rule");
             }
         }
+
         if !(self.urls.is_empty() || self.resources.is_empty() && self.namespaces.is_empty()) {
             add("nonResourceURLs".to_owned(), "rules cannot apply to both regular resources and non-resource URLs");
         }
+
         for (index, group_resources) in self.resources.iter().enumerate() {
             if !matches!(group_resources.group.as_str(), "" | "*") && !dns_subdomain(&group_resources.group).is_empty()
             {
@@ -157,12 +161,14 @@ impl Rule {
                 add(format!("resources[{index}].resourceNames"), "using resourceNames requires at least one resource");
             }
         }
+
         problems
     }
 
     fn matches(&self, request: &RequestInfo) -> bool {
         let allows =
             |patterns: &[String], value: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern == value);
+
         let user = request.user.as_ref();
         let by_name = self.users.is_empty() || user.is_some_and(|user| allows(&self.users, &user.name));
         let by_group = self.user_groups.is_empty()
@@ -170,14 +176,17 @@ impl Rule {
         if !by_name || !by_group || !allows(&self.verbs, &request.verb) {
             return false;
         }
+
         if self.namespaces.is_empty() && self.resources.is_empty() {
             return self.urls.is_empty()
                 || request.object.is_none() && self.urls.iter().any(|url| url_matches(url, &request.path));
         }
+
         let Some(object) = &request.object else { return false };
         if !allows(&self.namespaces, &object.namespace) {
             return false;
         }
+
         let resource = object.resource.as_str();
         let subresource = object.subresource.as_str();
         let resource_matches = |patterns: &String| match (patterns.as_str(), patterns.split_once('/')) {
@@ -242,6 +251,7 @@ rules:
     fn request_info(verb: &str, group: &str, resource: &str, namespace: &str, name: &str) -> RequestInfo {
         let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
         let text = str::to_owned;
+
         RequestInfo {
             verb: text(verb),
             user: Some(UserInfo::new("jane", [])),
@@ -261,6 +271,7 @@ rules:
     fn first_matching_rule_decides() {
         let policy = Policy::parse(POLICY).unwrap();
         let level = |request: &RequestInfo| policy.evaluate(request).level;
+
         for (verb, group, resource, namespace, name, expected) in [
             ("get", "", "pods", "a", "p", Level::RequestResponse),
             ("get", "", "pods/log", "a", "p", Level::Metadata),
@@ -281,14 +292,17 @@ rules:
                 "{verb} {resource} {name}"
             );
         }
+
         let mut proxy = request_info("watch", "", "services", "", "");
         proxy.user = Some(UserInfo::new("system:kube-proxy", []));
         assert_eq!(level(&proxy), Level::None);
+
         let path =
             |path: &str, user: Option<UserInfo>| RequestInfo { path: path.to_owned(), user, ..RequestInfo::default() };
         assert_eq!(level(&path("/apis", Some(UserInfo::new("jane", [])))), Level::None);
         assert_eq!(level(&path("/versions", Some(UserInfo::new("jane", [])))), Level::Metadata);
         assert_eq!(level(&path("/version", None)), Level::Metadata);
+
         let last = policy.evaluate(&path("/x", None));
         assert_eq!(
             (last.omit_stages, last.omit_managed_fields),

@@ -62,6 +62,7 @@ impl Record {
         if settings.level == Level::None {
             return None;
         }
+
         let id = Some(header_text(&head.headers, AUDIT_ID)).filter(|id| !id.is_empty());
         let request = Request {
             id: id.unwrap_or_else(|| uuid::Uuid::new_v4().to_string()),
@@ -73,6 +74,7 @@ impl Record {
             info,
             settings,
         };
+
         let record =
             Arc::new(Self { auditor: auditor.clone(), request: Arc::new(request), collected: Mutex::default() });
         if record.request.info.user.is_some() {
@@ -99,6 +101,7 @@ impl Record {
         if let Ok(id) = HeaderValue::from_str(&self.request.id) {
             response.headers_mut().entry(AUDIT_ID).or_insert(id);
         }
+
         let code = response.status();
         let info = &self.request.info;
         let logs_body = self.request.settings.level == Level::RequestResponse;
@@ -111,6 +114,7 @@ impl Record {
             }
             _ => None,
         };
+
         let panic = response.extensions_mut().remove::<Panicked>().map(|Panicked(message)| message);
         self.collected.lock().response = Some(ResponseInfo {
             code: code.as_u16(),
@@ -119,10 +123,12 @@ impl Record {
             gzipped: response.headers().contains_key(CONTENT_ENCODING),
             panic,
         });
+
         let unauthenticated = info.user.is_none() && code == StatusCode::UNAUTHORIZED;
         if info.is_long_running() || unauthenticated {
             self.emit(Stage::ResponseStarted);
         }
+
         if let Body::Streamed(chunks, _) = response.body_mut() {
             let rest = std::mem::replace(chunks, futures::stream::empty().boxed());
             *chunks = rest
@@ -192,6 +198,7 @@ pub(crate) fn record_authorization(attributes: &Attributes, decision: &Decision)
     if attributes.verb == "impersonate" {
         return;
     }
+
     update(|collected| {
         if !collected.annotations.contains_key(DECISION) {
             let (outcome, reason) = match decision {

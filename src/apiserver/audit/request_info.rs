@@ -53,6 +53,7 @@ impl RequestInfo {
         // Rules match the path that is routed, however the client spells it.
         let mut info =
             Self { verb: head.method.as_str().to_lowercase(), path: canonical_path(path), user, object: None };
+
         let resource = match parse(path) {
             Path::Resource(resource) => resource,
             Path::Operation(path) => {
@@ -63,6 +64,7 @@ impl RequestInfo {
             }
             _ => return info,
         };
+
         let params = Params::parse(head.uri.query().unwrap_or(""));
         let is_watch = resource.watch || params.flag("watch").is_ok_and(|watch| watch == Some(true));
         let named = !resource.name.is_empty();
@@ -78,12 +80,14 @@ impl RequestInfo {
             _ => "",
         };
         verb.clone_into(&mut info.verb);
+
         // A Namespace counts as being in its own namespace.
         let namespace = if resource.group.is_empty() && resource.plural == "namespaces" {
             resource.name.clone()
         } else {
             resource.namespace
         };
+
         // Authorization treats a list that selects one name as a request for that object, so rules with `resourceNames`
         // must too.
         let selects = !named && matches!(verb, "list" | "watch");
@@ -160,14 +164,16 @@ mod tests {
             ("GET", "/raftsman/v1/logs/histogram?source=events", "list", "events//"),
         ] {
             let info = request_info(method, uri);
-            let found = info.object.unwrap();
+            let reference = info.object.unwrap();
             assert_eq!(
-                (info.verb.as_str(), format!("{}/{}/{}", found.resource, found.namespace, found.name)),
+                (info.verb.as_str(), format!("{}/{}/{}", reference.resource, reference.namespace, reference.name)),
                 (verb, object.to_owned())
             );
         }
+
         let path = request_info("GET", "/version?x");
         assert_eq!((path.verb.as_str(), path.path.as_str(), path.object), ("get", "/version", None));
+
         assert!(
             request_info("GET", "/api/v1/pods?watch=1").is_long_running()
                 && request_info("GET", "/api/v1/namespaces/a/pods/p/log").is_long_running()

@@ -33,6 +33,7 @@ fn entry(id: &str) -> Entry {
         content_type: String::new(),
         received: Timestamp::UNIX_EPOCH,
     };
+
     let time = Timestamp::UNIX_EPOCH;
     Entry { request: Arc::new(request), collected: Collected::default(), stage: Stage::RequestReceived, time }
 }
@@ -49,6 +50,7 @@ async fn webhook_receives_events_in_batches() {
     std::fs::write(dir.path().join("server"), kubeconfig).unwrap();
     std::fs::write(dir.path().join("policy"), "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}")
         .unwrap();
+
     let (received, mut batches) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -64,6 +66,7 @@ async fn webhook_receives_events_in_batches() {
             http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service).await.unwrap();
         }
     });
+
     let webhook = AuditWebhookConfig {
         config_file: dir.path().join("server"),
         batch_max_size: 2,
@@ -71,12 +74,14 @@ async fn webhook_receives_events_in_batches() {
     };
     let config = AuditConfig { policy_file: dir.path().join("policy"), log: None, webhook: Some(webhook) };
     let auditor = Auditor::open(&config).unwrap();
+
     ["a", "b", "c"].into_iter().for_each(|id| auditor.emit(entry(id)));
     let ids = |list: &Value| -> Vec<String> {
         assert_eq!((list.text("kind"), list.text("apiVersion")), ("EventList", "audit.k8s.io/v1"));
         list.list("items").iter().map(|event| event.text("auditID").to_owned()).collect()
     };
     assert_eq!(ids(&batches.recv().await.unwrap()), ["a", "b"]);
+
     // The third event waits for a full batch, unless the master shuts down.
     assert!(batches.try_recv().is_err());
     auditor.flush().await;
@@ -92,9 +97,12 @@ async fn open_errors_name_the_config_field() {
         AuditWebhookConfig { config_file: server.clone(), batch_max_size: 1, batch_max_wait: Interval(Duration::ZERO) };
     let config = AuditConfig { policy_file: policy.clone(), log: None, webhook: Some(webhook) };
     let open_error = || Auditor::open(&config).unwrap_err();
+
     assert!(open_error().starts_with("audit.policyFile "), "{}", open_error());
+
     std::fs::write(&policy, "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: None}]}").unwrap();
     assert!(open_error().starts_with("audit.webhook.configFile "), "{}", open_error());
+
     std::fs::write(&server, "{}").unwrap();
     assert!(open_error().contains("names no server"), "{}", open_error());
 }

@@ -46,6 +46,7 @@ pub(super) async fn send(
                 );
             }
         }
+
         for done in batch.flush_waiters {
             let _ = done.send(());
         }
@@ -68,6 +69,7 @@ async fn next_batch(config: &AuditWebhookConfig, events: &mut QueueReceiver<Stri
                 Err(_) => break,
             },
         };
+
         match next {
             Some(Message::Item(event)) => batch.events.push(event),
             Some(Message::Flush(done)) => {
@@ -81,6 +83,7 @@ async fn next_batch(config: &AuditWebhookConfig, events: &mut QueueReceiver<Stri
         }
         deadline = deadline.or_else(|| Instant::now().checked_add(config.batch_max_wait.0));
     }
+
     batch
 }
 
@@ -90,6 +93,7 @@ async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) ->
         events.join(",")
     );
     let list = Bytes::from(list);
+
     let mut delays = delays.iter();
     loop {
         let destination = Destination {
@@ -104,6 +108,7 @@ async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) ->
             Ok(_) => return Ok(()),
             Err(error) => error,
         };
+
         let Some(delay) = delays.next() else { return Err(error) };
         tracing::warn!(server = server.url, error, "failed to send audit events; retrying");
         sleep(*delay).await;

@@ -23,6 +23,7 @@ impl Access {
         let reduced = request.certificate.as_ref().ok().and_then(|user| hosts::without_lost_roles(request.view, user));
         let reduced = reduced.map(|user| user.map_err(|rejection| AuthnError::Rejected(rejection.to_string())));
         let request = &AuthnRequest { certificate: reduced.as_ref().unwrap_or(request.certificate), ..*request };
+
         let mut error = AuthnError::NoCredentials;
         for authenticator in &self.authenticators {
             match authenticator.authenticate(request) {
@@ -31,6 +32,7 @@ impl Access {
                 None => {}
             }
         }
+
         Err(error)
     }
 
@@ -48,12 +50,13 @@ impl Access {
     ) -> Result<UserInfo, AuthnError> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let request = AuthnRequest { certificate, headers, view: &view, now: i64::try_from(now).unwrap_or(i64::MAX) };
+
         match self.authenticate(&request) {
             Err(AuthnError::NoCredentials) if allows_anonymous(self.anonymous.as_ref(), path) => {
                 Ok(UserInfo::anonymous())
             }
             Err(AuthnError::Rejected(_)) if self.bearers.refresh_keys(headers).await => self.authenticate(&request),
-            found => found,
+            outcome => outcome,
         }
     }
 }
@@ -76,9 +79,11 @@ mod tests {
             enabled,
             conditions: paths.iter().map(|path| AnonymousCondition { path: (*path).to_owned() }).collect(),
         };
+
         assert!(allows_anonymous(None, "/api"));
         assert!(allows_anonymous(Some(&config(true, &[])), "/api"));
         assert!(!allows_anonymous(Some(&config(false, &[])), "/api"));
+
         let livez = config(true, &["/livez"]);
         assert!(
             allows_anonymous(Some(&livez), "/livez")

@@ -52,6 +52,7 @@ pub(super) fn forbidden(user: &UserInfo, attributes: &Attributes) -> Status {
         let message = format!("forbidden: User {:?} cannot {} path {:?}", user.name, attributes.verb, attributes.path);
         return Status { details: Some(json!({})), ..Status::new(403, "Forbidden", message) };
     }
+
     let scope = if attributes.namespace.is_empty() {
         "at the cluster scope".to_owned()
     } else {
@@ -61,6 +62,7 @@ pub(super) fn forbidden(user: &UserInfo, attributes: &Attributes) -> Status {
         "User {:?} cannot {} resource {:?} in API group {:?} {scope}",
         user.name, attributes.verb, attributes.resource, attributes.group
     );
+
     let plural = attributes.resource.split('/').next().unwrap_or_default();
     let mut status = Status::forbidden(&attributes.group, plural, &attributes.name, &reason);
     if attributes.name.is_empty() {

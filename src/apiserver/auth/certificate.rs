@@ -69,12 +69,14 @@ pub fn user_from_certificate(certificate: &[u8]) -> Result<UserInfo, String> {
     let der = certificate;
     let (_, certificate) =
         X509Certificate::from_der(der).map_err(|error| format!("the client certificate is not X.509: {error}"))?;
+
     let subject = certificate.subject();
     let name = subject
         .iter_common_name()
         .find_map(|name| name.as_str().ok())
         .ok_or("the client certificate has no common name")?;
     let groups = subject.iter_organization().filter_map(|group| group.as_str().ok().map(str::to_owned));
+
     let mut user = UserInfo::new(name, groups);
     if let Some(host) = raftsman_pki::HostIdentity::from_der(der) {
         user.extra.insert(super::hosts::ISSUED_AT.to_owned(), vec![host.issued_at.to_string()]);

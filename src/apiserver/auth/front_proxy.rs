@@ -27,12 +27,14 @@ impl Authenticator for FrontProxy {
         if name.is_empty() {
             return Some(Err(format!("{} forwarded a request with an empty user name", proxy.name)));
         }
+
         let mut user = UserInfo::new(name, header_values(request.headers, GROUP_HEADER));
         for header in request.headers.keys().filter(|header| header.as_str().starts_with(EXTRA_HEADER_PREFIX)) {
             let key = header.as_str().trim_start_matches(EXTRA_HEADER_PREFIX);
             let key = percent_decode_str(key).decode_utf8_lossy().into_owned();
             user.extra.insert(key, header_values(request.headers, header.as_str()).collect());
         }
+
         Some(Ok(user))
     }
 }

@@ -82,6 +82,7 @@ impl Access {
         let tokens = Arc::new(KeyFile::new(config.token_key.clone(), config.issuer.clone()));
         let rbac = Arc::<Rbac>::default();
         let bearers = Arc::new(BearerAuthenticator::new(config, tokens.clone()));
+
         Self {
             authenticators: vec![
                 Box::new(front_proxy::FrontProxy),

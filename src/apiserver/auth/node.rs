@@ -41,6 +41,7 @@ pub fn node_uses_volume(view: &View, node: &str, volume: &str) -> bool {
 /// Whether the request lists only the node's own objects, by the field selector `spec.nodeName=NODE`.
 pub(super) fn selects_own_objects(user: &UserInfo, attributes: &Attributes, field_selector: &str) -> bool {
     let Some(node) = node_name(user).filter(|node| !node.is_empty()) else { return false };
+
     let selectable = matches!(
         (attributes.group.as_str(), attributes.resource.as_str(), attributes.verb.as_str()),
         ("", "pods", "list" | "watch")
@@ -50,6 +51,7 @@ pub(super) fn selects_own_objects(user: &UserInfo, attributes: &Attributes, fiel
     let is_own = |term: &str| {
         term.strip_prefix("spec.nodeName=").is_some_and(|value| value.strip_prefix('=').unwrap_or(value) == node)
     };
+
     // An escaped comma would make the term a part of another term's value.
     selectable && !field_selector.contains('\\') && field_selector.split(',').any(is_own)
 }
@@ -129,6 +131,7 @@ impl NodeAuthorizer {
         let referenced = || is_referenced(view, node, resource, attributes);
         let assigned = || is_assigned(view, node, resource, attributes);
         let own_name = attributes.name == node;
+
         match (attributes.group.as_str(), resource) {
             ("", "secrets") => reads && (referenced() || is_volume_secret(view, node, attributes)),
             ("", "configmaps") => reads && referenced(),

@@ -32,6 +32,7 @@ impl Access {
     /// Whether a request that some role allows is a privileged route which the user reaches by a wildcard only.
     pub(super) fn exceeds_wildcard(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> bool {
         let Some(verb) = equivalent_verb(attributes) else { return false };
+
         let verb = verb.to_owned();
         let group = "*".to_owned();
         let resource = "*".to_owned();
@@ -39,6 +40,7 @@ impl Access {
         if matches!(self.decide(view, user, &everything), Decision::Allowed(_)) {
             return false;
         }
+
         !self
             .rbac
             .rules(view, user, "")

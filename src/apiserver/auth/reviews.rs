@@ -45,6 +45,7 @@ fn evaluate(
     if !response.is_object() {
         return Err(Status::bad_request(format!("the body must be a {kind} as a JSON object")));
     }
+
     for (field, expected) in [("apiVersion", version.as_str()), ("kind", kind)] {
         let given = body.text(field);
         if !given.is_empty() && given != expected {
@@ -53,6 +54,7 @@ fn evaluate(
         set(&mut response, field, expected);
     }
     set_default(&mut response, "metadata", json!({}));
+
     let invalid = |cause: Cause| Status::invalid(group, kind, "", vec![cause]);
     let status = match plural {
         "selfsubjectreviews" => json!({ "userInfo": user.to_json() }),
@@ -74,6 +76,7 @@ fn evaluate(
             access_review_status(context, &subject(body).map_err(invalid)?, &attributes)
         }
     };
+
     set(&mut response, "status", status);
     Ok(response)
 }
@@ -84,6 +87,7 @@ fn access_review_status(context: &ReviewContext<'_>, user: &UserInfo, attributes
         Decision::Denied(reason) => (false, true, reason),
         Decision::NoOpinion => (false, false, String::new()),
     };
+
     let mut status = json!({ "allowed": allowed });
     if denied {
         status["denied"] = true.into();
@@ -91,6 +95,7 @@ fn access_review_status(context: &ReviewContext<'_>, user: &UserInfo, attributes
     if !reason.is_empty() {
         status["reason"] = reason.into();
     }
+
     status
 }
 
@@ -113,6 +118,7 @@ fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
     if audiences.is_empty() {
         audiences.push(context.access.bearers().audience().to_owned());
     }
+
     match context.access.bearers().authenticate_for_audiences(
         body.text("spec.token"),
         &audiences,
@@ -136,6 +142,7 @@ fn subject(body: &Value) -> Result<UserInfo, Cause> {
 fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
     let resource = body.at("spec.resourceAttributes");
     let path = body.at("spec.nonResourceAttributes");
+
     match (resource.is_null(), path.is_null()) {
         (true, true) => {
             let reason = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
@@ -154,6 +161,7 @@ fn parse_attributes(body: &Value) -> Result<Attributes, Cause> {
             let subresource = field("subresource");
             let resource =
                 if subresource.is_empty() { field("resource") } else { format!("{}/{subresource}", field("resource")) };
+
             let verb = field("verb");
             let group = field("group");
             let namespace = field("namespace");
@@ -185,10 +193,12 @@ mod tests {
         };
         let jane = json!({ "user": "jane", "resourceAttributes": pods });
         let master = json!({ "groups": [MASTERS], "resourceAttributes": pods });
+
         assert!(!allowed("subjectaccessreviews", "", jane.clone()).unwrap());
         assert!(allowed("subjectaccessreviews", "", master).unwrap());
         assert!(allowed("selfsubjectaccessreviews", "", jane.clone()).unwrap());
         assert!(!allowed("localsubjectaccessreviews", "x", jane.clone()).unwrap());
+
         assert_eq!(allowed("localsubjectaccessreviews", "y", jane).unwrap_err().code, 422);
         assert_eq!(allowed("subjectaccessreviews", "", json!({ "resourceAttributes": pods })).unwrap_err().code, 422);
         assert_eq!(allowed("selfsubjectaccessreviews", "", json!({})).unwrap_err().code, 422);

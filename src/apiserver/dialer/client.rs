@@ -69,6 +69,7 @@ impl HttpWebhookClient {
             pem => Trust::CaBundle(pem),
         };
         let io = tls_connect(io, &host, &trust, None).await.map_err(error_string)?;
+
         let body = Full::new(Bytes::from(webhook.body.to_string()));
         let request = Request::post(path)
             .header(HOST, host)
@@ -76,6 +77,7 @@ impl HttpWebhookClient {
             .header(ACCEPT, "application/json, */*")
             .body(body)
             .map_err(error_string)?;
+
         let body = exchange(io, request).await?;
         serde_json::from_slice(&body).map_err(|error| format!("the response is not valid JSON: {error}"))
     }

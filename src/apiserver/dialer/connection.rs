@@ -33,18 +33,21 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
             return Ok(Box::new(connected.map_err(unreachable)?));
         }
     };
+
     let mut agent = nodes.agent(node).map_err(|error| Status::internal(error.to_string()))?;
     let (to_node, inputs) = mpsc::channel(QUEUE_CAPACITY);
     let pod_ip_only = target.pod_ip_only;
     let first = ForwardInput { pod: Some(pod.clone()), port: port.into(), pod_ip_only, ..ForwardInput::default() };
     // Cannot fail: the channel is still empty.
     let _ = to_node.try_send(first);
+
     let chunks = agent.port_forward(ReceiverStream::new(inputs)).await;
     let mut chunks = chunks
         .map_err(|status| {
             Status::unavailable(format!("error trying to reach {}: {}", target.describe(), status.message()))
         })?
         .into_inner();
+
     let (client_end, relay_end) = tokio::io::duplex(2 * CHUNK_SIZE);
     let (mut from_client, mut to_client) = tokio::io::split(relay_end);
     task::spawn(async move {
@@ -56,6 +59,7 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
             }
         }
     });
+
     task::spawn(async move {
         while let Some(Ok(chunk)) = chunks.next().await {
             if to_client.write_all(&chunk.data).await.is_err() {
@@ -64,5 +68,6 @@ pub(crate) async fn dial(nodes: &NodeClients, target: &DialTarget) -> Result<Box
         }
         let _ = to_client.shutdown().await;
     });
+
     Ok(Box::new(client_end))
 }

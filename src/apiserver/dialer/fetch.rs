@@ -29,6 +29,7 @@ async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<B
         if url.scheme() != "https" {
             return Err(format!("{url} does not begin with https://"));
         }
+
         let response = get_once(proxies, &url.as_str().parse().map_err(error_string)?, trust).await?;
         let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
         match location {
@@ -36,6 +37,7 @@ async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<B
             None => return success(response),
         }
     }
+
     Err(format!("more than {MAX_REDIRECTS} redirects"))
 }
 
@@ -49,9 +51,11 @@ async fn get_once(proxies: &Matcher, uri: &Uri, trust: Trust<'_>) -> Result<Resp
             .map_err(|error| format!("proxy {}: {error}", proxy.uri()))?,
         None => Box::new(connect(uri).await?.0),
     };
+
     let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
         .header(HOST, uri.authority().map_or("", |authority| authority.as_str()))
         .header(ACCEPT, "application/json");
+
     let io = tls_connect(io, name, &trust, None).await.map_err(error_string)?;
     send(io, request.body(Full::default()).map_err(error_string)?).await
 }
@@ -66,8 +70,10 @@ async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, Str
         }
         _ => return Err("only http and https proxies are supported".to_owned()),
     };
+
     let (mut sender, connection) = http1::handshake(io).await.map_err(error_string)?;
     task::spawn(connection);
+
     let mut request = Request::connect(destination).header(HOST, destination);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);
@@ -77,6 +83,7 @@ async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, Str
     if !response.status().is_success() {
         return Err(format!("CONNECT was answered with {}", response.status()));
     }
+
     Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await.map_err(error_string)?)))
 }
 
@@ -103,6 +110,7 @@ mod tests {
             let head = read_head(&mut stream).await;
             assert!(head.starts_with("CONNECT issuer.invalid:443 ") && head.contains("Basic YTpi"), "{head}");
             stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
+
             let mut stream = tls.accept(stream).await.unwrap();
             let status = match read_head(&mut stream).await.split(' ').nth(1).unwrap() {
                 "/old" => "301 Moved\r\nlocation: new",
@@ -126,13 +134,16 @@ mod tests {
             .with_no_client_auth()
             .with_single_cert(vec![certified.cert.der().clone()], key)
             .unwrap();
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let proxies = Matcher::builder().https(format!("http://a:b@{}", listener.local_addr().unwrap())).build();
         tokio::spawn(serve(listener, TlsAcceptor::from(Arc::new(config))));
+
         let pem = certified.cert.pem();
         let get = async |path: &str| {
             get_through(&proxies, &format!("https://issuer.invalid{path}"), Trust::CaBundle(pem.as_bytes())).await
         };
+
         assert_eq!(get("/old").await.unwrap(), "{}");
         assert!(get("/loop").await.unwrap_err().contains("redirects"));
         assert!(get("/plain").await.unwrap_err().contains("does not begin with https://"));

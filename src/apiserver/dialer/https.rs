@@ -91,6 +91,7 @@ impl Destination<'_> {
                 .await
                 .map_err(error_string)?,
         };
+
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
         let mut request = Request::builder().method(method).uri(path).header(ACCEPT, "application/json");
         request = request.header(HOST, uri.authority().map_or("", |authority| authority.as_str()));
@@ -100,6 +101,7 @@ impl Destination<'_> {
         if let Some(token) = self.token {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
+
         exchange(io, request.body(Full::new(body)).map_err(error_string)?).await
     }
 }

@@ -107,6 +107,7 @@ impl DialTarget {
     ) -> Result<Self, Status> {
         let name = target.parse()?;
         let object = get_object(view, target.plural, target.namespace, name.name)?;
+
         let (pod, port) = match target.plural {
             "pods" => (object, None),
             _ => match pick_endpoint(view, target.namespace, &object, name.port, usable)? {
@@ -123,12 +124,14 @@ impl DialTarget {
             Some(port) => port,
             None => pod_port(&pod, &name)?,
         };
+
         let node = pod.text("spec.nodeName");
         let ip = pod.text("status.podIP");
         if node.is_empty() || ip.is_empty() {
             let name = pod.text("metadata.name");
             return Err(Status::unavailable(format!("pod {name} has no address yet")));
         }
+
         let uid = pod.text("metadata.uid").to_owned();
         let reference =
             PodRef { namespace: target.namespace.to_owned(), name: pod.text("metadata.name").to_owned(), uid };
@@ -214,26 +217,29 @@ fn pick_endpoint(
         }
         Err(_) => port,
     };
+
     let slices = view.list(&Resource::from("discovery.k8s.io/endpointslices"), Some(namespace));
-    let mut found = Vec::new();
+    let mut ready_endpoints = Vec::new();
     for slice in slices.filter_map(|object| serde_json::from_slice::<Value>(&object.json()).ok()) {
         let owner =
             slice.get("metadata").and_then(|meta| meta.get("labels")?.get("kubernetes.io/service-name")?.as_str());
         let number = slice.list("ports").iter().find(|candidate| candidate.text("name") == port_name);
         let number = number.and_then(|candidate| u16::try_from(candidate.int("port")?).ok());
         let (Some(number), true) = (number, owner == Some(name)) else { continue };
+
         for endpoint in slice.list("endpoints") {
             let ready =
                 endpoint.get("conditions").and_then(|conditions| conditions.get("ready")?.as_bool()).unwrap_or(true);
-            found.extend(
+            ready_endpoints.extend(
                 Endpoint::from_json(endpoint)
                     .filter(|endpoint| ready && usable(endpoint))
                     .map(|endpoint| (endpoint, number)),
             );
         }
     }
+
     let no_endpoints = || Status::unavailable(format!("no endpoints available for service {name:?}"));
-    found.choose(&mut rand::rng()).cloned().ok_or_else(no_endpoints)
+    ready_endpoints.choose(&mut rand::rng()).cloned().ok_or_else(no_endpoints)
 }
 
 #[cfg(test)]

@@ -28,6 +28,7 @@ impl Backoff {
             *count += 1;
             return self.retry_after;
         }
+
         // A new second has started: double the delay or decrease it by one, much as TCP adapts its window.
         let recent = self.rejections.iter().filter(|(then, _)| second.saturating_sub(*then) <= self.retry_after);
         let recent: u64 = recent.map(|(_, count)| count).sum();
@@ -38,8 +39,10 @@ impl Backoff {
         } else if recent < self.retry_after && self.retry_after > 1 {
             self.retry_after -= 1;
         }
+
         self.rejections.push_back((second, 1));
         self.rejections.retain(|(then, _)| second.saturating_sub(*then) <= MAX_RETRY_AFTER_SECS);
+
         self.retry_after
     }
 }

@@ -69,9 +69,11 @@ impl Seat {
         if !matches!(self.0, SeatState::Limited { list_permit: Some(_), .. }) {
             return None;
         }
+
         let (end, mut ended) = oneshot::channel();
         let chunks = Arc::<AtomicUsize>::default();
         let sent = chunks.clone();
+
         task::spawn(async move {
             let mut seen = 0;
             while tokio::time::timeout(SLOW_CLIENT_TIMEOUT, &mut ended).await.is_err() {
@@ -82,6 +84,7 @@ impl Seat {
             }
             drop(self);
         });
+
         Some(StreamingSeat { chunks, _end: end })
     }
 }
@@ -175,6 +178,7 @@ impl SeatRequest {
                         return Err(too_many_requests(waiting.level.record_rejection()));
                     }
                 }
+
                 let permit = waiting.permit.take().ok_or_else(|| too_many_requests(1))?;
                 let seat = match waiting.list.take() {
                     None => SeatState::Limited { _permit: permit, list_permit: None },
@@ -186,6 +190,7 @@ impl SeatRequest {
                         }
                     },
                 };
+
                 waiting.counts.dispatched.fetch_add(1, Relaxed);
                 Ok(Seat(seat))
             }
@@ -220,16 +225,19 @@ impl FlowClass {
             self.counts.dispatched.fetch_add(1, Relaxed);
             return SeatRequest::Seated(Seat(SeatState::Exempt(self.counts.clone())));
         };
+
         let flow = match (self.distinguisher, request.target) {
             (Distinguisher::User, _) => request.user.name.as_str(),
             (Distinguisher::Namespace, RequestTarget::Resource { namespace, .. }) => namespace,
             _ => "",
         };
+
         // The hash is the same on all masters and across restarts, so that debug tables can be compared.
         let mut hash = DefaultHasher::new();
         hash.write(self.name.as_bytes());
         hash.write_u8(0xff);
         hash.write(flow.as_bytes());
+
         let work = work();
         let hash = hash.finish();
         let lists = level.lists.as_ref().filter(|_| work.seats > 1);
@@ -238,6 +246,7 @@ impl FlowClass {
             Some(lists) => lists.arrive(&self.name, (hash, flow), WorkEstimate::ONE),
             None => level.arrive(&self.name, (hash, flow), work),
         };
+
         match arrived {
             Ok((permit, None)) if list.is_none() => {
                 self.counts.dispatched.fetch_add(1, Relaxed);

@@ -45,6 +45,7 @@ impl Demand {
     /// Returns the statistics since the last sample and starts a new period.
     pub(super) fn sample(&mut self, now: Duration) -> DemandStats {
         self.advance(now);
+
         if self.time > 0.0 {
             let average = self.sum / self.time;
             let deviation = (self.squares / self.time - average * average).max(0.0).sqrt();
@@ -52,11 +53,13 @@ impl Demand {
             self.smoothed =
                 envelope.max(SMOOTHING_COEFFICIENT * self.smoothed + (1.0 - SMOOTHING_COEFFICIENT) * envelope);
         }
+
         let stats = DemandStats { peak: self.peak, smoothed: self.smoothed };
         self.time = 0.0;
         self.sum = 0.0;
         self.squares = 0.0;
         self.peak = self.current;
+
         stats
     }
 }

@@ -187,6 +187,7 @@ impl<L: Default> Dispatcher<L> {
             let busy = self.used.saturating_add(self.seats_queued).min(self.seats);
             self.virtual_time += seat_time(busy, time) / self.queues.len() as u128;
         }
+
         let mut released = false;
         while let Some(Reverse((release_at, seats))) = self.lingering.peek().copied()
             && release_at <= self.now
@@ -195,6 +196,7 @@ impl<L: Default> Dispatcher<L> {
             self.used = self.used.saturating_sub(seats);
             released = true;
         }
+
         if released {
             self.dispatch();
             self.record_demand();
@@ -204,6 +206,7 @@ impl<L: Default> Dispatcher<L> {
     /// Admits, queues or rejects a request of the flow with this hash.
     pub(super) fn arrive(&mut self, now: Duration, flow: u64, work: WorkEstimate) -> Arrival {
         self.advance(now);
+
         if self.config.queues == 0 {
             if !self.fits(work) {
                 return Arrival::NoSeat;
@@ -213,11 +216,13 @@ impl<L: Default> Dispatcher<L> {
             self.record_demand();
             return Arrival::Executing(ticket);
         }
+
         let index = self.shortest_queue(flow);
         let queue_len = self.queues.get(&index).map_or(0, |queue| queue.waiting.len());
         if self.used >= self.seats && queue_len >= self.config.length_limit as usize {
             return Arrival::QueueFull;
         }
+
         let ticket = self.allocate(Some(index), work);
         let virtual_time = self.virtual_time;
         let starts_now = self.waiting == 0 && self.fits(work);
@@ -226,17 +231,21 @@ impl<L: Default> Dispatcher<L> {
             // An idle queue earns no credit: a request cannot start before it arrived.
             queue.virtual_start = queue.virtual_start.max(virtual_time);
         }
+
         if starts_now {
             self.start(ticket);
             self.record_demand();
             return Arrival::Executing(ticket);
         }
+
         queue.waiting.push_back(ticket);
         queue.work += cost(work);
         self.waiting += 1;
         self.seats_queued = self.seats_queued.saturating_add(work.width());
+
         self.dispatch();
         self.record_demand();
+
         // The request may have overtaken one that waits for more seats than are free.
         match self.started.iter().position(|started| *started == ticket) {
             Some(position) => {
@@ -250,12 +259,15 @@ impl<L: Default> Dispatcher<L> {
     /// Removes a request that has finished or stopped waiting.
     pub(super) fn leave(&mut self, now: Duration, ticket: Ticket) {
         self.advance(now);
+
         let Some(request) = self.requests.get(ticket.0 as usize) else { return };
         let work = request.work;
         let queue_index = request.queue;
         let started = request.started;
+
         self.free.push(ticket);
         self.started.retain(|other| *other != ticket);
+
         let mut queue = queue_index.and_then(|index| self.queues.get_mut(&index));
         match started {
             Some(started) => {
@@ -267,6 +279,7 @@ impl<L: Default> Dispatcher<L> {
                     queue.executing = queue.executing.saturating_sub(1);
                     queue.seats = queue.seats.saturating_sub(work.width());
                 }
+
                 if work.linger.is_zero() {
                     self.used = self.used.saturating_sub(work.width());
                 } else {
@@ -278,10 +291,12 @@ impl<L: Default> Dispatcher<L> {
                     queue.waiting.retain(|other| *other != ticket);
                     queue.work = queue.work.saturating_sub(cost(work));
                 }
+
                 self.waiting = self.waiting.saturating_sub(1);
                 self.seats_queued = self.seats_queued.saturating_sub(work.width());
             }
         }
+
         if let Some(index) = queue_index {
             self.update_queue(index);
         }
@@ -351,7 +366,7 @@ impl<L: Default> Dispatcher<L> {
     fn dispatch(&mut self) {
         while self.waiting > 0 && self.used < self.seats {
             // Pick the queue whose head has the earliest virtual finish; break ties round-robin.
-            let first = self.queues.iter().filter_map(|(index, queue)| {
+            let heads = self.queues.iter().filter_map(|(index, queue)| {
                 let ticket = *queue.waiting.front()?;
                 let work = self.requests.get(ticket.0 as usize)?.work;
                 Some((
@@ -362,17 +377,19 @@ impl<L: Default> Dispatcher<L> {
                     work,
                 ))
             });
-            let Some((_, _, index, ticket, work)) = first.min_by_key(|found| (found.0, found.1)) else { return };
+            let Some((_, _, index, ticket, work)) = heads.min_by_key(|head| (head.0, head.1)) else { return };
             if !self.fits(work) {
                 // No request may overtake this one, or it could starve.
                 return;
             }
+
             if let Some(queue) = self.queues.get_mut(&index) {
                 queue.waiting.pop_front();
                 queue.work = queue.work.saturating_sub(cost(work));
             }
             self.waiting -= 1;
             self.seats_queued = self.seats_queued.saturating_sub(work.width());
+
             self.last_served = index;
             self.start(ticket);
             self.started.push(ticket);
@@ -384,6 +401,7 @@ impl<L: Default> Dispatcher<L> {
     pub(super) fn entries(&self) -> impl Iterator<Item = Entry<'_, L>> {
         let free: std::collections::HashSet<u32> = self.free.iter().map(|ticket| ticket.0).collect();
         let taken = (0_u32..).zip(&self.requests).filter(move |(number, _)| !free.contains(number));
+
         taken.map(move |(number, request)| {
             let queue = request.queue.and_then(|index| self.queues.get(&index));
             let position = queue.and_then(|queue| queue.waiting.iter().position(|ticket| ticket.0 == number));
@@ -414,6 +432,7 @@ impl<L: Default> Dispatcher<L> {
                 work: queue.work,
             }
         };
+
         let mut all: Vec<QueueEntry> = self.queues.iter().map(entry).collect();
         all.sort_unstable_by_key(|queue| queue.index);
         all

@@ -141,6 +141,7 @@ impl Level {
         let mut state = self.state.lock();
         let now = self.now();
         let max_seats = state.max_request_seats();
+
         let (ticket, waits) = match state.dispatcher.arrive(now, hash, work.capped(max_seats)) {
             Arrival::Executing(ticket) => (ticket, false),
             Arrival::Queued(ticket) => (ticket, true),
@@ -149,6 +150,7 @@ impl Level {
             }
             Arrival::QueueFull => return Err(Rejection("queue-full", state.backoff.record_rejection(now.as_secs()))),
         };
+
         let mut dispatched = None;
         if let Some(label) = state.dispatcher.label(ticket) {
             if !Arc::ptr_eq(&label.schema, schema) {
@@ -156,14 +158,17 @@ impl Level {
             }
             label.flow.clear();
             label.flow.push_str(flow);
+
             if waits {
                 let (notify, receiver) = oneshot::channel();
                 label.notify = Some(notify);
                 dispatched = Some(receiver);
             }
         }
+
         self.wake_dispatched(&mut state);
         drop(state);
+
         Ok((Permit { level: self.clone(), ticket }, dispatched))
     }
 
@@ -181,6 +186,7 @@ impl Level {
                 let _ = notify.send(());
             }
         }
+
         if !state.timer_set
             && let Some(due) = state.dispatcher.release_at()
             && let Ok(runtime) = Handle::try_current()
@@ -188,6 +194,7 @@ impl Level {
             state.timer_set = true;
             let level = self.clone();
             let wait = due.saturating_sub(self.now());
+
             runtime.spawn(async move {
                 tokio::time::sleep(wait).await;
                 let mut state = level.state.lock();

@@ -106,6 +106,7 @@ impl From<flow::PolicyRulesWithSubjects> for Rule {
             cluster_scope: rule.cluster_scope.unwrap_or(false),
         });
         let paths = rule.non_resource_rules.unwrap_or_default().into_iter();
+
         Self {
             subjects: rule.subjects.into_iter().filter_map(Subject::from_api).collect(),
             resource_rules: objects.collect(),
@@ -134,6 +135,7 @@ fn path_matches(pattern: &str, path: &str) -> bool {
 impl Rule {
     pub(super) fn matches(&self, request: &RequestDigest<'_>) -> bool {
         let verb = |verbs: &Patterns| verbs.matches(|pattern| pattern == request.verb);
+
         self.subjects.iter().any(|subject| subject.matches(request.user))
             && match request.target {
                 RequestTarget::Resource { group, plural, subresource, namespace } => {
@@ -168,6 +170,7 @@ mod tests {
         {
             assert!(!resource_matches(pattern, plural, subresource), "{pattern} {plural} {subresource}");
         }
+
         assert!(
             path_matches("/healthz", "/healthz/ping")
                 && path_matches("/apis/*", "/apis/apps")

@@ -54,6 +54,7 @@ fn collect_levels(plan: &Plan, registry: &mut Registry) -> InFlightBySchema {
             let guard = level.inspect();
             seats = guard.seats();
             let lists = level.lists.as_ref().map(|lists| lists.inspect());
+
             // Lists that hold a list slot are already among the level's own entries.
             let waiting = lists.iter().flat_map(|lists| lists.entries()).filter(|entry| entry.started.is_none());
             for entry in guard.entries().chain(waiting) {
@@ -63,13 +64,16 @@ fn collect_levels(plan: &Plan, registry: &mut Registry) -> InFlightBySchema {
                 counted[1] += i64::from(entry.work.width());
             }
         }
+
         let bounds = level.limits;
         limits.push((level.name.as_str(), [bounds.nominal, bounds.lower, bounds.upper, seats]));
     }
+
     for (index, (name, help)) in LEVEL_GAUGES.into_iter().enumerate() {
         let series = limits.iter().map(|(level, seats)| ([*level], seats[index]));
         registry.const_gauges(name, help, ["priority_level"], series);
     }
+
     in_flight
 }
 
@@ -78,6 +82,7 @@ fn collect_schemas(plan: &Plan, mut in_flight: InFlightBySchema, registry: &mut 
     let mut dispatched = Vec::new();
     let mut rejected = Vec::new();
     let mut waits = Vec::new();
+
     for class in &plan.classes {
         let level = &class.level_name;
         let schema = &class.name;
@@ -87,21 +92,25 @@ fn collect_schemas(plan: &Plan, mut in_flight: InFlightBySchema, registry: &mut 
             executing = [class.counts.exempt.load(Relaxed); 2];
         }
         gauges.push((key, [waiting[0], waiting[1], executing[0], executing[1]]));
+
         dispatched.push(((level, schema), class.counts.dispatched.load(Relaxed)));
         for (reason, count) in class.counts.rejected().filter(|(_, count)| *count > 0) {
             rejected.push(((level, schema, reason), count));
         }
+
         for (executed, waited) in [true, false].into_iter().zip(class.counts.waits()) {
             if class.level.is_some() && waited.count() > 0 {
                 waits.push(((level, schema, executed), waited));
             }
         }
     }
+
     let labels = ["priority_level", "flow_schema"];
     for (index, (name, help)) in SCHEMA_GAUGES.into_iter().enumerate() {
         let series = gauges.iter().map(|(key, values)| (key.each_ref(), values[index]));
         registry.const_gauges(name, help, labels, series);
     }
+
     registry.const_counters(
         "apiserver_flowcontrol_dispatched_requests_total",
         "Number of requests executed.",

@@ -61,6 +61,7 @@ impl FlowController {
 
     fn plan(&self, view: &View) -> Arc<Plan> {
         let mut cached = self.cached.lock();
+
         // An older view belongs to a request that started earlier.
         if cached.revision.is_none_or(|seen| view.revision() > seen) {
             let newest =
@@ -71,6 +72,7 @@ impl FlowController {
             }
             cached.revision = Some(view.revision());
         }
+
         cached.plan.clone()
     }
 

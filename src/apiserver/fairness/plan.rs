@@ -43,6 +43,7 @@ fn specs<T: DeserializeOwned>(view: &View, resource: &str, mandatory: fn(&str) -
         Some((object.key.name().to_owned(), object.meta.uid.to_string(), spec))
     });
     let mut all: Vec<NamedSpec<T>> = objects.collect();
+
     for name in [EXEMPT, CATCH_ALL] {
         if !all.iter().any(|(existing, ..)| existing == name)
             && let Some(spec) = mandatory(name).and_then(|spec| serde_json::from_value(spec).ok())
@@ -50,6 +51,7 @@ fn specs<T: DeserializeOwned>(view: &View, resource: &str, mandatory: fn(&str) -
             all.push((name.to_owned(), String::new(), spec));
         }
     }
+
     all
 }
 
@@ -88,6 +90,7 @@ impl Plan {
         let level_specs: Vec<NamedSpec<flow::PriorityLevelConfigurationSpec>> =
             specs(view, PRIORITY_LEVELS, flow_control::mandatory_level);
         let shares: Vec<Share> = level_specs.iter().map(|(_, _, spec)| share(spec)).collect();
+
         let mut uids: BTreeMap<&str, &str> = BTreeMap::new();
         let mut levels = Vec::new();
         for ((name, uid, spec), limits) in level_specs.iter().zip(divide(seats, &shares)) {
@@ -99,6 +102,7 @@ impl Plan {
             });
             levels.push(PlannedLevel { name: name.clone(), limits, level });
         }
+
         let mut schemas: Vec<NamedSpec<flow::FlowSchemaSpec>> =
             specs(view, FLOW_SCHEMAS, flow_control::mandatory_schema);
         schemas.retain(|(_, _, spec)| uids.contains_key(spec.priority_level_configuration.name.as_str()));
@@ -107,6 +111,7 @@ impl Plan {
                 |schema: &NamedSpec<flow::FlowSchemaSpec>| (schema.0 == CATCH_ALL, schema.2.matching_precedence);
             order(a).cmp(&order(b)).then_with(|| a.0.cmp(&b.0))
         });
+
         let mut plan = Self { classes: Vec::new(), levels, quiescing: Vec::new() };
         for (name, uid, spec) in schemas {
             let level = spec.priority_level_configuration.name;
@@ -126,9 +131,11 @@ impl Plan {
             };
             plan.classes.push(Arc::new(class));
         }
+
         let old_levels =
             previous.levels.iter().filter_map(|level| level.level.clone()).chain(previous.quiescing.iter().cloned());
         plan.quiescing = old_levels.filter(|level| plan.level(&level.name).is_none() && !level.is_idle()).collect();
+
         plan.adjust();
         plan
     }
@@ -156,6 +163,7 @@ impl Plan {
             let used: i64 = classes.map(|class| class.counts.exempt.load(Relaxed)).sum();
             sum -= f64::from(exempt.limits.lower).max(used as f64);
         }
+
         let requests = limited.iter().map(|level| {
             let (limits, demand) = level.sample_demand();
             // A level keeps the seats that it used, up to its nominal limit.
@@ -163,12 +171,14 @@ impl Plan {
             (limits, SeatTarget { lower, upper: f64::from(limits.upper), target: lower.max(demand.smoothed) })
         });
         let mut requests: Vec<(Limits, SeatTarget)> = requests.collect();
+
         if requests.iter().map(|(_, request)| request.lower).sum::<f64>() > sum {
             // Exempt requests take more than the others can lend: shrink all limited levels proportionally.
             for (limits, request) in &mut requests {
                 *request = SeatTarget { lower: f64::from(limits.lower), upper: request.lower, target: request.lower };
             }
         }
+
         let requests: Vec<SeatTarget> = requests.into_iter().map(|(_, request)| request).collect();
         for (level, seats) in limited.into_iter().zip(distribute(sum, &requests)) {
             level.set_seats(seats.round().clamp(0.0, f64::from(u32::MAX)) as u32);

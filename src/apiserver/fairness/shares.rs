@@ -55,15 +55,18 @@ pub(super) fn distribute(sum: f64, targets: &[SeatTarget]) -> Vec<f64> {
         // A level without demand still gets a little of what is left over.
         targets.iter().map(move |level| (proportion * level.target.max(0.001)).min(level.upper).max(level.lower))
     };
+
     let mut low = 0.0;
     let mut high = 1.0;
     while allocate(high).sum::<f64>() < sum && high < 1e12 {
         high *= 2.0;
     }
+
     for _ in 0..64 {
         let middle = (low + high) / 2.0;
         if allocate(middle).sum::<f64>() < sum { low = middle } else { high = middle }
     }
+
     allocate(high).collect()
 }
 
@@ -90,6 +93,7 @@ mod tests {
         let allocate = |sum, targets: &[SeatTarget]| -> Vec<i64> {
             distribute(sum, targets).into_iter().map(|seats| (seats * 10.0).round() as i64).collect()
         };
+
         assert_eq!(allocate(100.0, &[level(10.0, 1000.0, 50.0), level(0.0, 1000.0, 50.0)]), [500, 500]);
         assert_eq!(allocate(100.0, &[level(10.0, 1000.0, 0.0), level(0.0, 1000.0, 500.0)]), [100, 900]);
         assert_eq!(allocate(100.0, &[level(10.0, 1000.0, 1.0), level(0.0, 30.0, 500.0)]), [700, 300]);

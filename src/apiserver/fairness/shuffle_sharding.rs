@@ -14,6 +14,7 @@ pub(super) fn deal(mut hash: u64, queues: u32, hand: u32) -> ([u32; MAX_HAND_SIZ
         let remaining = u64::from(queues) - done as u64;
         let mut card = u32::try_from(hash % remaining).unwrap_or(0);
         hash /= remaining;
+
         // Skip over the queues already dealt, in ascending order.
         let mut taken = dealt;
         if let Some(taken) = taken.get_mut(..done) {
@@ -22,10 +23,12 @@ pub(super) fn deal(mut hash: u64, queues: u32, hand: u32) -> ([u32; MAX_HAND_SIZ
                 card += u32::from(card >= *before);
             }
         }
+
         if let Some(slot) = dealt.get_mut(done) {
             *slot = card;
         }
     }
+
     (dealt, count)
 }
 
@@ -46,8 +49,10 @@ mod tests {
             assert_eq!((count, different.len()), (4, 4));
             different.into_iter().for_each(|queue| *seen.entry(queue).or_default() += 1);
         }
+
         assert_eq!(seen.len(), 16);
         assert!(seen.values().all(|times| (3_700..4_300).contains(times)), "{seen:?}");
+
         assert_eq!(deal(u64::MAX, 3, 9).1, 3);
         assert_eq!(deal(7, 0, 9).1, 0);
     }

@@ -61,10 +61,12 @@ impl Simulation {
 fn p99_latency(seed: u64, config: QueuingConfig, others: usize) -> Duration {
     let mut rng = StdRng::seed_from_u64(seed);
     let flows: [u64; 2] = rng.random();
+
     let mut dispatcher = Dispatcher::default();
     dispatcher.configure(Duration::ZERO, config, SEATS);
     let mut simulation = Simulation { dice: rng, dispatcher, events: BinaryHeap::new(), sequence: 0 };
     (0..=others).for_each(|client| simulation.schedule(Duration::ZERO, Event::Request(client)));
+
     let mut times = Vec::new();
     while times.len() < REQUESTS {
         let Some(Reverse((now, _, event))) = simulation.events.pop() else { break };
@@ -83,10 +85,12 @@ fn p99_latency(seed: u64, config: QueuingConfig, others: usize) -> Duration {
                 }
             }
         }
+
         while let Some(ticket) = simulation.dispatcher.pop_dispatched() {
             simulation.start(now, ticket);
         }
     }
+
     times.sort_unstable();
     times.get(times.len() * 99 / 100).copied().unwrap_or(Duration::MAX)
 }
@@ -122,6 +126,7 @@ fn seats_add_up() {
         let mut tickets = Vec::new();
         let config = |rng: &mut StdRng| QueuingConfig { queues: rng.random_range(0..9), hand_size: 3, length_limit: 3 };
         dispatcher.configure(now, config(&mut rng), 5);
+
         for _ in 0..300 {
             now += Duration::from_millis(rng.random_range(0..5));
             match rng.random_range(0..20) {
@@ -146,6 +151,7 @@ fn seats_add_up() {
                 _ => {}
             }
             while dispatcher.pop_dispatched().is_some() {}
+
             let entries: Vec<_> =
                 dispatcher.entries().map(|entry| (entry.started.is_some(), entry.work.width())).collect();
             let held: u32 = entries.iter().filter(|entry| entry.0).map(|entry| entry.1).sum();
@@ -156,6 +162,7 @@ fn seats_add_up() {
                 "seed {seed}: requests are waiting but no seat is in use"
             );
         }
+
         tickets.into_iter().for_each(|ticket| dispatcher.leave(now, ticket));
         dispatcher.advance(now + Duration::from_secs(1));
         assert_eq!((dispatcher.used(), dispatcher.waiting(), dispatcher.is_idle()), (0, 0, true), "seed {seed}");

@@ -35,6 +35,7 @@ fn aligned(rows: &[Row]) -> String {
         // With the comma and a space.
         row.iter().zip(&mut widths).for_each(|(cell, width)| *width = (*width).max(cell.chars().count() + 2));
     }
+
     let mut out = String::new();
     for row in rows {
         let mut cells = row.iter().zip(&widths).peekable();
@@ -47,6 +48,7 @@ fn aligned(rows: &[Row]) -> String {
         }
         out.push('\n');
     }
+
     out
 }
 
@@ -63,10 +65,12 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
         "TimedoutRequests",
         "CancelledRequests",
     ]);
+
     let current = plan.levels.iter().map(|level| (level.name.as_str(), level.level.as_ref(), false));
     let quiescing = plan.quiescing.iter().map(|level| (&*level.name, Some(level), true));
     let mut levels: Vec<(&str, Option<&Arc<Level>>, bool)> = current.chain(quiescing).collect();
     levels.sort_unstable_by_key(|(name, ..)| *name);
+
     for (name, level, quiescing) in levels {
         let mut dispatched = 0;
         let mut rejected = 0;
@@ -82,6 +86,7 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
                 cancelled += if reason == "cancelled" { count } else { 0 };
             }
         }
+
         let mut waiting = 0;
         let mut executing = exempt;
         let mut active = 0;
@@ -91,6 +96,7 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
             executing = i64::try_from(guard.entries().count() - waiting).unwrap_or(i64::MAX);
             active = guard.queues().iter().filter(|queue| queue.waiting > 0).count();
         }
+
         rows.push(vec![
             name.to_owned(),
             active.to_string(),
@@ -104,6 +110,7 @@ fn priority_levels(plan: &Plan) -> Vec<Row> {
             cancelled.to_string(),
         ]);
     }
+
     rows
 }
 
@@ -129,6 +136,7 @@ fn queues(plan: &Plan) -> Vec<Row> {
         "MaxSeatsSum",
         "TotalWorkSum",
     ]);
+
     for level in limited(plan) {
         for queue in level.inspect().queues() {
             rows.push(vec![
@@ -144,6 +152,7 @@ fn queues(plan: &Plan) -> Vec<Row> {
             ]);
         }
     }
+
     rows
 }
 
@@ -161,6 +170,7 @@ fn requests(plan: &Plan) -> Vec<Row> {
         "AdditionalLatency",
         "StartTime",
     ]);
+
     for level in limited(plan) {
         let guard = level.inspect();
         let now = level.now();
@@ -170,6 +180,7 @@ fn requests(plan: &Plan) -> Vec<Row> {
             time::from_system(then).to_string()
         };
         let index = |index: Option<String>| index.unwrap_or_else(|| "-1".to_owned());
+
         for entry in guard.entries() {
             rows.push(vec![
                 level.name.to_string(),
@@ -186,5 +197,6 @@ fn requests(plan: &Plan) -> Vec<Row> {
             ]);
         }
     }
+
     rows
 }

@@ -39,17 +39,20 @@ fn levels_lend_what_they_do_not_need_and_get_it_back() {
     let view = state.view();
     assert_eq!(limit(&fairness, &view, "nominal", "workload-low"), 245);
     assert_eq!(limit(&fairness, &view, "lower", "workload-low"), 24);
+
     let request_seat = |name: &str, groups: &[&str]| {
         let user = UserInfo::new(name, groups.iter().map(|group| (*group).to_owned()));
         let request = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
         fairness.classify(&view, &request).request_seat(&request, || WorkEstimate::ONE)
     };
+
     // Each user waits in its own queues, so none is full.
     let mut many: Vec<_> = (0..500).map(|number| request_seat(&format!("u{number}"), &[])).collect();
     // The first adjustment closes the period in which the requests arrived.
     fairness.adjust();
     fairness.adjust();
     assert!(limit(&fairness, &view, "current", "global-default") > 300);
+
     many.clear();
     let others: Vec<_> =
         (0..300).map(|number| request_seat(&format!("a{number}"), &["system:serviceaccounts"])).collect();
@@ -67,10 +70,12 @@ fn configuration_changes_take_effect() {
     let request = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
     let class = |state: &State| fairness.classify(&state.view(), &request).name.to_string();
     assert_eq!(class(&state), "global-default");
+
     let mut schema = bootstrap_objects().into_iter().find(|object| object.name == "service-accounts").unwrap().object;
     schema["spec"]["rules"][0]["subjects"][0]["group"]["name"] = "system:authenticated".into();
     put(&mut state, "flowcontrol.apiserver.k8s.io/flowschemas", "own", &schema);
     assert_eq!(class(&state), "own");
+
     schema["spec"]["priorityLevelConfiguration"]["name"] = "missing".into();
     put(&mut state, "flowcontrol.apiserver.k8s.io/flowschemas", "own", &schema);
     assert_eq!(class(&state), "global-default");
@@ -88,6 +93,7 @@ fn measure_request_overhead() {
         let user = UserInfo::new("jane", groups);
         let target = RequestTarget::Resource { group: "", plural: "pods", subresource: "", namespace: "default" };
         let request = RequestDigest { user: &user, verb: "get", target };
+
         let start = Instant::now();
         const TIMES: u32 = 1_000_000;
         for _ in 0..TIMES {

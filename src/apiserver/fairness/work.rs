@@ -34,14 +34,17 @@ impl WorkEstimate {
     /// lists served from etcd; there are none here.
     pub(crate) fn list(table: Option<&Table>, limit: Option<i64>) -> Self {
         let Some(table) = table else { return Self::ONE };
+
         let objects = limit.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
         let objects = objects.map_or(table.len(), |limit| limit.min(table.len())) as u64;
+
         // Sample the first few objects for the average size.
         let (count, bytes) = table
             .list(None, None)
             .take(4)
             .fold((0, 0), |(count, bytes), object| (count + 1, bytes + object.json_len() as u64));
         let all = (objects * bytes).checked_div(count).unwrap_or(0).min(MAX_LIST_BYTES_IN_MEMORY);
+
         Self {
             seats: u32::try_from(all.div_ceil(BYTES_PER_SEAT)).unwrap_or(MAX_SEATS).clamp(1, MAX_SEATS),
             ..Self::ONE

@@ -27,6 +27,7 @@ pub(crate) async fn handle(
     if method != Method::GET {
         return Err(Status::new(405, "MethodNotAllowed", "the backup endpoint supports only GET"));
     }
+
     let with_keys = params.has("keys") && params.text("keys") != "false";
     if with_keys && !user.is_in_group(MASTERS) {
         let message = format!(
@@ -35,9 +36,11 @@ pub(crate) async fn handle(
         );
         return Err(Status::new(403, "Forbidden", message));
     }
+
     let Some(source) = handler.backup.clone() else {
         return Err(Status::new(404, "NotFound", "backups are not enabled on this server"));
     };
+
     let view = handler.api.store.read().await.map_err(|error| store_error(&error))?;
     let manifest = source.manifest(&*handler.api.store);
     let keys = if with_keys {
@@ -46,6 +49,7 @@ pub(crate) async fn handle(
     } else {
         Vec::new()
     };
+
     let mut response = Response::new(streamed(ReceiverStream::new(stream(manifest, view, keys))));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"));
     response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));

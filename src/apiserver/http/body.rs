@@ -68,6 +68,7 @@ impl hyper::body::Body for Body {
             Self::Buffered(full) => return Pin::new(full).poll_frame(context).map_err(|never| match never {}),
             Self::Streamed(chunks, on_panic) => (chunks, on_panic),
         };
+
         match panic_guard::try_catch(|| chunks.as_mut().poll_next(context)) {
             Ok(polled) => polled.map(|chunk| chunk.map(|chunk| chunk.map(Frame::data))),
             Err(panic) => {

@@ -25,15 +25,18 @@ pub(super) fn extract_websocket_token(headers: &mut HeaderMap) {
     if headers.contains_key(AUTHORIZATION) || !is_websocket_upgrade(headers) {
         return;
     }
+
     let all = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
     let all = all.flat_map(|value| value.split(',')).map(str::trim);
     let (tokens, others): (Vec<&str>, Vec<&str>) =
         all.partition(|protocol| protocol.starts_with(TOKEN_PROTOCOL_PREFIX));
     // The token is never echoed back, so another subprotocol is needed to negotiate.
     let (&[token], false) = (tokens.as_slice(), others.is_empty()) else { return };
+
     let token = URL_SAFE_NO_PAD.decode(token.trim_start_matches(TOKEN_PROTOCOL_PREFIX)).unwrap_or_default();
     let value = HeaderValue::from_bytes(&[b"Bearer ".as_slice(), &token].concat());
     let (Ok(mut value), Ok(others)) = (value, HeaderValue::from_str(&others.join(", "))) else { return };
+
     value.set_sensitive(true);
     headers.insert(SEC_WEBSOCKET_PROTOCOL, others);
     headers.insert(AUTHORIZATION, value);
@@ -47,11 +50,13 @@ pub(super) fn is_cross_site(parts: &Parts) -> bool {
         let follows_link = parts.method == Method::GET && text(SEC_FETCH_MODE) == Some("navigate");
         return matches!(site, "cross-site" | "same-site") && !follows_link;
     }
+
     // Not all browsers send `Sec-Fetch-Site` for WebSockets. A non-browser client that sets `Origin` names the server
     // or localhost.
     let Some(origin) = text(ORIGIN) else { return false };
     let server = parts.uri.authority().map(|authority| authority.as_str()).or(text(HOST));
     let Some(origin) = origin.parse::<Uri>().ok().and_then(|origin| origin.into_parts().authority) else { return true };
+
     let host = origin.host().trim_matches(['[', ']']);
     let local = host == "localhost" || host.parse().is_ok_and(|host: std::net::IpAddr| host.is_loopback());
     !local && server != Some(origin.as_str())
@@ -90,6 +95,7 @@ mod tests {
             let text = |name: HeaderName| headers.get(name).map(|value| value.to_str().unwrap().to_owned());
             (text(AUTHORIZATION), text(SEC_WEBSOCKET_PROTOCOL).unwrap())
         };
+
         let token = "base64url.bearer.authorization.k8s.io.YS5iLWM_";
         let both = format!("v5.channel.k8s.io, {token}");
         assert_eq!(read(&both, "websocket"), (Some("Bearer a.b-c?".to_owned()), "v5.channel.k8s.io".to_owned()));
@@ -102,12 +108,14 @@ mod tests {
     fn detects_cross_site_requests() {
         let cross_site = |method: &str, headers: &[(&str, &str)]| is_cross_site(&request_head(method, headers));
         let host = ("host", "10.0.0.1:6443");
+
         assert!(!cross_site("POST", &[host]));
         assert!(!cross_site("POST", &[host, ("origin", "https://10.0.0.1:6443")]));
         // Through `kubectl proxy`.
         assert!(!cross_site("POST", &[host, ("origin", "http://127.0.0.1:8001"), ("sec-fetch-site", "same-origin")]));
         assert!(!cross_site("GET", &[host, ("origin", "http://127.0.0.1:8001")]));
         assert!(!cross_site("GET", &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate")]));
+
         assert!(cross_site("POST", &[("sec-fetch-site", "cross-site"), ("sec-fetch-mode", "navigate")]));
         assert!(cross_site("GET", &[("sec-fetch-site", "same-site"), ("sec-fetch-mode", "no-cors")]));
         for origin in ["https://elsewhere.example", "https://10.0.0.1", "null", "http://localhost.example"] {

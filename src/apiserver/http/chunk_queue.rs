@@ -109,12 +109,14 @@ impl ChunkQueue {
             let yielded_at = Instant::now();
             yield_now().await;
             let slice = (yielded_at.elapsed() / 2).min(MAX_TIME_SLICE);
+
             if self.should_pause() {
                 tokio::time::sleep(READ_PRIORITY_DELAY).await;
                 *self.resumed_at.lock() = Some(Instant::now());
             }
             slice
         });
+
         // Fails only when the runtime shuts down.
         waiter.await.unwrap_or_default()
     }
@@ -145,11 +147,14 @@ mod tests {
             queue.wait().await;
             !start.elapsed().is_zero()
         };
+
         assert!(!pauses().await);
+
         let read = queue.prioritize_read();
         assert!(pauses().await && !pauses().await);
         tokio::time::advance(MIN_RUN_TIME).await;
         assert!(pauses().await);
+
         drop(read);
         tokio::time::advance(MIN_RUN_TIME).await;
         assert!(!pauses().await);
@@ -170,9 +175,11 @@ mod tests {
                 }
             });
         }
+
         while chunks.load(Relaxed) < 100 {
             yield_now().await;
         }
+
         let short = tokio::spawn(async move {
             let before = chunks.load(Relaxed);
             for _ in 0..5 {
@@ -190,6 +197,7 @@ mod tests {
         throttle.ready().await;
         // Tasks start in the order of their spawning, so the load runs during the waiter's yield.
         futures::future::join(throttle.ready(), async { tokio::spawn(async move { work(load) }).await.unwrap() }).await;
+
         let mut chunks = 1;
         loop {
             work(CHUNK_TIME);

@@ -52,6 +52,7 @@ pub(super) async fn client_with_config(config: ApiConfig) -> Client {
 
 pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> Client {
     bootstrap(&api).await;
+
     let fairness = FlowController::new(api.config().max_in_flight);
     let handler = Handler {
         fairness,
@@ -68,6 +69,7 @@ pub(super) async fn client_with_api(api: Arc<Api>, store: Arc<MemoryStore>) -> C
         started: START_TIME,
         backup: Some(crate::BackupSource { cluster_id: "c-1".to_owned(), ..crate::BackupSource::default() }),
     };
+
     Client { handler: Arc::new(handler), store }
 }
 

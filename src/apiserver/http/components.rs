@@ -37,12 +37,14 @@ pub(super) fn components(handler: &Handler, name: &str, request: &RequestContext
         Some(_) => store.clone(),
         None => Err("no leader is elected".to_owned()),
     };
+
     let all = [("controller-manager", leader_health.clone()), ("scheduler", leader_health), ("store", store)];
     let selected: Vec<Component> =
         all.into_iter().filter(|(component, _)| name.is_empty() || *component == name).collect();
     if selected.is_empty() {
         return Err(Status::not_found("", PLURAL, name));
     }
+
     let format = negotiate::format(&request.headers)?;
     let body = render(&selected, !name.is_empty(), format);
     let pretty = negotiate::is_pretty(&request.headers, &request.params);
@@ -64,6 +66,7 @@ fn render(selected: &[Component], is_single: bool, format: Format) -> Value {
             "kind": "Table", "apiVersion": format.meta_api_version(), "metadata": {}, "columnDefinitions": columns, "rows": rows,
         });
     }
+
     let mut version = "v1";
     let mut kind = "ComponentStatusList";
     if format.shape == Shape::Metadata {
@@ -71,6 +74,7 @@ fn render(selected: &[Component], is_single: bool, format: Format) -> Value {
         version = format.meta_api_version();
         kind = "PartialObjectMetadataList";
     }
+
     match objects.pop() {
         Some(object) if is_single => object,
         last => {
@@ -98,11 +102,13 @@ mod tests {
         let table = render(&all, false, Format { shape: Shape::Table, ..Format::default() });
         assert_eq!(table["rows"][0]["cells"], json!(["scheduler", "Healthy", "ok", ""]));
         assert_eq!(table["rows"][1]["cells"], json!(["store", "Unhealthy", "", "no quorum"]));
+
         let list = render(&all, false, Format { shape: Shape::Object, ..Format::default() });
         assert_eq!(
             (list["items"][1]["conditions"][0]["error"].as_str(), &list["items"][2]),
             (Some("no quorum"), &Value::Null)
         );
+
         assert_eq!(
             render(&all[..1], true, Format { shape: Shape::Object, ..Format::default() })["metadata"]["name"],
             "scheduler"

@@ -51,6 +51,7 @@ fn subresource_info(info: &KindInfo, subresource: Subresource) -> SubresourceInf
         Subresource::Finalize => (parent_kind, &["update"]),
         Subresource::Token => (("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
     };
+
     SubresourceInfo { name: subresource.path(), kind, verbs }
 }
 
@@ -95,21 +96,25 @@ fn resources(kinds: &Kinds) -> Vec<Resource> {
             }
         })
         .collect();
+
     let bindings = Resource { namespaced: true, ..create_only("", "Binding", "bindings", "binding") };
     all.push(bindings);
     let components = create_only("", "ComponentStatus", components::PLURAL, "componentstatus");
     all.push(Resource { short_names: &["cs"], verbs: &["get", "list"], ..components });
+
     for item in REVIEWS {
         all.push(Resource {
             namespaced: item.namespaced,
             ..create_only(item.group, item.kind, item.plural, item.singular)
         });
     }
+
     for (kind, plural, namespaced) in [("NodeMetrics", "nodes", false), ("PodMetrics", "pods", true)] {
         let verbs: &[&str] = &["get", "list"];
         let base = create_only(usage::GROUP, kind, plural, "");
         all.push(Resource { version: usage::VERSION, namespaced, verbs, ..base });
     }
+
     // `kubectl get all` prints kinds in this order.
     all.sort_by_key(|item| item.plural);
     all
@@ -197,6 +202,7 @@ pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option
             entry["storageVersionHash"] = storage_hash(&**kind).into();
         }
         list.push(entry);
+
         for subresource in resource.subresources {
             let mut entry = json!({
                 "name": format!("{}/{}", resource.plural, subresource.name), "singularName": "", "namespaced": resource.namespaced,
@@ -209,9 +215,11 @@ pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option
             list.push(entry);
         }
     }
+
     if list.is_empty() {
         return None;
     }
+
     let group_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
     Some(json!({ "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": group_version, "resources": list }))
 }
@@ -221,6 +229,7 @@ pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
     let all = resources(kinds);
     let versions = if core { vec![("", "v1")] } else { groups(&all) };
     let names: BTreeSet<&str> = versions.iter().map(|(group, _)| *group).collect();
+
     let items: Vec<Value> = names
         .into_iter()
         .map(|name| {
@@ -238,6 +247,7 @@ pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
             json!({ "metadata": metadata, "versions": group_versions })
         })
         .collect();
+
     json!({
         "kind": "APIGroupDiscoveryList", "apiVersion": format!("apidiscovery.k8s.io/{version}"), "metadata": {},
         "items": items,
@@ -253,6 +263,7 @@ fn aggregated_resource(resource: &Resource) -> Value {
         "singularResource": resource.singular,
         "verbs": resource.verbs,
     });
+
     if !resource.short_names.is_empty() {
         entry["shortNames"] = resource.short_names.into();
     }
@@ -266,5 +277,6 @@ fn aggregated_resource(resource: &Resource) -> Value {
             .map(|subresource| json!({ "subresource": subresource.name, "responseKind": kind(subresource.kind), "verbs": subresource.verbs }))
             .collect();
     }
+
     entry
 }

@@ -40,8 +40,10 @@ impl EventCache {
         if let Some(entry) = self.0.lock().by_revision.get(&revision).and_then(|forms| forms.iter().find(matches)) {
             return entry.line.clone();
         }
+
         let line = render::event_line(&**kind, event, options, now, false);
         let entry = Entry { kind: kind.clone(), event: event.kind, options, now: now.to_owned(), line: line.clone() };
+
         let mut entries = self.0.lock();
         entries.bytes += line.len();
         entries.by_revision.entry(revision).or_default().push(entry);
@@ -50,6 +52,7 @@ impl EventCache {
         {
             entries.bytes -= oldest.iter().map(|entry| entry.line.len()).sum::<usize>();
         }
+
         line
     }
 }
@@ -66,15 +69,18 @@ mod tests {
         c.create_config_map("a", "x").await;
         let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
         let object = c.handler.api.store.view().get(&target.key()).unwrap().clone();
+
         let cache = EventCache::default();
         let line = |kind, revision| {
             let event = Event { kind, object: Arc::new(object.with_revision(revision)) };
             cache.line(&target.kind, &event, RenderOptions::default(), "")
         };
+
         let first = line(EventKind::Added, 1);
         assert!(first.starts_with(b"{\"type\":\"ADDED\",\"object\":{") && first.ends_with(b"}\n"));
         assert_eq!(first.as_ptr(), line(EventKind::Added, 1).as_ptr());
         assert!(line(EventKind::Modified, 1).starts_with(b"{\"type\":\"MODIFIED\""));
+
         for revision in 2..3 + (MAX_BYTES / first.len()) as u64 {
             line(EventKind::Added, revision);
         }

@@ -25,6 +25,7 @@ pub(super) async fn evict(
 ) -> Result<HttpResponse, Status> {
     let mut write = write_options(request)?;
     let json = request_body::object(&request.headers, body, &mut write)?;
+
     if !matches!(json.text("kind"), "" | "Eviction") {
         return Err(Status::bad_request(format!("the body must be an Eviction, not a {}", json.text("kind"))));
     }
@@ -32,6 +33,7 @@ pub(super) async fn evict(
     if !name.is_empty() && name != target.name {
         return Err(Status::bad_request(format!("name in URL does not match name in Eviction object: {name:?}")));
     }
+
     let options = parse_delete_options(&request.params, json.at("deleteOptions"))?;
     handler.api.evict(&caller(request), target, &json, &options).await?;
     Ok(success(201, render, None))

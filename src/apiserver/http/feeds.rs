@@ -99,10 +99,12 @@ impl Feeds {
         if feeds.is_empty() {
             task::spawn(notify_feeds(self.clone(), store.clone(), store.revisions()));
         }
+
         let feed = feeds.entry(resource.clone()).or_insert_with(|| {
             let subscribers = Mutex::new(Subscribers::new(store.view().revision()));
             Arc::new(Feed { subscribers, events: EventCache::default() })
         });
+
         let wake = Arc::new(Notify::new());
         let (id, since) = feed.subscribers.lock().insert(&scope, wake.clone());
         Subscription { feed: feed.clone(), scope, id, wake, since, is_paced: false, next_wake: Instant::now() }
@@ -120,10 +122,12 @@ async fn notify_feeds(feeds: Arc<Feeds>, store: Arc<dyn Store>, mut revisions: w
             if feeds.is_empty() {
                 return;
             }
+
             for (resource, feed) in &*feeds {
                 feed.subscribers.lock().route(&view, resource);
             }
         }
+
         if revisions.changed().await.is_err() {
             // The store is gone. Its health channel closes too, which ends all watches.
             feeds.0.lock().clear();
@@ -168,6 +172,7 @@ mod tests {
             let mut cursor = Cursor::new(&target, Filter::default(), 0);
             let mut all: Vec<_> =
                 (0..count).map(|_| feeds.subscribe(&store, &target.resource(), everything())).collect();
+
             let immediate = [(); 2].map(|()| {
                 all[0].skip_unrelated(&mut cursor);
                 all[0].wake.notify_one();

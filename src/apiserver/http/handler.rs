@@ -123,32 +123,39 @@ impl Handler {
         let (mut parts, body) = request.into_parts();
         let is_head = parts.method == Method::HEAD;
         browser::extract_websocket_token(&mut parts.headers);
+
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
         let reason = || "a cross-site request may not use the client certificate".to_owned();
         let authn = if is_cross_site { Err(AuthnError::Rejected(reason())) } else { authn };
         let authn =
             self.api.access.authenticate_request(self.api.store.view(), &authn, &parts.headers, parts.uri.path()).await;
+
         let span = Span::current();
         if let Ok(user) = &authn {
             span.record("user", &*user.name);
         }
+
         let record = self.api.config.audit.as_ref().and_then(|audit| audit.begin(&parts, &authn));
         let is_authenticated = authn.as_ref().is_ok_and(|user| !user.is_anonymous());
         let binary = preferred_binary(&parts.headers);
         let (request_body, drainer) = drain_on_drop(&parts.headers, body);
+
         let method = parts.method.clone();
         let uri = parts.uri.clone();
         let routing = self.route(Request::from_parts(parts, request_body), authn);
         let routing = panic_guard::try_catch_async(audit::with_record(record.as_ref(), routing));
         let mut response = routing.await.unwrap_or_else(|panic| self.panic_response(&method, &uri, &panic));
+
         if let Some(record) = record {
             record.on_response(&mut response);
         }
         if let Some(encoding) = binary {
             response = response::reencode_error(encoding, response);
         }
+
         let handler = self.clone();
         response.body_mut().on_panic(move |panic| span.in_scope(|| handler.record_panic(panic)));
+
         // Drain the bodies of only a limited number of unauthenticated requests; cut off the others.
         let permit = if is_authenticated {
             None
@@ -158,6 +165,7 @@ impl Handler {
         if is_authenticated || permit.is_some() {
             drainer.drain().await;
         }
+
         response.headers_mut().insert(MASTER_HEADER, self.instance_id.clone());
         if is_head { without_body(response) } else { response }
     }
@@ -169,9 +177,11 @@ impl Handler {
     {
         let path = parse(request.uri().path());
         let params = Params::parse(request.uri().query().unwrap_or(""));
+
         if let Some(file) = dashboard::serve(&path, request.method(), request.headers()) {
             return file;
         }
+
         // Resource requests parse `timeout` themselves: some are long-running, and proxied ones have their own
         // parameters.
         if !matches!(path, Path::Resource(_) | Path::Operation(_) | Path::Backup | Path::StoreStatus)
@@ -179,6 +189,7 @@ impl Handler {
         {
             return response::error_response(&status);
         }
+
         match &path {
             Path::Health(path) => {
                 let checks = self.health_checks(path);
@@ -193,6 +204,7 @@ impl Handler {
                     Err(_) if has_no_credentials => UserInfo::anonymous(),
                     Err(status) => return response::error_response(&status),
                 };
+
                 let (head, _) = request.into_parts();
                 let (class, seat) = self.acquire_seat(&user, &head).await;
                 let pretty = is_pretty(&head.headers, &params);
@@ -205,13 +217,16 @@ impl Handler {
             }
             _ => {}
         }
+
         if let Path::Operation(path) = path {
             return operations::handle(self, path, &params, authn, request).await;
         }
+
         let user = match self.effective_user(&request, authn) {
             Ok(user) => user,
             Err(status) => return response::error_response(&status),
         };
+
         match path {
             Path::Backup => {
                 let response = backup::handle(self, request.method(), &params, &user).await;
@@ -271,6 +286,7 @@ impl Handler {
                 if is_shutting_down { Err("this master is shutting down".to_owned()) } else { Ok(()) },
             ));
         }
+
         checks
     }
 
@@ -287,6 +303,7 @@ impl Handler {
         let attributes =
             Attributes { verb: method.as_str().to_lowercase(), path: text.to_owned(), ..Attributes::default() };
         self.authorize(&user, &attributes)?;
+
         let start = Instant::now();
         let not_found =
             || Status::new(404, "NotFound", format!("the server could not find the requested resource ({text})"));
@@ -300,12 +317,14 @@ impl Handler {
                 "the server does not allow this method on the requested resource",
             ));
         }
+
         let kinds = self.api.kinds(&self.api.store.view());
         if let Path::GroupVersion(group, version) = path
             && let Some(service) = self.aggregator.find(&self.api.store.view(), group, version)
         {
             return service.proxy(self, &user, (&method, &uri, &headers), Full::new(Bytes::new()), None).await;
         }
+
         let response = match path {
             Path::Root => response::json(200, &root_paths()),
             Path::Metrics => response::bytes(200, METRICS_CONTENT_TYPE, self.render_metrics()),
@@ -359,6 +378,7 @@ impl Handler {
             }
             _ => return Err(not_found()),
         };
+
         self.metrics.record_request("get", "", response.status().as_u16(), Some(start.elapsed()));
         Ok(response)
     }
@@ -431,7 +451,8 @@ pub(crate) fn etag_response(headers: &HeaderMap, content_type: &'static str, tex
     let text = text.into();
     let tag = format!("\"{}\"", etag_hash(&text));
     let is_cached =
-        headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok()).is_some_and(|is_cached| is_cached == tag);
+        headers.get(IF_NONE_MATCH).and_then(|value| value.to_str().ok()).is_some_and(|cached_tag| cached_tag == tag);
+
     let mut response = if is_cached {
         response::bytes(304, content_type, Bytes::new())
     } else {
@@ -441,5 +462,6 @@ pub(crate) fn etag_response(headers: &HeaderMap, content_type: &'static str, tex
         response.headers_mut().insert(ETAG, tag);
     }
     response.headers_mut().insert(http::header::VARY, HeaderValue::from_static("Accept"));
+
     response
 }

@@ -11,14 +11,17 @@ pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> HttpRespons
     let (endpoint, selected) = path.split_once('/').unwrap_or((path, ""));
     // Monitors check Kubernetes' store under the name `etcd`.
     let selected = if selected == "etcd" && endpoint == "readyz" { "raft" } else { selected };
+
     let considered: Vec<&Check> = checks.iter().filter(|(name, _)| selected.is_empty() || *name == selected).collect();
     if !selected.is_empty() && considered.is_empty() {
         return bytes(404, "text/plain; charset=utf-8", format!("{endpoint} has no check {selected:?}\n"));
     }
+
     let failed = considered.iter().any(|(_, result)| result.is_err());
     if !failed && !verbose {
         return bytes(200, "text/plain; charset=utf-8", "ok");
     }
+
     let mut out = String::new();
     for (name, result) in considered {
         let _ = match result {
@@ -27,5 +30,6 @@ pub(crate) fn health(path: &str, verbose: bool, checks: &[Check]) -> HttpRespons
         };
     }
     let _ = writeln!(out, "{endpoint} check {}", if failed { "failed" } else { "passed" });
+
     bytes(if failed { 500 } else { 200 }, "text/plain; charset=utf-8", out)
 }

@@ -63,6 +63,7 @@ pub(super) async fn list(
     let ListPage { items, revision, token, remaining } = listing;
     let info = target.info();
     let format = options.format;
+
     let mut metadata = json!({ "resourceVersion": revision.to_string() });
     // As upstream, the last page of custom resources has an empty token.
     let always_has_token = format.shape == Shape::Object && matches!(target.kind.schema(), Schema::Custom(_));
@@ -72,12 +73,14 @@ pub(super) async fn list(
     if let Some(remaining) = remaining {
         metadata["remainingItemCount"] = remaining.into();
     }
+
     let (kind, item_kind, api_version) = match format.shape {
         Shape::Metadata => {
             ("PartialObjectMetadataList".to_owned(), "PartialObjectMetadata", format.meta_api_version().to_owned())
         }
         _ => (target.kind.list_kind(), info.kind, info.api_version()),
     };
+
     if format.encoding == Encoding::Protobuf {
         let encoder = ProtobufEncoder { kind: target.kind.clone(), api_version: api_version.clone(), item_kind };
         if let Some((retained, size)) = encoder.measure(&items, MAX_RETAINED_PROTOBUF_BYTES).await
@@ -87,19 +90,23 @@ pub(super) async fn list(
             return streaming_response(chunks, protobuf::CONTENT_TYPE, format.gzip && size >= GZIP_MIN_BYTES);
         }
     }
+
     let count = items.len();
     let size = items.iter().map(|object| object.json_len()).sum::<usize>();
     let gzip = format.gzip && size >= GZIP_MIN_BYTES;
+
     let mut items = json_items(target.kind.clone(), items, options, now);
     if format.shape == Shape::Object && ItemTypes::for_request(&*target.kind, headers) == ItemTypes::Omitted {
         let stored_prefix = format!(r#"{{"kind":"{item_kind}","apiVersion":"{api_version}","#);
         items = Box::new(items.map(move |item| without_type(&item, &stored_prefix)));
     }
+
     if format.encoding == Encoding::Cbor {
         let head = cbor::list_head(&api_version, &kind, &metadata, count);
         let pieces = Box::new(once(head).chain(items.map(|item| cbor::item(&item))));
         return streaming_response(coalesce(pieces, DECODED_CHUNK_SIZE), cbor::CONTENT_TYPE, gzip);
     }
+
     let (head, field) = match format.shape {
         Shape::Table => (table::head(&*target.kind, format, &metadata, true), "rows"),
         _ => (format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}","metadata":{metadata},"items":["#), "items"),
@@ -109,6 +116,7 @@ pub(super) async fn list(
         _ if options.pretty => ("application/json", pretty_json(&other_fields(&head, field), field, items)),
         _ => ("application/json", joined(head, items, "]}\n")),
     };
+
     if size < CHUNK_SIZE {
         return response::bytes(200, content_type, pieces.collect::<Vec<Bytes>>().concat());
     }
@@ -191,6 +199,7 @@ impl ProtobufEncoder {
         let mut retained = Vec::new();
         let mut size = 0;
         let mut throttle = Throttle::new();
+
         for batch in objects.chunks(PROTOBUF_BATCH_SIZE) {
             throttle.ready().await;
             for object in batch {
@@ -201,6 +210,7 @@ impl ProtobufEncoder {
                 }
             }
         }
+
         Some((retained, size))
     }
 
@@ -291,12 +301,14 @@ mod tests {
         }
         let target = Target::named("", "v1", "configmaps", "default", "").unwrap();
         let objects: Vec<_> = c.handler.api.store.view().list(&target.resource(), None).cloned().collect();
+
         let mut bodies = Vec::new();
         for max_retained in [usize::MAX, 1000, 0] {
             let encoder =
                 ProtobufEncoder { kind: target.kind.clone(), api_version: "v1".to_owned(), item_kind: "ConfigMap" };
             let (retained, size) = encoder.measure(&objects, max_retained).await.unwrap();
             assert!(retained.concat().len() <= max_retained && size > 1000);
+
             let chunks = encoder.into_chunks((Bytes::new(), Bytes::new()), retained, objects.clone());
             bodies.push(chunks.collect::<Vec<Bytes>>().concat());
             assert_eq!((bodies[0].len(), bodies.last()), (size, bodies.first()));

@@ -87,10 +87,12 @@ pub(crate) fn accepted(headers: &HeaderMap) -> Vec<MediaRange> {
         })
         .filter(|media| media.quality > 0.0)
         .collect();
+
     all.sort_by(|a, b| b.quality.total_cmp(&a.quality));
     if all.is_empty() && values.is_empty() {
         all.push(MediaRange { kind: "*/*".to_owned(), params: Vec::new(), quality: 1.0 });
     }
+
     all
 }
 
@@ -150,6 +152,7 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
         .filter_map(|value| value.to_str().ok())
         .flat_map(|value| value.split(','))
         .any(|coding| coding.trim().split(';').next() == Some("gzip"));
+
     accepted(headers).into_iter().filter_map(move |media| {
         let encoding = match media.kind.as_str() {
             "*/*" | "application/*" | "application/json" => Encoding::Json,
@@ -158,6 +161,7 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
             cbor::CONTENT_TYPE => Encoding::Cbor,
             _ => return None,
         };
+
         let beta = media.param("v") == "v1beta1" && !encoding.is_binary();
         let is_meta = media.param("g") == "meta.k8s.io" && (beta || media.param("v") == "v1");
         let shape = match media.param("as") {
@@ -167,6 +171,7 @@ fn formats(headers: &HeaderMap) -> impl Iterator<Item = Format> {
             "PartialObjectMetadata" | "PartialObjectMetadataList" if is_meta => Shape::Metadata,
             _ => return None,
         };
+
         Some(Format { encoding, shape, gzip, beta })
     })
 }
@@ -190,22 +195,27 @@ mod tests {
             negotiate("application/json;as=Table;v=v1beta1;g=meta.k8s.io").unwrap().meta_api_version(),
             "meta.k8s.io/v1beta1"
         );
+
         // An unknown version of the table falls back to the object.
         assert_eq!(
             negotiate("application/json;as=Table;v=v9;g=meta.k8s.io,application/json").unwrap().shape,
             Shape::Object
         );
+
         assert_eq!(negotiate("application/yaml").unwrap().encoding, Encoding::Yaml);
         assert_eq!(
             negotiate("application/vnd.kubernetes.protobuf,application/json").unwrap().encoding,
             Encoding::Protobuf
         );
+
         let table = "application/vnd.kubernetes.protobuf;as=Table;v=v1;g=meta.k8s.io";
         assert_eq!(negotiate(table).unwrap_err().code, 406);
         assert_eq!(negotiate(&format!("{table},application/json")).unwrap().encoding, Encoding::Json);
+
         assert_eq!(negotiate("application/json;q=0.1,application/cbor").unwrap().encoding, Encoding::Cbor);
         assert_eq!(negotiate("application/xml").unwrap_err().code, 406);
         assert_eq!(format(&HeaderMap::new()).unwrap(), Format::default());
+
         let no_table_shape = |accept: &'static str| {
             without_tables(&HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(accept))]))
                 .map(|format| format.shape)

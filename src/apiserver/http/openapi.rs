@@ -108,10 +108,12 @@ impl OpenApi {
                 PROTOBUF_LEGACY | PROTOBUF => (1, PROTOBUF),
                 _ => continue,
             };
+
             let documents = self.documents(api);
             let encodings = documents.v2.get_or_init(|| encode_v2(&documents.custom));
             return Ok(etag_response(headers, kind, encodings.get(index).cloned().unwrap_or_default()));
         }
+
         Err(Status::new(
             406,
             "NotAcceptable",
@@ -129,6 +131,7 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
         })
         .collect();
     let custom = openapi::crd_documents(&kinds, &version());
+
     let (texts, index) = built_in();
     let mut by_path = texts.clone();
     let mut index = index.clone();
@@ -138,6 +141,7 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
     {
         paths.extend(more);
     }
+
     Documents { crd_revision, index: index.to_string().into(), by_path, custom, v2: OnceLock::new() }
 }
 

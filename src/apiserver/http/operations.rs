@@ -88,6 +88,7 @@ where
 {
     let start = Instant::now();
     let verb = request.method().as_str().to_lowercase();
+
     if let Some(route) = logs::Route::from_path(&path) {
         let user = front.effective_user(&request, authn);
         let (head, _) = request.into_parts();
@@ -96,10 +97,12 @@ where
             Err(status) => Err(status),
         };
         let response = result.unwrap_or_else(|status| response::error_response(&status));
+
         // Like a watch, a search has no meaningful latency.
         front.metrics.record_request(verb_name(&verb), "", response.status().as_u16(), None);
         return response;
     }
+
     let response = match dispatch(front, path, params, authn, request).await {
         Ok(((200, value), Some(followed))) => followed.into_response(front, value),
         Ok(((code, value), _)) => response::json(code, &value),
@@ -137,6 +140,7 @@ where
     let open = front.operations.is_open(&segments);
     let user = if open { None } else { Some(front.effective_user(&request, authn)?) };
     let (head, body) = request.into_parts();
+
     let mut permit = None;
     let mut seat = None;
     let bounds = match &user {
@@ -154,6 +158,7 @@ where
             BodyLimits::UNAUTHENTICATED
         }
     };
+
     let request_path = head.uri.path().to_owned();
     let bearer = head.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let bearer = bearer.and_then(|value| value.strip_prefix("Bearer ")).map(|token| token.trim().to_owned());
@@ -170,6 +175,7 @@ where
     let followed = if is_watch { OperationWatch::new(front, &operation) } else { None };
     let result = front.operations.execute(operation).await?;
     drop((permit, seat));
+
     let result = result.ok_or_else(|| {
         Status::new(404, "NotFound", format!("the server could not find the requested resource ({request_path})"))
     })?;

@@ -86,11 +86,13 @@ pub(crate) fn parse(path: &str) -> Path {
     if path == "/" {
         return Path::Root;
     }
+
     let path = path.strip_prefix('/').unwrap_or(path);
     let (path, trailing_slash) = path.strip_suffix('/').map_or((path, false), |path| (path, true));
     let decoded: Vec<String> =
         path.split('/').map(|segment| percent_decode_str(segment).decode_utf8_lossy().into_owned()).collect();
     let segments: Vec<&str> = decoded.iter().map(String::as_str).collect();
+
     match segments.as_slice() {
         ["api", version, rest @ ..] if !version.is_empty() && !rest.is_empty() => {
             resource("", version, rest, trailing_slash)
@@ -129,6 +131,7 @@ fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> 
         ["watch", rest @ ..] => (true, rest),
         rest => (false, rest),
     };
+
     let mut empty = EmptySegment::No;
     let (namespace, rest) = match rest {
         ["namespaces", "", rest @ ..] => {
@@ -140,6 +143,7 @@ fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> 
         ["namespaces", namespace, rest @ ..] => (*namespace, rest),
         rest => ("", rest),
     };
+
     let Some((plural, rest)) = rest.split_first() else {
         return Path::Unknown;
     };
@@ -150,14 +154,17 @@ fn resource(group: &str, version: &str, rest: &[&str], trailing_slash: bool) -> 
     if watch && rest.len() > 1 {
         return Path::Unknown;
     }
+
     if trailing_slash && rest.is_empty() {
         empty = EmptySegment::Name;
     }
+
     let segment_at = |index: usize| rest.get(index).map_or(String::new(), |segment| (*segment).to_owned());
     let mut suffix: String = rest.iter().skip(2).map(|segment| format!("/{segment}")).collect();
     if trailing_slash && (rest.len() > 2 || segment_at(1) == "proxy") {
         suffix.push('/');
     }
+
     Path::Resource(ResourcePath {
         group: group.to_owned(),
         version: version.to_owned(),
@@ -223,14 +230,17 @@ mod tests {
         };
         let expected =
             |plural: &str, name: &str, empty| Some((plural.to_owned(), String::new(), name.to_owned(), empty));
+
         assert_eq!(empty("/api/v1/namespaces/"), expected("namespaces", "", EmptySegment::Name));
         assert_eq!(empty("/api/v1/namespaces//pods"), expected("pods", "", EmptySegment::Namespace));
         assert_eq!(empty("/api/v1/namespaces//pods/p"), expected("pods", "p", EmptySegment::Namespace));
         assert_eq!(empty("/api/v1/nodes/n/"), expected("nodes", "n", EmptySegment::No));
+
         for (path, rest) in [("", ""), ("/", "/"), ("/a//b", "/a//b"), ("/a/", "/a/")] {
             let Path::Resource(proxied) = parse(&format!("/api/v1/namespaces/x/pods/p/proxy{path}")) else { panic!() };
             assert_eq!((proxied.subresource.as_str(), proxied.rest.as_str()), ("proxy", rest));
         }
+
         for path in [
             "//",
             "//api/v1/pods",

@@ -134,6 +134,7 @@ pub(crate) fn line(event_type: &str, object: &[u8], format: Format) -> Bytes {
         Encoding::Cbor => return cbor::event(event_type, &cbor::body(object)),
         Encoding::Json | Encoding::Yaml => {}
     }
+
     let mut out = BytesMut::with_capacity(object.len() + 40);
     out.extend_from_slice(b"{\"type\":\"");
     out.extend_from_slice(event_type.as_bytes());
@@ -149,6 +150,7 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, op
     if initial_end {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
     }
+
     let info = kind.info();
     let object = match options.format.shape {
         Shape::Table => {
@@ -164,6 +166,7 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, op
             json!({ "kind": info.kind, "apiVersion": info.api_version(), "metadata": metadata }).to_string()
         }
     };
+
     line("BOOKMARK", object.as_bytes(), options.format)
 }
 

@@ -65,6 +65,7 @@ fn method_not_allowed() -> Status {
 
 fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, Status> {
     let named = !path.name.is_empty();
+
     if matches!(path.subresource.as_str(), "exec" | "attach" | "portforward") {
         return if matches!(*method, Method::GET | Method::POST) {
             Ok(Verb::Connect)
@@ -72,6 +73,7 @@ fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, S
             Err(method_not_allowed())
         };
     }
+
     if path.subresource == "proxy" {
         // The proxied request's method determines the verb to authorize.
         return Ok(match *method {
@@ -82,6 +84,7 @@ fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, S
             _ => Verb::Create,
         });
     }
+
     let is_watch = path.watch || params.flag("watch")? == Some(true) && path.subresource.is_empty();
     let verb = match *method {
         Method::GET | Method::HEAD if is_watch => Verb::Watch,
@@ -94,6 +97,7 @@ fn verb(method: &Method, path: &ResourcePath, params: &Params) -> Result<Verb, S
         Method::DELETE if !named => Verb::DeleteCollection,
         _ => return Err(method_not_allowed()),
     };
+
     match (path.empty, verb) {
         // A delete with an accidentally empty name must not delete the whole collection.
         (EmptySegment::Name, Verb::DeleteCollection) => Err(Status {
@@ -127,12 +131,14 @@ where
         Ok(verb) => verb,
         Err(status) => return response::error_response(&status),
     };
+
     let view = front.api.store.view();
     let kinds = front.api.kinds(&view);
     front.metrics.remove_unserved_series(&kinds);
     let labels = RequestLabels::for_resource(verb.as_str(), &kinds, &path, request.headers());
     let served = kinds.by_resource(&path.group, &path.version, &path.plural);
     let deprecation = served.and_then(|kind| kind.deprecation_warning()).map(str::to_owned);
+
     // Streaming requests last as long as their clients want, so they take no seat.
     let is_stream = request_kind(verb, &path) == RequestKind::Stream;
     let is_long_running = is_stream || verb == Verb::Watch;
@@ -140,6 +146,7 @@ where
         Ok(request_timeout) => request_timeout,
         Err(status) => return response::error_response(&status),
     };
+
     let _in_flight = (!is_long_running).then(|| front.metrics.track_request());
     let queued = (!is_stream).then(|| {
         let group = &path.group;
@@ -151,8 +158,10 @@ where
         let ticket = class.request_seat(&digest, || estimate_work(front, &view, verb, &path, &params));
         (class, ticket)
     });
+
     // Holding the view would force copy-on-write when the state is modified.
     drop(view);
+
     let response = match queued {
         None => dispatch(front, verb, path, params, user, request, None).await.unwrap_or_else(status_response),
         Some((class, ticket)) => {
@@ -169,6 +178,7 @@ where
             class.add_headers(response.unwrap_or_else(status_response))
         }
     };
+
     let duration = (!is_long_running).then(|| start.elapsed());
     front.metrics.record_resource_request(labels, response.status().as_u16(), duration);
     response::with_warnings(response, Vec::from_iter(deprecation))
@@ -221,6 +231,7 @@ fn estimate_work(front: &Handler, view: &View, verb: Verb, path: &ResourcePath, 
             if is_single || !sends_all {
                 return WorkEstimate::ONE;
             }
+
             let is_indexed =
                 path.group.is_empty() && path.plural == "pods" && selects_node(params.text("fieldSelector"));
             let limit = if is_indexed { Some(TYPICAL_PODS_PER_NODE) } else { params.number("limit").ok().flatten() };
@@ -285,6 +296,7 @@ where
     let upgrade = parts.extensions.remove::<hyper::upgrade::OnUpgrade>();
     let uri = parts.uri;
     let ctx = RequestContext { method: parts.method, headers: parts.headers, params, user };
+
     if path.group.is_empty() && path.plural == components::PLURAL {
         return match verb {
             _ if !path.namespace.is_empty() || !path.subresource.is_empty() => Err(not_found()),
@@ -292,31 +304,37 @@ where
             _ => Err(method_not_allowed()),
         };
     }
+
     // Only the built-in metrics API has the history that the dashboard shows.
     let needs_built_in = path.group == usage::GROUP && ctx.params.flag("past")? == Some(true);
     if !needs_built_in && let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version)
     {
         return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
     }
+
     if path.group == usage::GROUP {
         return handle_metrics(front, verb, path, &ctx).await;
     }
+
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && path.plural == "nodes" {
         let reference = TargetRef { plural: "nodes", namespace: "", name: &path.name };
         return stream::node_proxy(front, &Proxied { reference, rest: &path.rest }, &ctx, &uri).await;
     }
+
     if path.subresource == "proxy" && path.group.is_empty() && path.version == "v1" && !path.namespace.is_empty() {
         let served = matches!(path.plural.as_str(), "pods" | "services");
         let reference = TargetRef { plural: &path.plural, namespace: &path.namespace, name: &path.name };
         let proxied = Proxied { reference, rest: &path.rest };
         return if served { proxy(front, &proxied, &ctx, &uri, body, upgrade).await } else { Err(not_found()) };
     }
+
     if verb == Verb::Create && path.group.is_empty() && path.plural == "pods" && path.subresource == "fault" {
         // Not in the registry, so that discovery and OpenAPI of the core group stay those of Kubernetes.
         let target = resolve_target(front, &ResourcePath { subresource: String::new(), ..path }).await?;
         let body = request_body::read(body, BodyLimits::USER).await?;
         return stream::fault(front, &target, &ctx, body).await;
     }
+
     if verb == Verb::Create && path.name.is_empty() {
         if let Some(response) = create_in_collection(front, &path, &ctx, body, &mut seat).await? {
             return Ok(response);
@@ -324,6 +342,7 @@ where
         // The body is consumed, and no handler matched.
         return Err(not_found());
     }
+
     let target = resolve_target(front, &path).await?;
     match verb {
         Verb::Get if target.subresource == Some(Subresource::Log) => stream::logs(front, &target, &ctx, upgrade).await,
@@ -381,6 +400,7 @@ where
         let bounds = if path.plural.starts_with("selfsubject") { BodyLimits::SELF_REVIEW } else { BodyLimits::USER };
         let body = slow_body::read_for_user(request_body::read(body, bounds), seat, &front.api, &ctx.user).await?;
         let json = request_body::object(&ctx.headers, &body, &mut WriteOptions::default())?;
+
         let now = time::from_system(SystemTime::now()).as_second();
         let reviewer = ReviewContext { access: &front.api.access, view: &front.api.store.view(), now };
         return match review(&reviewer, &path.group, &path.plural, &path.namespace, &ctx.user, &json) {
@@ -396,10 +416,12 @@ where
             None => Ok(None),
         };
     }
+
     if path.group.is_empty() && path.plural == "bindings" && !path.namespace.is_empty() {
         let body = slow_body::read_for_write(request_body::read(body, BodyLimits::USER), seat).await?;
         return writes::bind(front, &path.namespace, "", ctx, &body).await.map(Some);
     }
+
     let target = resolve_target(front, path).await?;
     let body = slow_body::read_for_write(request_body::read(body, BodyLimits::USER), seat).await?;
     writes::write(front, Verb::Create, &target, ctx, &body).await.map(Some)
@@ -413,6 +435,7 @@ async fn resolve_target(front: &Handler, path: &ResourcePath) -> Result<Target, 
         // The CRD may be so new that this master has not applied it yet.
         None => lookup(&front.api.store.read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?,
     };
+
     let info = kind.info();
     let has_namespace = !path.namespace.is_empty() || path.empty == EmptySegment::Namespace;
     if !info.namespaced && has_namespace || !path.rest.is_empty() {
@@ -421,6 +444,7 @@ async fn resolve_target(front: &Handler, path: &ResourcePath) -> Result<Target, 
     if info.namespaced && path.namespace.is_empty() && !path.name.is_empty() {
         return Err(not_found());
     }
+
     let part = match path.subresource.as_str() {
         "" => None,
         part => Some(

@@ -51,10 +51,12 @@ pub(crate) fn negotiated(status: u16, format: Format, pretty: bool, json: Bytes)
     if let Some((content_type, body)) = encode_binary(format.encoding, &json) {
         return compressed(bytes(status, content_type, body.clone()), format, body);
     }
+
     let yaml = format.encoding == Encoding::Yaml;
     if !yaml && !pretty {
         return compressed(bytes(status, "application/json", json.clone()), format, json);
     }
+
     let Ok(value) = serde_json::from_slice::<Value>(&json) else {
         return error_response(&Status::internal("the response is not valid JSON"));
     };
@@ -63,6 +65,7 @@ pub(crate) fn negotiated(status: u16, format: Format, pretty: bool, json: Bytes)
     } else {
         ("application/json", serde_json::to_string_pretty(&value).unwrap_or_default())
     };
+
     let body = Bytes::from(text);
     compressed(bytes(status, kind, body.clone()), format, body)
 }
@@ -71,10 +74,12 @@ pub(super) fn compressed(response: HttpResponse, format: Format, body: Bytes) ->
     if !format.gzip || body.len() < GZIP_MIN_BYTES {
         return response;
     }
+
     let mut encoder = GzEncoder::new(Vec::with_capacity(body.len() / 8), Compression::fast());
     if encoder.write_all(&body).is_err() {
         return response;
     }
+
     match encoder.finish() {
         Ok(gzipped) => {
             let (mut parts, _) = response.into_parts();

@@ -100,11 +100,13 @@ impl Server {
         backup: Option<BackupSource>,
     ) -> Result<Self, ServerError> {
         tls.current().map_err(ServerError::Tls)?;
+
         let address = address.into();
         let slots = Slots::new(api.config().max_connections);
         let anonymous_limiter = ConnectionLimiter::new(api.config().max_connections.div_ceil(2));
         let fairness = FlowController::new(api.config().max_in_flight);
         let metrics = api.metrics.for_listener();
+
         let front = Handler {
             api,
             nodes,
@@ -120,6 +122,7 @@ impl Server {
             address,
             backup,
         };
+
         Ok(Self {
             front: Arc::new(front),
             tls: tls.clone(),
@@ -152,6 +155,7 @@ impl Server {
         let mut connections = JoinSet::new();
         let mut adjust_interval = tokio::time::interval(ADJUSTMENT_INTERVAL);
         adjust_interval.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
                 accepted = listener.accept() => match accepted {
@@ -167,17 +171,20 @@ impl Server {
                 () = shutdown.cancelled() => break,
             }
         }
+
         // The kernel has already accepted these connections; closing the listener would reset them.
         while let Some(Ok((stream, peer))) = listener.accept().now_or_never() {
             self.spawn_connection(stream, peer, &mut connections);
         }
         drop(listener);
+
         self.drain_tracker.close();
         self.front.shutdown.cancel();
         let drained = async { while connections.join_next().await.is_some() {} };
         if tokio::time::timeout(SHUTDOWN_GRACE_PERIOD, drained).await.is_err() {
             tracing::info!("some clients did not finish their requests in time");
         }
+
         Ok(())
     }
 
@@ -187,6 +194,7 @@ impl Server {
             tracing::debug!(%peer, "connection limit reached; connection rejected");
             return;
         };
+
         let evicted = slot.evicted();
         let connection = Connection {
             front: self.front.clone(),
@@ -195,6 +203,7 @@ impl Server {
             slot,
             _connected: self.connected.register(peer),
         };
+
         let serving = connection.serve(stream, peer, self.drain_tracker.token());
         connections.spawn_boxed(async move {
             if evicted.run_until_cancelled(serving).await.is_none() {
@@ -224,6 +233,7 @@ impl Connection {
         let _ = stream.set_nodelay(true);
         let keepalive = TcpKeepalive::new().with_time(TCP_KEEPALIVE_DELAY).with_interval(TCP_KEEPALIVE_INTERVAL);
         let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
+
         let (config, clients) = match self.tls.current() {
             Ok(current) => current,
             Err(error) => return tracing::error!(error, "this master's TLS credentials are unusable"),
@@ -236,6 +246,7 @@ impl Connection {
             }
             Err(_) => return,
         };
+
         let authn: AuthnResult = match stream.get_ref().1.peer_certificates() {
             Some(chain) => clients.verify(chain).map_err(AuthnError::Rejected),
             None => Err(AuthnError::NoCredentials),
@@ -244,16 +255,20 @@ impl Connection {
         if let (Ok(user), Some([leaf, ..]), Some(expiry)) = (&authn, stream.get_ref().1.peer_certificates(), expiry) {
             self.tls.record_client(user, leaf, expiry);
         }
+
         if authn.is_ok() {
             self.slot.protect();
         }
+
         let anonymous_permit = if authn.is_err() { self.anonymous_limiter.admit(peer.ip()) } else { None };
         let over_limit = authn.is_err() && anonymous_permit.is_none();
+
         let is_http2 = matches!(stream.get_ref().1.alpn_protocol(), Some(b"h2"));
         let stream = match authn {
             Ok(_) => RetirementGuard::new(stream, &self.tls.credentials),
             Err(_) => RetirementGuard::unguarded(stream),
         };
+
         let front = self.front.clone();
         let first_request = CancellationToken::new();
         let on_request = first_request.clone();
@@ -262,6 +277,7 @@ impl Connection {
         let drain_token = Mutex::new(Some(drain_token));
         let last_http1_response: Arc<Mutex<Option<Instant>>> = Arc::default();
         let last_response = last_http1_response.clone();
+
         let service = service_fn(move |mut request: Request<Incoming>| {
             on_request.cancel();
             if front.api.config().audit.is_some() {
@@ -270,6 +286,7 @@ impl Connection {
             if operations::moves_service(&front, &request) {
                 drain_token.lock().take();
             }
+
             let remaining = expiry.map(|expiry| expiry.saturating_sub(jiff::Timestamp::now().as_second()));
             if let Some(seconds) = remaining {
                 front.metrics.record_client_certificate(seconds);
@@ -280,6 +297,7 @@ impl Connection {
             } else {
                 authn.clone()
             };
+
             let front = front.clone();
             let last_response = (request.version() < Version::HTTP_2).then(|| last_response.clone());
             async move {
@@ -288,6 +306,7 @@ impl Connection {
                         peer.ip(),
                     )));
                 }
+
                 let mut response = front.handle(request, authn).await;
                 if let Some(last_response) = last_response {
                     *last_response.lock() = Some(Instant::now());
@@ -298,6 +317,7 @@ impl Connection {
                 Ok(response)
             }
         });
+
         // An HTTP/1 connection may be upgraded and passed to code that does not read while it writes, so only HTTP/2
         // writes are coalesced.
         let stream = if is_http2 { Either::Left(CoalescingIo::new(stream)) } else { Either::Right(stream) };
@@ -311,6 +331,7 @@ impl Connection {
             .max_send_buf_size(MAX_SEND_BUFFER_SIZE)
             .keep_alive_interval(Duration::from_secs(30))
             .keep_alive_timeout(Duration::from_secs(20));
+
         let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
         let mut shutdown = pin!(async {
             self.front.shutdown.cancelled().await;
@@ -320,6 +341,7 @@ impl Connection {
                 tokio::time::sleep_until(last + NEXT_REQUEST_GRACE_PERIOD).await;
             }
         });
+
         let mut draining = false;
         // The protocols' own timers start with the first bytes, which may never arrive.
         let mut idle_timeout = pin!(async {
@@ -327,6 +349,7 @@ impl Connection {
                 std::future::pending::<()>().await;
             }
         });
+
         loop {
             tokio::select! {
                 result = connection.as_mut() => {

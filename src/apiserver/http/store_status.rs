@@ -23,11 +23,13 @@ pub(crate) async fn status(store: &dyn Store, params: &Params) -> Result<StoreSt
         let message = format!("leaderWithinSeconds: {seconds} is out of range: must be 0 to {MAX_WAIT_SECONDS}");
         return Err(Status::bad_request(message));
     }
+
     let other_than = params.number("leaderOtherThan")?.and_then(|id| u64::try_from(id).ok());
     let mut leadership = store.leadership();
     let elected = leadership.wait_for(|state| state.leader.is_some() && state.leader != other_than);
     // On timeout, the status shows that no such leader was elected.
     let _ = tokio::time::timeout(Duration::from_secs(seconds.unsigned_abs()), elected).await;
+
     Ok(store.status())
 }
 
@@ -43,19 +45,22 @@ mod tests {
         let get = |query: &'static str| async { status(&store, &Params::parse(query)).await };
         assert_eq!(get("").await.unwrap().leader, Some(1));
         assert_eq!(get("leaderWithinSeconds=5").await.unwrap().leader, Some(1));
+
         let elect = async {
             for leader in [None, Some(1), Some(2)] {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 store.set_leadership(Leadership { term: 2, leader, leading: None });
             }
         };
-        let (found, ()) = tokio::join!(get("leaderOtherThan=1&leaderWithinSeconds=5"), elect);
-        assert_eq!(found.unwrap().leader, Some(2));
+        let (after_election, ()) = tokio::join!(get("leaderOtherThan=1&leaderWithinSeconds=5"), elect);
+        assert_eq!(after_election.unwrap().leader, Some(2));
+
         assert_eq!(
             get("leaderOtherThan=2&leaderWithinSeconds=5").await.unwrap().leader,
             Some(2),
             "reports the known leader on timeout"
         );
+
         for bad in ["leaderWithinSeconds=11", "leaderWithinSeconds=-1", "leaderWithinSeconds=x"] {
             assert_eq!(get(bad).await.unwrap_err().code, 400, "{bad}");
         }

@@ -90,6 +90,7 @@ impl Subscribers {
         let since = self.routed;
         let until = view.revision();
         self.routed = since.max(until);
+
         if until <= since || view.table(resource).is_some_and(|table| table.newest_revision() <= since) {
             return;
         }
@@ -98,6 +99,7 @@ impl Subscribers {
             self.groups.iter_mut().flat_map(HashMap::values_mut).for_each(|group| group.wake(since + 1, until));
             return;
         };
+
         for change in changes {
             for (dimension, value) in Scope::affected_by(change) {
                 if let Some(group) = self.groups[dimension as usize].get_mut(value) {
@@ -155,6 +157,7 @@ mod tests {
             Dimension::Name => object.key.name() == scope.value,
             Dimension::Node => object.meta.field("spec.nodeName") == Some(scope.value.as_str()),
         };
+
         let mut random = StdRng::seed_from_u64(1);
         let mut state = State::default();
         let mut subscribers = Subscribers::new(0);
@@ -165,14 +168,17 @@ mod tests {
             let (id, since) = subscribers.insert(&scope, wake.clone());
             (scope, wake, id, since)
         });
+
         for _ in 0..2000 {
             for _ in 0..random.random_range(0..3) {
                 let [namespace, name] = [(); 2].map(|()| ["a", "b", "c", "d"][random.random_range(0..4_usize)]);
                 let node = [None, Some(""), Some("a"), Some("b")][random.random_range(0..4_usize)];
                 write(&mut state, namespace, name, node);
             }
+
             let view = state.view();
             subscribers.route(&view, &pods());
+
             let (scope, wake, id, since) = &mut watches[random.random_range(0..4_usize)];
             let first = view.changes_after(&pods(), *since).unwrap().find(|change| {
                 contains(scope, &change.object) || change.previous.as_ref().is_some_and(|old| contains(scope, old))
@@ -182,6 +188,7 @@ mod tests {
             assert_eq!(wake.notified().now_or_never().is_some(), first.is_some());
             *since = progress.routed;
         }
+
         watches.iter().for_each(|(scope, _, id, _)| subscribers.remove(scope, *id));
         assert!(subscribers.groups.iter().all(HashMap::is_empty));
     }

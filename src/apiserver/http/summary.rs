@@ -91,10 +91,11 @@ impl Readiness {
             LazyLock::new(|| memmem::FinderRev::new(br#""status":{"conditions":["#));
         static READY: LazyLock<memmem::Finder<'static>> =
             LazyLock::new(|| memmem::Finder::new(br#""status":"True","type":"Ready"}"#));
+
         // Most pods are ready, and keys are stored in order, so a search avoids parsing them. Text inside a string
         // cannot match, because its quotes are escaped.
-        let found = STATUS.rfind(json).is_some_and(|start| READY.find(&json[start..]).is_some());
-        Self(found || serde_json::from_slice::<PartialPod>(json).is_ok_and(|pod| pod.is_ready()))
+        let has_ready_condition = STATUS.rfind(json).is_some_and(|start| READY.find(&json[start..]).is_some());
+        Self(has_ready_condition || serde_json::from_slice::<PartialPod>(json).is_ok_and(|pod| pod.is_ready()))
     }
 }
 
@@ -126,7 +127,9 @@ async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
             }
         }
     }
+
     keep_most_notable(&mut unhealthy, limit.min(MAX_ROWS));
+
     let now = Api::request_time().now;
     let mut rows = Vec::new();
     for batch in unhealthy.chunks(DECODE_BATCH_SIZE) {
@@ -139,6 +142,7 @@ async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
             rows.push(row);
         }
     }
+
     let mut summary = json!(counts);
     summary["kind"] = "PodSummary".into();
     summary["apiVersion"] = API_VERSION.into();
@@ -221,6 +225,7 @@ async fn nodes(listing: &ListPage) -> Vec<u8> {
     let metadata = json!({ "resourceVersion": listing.revision.to_string() });
     let mut body =
         format!(r#"{{"kind":"NodeSummary","apiVersion":"{API_VERSION}","metadata":{metadata},"items":["#).into_bytes();
+
     let mut throttle = Throttle::new();
     for (index, node) in listing.items.iter().enumerate() {
         if index.is_multiple_of(DECODE_BATCH_SIZE) {
@@ -232,6 +237,7 @@ async fn nodes(listing: &ListPage) -> Vec<u8> {
         // Writing to a vector does not fail.
         let _ = serde_json::to_writer(&mut body, &PartialNode::of(node));
     }
+
     body.extend_from_slice(b"]}\n");
     body
 }
@@ -253,6 +259,7 @@ mod tests {
                 }
             }
         }
+
         assert!(!Readiness::parse(br#"{"status":{}}"#).0);
     }
 }

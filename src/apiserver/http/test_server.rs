@@ -106,16 +106,20 @@ pub(super) async fn start_server_with_operations(config: ApiConfig, operations: 
     let ca = TestCa::new();
     let (certificate, key) = ca.sign("m1", "raftsman:masters", &["127.0.0.1"]);
     let tls = ServerTls::new(raftsman_pki::Pems { ca: ca.pem.clone(), certificate, key }.into());
+
     let api = Api::new(Arc::new(MemoryStore::default()), config);
     bootstrap(&api).await;
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     let shutdown = CancellationToken::new();
     let nodes = Arc::new(NodeClients::plain());
     let server = Server::new(api.clone(), &tls, nodes, operations, address.to_string(), None).unwrap();
     let drain_tracker = server.drain_tracker();
+
     let serving = server.run(listener, shutdown.clone());
     let task = tokio::spawn(async { serving.await.unwrap() });
+
     TestServer { ca, address, api, shutdown, drain_tracker, task }
 }
 
@@ -136,6 +140,7 @@ impl TestServer {
         let io = TokioIo::new(stream);
         let request = Request::builder().uri(format!("https://{}{path}", self.address)).header("host", "x");
         let request = request.body(Empty::<Bytes>::new()).unwrap();
+
         if alpn == b"h2" {
             let (mut sender, connection) =
                 hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();

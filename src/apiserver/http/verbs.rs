@@ -69,10 +69,12 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
             wait_for_revision(&**store, revision).await?
         }
     };
+
     let info = target.info();
-    let found = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
-    let found = front.api.convert_to_version(target, vec![found.clone()]).await?;
-    let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
+    let stored = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
+    let converted = front.api.convert_to_version(target, vec![stored.clone()]).await?;
+    let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
+
     match target.subresource {
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval) => {

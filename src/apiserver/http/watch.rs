@@ -98,8 +98,10 @@ pub(super) async fn watch(
     let params = &ctx.params;
     let store = api.store.clone();
     let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
+
     let initial_events = params.flag("sendInitialEvents")?;
     let start = start(&api, params, initial_events).await?;
+
     let timeout = match params.number("timeoutSeconds")? {
         Some(seconds) if seconds > 0 => Duration::from_secs(seconds.unsigned_abs()).min(MAX_TIMEOUT),
         _ => MIN_DEFAULT_TIMEOUT + Duration::from_secs(rand::random_range(0..MIN_DEFAULT_TIMEOUT.as_secs())),
@@ -110,6 +112,7 @@ pub(super) async fn watch(
         timeout,
         chunk_size: if socket.is_some() { 1 } else { CHUNK_SIZE },
     };
+
     // Deliberately small: the store's history is the queue.
     let (sender, receiver) = mpsc::channel(4);
     let watch = Watch {
@@ -129,12 +132,14 @@ pub(super) async fn watch(
         member: MemberAccount::of(&ctx.user),
         permit: shares::current(),
     };
+
     let metrics_owner = front.clone();
     let run = async move {
         let _watch_guard = metrics_owner.metrics.track_watch();
         watch.run(start).await;
     };
     let task = task::spawn(run.in_current_span());
+
     let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
     Ok(match socket {
         // A WebSocket message carries its own length.
@@ -174,6 +179,7 @@ async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Resu
     let read = async || api.store.read().await.map_err(|error| store_error(&error));
     let recent = async || api.store.recent().await.map_err(|error| store_error(&error));
     let resource_version = params.text("resourceVersion");
+
     match (resource_version, initial_events) {
         ("", Some(false)) => Ok(Start::After(read().await?.revision())),
         ("", _) => Ok(Start::Initial(read().await?)),
@@ -210,15 +216,18 @@ impl Watch {
     async fn follow(&mut self, start: Start) -> Option<()> {
         self.send_initial_events(start).await?;
         self.sending = None;
+
         let mut bookmarks = tokio::time::interval_at(Instant::now() + BOOKMARK_INTERVAL, BOOKMARK_INTERVAL);
         bookmarks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut bookmark_due = false;
+
         loop {
             // Also before a bookmark, which must reflect the revisions of changes that do not wake this watch.
             self.catch_up().await?;
             if std::mem::take(&mut bookmark_due) {
                 self.bookmark(false).await?;
             }
+
             tokio::select! {
                 () = self.subscription.changed() => {}
                 _ = bookmarks.tick() => bookmark_due = true,
@@ -256,6 +265,7 @@ impl Watch {
                 }
             }
         }
+
         Some(())
     }
 
@@ -264,10 +274,12 @@ impl Watch {
         let Some(sent_objects) = &mut self.sent_objects else { return Some(()) };
         // A compacted revision is reported by the first `catch_up`.
         let Ok(table) = self.api.store.view().table_at(&self.target.resource(), revision) else { return Some(()) };
+
         let namespace = (!self.target.namespace.is_empty()).then_some(self.target.namespace.as_str());
         let stored =
             table.list(namespace, None).filter(|object| sent_objects.filter().matches(object)).cloned().collect();
         let selected = self.api.convert_and_filter(&self.target, sent_objects.filter(), stored).await;
+
         match selected {
             Ok(selected) => {
                 sent_objects.mark_sent(&selected);
@@ -292,6 +304,7 @@ impl Watch {
                 Ok(batch) => batch,
                 Err(status) => return self.fail(&status).await,
             };
+
             if !events.is_empty() {
                 self.send(events, false).await?;
             }
@@ -317,6 +330,7 @@ impl Watch {
     /// Sends events, batched into chunks. Initial events take turns with lists.
     async fn send(&mut self, mut events: Vec<Event>, is_initial: bool) -> Option<()> {
         self.caught_up = false;
+
         if self.target.kind.conversion_webhook().is_some() {
             let objects = events.iter().map(|event| event.object.clone()).collect();
             match self.api.convert_to_version(&self.target, objects).await {
@@ -324,9 +338,11 @@ impl Watch {
                 Err(status) => return self.fail(&status).await,
             }
         }
+
         if let Some(sent_objects) = &mut self.sent_objects {
             events = events.into_iter().filter_map(|event| sent_objects.translate(&*self.target.kind, event)).collect();
         }
+
         let now = self.form.now();
         let mut events = events.into_iter();
         let mut throttle = Throttle::new();
@@ -340,6 +356,7 @@ impl Watch {
                 sending.record_chunk();
             }
         }
+
         self.caught_up = true;
         Some(())
     }
@@ -360,6 +377,7 @@ impl Watch {
     fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, is_initial: bool) -> Bytes {
         // With per-client tracking, another watch's event of the same type may carry another state of the object.
         let cache = self.subscription.shared_events().filter(|_| !is_initial && self.sent_objects.is_none());
+
         let mut lines = Vec::new();
         let mut size = 0;
         while size < self.options.chunk_size
@@ -373,6 +391,7 @@ impl Watch {
             size += line.len();
             lines.push(line);
         }
+
         if lines.len() == 1 { lines.swap_remove(0) } else { lines.concat().into() }
     }
 

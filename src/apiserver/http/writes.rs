@@ -67,9 +67,11 @@ async fn create(
         Some(Subresource::Token) => return create_token(front, target, ctx, body, rendering).await,
         Some(_) => return Err(method_not_allowed()),
     }
+
     if target.info().namespaced && target.namespace.is_empty() {
         return Err(method_not_allowed());
     }
+
     let mut options = WriteOptions { warnings: warnings.clone(), ..write_options(ctx)? };
     let json = request_body::object(&ctx.headers, body, &mut options)?;
     let object = front.api.create(&caller(ctx), target, json, &options).await?;
@@ -99,6 +101,7 @@ async fn update_or_patch(
     if !writable && !finalizes {
         return Err(method_not_allowed());
     }
+
     let mut options = WriteOptions { warnings: warnings.clone(), ..write_options(ctx)? };
     if target.subresource.is_none() && (verb != Verb::Update || target.kind.creates_on_update()) {
         let info = target.info();
@@ -112,6 +115,7 @@ async fn update_or_patch(
         };
         options.create_denied = front.authorize(&ctx.user, &create).err();
     }
+
     let content_type = request_body::content_type(&ctx.headers);
     let is_cbor = content_type.ends_with("+cbor");
     let object = if verb == Verb::Update {
@@ -127,6 +131,7 @@ async fn update_or_patch(
         let json = if is_cbor { request_body::cbor(body)? } else { request_body::json(body, &mut options)? };
         front.api.patch(&caller(ctx), target, kind, &json, &options).await?
     };
+
     object_response(front, 200, target, object, rendering).await
 }
 
@@ -137,8 +142,8 @@ async fn object_response(
     object: Arc<Object>,
     rendering: RenderOptions,
 ) -> Result<HttpResponse, Status> {
-    let found = front.api.convert_to_version(target, vec![object]).await?;
-    let object = found.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
+    let converted = front.api.convert_to_version(target, vec![object]).await?;
+    let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     if target.subresource == Some(Subresource::Scale) {
         return super::scale::respond(code, target, object, rendering);
@@ -235,11 +240,13 @@ pub(super) async fn bind(
     let rendering = render_options(ctx)?;
     let mut options = write_options(ctx)?;
     let json = request_body::object(&ctx.headers, body, &mut options)?;
+
     let given = json.text("metadata.name");
     let name = if name.is_empty() { given } else { name };
     if name.is_empty() || !given.is_empty() && given != name {
         return Err(Status::bad_request("the name in the binding must be the pod's"));
     }
+
     front.api.bind(&caller(ctx), namespace, name, &Binding::from_json(&json)?, &options).await?;
     Ok(with_warnings(success(201, rendering, None), options.warnings.take()))
 }

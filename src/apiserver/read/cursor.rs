@@ -88,6 +88,7 @@ impl Cursor {
                 return Ok(events);
             }
         }
+
         // Skip over the revisions of other resources' changes.
         self.revision = self.revision.max(view.revision());
         Ok(events)
@@ -97,6 +98,7 @@ impl Cursor {
         if self.namespace.as_deref().is_some_and(|namespace| namespace != change.key().namespace()) {
             return None;
         }
+
         let before = change.previous.as_ref().filter(|previous| self.filter.matches(previous));
         let after = !change.deleted && self.filter.matches(&change.object);
         Some(match (before, after) {

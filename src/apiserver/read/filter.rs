@@ -51,10 +51,12 @@ impl Filter {
         if !self.needs_conversion() {
             return true;
         }
+
         let json = kind
             .convert_stored(&object.json(), object.revision)
             .or_else(|| serde_json::from_slice(&object.json()).ok());
         let Some(json) = json else { return false };
+
         let fields = kind.fields(&json);
         self.converted.matches(|field| {
             let (_, value) = fields.iter().find(|(name, _)| *name == field)?;

@@ -103,6 +103,7 @@ pub(crate) async fn list(
     {
         return Err(expired_page(last));
     }
+
     let (table, revision, index) = match resolve_revision(store, query, token.as_ref()).await? {
         ReadAt::Latest(view) => {
             (view.table(&target.resource()).cloned().unwrap_or_default(), view.revision(), Some(view))
@@ -121,6 +122,7 @@ pub(crate) async fn list(
             },
         },
     };
+
     let started_at = token.as_ref().and_then(ContinueToken::started_at).unwrap_or(&query.now);
     let candidates = candidates(&table, index.as_ref(), target, filter, after.as_ref());
     Ok(page(candidates, (revision, started_at), filter, query.limit).await)
@@ -179,6 +181,7 @@ pub(super) fn candidates<'a>(
     if let (Some(name), true) = (filter.name(), namespace.is_some() || !target.info().namespaced) {
         return Box::new(table.get(namespace.unwrap_or(""), name).filter(|_| after.is_none()).into_iter());
     }
+
     match (index, filter.node()) {
         (Some(view), Some(node)) if !node.is_empty() && target.is_core("pods") => {
             let resource = target.resource();
@@ -210,11 +213,13 @@ async fn page(
             }
             page.items.push(object.clone());
         }
+
         examined += 1;
         if examined.is_multiple_of(SCAN_BATCH_SIZE) {
             tokio::task::yield_now().await;
         }
     }
+
     page
 }
 
@@ -233,10 +238,12 @@ mod tests {
             if !node.is_empty() {
                 meta.index.push((POD_NODE_INDEX.into(), node.into()));
             }
+
             let key = Key::new(&Resource::from("pods"), ["a", "b", "c"][number % 3], &format!("p{number}"));
             let op = Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") };
             state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
         }
+
         state.view()
     }
 
@@ -245,17 +252,19 @@ mod tests {
         let view = view();
         let table = view.table(&Resource::from("pods")).unwrap();
         let middle = ObjectName { namespace: "b".into(), name: "p2".into() };
+
         for (namespace, after) in [("", None), ("", Some(&middle)), ("b", None), ("b", Some(&middle))] {
             for node in ["n3", "absent", ""] {
                 let target = Target::named("", "v1", "pods", namespace, "").unwrap();
                 let filter = Filter::parse(&*target.kind, "", &format!("spec.nodeName={node}")).unwrap();
+
                 let scanned = candidates(table, None, &target, &filter, after);
                 let expected: Vec<_> = scanned.filter(|pod| filter.matches(pod)).collect();
-                let mut found: Vec<_> = candidates(table, Some(&view), &target, &filter, after).collect();
+                let mut actual: Vec<_> = candidates(table, Some(&view), &target, &filter, after).collect();
                 // Unbound pods are not indexed.
-                found.retain(|pod| !node.is_empty() || filter.matches(pod));
-                assert_eq!(found, expected, "{namespace:?} {node:?}");
-                assert_eq!(found.is_empty(), node == "absent");
+                actual.retain(|pod| !node.is_empty() || filter.matches(pod));
+                assert_eq!(actual, expected, "{namespace:?} {node:?}");
+                assert_eq!(actual.is_empty(), node == "absent");
             }
         }
     }
@@ -293,9 +302,10 @@ mod tests {
             let op = Op::Put { key, meta: Arc::new(meta), body: Body::plain("{}") };
             state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
         }
+
         let target = Target::named("", "v1", "pods", "", "").unwrap();
         let filter = Filter::parse(&*target.kind, "", "spec.nodeName=n1").unwrap();
-        let found = Cursor::new(&target, filter, 0).initial(&state.view(), &target);
-        assert_eq!(found.iter().map(|pod| pod.key.name()).collect::<Vec<_>>(), ["indexed"]);
+        let initial_pods = Cursor::new(&target, filter, 0).initial(&state.view(), &target);
+        assert_eq!(initial_pods.iter().map(|pod| pod.key.name()).collect::<Vec<_>>(), ["indexed"]);
     }
 }

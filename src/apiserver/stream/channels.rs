@@ -158,13 +158,16 @@ mod tests {
         let ended = |protocol: &str, code| {
             ChannelProtocol::from_subprotocol(protocol).output(StreamOutput { output: Some(Output::ExitCode(code)) })
         };
+
         let (Some(message), true) = ended("v4.channel.k8s.io", 3) else { panic!("no exit message") };
         let message = message.into_data();
         let status: Value = serde_json::from_slice(&message[1..]).unwrap();
         assert_eq!((message[0], &status["details"]["causes"][0]["message"]), (STATUS, &json!("3")));
+
         let message = "command terminated with non-zero exit code: exit status 3";
         assert_eq!(ended("channel.k8s.io", 3), (Some(Message::Binary(format!("\x03{message}").into())), true));
         assert_eq!(ended("channel.k8s.io", 0), (None, true));
+
         let message = ChannelProtocol::from_subprotocol("v4.base64.channel.k8s.io").message(STDOUT, b"hi");
         assert_eq!(message, Message::Text("1aGk=".into()));
     }

@@ -40,11 +40,13 @@ pub(crate) async fn connect(
     if target.subresource == Some(Subresource::PortForward) {
         return super::portforward::forward(front, target, ctx, upgrade).await;
     }
+
     // Report errors in the request itself before errors in its transport.
     let location = location::find(&front.api, target, &ctx.params)
         .await?
         .ok_or_else(|| Status::bad_request(format!("pod {} does not have a host assigned", target.name)))?;
     let start = start_message(target, ctx, &location)?;
+
     let subresource = target.subresource.map_or("", Subresource::path);
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
     let options = json!({
@@ -53,6 +55,7 @@ pub(crate) async fn connect(
         "container": start.container, "command": start.command,
     });
     front.api.admit_connect(&caller, target, &options).await?;
+
     if is_spdy_upgrade(&ctx.headers) {
         let attached = target.subresource == Some(Subresource::Attach);
         let (to_node, outputs) = open_node_stream(front, &location, start.clone(), attached).await?;
@@ -61,6 +64,7 @@ pub(crate) async fn connect(
             SpdySession::new(protocol, &start, attached).serve(spdy::open(io), to_node, outputs, shutdown)
         });
     }
+
     let handshake = handshake(&ctx.headers, upgrade, PROTOCOLS)?;
     let channel_protocol = ChannelProtocol::from_subprotocol(handshake.protocol);
     let first_channel = match (start.stdout, start.stderr) {
@@ -68,9 +72,11 @@ pub(crate) async fn connect(
         (false, true) => STDERR,
         (false, false) => STATUS,
     };
+
     let attached = target.subresource == Some(Subresource::Attach);
     let (to_node, outputs) = open_node_stream(front, &location, start, attached).await?;
     let shutdown = front.shutdown.clone();
+
     Ok(handshake.accept(move |mut socket| async move {
         // An empty message tells the client that the session is ready. Ignore failure: a client that has already left
         // may have sent input.
@@ -88,6 +94,7 @@ async fn open_node_stream(
     let (to_node, inputs) = mpsc::channel(16);
     // Cannot fail: the channel is still empty.
     let _ = to_node.try_send(StreamInput { input: Some(Input::Start(start)) });
+
     let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let inputs = ReceiverStream::new(inputs);
     let outputs = if attached { agent.attach(inputs).await } else { agent.exec(inputs).await };
@@ -107,12 +114,14 @@ fn start_message(target: &Target, ctx: &RequestContext, location: &ContainerLoca
         // A terminal has a single output, so stderr is ignored, as upstream does.
         stderr: flag("stderr")? && !flag("tty")?,
     };
+
     if target.subresource == Some(Subresource::Exec) && start.command.is_empty() {
         return Err(Status::bad_request("you must specify at least one command for the container"));
     }
     if !start.stdin && !start.stdout && !start.stderr {
         return Err(Status::bad_request("you must specify at least 1 of stdin, stdout, stderr"));
     }
+
     Ok(start)
 }
 
@@ -128,6 +137,7 @@ async fn relay(
     let (mut to_client, mut from_client) = socket.split();
     let mut pings = tokio::time::interval(PING_INTERVAL);
     let disconnected = CancellationToken::new();
+
     let reading = async {
         while let Some(Ok(message)) = from_client.next().await {
             let bytes = match message {
@@ -143,10 +153,12 @@ async fn relay(
                 std::future::pending::<()>().await;
             }
         }
+
         disconnected.cancel();
         detach(&to_node).await;
         std::future::pending::<()>().await;
     };
+
     let writing = async {
         let forward = async {
             loop {
@@ -159,6 +171,7 @@ async fn relay(
                             Ok(None) => (protocol.error_message("the node ended the stream without an exit code"), true),
                             Err(status) => (protocol.error_message(status.message()), true),
                         };
+
                         let failed = match message {
                             Some(message) => to_client.send(message).await.is_err(),
                             None => false,
@@ -171,12 +184,14 @@ async fn relay(
                 }
             }
         };
+
         if disconnected.run_until_cancelled(forward).await != Some(true) {
             discard(&mut outputs).await;
             return false;
         }
         to_client.send(super::websocket::close_frame()).await.is_ok()
     };
+
     let close_sent = tokio::select! {
         () = reading => false,
         close_sent = writing => close_sent,

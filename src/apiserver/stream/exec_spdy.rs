@@ -53,10 +53,12 @@ impl SpdySession {
         if !tokio::time::timeout(STREAM_CREATION_TIMEOUT, opening).await.unwrap_or(false) {
             return;
         }
+
         let stdin_task = streams.remove("stdin").map(|stdin| task::spawn(forward_stdin(stdin, to_node.clone())));
         if let Some(sizes) = streams.remove("resize") {
             task::spawn(forward_resizes(sizes, to_node.clone()));
         }
+
         let writers = ["error", "stdout", "stderr"].map(|name| streams.get(name).map(|stream| stream.output.clone()));
         let finished = tokio::select! {
             finished = self.forward_output(&writers, &mut outputs) => finished,
@@ -67,6 +69,7 @@ impl SpdySession {
         if finished {
             return;
         }
+
         let deliver = async {
             if let Some(stdin_task) = stdin_task {
                 let _ = stdin_task.await;
@@ -74,6 +77,7 @@ impl SpdySession {
             detach(&to_node).await;
             std::future::pending::<()>().await;
         };
+
         tokio::select! {
             () = deliver => {}
             () = discard(&mut outputs) => {}
@@ -88,6 +92,7 @@ impl SpdySession {
         outputs: &mut tonic::Streaming<StreamOutput>,
     ) -> bool {
         let [error, stdout, stderr] = writers;
+
         let status = loop {
             let (to, data) = match outputs.message().await {
                 Ok(Some(StreamOutput { output: Some(output) })) => match output {
@@ -100,12 +105,14 @@ impl SpdySession {
                 Ok(None) => break error_status("the node ended the stream without an exit code"),
                 Err(status) => break error_status(status.message()),
             };
+
             if let Some(to) = to
                 && !to.send(&data).await
             {
                 return false;
             }
         };
+
         if let Some(error) = error {
             let message = status.get("message").and_then(Value::as_str);
             let output = match (self.protocol, message) {
@@ -116,9 +123,11 @@ impl SpdySession {
                 error.send(output.as_bytes()).await;
             }
         }
+
         for writer in [stdout, stderr, error].into_iter().flatten() {
             writer.close().await;
         }
+
         true
     }
 }

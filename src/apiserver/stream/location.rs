@@ -27,8 +27,10 @@ impl ContainerLocation {
     /// Converts a gRPC error from the node, or from connecting to it, to an API error.
     pub(super) fn node_error(&self, status: &tonic::Status) -> Status {
         use tonic::Code;
+
         let node = &self.address.name;
         let address = &self.address;
+
         let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
         if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
         {
@@ -37,6 +39,7 @@ impl ContainerLocation {
                 "TLS handshake with node {node} ({address}) failed: {cause}; see `raftsman pki renew --help`"
             ));
         }
+
         match status.code() {
             Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => {
                 Status::bad_request(status.message())
@@ -99,6 +102,7 @@ fn select_container(pod: &Value, requested: &str) -> Result<String, Status> {
     let main = names("spec.containers");
     let init = names("spec.initContainers");
     let ephemeral = names("spec.ephemeralContainers");
+
     if !requested.is_empty() {
         let known = main.iter().chain(&init).chain(&ephemeral).any(|container| *container == requested);
         if !known {
@@ -106,9 +110,11 @@ fn select_container(pod: &Value, requested: &str) -> Result<String, Status> {
         }
         return Ok(requested.to_owned());
     }
+
     if let [only] = main.as_slice() {
         return Ok((*only).to_owned());
     }
+
     let mut hint = format!("a container name must be specified for pod {name}, choose one of: [{}]", main.join(" "));
     if !init.is_empty() {
         hint.push_str(&format!(" or one of the init containers: [{}]", init.join(" ")));
@@ -126,6 +132,7 @@ pub fn address(view: &View, node: &str, port: u16) -> Result<NodeAddress, Status
         .get(&Key::new(&Resource::from("nodes"), "", node))
         .ok_or_else(|| Status::internal(format!("the pod's node {node} is not registered")))?;
     let value: Value = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;
+
     let ip: IpAddr = value
         .list("status.addresses")
         .iter()
@@ -134,11 +141,13 @@ pub fn address(view: &View, node: &str, port: u16) -> Result<NodeAddress, Status
         .ok_or_else(|| Status::internal(format!("node {node} has no InternalIP")))?;
     let advertised = value.int("status.daemonEndpoints.kubeletEndpoint.Port").and_then(|port| u16::try_from(port).ok());
     let socket = SocketAddr::new(ip, advertised.filter(|port| *port > 0).unwrap_or(port));
+
     let behind_nat = meta::annotation(&value, NAT_ANNOTATION).is_some();
     let ready = value
         .list("status.conditions")
         .iter()
         .any(|item| item.text("type") == "Ready" && item.text("status") == "True");
+
     Ok(NodeAddress { name: node.to_owned(), socket, behind_nat, ready })
 }
 

@@ -30,14 +30,17 @@ pub(crate) async fn logs(
         // An unscheduled pod has an empty log.
         return Ok(response::bytes(200, "text/plain", Bytes::new()));
     };
+
     let request = parse_options(&ctx.params, location.pod.clone(), location.container.clone())?;
     let handshake = websocket::is_websocket_upgrade(&ctx.headers)
         .then(|| websocket::handshake(&ctx.headers, upgrade, websocket::SEND_ONLY_PROTOCOLS))
         .transpose()?;
+
     let mut agent = front.nodes.agent(&location.address).map_err(|error| Status::internal(error.to_string()))?;
     let previous = request.previous;
     let follow = request.follow;
     let chunks = agent.logs(request).await.map_err(|status| log_error(&location, previous, &status))?.into_inner();
+
     let shutdown = front.shutdown.clone();
     let after_log = front.shutdown.clone();
     // The status line has been sent: only an aborted response tells the client that the log is incomplete.
@@ -45,11 +48,13 @@ pub(crate) async fn logs(
     let truncated = futures::stream::once(async move { !follow && after_log.is_cancelled() })
         .filter_map(|truncated| ready(truncated.then_some(Err::<Bytes, _>(BodyAborted))));
     let bytes = bytes.take_until(async move { shutdown.cancelled().await }).chain(truncated);
+
     if let Some(handshake) = handshake {
         let encoding = DataEncoding::from_subprotocol(handshake.protocol);
         let bytes = bytes.take_while(|chunk| ready(chunk.is_ok())).map(Result::unwrap_or_default);
         return Ok(handshake.accept(move |socket| relay(socket, encoding, bytes)));
     }
+
     let mut response = HttpResponse::new(Body::Streamed(Box::pin(bytes), None));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     Ok(response)
@@ -69,6 +74,7 @@ fn log_error(location: &ContainerLocation, previous: bool, status: &tonic::Statu
     if status.code() != tonic::Code::NotFound {
         return location.node_error(status);
     }
+
     let container = &location.container;
     let pod = &location.pod.name;
     let state = match location.waiting_reason.as_str() {
@@ -83,6 +89,7 @@ fn log_error(location: &ContainerLocation, previous: bool, status: &tonic::Statu
         "ImagePullBackOff" => "waiting to start: trying and failing to pull image".to_owned(),
         reason => format!("waiting to start: {reason}"),
     };
+
     Status::bad_request(format!("{} is {state}", describe_container(container, pod)))
 }
 
@@ -98,6 +105,7 @@ fn parse_options(params: &Params, pod: PodRef, container: String) -> Result<Logs
         Some(number) if number < min => Err(invalid(field, message)),
         number => Ok(number.map(i64::unsigned_abs)),
     };
+
     let since_time = match params.text("sinceTime") {
         "" => None,
         text => {
@@ -109,6 +117,7 @@ fn parse_options(params: &Params, pod: PodRef, container: String) -> Result<Logs
     if since.is_some() && since_time.is_some() {
         return Err(invalid("sinceSeconds", "at most one of `sinceTime` or `sinceSeconds` may be specified"));
     }
+
     Ok(LogsRequest {
         pod: Some(pod),
         container,

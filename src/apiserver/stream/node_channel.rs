@@ -75,6 +75,7 @@ impl Shared {
             Some((_, Ok(channel))) => responds(channel.clone()).await.then(|| channel.clone()),
             Some((_, Err(_))) | None => None,
         };
+
         let result = match alive {
             Some(channel) => Ok(channel),
             None => {
@@ -84,6 +85,7 @@ impl Shared {
                 self.endpoint.connect_with_connector(dialer).await.map_err(unavailable)
             }
         };
+
         *checked = Some((Instant::now(), result.clone()));
         result
     }
@@ -181,6 +183,7 @@ mod tests {
             let boot = boot.clone();
             let reset = CancellationToken::new();
             let broken = reset.clone();
+
             let service = hyper::service::service_fn(move |_: Request<hyper::body::Incoming>| {
                 let is_stale = boot.load(SeqCst) != opened_in;
                 let reset = reset.clone();
@@ -193,6 +196,7 @@ mod tests {
                     response.header("grpc-status", "5").body(String::new())
                 }
             });
+
             let builder = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
             tokio::spawn(broken.run_until_cancelled_owned(builder.serve_connection(TokioIo::new(stream), service)));
         }

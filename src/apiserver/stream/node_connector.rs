@@ -88,6 +88,7 @@ impl NodeConnector {
         let accepted = AtomicBool::new(false);
         let mut direct = pin!(self.connect_directly(&accepted));
         let Some(tunnels) = &self.tunnels else { return Ok((direct.await?, Path::Direct)) };
+
         let mut tunneled = pin!(async {
             self.handshake(
                 tunnels.open(&self.node.name, expects_tunnel && self.node.ready).await.map_err(io::Error::other)?,
@@ -103,6 +104,7 @@ impl NodeConnector {
             }
             tunneled.as_mut().await
         };
+
         let (path, first) = tokio::select! {
             biased;
             result = &mut direct => (Path::Direct, result),
@@ -113,9 +115,11 @@ impl NodeConnector {
             (Path::Direct, Err(error)) => (tunneled.await.map_err(|other| both_failed(&error, &other))?, Path::Tunnel),
             (Path::Tunnel, Err(error)) => (direct.await.map_err(|other| both_failed(&other, &error))?, Path::Direct),
         };
+
         if self.expects_tunnel.swap(path == Path::Tunnel, Relaxed) != (path == Path::Tunnel) {
             tracing::info!(node = self.node.name, address = %self.node, ?path, "the path to a node has changed");
         }
+
         Ok((connection, path))
     }
 

@@ -85,15 +85,18 @@ impl NodeClients {
             // Running requests keep their channels.
             *pool = Pool { pems, channels: HashMap::new() };
         }
+
         let channels = &mut pool.channels;
         if let Some(channel) = channels.get(&node.name).filter(|channel| channel.node() == node) {
             return Ok(channel.clone());
         }
+
         let channel = self.new_channel(node)?;
         if channels.len() >= MAX_CHANNELS {
             channels.clear();
         }
         channels.insert(node.name.clone(), channel.clone());
+
         Ok(channel)
     }
 
@@ -155,10 +158,12 @@ mod tests {
         };
         let issued = ca.issue_host(&profile).unwrap();
         let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let node = NodeAddress::new("n1", listener.local_addr().unwrap());
         let acceptor = TlsAcceptor::from(pems.grpc_server_config().unwrap());
         let agent = tokio::spawn(async move { acceptor.accept(listener.accept().await.unwrap().0).await.is_err() });
+
         let clients = NodeClients::new(pems.into());
         assert!(matches!(clients.connect_kubelet_api(&node).await, Ok(None)));
         assert!(agent.await.unwrap());

@@ -44,9 +44,11 @@ pub(super) async fn forward(
             "unable to forward port because pod is not running. Current status={phase}"
         )));
     }
+
     let caller = Caller::client(ctx.user.clone(), ctx.default_field_manager());
     let options = json!({ "kind": "PodPortForwardOptions", "apiVersion": "v1" });
     front.api.admit_connect(&caller, target, &options).await?;
+
     let forwarder =
         Arc::new(Forwarder { front: front.clone(), namespace: target.namespace.clone(), pod: target.name.clone() });
     if is_websocket_upgrade(&ctx.headers) {
@@ -55,6 +57,7 @@ pub(super) async fn forward(
         if handshake.protocol == TUNNEL_PROTOCOL {
             return Ok(handshake.accept(move |socket| forwarder.serve(spdy::open(websocket_tunnel(socket)))));
         }
+
         let protocol = ChannelProtocol::from_subprotocol(handshake.protocol);
         let ports = portforward_websocket::parse_ports(&ctx.params)?;
         let reservation = shares::reserve(ports.len() * STREAM_BYTES)?;
@@ -64,6 +67,7 @@ pub(super) async fn forward(
             drop(reservation);
         }));
     }
+
     upgrade_to_spdy(&ctx.headers, upgrade, &[PROTOCOL], move |_, io| forwarder.serve(spdy::open(io)))
 }
 
@@ -160,6 +164,7 @@ impl Forwarder {
         let target = dialer::DialTarget::resolve(&view, self.front.api.config.node_port, &reference)?;
         let target = dialer::DialTarget { pod_ip_only: false, ..target };
         let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.front.nodes, &target).await?);
+
         let sending = async {
             while let Some(data) = input.recv().await {
                 if to_pod.write_all(&data).await.is_err() {
@@ -168,6 +173,7 @@ impl Forwarder {
             }
             let _ = to_pod.shutdown().await;
         };
+
         let receiving = async {
             let mut chunk = vec![0; CHUNK_SIZE];
             while let Ok(length @ 1..) = from_pod.read(&mut chunk).await {
@@ -176,12 +182,14 @@ impl Forwarder {
                 }
             }
         };
+
         // Once the pod has closed its side, further client input is pointless.
         tokio::pin!(receiving);
         tokio::select! {
             () = &mut receiving => {}
             () = sending => receiving.await,
         }
+
         Ok(())
     }
 }

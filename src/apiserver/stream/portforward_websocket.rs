@@ -37,6 +37,7 @@ pub(super) fn parse_ports(params: &Params) -> Result<Vec<u16>, Status> {
         .flat_map(|list| list.split(','))
         .map(|port| port.parse::<u16>().ok().filter(|port| *port > 0))
         .collect();
+
     match ports {
         Some(ports) if ports.is_empty() => Err(Status::bad_request("query parameter \"ports\" is required")),
         Some(ports) if ports.len() > MAX_PORTS => {
@@ -65,6 +66,7 @@ impl ClientSink for Channel {
 pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: ChannelProtocol, ports: Vec<u16>) {
     let (mut to_client, mut from_client) = socket.split();
     let (messages, mut outgoing) = mpsc::channel(QUEUE_CAPACITY);
+
     // Dropping the set aborts the connections when this function returns.
     let mut connections = JoinSet::new();
     let mut inputs = Vec::new();
@@ -75,6 +77,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
         connections.spawn_boxed(connect(forwarder.clone(), port, received, channel(number), channel(number | 1)));
     }
     drop(messages);
+
     let reading = async {
         while let Some(Ok(message)) = from_client.next().await {
             let bytes = match message {
@@ -83,6 +86,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
                 Message::Close(_) => break,
                 _ => continue,
             };
+
             if let Some((number, mut data)) = protocol.split(&bytes)
                 && number % 2 == 0
                 && let Some(input) = inputs.get(usize::from(number / 2))
@@ -97,6 +101,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
             }
         }
     };
+
     let writing = async {
         while let Some(message) = outgoing.recv().await {
             if to_client.send(message).await.is_err() {
@@ -107,6 +112,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
         }
         to_client.send(close_frame()).await.is_ok()
     };
+
     let close_sent = tokio::select! {
         () = reading => false,
         close_sent = writing => close_sent,
@@ -115,6 +121,7 @@ pub(super) async fn serve(forwarder: Arc<Forwarder>, socket: Socket, protocol: C
     if close_sent {
         wait_for_close(&mut from_client).await;
     }
+
     drop((to_client, from_client, inputs));
     tokio::select! {
         () = discard(&mut outgoing) => {}

@@ -25,6 +25,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
     let (spdy_end, socket_end) = tokio::io::duplex(4 * CHUNK_SIZE);
     let (mut to_client, mut from_client) = socket.split();
     let (mut outgoing, mut incoming) = tokio::io::split(socket_end);
+
     task::spawn(async move {
         let reading = async {
             while let Some(Ok(message)) = from_client.next().await {
@@ -36,6 +37,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
             }
             let _ = incoming.shutdown().await;
         };
+
         let writing = async {
             let mut chunk = vec![0; CHUNK_SIZE];
             while let Ok(length @ 1..) = outgoing.read(&mut chunk).await {
@@ -46,6 +48,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
             }
             to_client.send(close_frame()).await.is_ok()
         };
+
         let close_sent = tokio::select! {
             () = reading => false,
             close_sent = writing => close_sent,
@@ -54,6 +57,7 @@ pub(super) fn websocket_tunnel(socket: Socket) -> DuplexStream {
             wait_for_close(&mut from_client).await;
         }
     });
+
     spdy_end
 }
 
@@ -79,6 +83,7 @@ where
     let (Some(upgrade), true) = (upgrade, is_spdy_upgrade(headers)) else {
         return Err(Status::bad_request("you must send an upgrade to websocket or SPDY/3.1 over HTTP/1.1"));
     };
+
     let wanted: Vec<&str> = headers
         .get_all(PROTOCOL_VERSION_HEADER)
         .iter()
@@ -91,11 +96,13 @@ where
         let message = format!("unable to negotiate protocol: client supports {wanted:?}, server accepts {offered:?}");
         return Err(Status::new(403, "Forbidden", message));
     };
+
     let mut response = HttpResponse::new(buffered(Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     response.headers_mut().insert(UPGRADE, SPDY);
     response.headers_mut().insert(PROTOCOL_VERSION_HEADER, HeaderValue::from_static(protocol));
+
     let audit_guard = audit::current_record();
     let session = async move {
         let _audit_guard = audit_guard;
@@ -105,5 +112,6 @@ where
         }
     };
     task::spawn(crate::shares::counted(session).in_current_span());
+
     Ok(response)
 }

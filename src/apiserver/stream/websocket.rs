@@ -47,6 +47,7 @@ pub(super) async fn send_all(socket: Socket, messages: impl Stream<Item = Messag
     let (mut to_client, mut from_client) = socket.split();
     let messages = messages.chain(futures::stream::once(async { close_frame() })).map(Ok);
     let mut messages = std::pin::pin!(messages);
+
     let close_sent = {
         let writing = to_client.send_all(&mut messages);
         let reading = async { while let Some(Ok(_)) = from_client.next().await {} };
@@ -55,6 +56,7 @@ pub(super) async fn send_all(socket: Socket, messages: impl Stream<Item = Messag
             () = reading => false,
         }
     };
+
     if close_sent {
         wait_for_close(&mut from_client).await;
     }
@@ -120,6 +122,7 @@ pub(super) fn handshake(
         let all: Vec<&str> = headers.get_all(name).iter().filter_map(|value| value.to_str().ok()).collect();
         all.join(",")
     };
+
     let wanted = text(UPGRADE).to_ascii_lowercase();
     let (Some(upgrade), true) = (upgrade, wanted.contains("websocket")) else {
         return Err(Status::bad_request("you must send an upgrade to websocket over HTTP/1.1"));
@@ -130,6 +133,7 @@ pub(super) fn handshake(
     let key = headers
         .get(SEC_WEBSOCKET_KEY)
         .ok_or_else(|| Status::bad_request("the upgrade to websocket has no Sec-WebSocket-Key"))?;
+
     let requested = text(SEC_WEBSOCKET_PROTOCOL);
     let requested: Vec<&str> = requested.split(',').map(str::trim).collect();
     let protocol = requested
@@ -138,6 +142,7 @@ pub(super) fn handshake(
         .ok_or_else(|| {
             Status::bad_request(format!("none of the subprotocols {requested:?} is supported: use one of {offered:?}"))
         })?;
+
     Ok(Handshake { accept: derive_accept_key(key.as_bytes()), protocol, upgrade })
 }
 
@@ -159,6 +164,7 @@ impl Handshake {
         if let Ok(accept) = HeaderValue::from_str(&self.accept) {
             headers.insert(SEC_WEBSOCKET_ACCEPT, accept);
         }
+
         let audit_guard = audit::current_record();
         let session = async move {
             let _audit_guard = audit_guard;
@@ -175,6 +181,7 @@ impl Handshake {
             }
         };
         task::spawn(crate::shares::counted(session).in_current_span());
+
         response
     }
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, UNIX_EPOCH};
 /// Builds the metrics of a node or pod from its node's statistics; `None` if they do not include it.
 pub(super) fn object_metrics(object: &Object, stats: &StatsResponse) -> Option<Value> {
     let time = time::format_seconds(time::from_system(UNIX_EPOCH.checked_add(Duration::from_millis(stats.time_ms))?));
+
     let mut metadata = json!({ "name": object.key.name(), "creationTimestamp": time });
     if !object.key.namespace().is_empty() {
         metadata["namespace"] = object.key.namespace().into();
@@ -19,12 +20,14 @@ pub(super) fn object_metrics(object: &Object, stats: &StatsResponse) -> Option<V
         let labels: BTreeMap<&str, &str> = object.meta.labels.iter().map(|(key, value)| (&**key, &**value)).collect();
         metadata["labels"] = json!(labels);
     }
+
     let window = format!("{}s", Duration::from_millis(stats.window_ms).as_secs_f64());
     let mut metrics = json!({ "metadata": metadata, "timestamp": time, "window": window });
     if object.key.resource.plural() == "nodes" {
         metrics["usage"] = usage(stats.node.as_ref()?);
         return Some(metrics);
     }
+
     let pod = stats.pods.iter().find(|pod| pod.pod.as_ref().is_some_and(|pod| pod.uid == *object.meta.uid))?;
     let containers = pod.containers.iter();
     let containers = containers
@@ -75,12 +78,14 @@ mod tests {
             pods: vec![pod],
             past: Vec::new(),
         };
+
         let time = "2026-01-02T15:04:05Z";
         let node = json!({
             "metadata": { "name": "x", "creationTimestamp": time, "labels": { "app": "web" } },
             "timestamp": time, "window": "15.044s", "usage": { "cpu": "187621438n", "memory": "1466016Ki" },
         });
         assert_eq!(object_metrics(&object("nodes", "", "n"), &stats).unwrap(), node);
+
         let pod = json!({
             "metadata": { "name": "x", "namespace": "a", "creationTimestamp": time, "labels": { "app": "web" } },
             "timestamp": time, "window": "15.044s",

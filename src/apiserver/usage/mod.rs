@@ -34,9 +34,11 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     if !target.name.is_empty() && view.get(&target.key()).is_none() {
         return Err(Status::not_found(info.group, info.plural, &target.name));
     }
+
     let namespace = Some(target.namespace.as_str()).filter(|namespace| !namespace.is_empty());
     let selected = view.list(&target.resource(), namespace).filter(|object| filter.matches(object));
     let selected: Vec<Arc<Object>> = selected.cloned().collect();
+
     let node_names: BTreeSet<&str> = selected.iter().filter_map(|object| node_name(object)).collect();
     let port = front.api.config.node_port;
     // A node without an address has not reported its status yet.
@@ -45,6 +47,7 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     let uid = selected.first().map(|item| if info.plural == "nodes" { "" } else { &*item.meta.uid });
     let past_of = uid.filter(|_| past && !target.name.is_empty());
     let stats = scrape::scrape_stats(&front.nodes, addresses.collect(), past_of).await;
+
     let mut measured =
         selected.iter().filter_map(|object| metrics::object_metrics(object, stats.get(node_name(object)?)?));
     let version = format!("{GROUP}/{VERSION}");
@@ -53,6 +56,7 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
         let items: Vec<Value> = measured.collect();
         return Ok(json!({ "kind": format!("{kind}List"), "apiVersion": version, "metadata": {}, "items": items }));
     }
+
     let mut item = measured.next().ok_or_else(|| Status::not_found(GROUP, &kind.to_lowercase(), &target.name))?;
     item["kind"] = kind.into();
     if past_of.is_some() {
@@ -91,6 +95,7 @@ pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> 
     let addresses =
         node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config.node_port).ok()?)));
     let stats = scrape::scrape_stats(nodes, addresses.collect(), None).await;
+
     let measure = |pod: &Arc<Object>| {
         let stats = stats.get(node_name(pod)?)?;
         let used =
@@ -106,5 +111,6 @@ pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> 
             containers: containers.collect(),
         })
     };
+
     pods.iter().filter_map(measure).collect()
 }

@@ -29,6 +29,7 @@ pub(super) async fn scrape_stats<'a>(
             }
         }
     });
+
     join_all(requests).await.into_iter().flatten().collect()
 }
 

@@ -25,6 +25,7 @@ impl WebhookEndpoint {
         if service.is_null() {
             return Self::Url(with_clean_path(config.text("url")));
         }
+
         let port = service.int("port").and_then(|port| u16::try_from(port).ok()).unwrap_or(443);
         let path = clean_path(service.text("path"));
         Self::Service {

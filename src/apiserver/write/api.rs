@@ -130,12 +130,14 @@ impl Api {
     ) -> Result<WriteResult, Status> {
         let request_time = Self::request_time();
         let request_uid = uuid::Uuid::new_v4().to_string();
+
         let mut responses = WebhookResponses::default();
         let mut view = self.store.view();
         let mut is_linearizable = false;
         let mut attempts = 0;
         // The lock on a contended key, held while this write retries.
         let mut key_lock = None;
+
         while attempts < MAX_ATTEMPTS {
             let slot = self.planning_slots.acquire(&view, namespace).await;
             let kinds = self.kinds(&view);
@@ -146,6 +148,7 @@ impl Api {
                 request_uid: &request_uid,
                 webhook_responses: &responses,
             };
+
             let result = match slot.run(|| plan(&ctx)) {
                 Ok(Plan::Write(change)) if !dry_run => {
                     let txn = change.txn(caller.term);
@@ -168,6 +171,7 @@ impl Api {
                             if let Some(key) = conflicting_key {
                                 key_lock = Some(self.key_locks.lock(key).await);
                             }
+
                             view = self.store.read().await.map_err(|e| store_error(&e))?;
                             is_linearizable = true;
                             attempts += 1;
@@ -191,17 +195,21 @@ impl Api {
                 Err(PlanError::NeedsWebhooks(_)) => Err(Status::internal("too many webhook calls for one request")),
                 Err(PlanError::Rejected(status)) => Err(status),
             };
+
             if is_linearizable {
                 return result;
             }
+
             // The local view may have been stale. If the revision is unchanged, so is the result.
             let newer = self.store.read().await.map_err(|e| store_error(&e))?;
             if newer.revision() == view.revision() {
                 return result;
             }
+
             view = newer;
             is_linearizable = true;
         }
+
         Err(Status::new(
             409,
             "Conflict",

@@ -39,18 +39,22 @@ impl Api {
         let manager = managers::validate_apply(target, &config, options)?;
         let uid = uuid::Uuid::new_v4().to_string();
         let mut created = false;
+
         let plan = |ctx: &WriteContext<'_>| {
             let current = ctx.view.get(&target.key()).cloned();
             let live = current.as_ref().map(|current| to_request_version(ctx, target, current)).transpose()?;
             let object = managers::apply(target, live.as_ref(), &config, manager, options, &ctx.request_time.now)?;
+
             // Add-ons and federated objects that earlier releases applied may have nulls.
             let decode_result = if caller.is_client { decode_applied } else { decode };
             let object = decode_result(target, object, options)?;
+
             created = current.is_none();
             if created && target.subresource.is_none() {
                 options.check_create_allowed()?;
                 reject_uid_on_create(target, &object)?;
             }
+
             let object = with_path_identity(target, require_name(target, object)?)?;
             let ownership = Ownership::Applied;
             match (current, live) {
@@ -65,6 +69,7 @@ impl Api {
                 _ => self.plan_create(ctx, caller, target, &object, &uid, options, ownership),
             }
         };
+
         let done = self.execute(caller, &target.namespace, options.dry_run, plan).await?;
         Ok((done.object, created))
     }

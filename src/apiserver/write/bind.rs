@@ -47,6 +47,7 @@ impl Binding {
                 return Err(Status::bad_request(format!("{path} of a Binding must have strings as values")));
             }
         }
+
         let name = json.text("metadata.name");
         let mut causes = Vec::new();
         if !matches!(json.text("target.kind"), "" | "Node") {
@@ -62,6 +63,7 @@ impl Binding {
         if !causes.is_empty() {
             return Err(Status::invalid("", "Binding", name, causes));
         }
+
         let map = |path: &str| json.map(path).cloned().unwrap_or_default();
         Ok(Self {
             node: json.text("target.name").to_owned(),
@@ -105,15 +107,19 @@ impl Api {
         let preconditions = Preconditions { uid: binding.uid.clone(), resource_version: None };
         let subresource = pods.with_subresource(Subresource::Binding);
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
+
         let plan = |ctx: &WriteContext<'_>| {
             let current = self.current(ctx.view, &pods)?;
             check_preconditions(&preconditions, &current, &pods)?;
+
             let mut body = binding.to_json(namespace, name);
             self.mutate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
             let admitted = Binding::from_json(&body)?;
             check_metadata(&pods, &current, &admitted)?;
+
             let draft = placement::draft(&current, &admitted, &ctx.request_time.now)?;
             let effects = self.validate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
+
             let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
             compares.extend(effects.compares);
             let ops = std::iter::once(draft.put()).chain(effects.ops).collect();
@@ -125,6 +131,7 @@ impl Api {
                 previous_revision: current.revision,
             })))
         };
+
         Ok(self.execute(caller, namespace, options.dry_run, plan).await?.object)
     }
 }
@@ -197,6 +204,7 @@ mod tests {
         let f = fixture().await;
         let options = WriteOptions::default();
         f.create("pods", pod("p")).await.unwrap();
+
         for (key, expected) in [
             ("container.apparmor.security.beta.kubernetes.io/c", Some(422)),
             ("kubernetes.io/config.mirror", Some(422)),

@@ -32,6 +32,7 @@ impl Api {
     ) -> Result<Value, Status> {
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
         let mut admitted = Value::Null;
+
         let plan = |ctx: &WriteContext<'_>| {
             let current = self.current(ctx.view, target)?;
             admitted.clone_from(body);
@@ -39,6 +40,7 @@ impl Api {
             self.validate(ctx, requester, operation, target, &mut admitted, None)?;
             Ok(Plan::Unchanged(current))
         };
+
         self.execute(caller, &target.namespace, false, plan).await?;
         Ok(admitted)
     }

@@ -36,12 +36,14 @@ fn conversion_request(
     if others.is_empty() {
         return None;
     }
+
     let review = json!({
         "kind": "ConversionReview", "apiVersion": format!("apiextensions.k8s.io/{}", review_version(config)),
         "request": { "uid": request_uid, "desiredAPIVersion": version, "objects": others },
     });
     let client = config.at("clientConfig");
     let ca_bundle = STANDARD.decode(client.text("caBundle")).unwrap_or_default();
+
     Some(WebhookRequest {
         endpoint: WebhookEndpoint::from_client_config(client),
         ca_bundle,
@@ -65,6 +67,7 @@ fn merge_converted(
             format!("conversion webhook for {}/{}, Kind={} failed: {reason}", info.group, info.version, info.kind);
         Status::internal(message)
     };
+
     let response = result.as_ref().map_err(|reason| failed(reason))?.at("response");
     // Upstream does not require a v1beta1 webhook to return the UID.
     let requires_uid = kind.conversion_webhook().map(review_version) != Some("v1beta1");
@@ -76,11 +79,13 @@ fn merge_converted(
         (status, "") => return Err(failed(&format!("response.result.status was {status:?}, not \"Success\""))),
         (_, message) => return Err(failed(message)),
     }
+
     let mut converted = response.list("convertedObjects").iter();
     let sent = objects.iter().filter(|object| object.text("apiVersion") != version).count();
     if converted.len() != sent {
         return Err(failed(&format!("returned {} objects, expected {sent}", converted.len())));
     }
+
     let merge = |object: Value| {
         if object.text("apiVersion") == version {
             return Ok(object);
@@ -89,6 +94,7 @@ fn merge_converted(
         validate_converted(&object, new, version)
             .map_err(|reason| failed(&format!("returned an invalid object: {reason}")))
     };
+
     objects.into_iter().map(merge).collect()
 }
 
@@ -103,6 +109,7 @@ fn validate_converted(original: &Value, mut converted: Value, version: &str) -> 
             return Err(format!("must have the same {path}: {:?} != {:?}", original.text(path), converted.text(path)));
         }
     }
+
     type Validate = fn(&Value, &str) -> Vec<Cause>;
     let maps: [(&str, Validate); 2] = [
         ("metadata.labels", meta_validation::validate_labels),
@@ -110,6 +117,7 @@ fn validate_converted(original: &Value, mut converted: Value, version: &str) -> 
     ];
     let returned = maps.map(|(path, validate)| (path, validate, converted.at(path).clone()));
     copy(&mut converted, original, "metadata");
+
     for (path, validate, map) in returned.into_iter().filter(|(path, _, map)| map != original.at(path)) {
         if !map.is_null() && !map.as_object().is_some_and(|map| map.values().all(Value::is_string)) {
             return Err(format!("{path} must be a map of strings"));
@@ -119,6 +127,7 @@ fn validate_converted(original: &Value, mut converted: Value, version: &str) -> 
         }
         set(&mut converted, path, map);
     }
+
     Ok(converted)
 }
 
@@ -182,6 +191,7 @@ impl Api {
         if kind.conversion_webhook().is_none() || objects.is_empty() {
             return Ok(objects);
         }
+
         let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json()).unwrap_or_default();
         let values = objects.iter().map(read).collect::<Vec<Value>>();
         let version = kind.info().api_version();
@@ -190,8 +200,10 @@ impl Api {
         let Some(review) = conversion_request(kind, &all, &version, &request_uid) else {
             return Ok(objects);
         };
+
         let result = self.webhook_client.call(&review).await;
         let converted = merge_converted(kind, values, &version, &request_uid, &result)?;
+
         let rebuild = |(object, json): (&Arc<Object>, Value)| {
             Arc::new(Object::new(
                 object.key.clone(),

@@ -80,20 +80,24 @@ impl Api {
         let request_time = ctx.request_time;
         let info = target.info();
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
+
         let mut object = sent.clone();
         drop_duplicate_owners(&mut object, options);
         let defaults = SpecDefaults::new(view, caller, target, &object, None);
         defaults.apply(&mut object);
+
         let mut target = target.with_name(object.text("metadata.name"));
         // raftsman's own Events outnumber all other objects, and managed fields would be a large part of each.
         let is_own_event = !caller.is_client && target.is_core("events");
         if ownership == Ownership::Changes && !is_own_event {
             managers::record(&mut object, None, &target, managers::manager(caller, options), &request_time.now);
         }
+
         let namespace = self.namespace_compares(view, &target)?;
         self.mutate(ctx, requester, Operation::Create, &target, &mut object, None)?;
         defaults.apply_after_admission(&mut object);
         drop_duplicate_owners(&mut object, options);
+
         remove(&mut object, "metadata.resourceVersion");
         // Set before `prepare_create`, which derives a Job's selector and labels from its UID and name.
         set(&mut object, "metadata.uid", uid);
@@ -103,11 +107,13 @@ impl Api {
                 set(&mut object, "metadata.name", target.name.as_str());
             }
         }
+
         target.kind.create_warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
         if (info.group, info.plural) == ("batch", "jobs") {
             Job::remove_inherited_labels(&mut object, sent);
         }
         target.kind.prepare_create(&mut object, request_time);
+
         let validate_object = |object: &Value| {
             let mut causes = meta_validation::validate(object, info);
             causes.extend(target.kind.validate(object));
@@ -117,6 +123,7 @@ impl Api {
             }
             Err(Status::invalid(info.group, info.kind, display_name(object), causes))
         };
+
         // Check before allocating, so that a duplicate fails for its name and not for its IP.
         if let Some(existing) = view.get(&target.key()) {
             validate_object(&object)?;
@@ -127,21 +134,26 @@ impl Api {
             }
             return Err(exists.into());
         }
+
         let mut effects = allocator::allocate(view, &self.config, &target, None, &mut object, request_time)?;
         validate_object(&object)?;
         if ownership == Ownership::Applied {
             object = prune_applied(&target, object)?;
         }
+
         effects.extend(self.validate(ctx, requester, Operation::Create, &target, &mut object, None)?);
         target.kind.warnings(&object).into_iter().for_each(|warning| options.warnings.add(warning));
+
         let object = to_storage_version(ctx, &target, object)?;
         let draft = draft(&target, object)?;
+
         let mut compares = vec![Compare::Absent(draft.key.clone())];
         compares.extend(namespace);
         compares.extend(crd_compares(view, &target));
         compares.extend(effects.compares);
         let mut ops = vec![draft.put()];
         ops.extend(effects.ops);
+
         Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes: false, previous_revision: 0 })))
     }
 
@@ -208,6 +220,7 @@ pub(super) fn with_path_identity(target: &Target, mut object: Value) -> Result<V
         // Templating tools set a namespace on everything, so ignore it.
         remove(&mut object, "metadata.namespace");
     }
+
     let name = object.text("metadata.name");
     if !target.name.is_empty() {
         if !name.is_empty() && name != target.name {
@@ -218,5 +231,6 @@ pub(super) fn with_path_identity(target: &Target, mut object: Value) -> Result<V
         }
         set(&mut object, "metadata.name", target.name.as_str());
     }
+
     Ok(object)
 }

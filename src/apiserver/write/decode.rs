@@ -19,6 +19,7 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
     if !json.is_object() {
         return Err(Status::bad_request(format!("the body must be a {} as a JSON object", info.kind)));
     }
+
     let kind = json.text("kind");
     let version = json.text("apiVersion");
     if !version.is_empty() && version != info.api_version() {
@@ -33,6 +34,7 @@ pub(super) fn decode(target: &Target, json: Value, options: &WriteOptions) -> Re
             info.kind
         )));
     }
+
     decode_fields(target, json, options).map_err(|message| {
         let kind = info.kind;
         let version = info.version;
@@ -134,6 +136,7 @@ pub(super) fn apply_field_validation(
         let listed: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
         listed.join(", ")
     })?;
+
     let unknown = decoded.unknown.iter().map(ToString::to_string);
     let problems: Vec<String> = unknown.chain(options.duplicates.iter().cloned()).collect();
     if options.validation == FieldValidation::Strict && !problems.is_empty() {
@@ -142,6 +145,7 @@ pub(super) fn apply_field_validation(
     if options.validation == FieldValidation::Warn {
         problems.into_iter().for_each(|problem| options.warnings.add(problem));
     }
+
     Ok(decoded.object)
 }
 

@@ -64,12 +64,14 @@ impl Api {
                 compares.extend(effects.compares);
                 let mut ops = deletion::removal_ops(ctx.view, target, old);
                 ops.extend(effects.ops);
+
                 let marked = marked.and_then(|marked| encode::draft(target, marked).ok());
                 let draft = marked.unwrap_or_else(|| Draft {
                     key: current.key.clone(),
                     meta: current.meta.clone(),
                     body: current.body(),
                 });
+
                 Ok(Plan::Write(Box::new(Change {
                     compares,
                     ops,

@@ -34,6 +34,7 @@ pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
         let message = format!("the object must not be nested more than {MAX_DEPTH} levels deep");
         return Err(Status::new(422, "Invalid", message));
     }
+
     let body =
         body(&object).map_err(|error| Status::internal(format!("{target:?} cannot be written as JSON: {error}")))?;
     if body.json.len() > MAX_OBJECT_BYTES {
@@ -44,6 +45,7 @@ pub(super) fn draft(target: &Target, object: Value) -> Result<Draft, Status> {
     if RESERVED_KEY_FINDER.find(&body.json).is_some() {
         return Err(Status::new(422, "Invalid", format!("no field of the object may be named {RESERVED_KEY:?}")));
     }
+
     Ok(Draft { key: target.key(), meta: Arc::new(extract_meta(kind, &object)), body })
 }
 
@@ -57,6 +59,7 @@ pub(super) fn extract_meta(kind: &dyn Strategy, object: &Value) -> Meta {
         controller: owner.controller,
         block_deletion: owner.block_deletion,
     };
+
     Meta {
         uid: meta::uid(object).into(),
         labels: meta::labels(object).into_iter().map(|(key, value)| (key.into(), value.into())).collect(),
@@ -78,6 +81,7 @@ pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
         write_member(&mut out, name, object.at(name))?;
         out.push(b',');
     }
+
     out.extend_from_slice(b"\"metadata\":{");
     let metadata = object.get("metadata").and_then(Value::as_object);
     for name in LEADING_METADATA_FIELDS {
@@ -86,9 +90,11 @@ pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
             out.push(b',');
         }
     }
+
     out.extend_from_slice(b"\"resourceVersion\":\"");
     let at = out.len();
     out.push(b'"');
+
     for (name, value) in metadata.into_iter().flatten() {
         if !LEADING_METADATA_FIELDS.contains(&name.as_str()) && name != "resourceVersion" {
             out.push(b',');
@@ -96,6 +102,7 @@ pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
         }
     }
     out.push(b'}');
+
     for (name, value) in object.as_object().into_iter().flatten() {
         if !matches!(name.as_str(), "kind" | "apiVersion" | "metadata") {
             out.push(b',');
@@ -103,6 +110,7 @@ pub(super) fn body(object: &Value) -> Result<Body, serde_json::Error> {
         }
     }
     out.push(b'}');
+
     Ok(Body { json: out.into(), at: u32::try_from(at).ok() })
 }
 

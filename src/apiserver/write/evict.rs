@@ -43,18 +43,22 @@ impl Api {
         let subresource = pods.with_subresource(Subresource::Eviction);
         let warnings = Warnings::default();
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &warnings };
+
         let plan = |ctx: &WriteContext<'_>| {
             let current = self.current(ctx.view, &pods)?;
             check_preconditions(&options.preconditions, &current, &pods)?;
             let old = stored_json(&current)?;
+
             let mut body = body.clone();
             self.mutate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
             let mut effects = self.validate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
             effects.extend(charge_budget(ctx, &pods, &current)?);
+
             let marked = with_disruption_condition(&old, &ctx.request_time.now);
             let plan = self.plan_delete(ctx, &pods, &current, &old, &marked, options, effects)?;
             Ok::<Plan, PlanError>(plan)
         };
+
         Ok(self.execute(caller, &target.namespace, options.dry_run, plan).await?.object)
     }
 }
@@ -63,17 +67,21 @@ impl Api {
 fn charge_budget(ctx: &WriteContext<'_>, pods: &Target, pod: &Object) -> Result<Effects, Status> {
     let resource = Resource::from(BUDGETS);
     let typed = |object: &Arc<Object>| decoded::<PodDisruptionBudget>(&object.json()).ok();
-    let found = ctx.view.list(&resource, Some(&pods.namespace)).filter_map(|object| Some((object, typed(object)?)));
-    let (objects, budgets): (Vec<&Arc<Object>>, Vec<PodDisruptionBudget>) = found.unzip();
+    let stored_budgets =
+        ctx.view.list(&resource, Some(&pods.namespace)).filter_map(|object| Some((object, typed(object)?)));
+    let (objects, budgets): (Vec<&Arc<Object>>, Vec<PodDisruptionBudget>) = stored_budgets.unzip();
+
     let pod: Pod = decoded(&pod.json()).map_err(|error| Status::internal(error.to_string()))?;
     let now = time::parse(&ctx.request_time.now).unwrap_or_default();
     let budgets: Vec<&PodDisruptionBudget> = budgets.iter().collect();
+
     let (index, status) = match disruption::check_eviction(&pod, &budgets, now) {
         // The pod's own revision is compared in any case.
         EvictionDecision::Allowed | EvictionDecision::AllowedAtRevision => return Ok(Effects::default()),
         EvictionDecision::Denied(status) => return Err(*status),
         EvictionDecision::ConsumesBudget(index, status) => (index, status),
     };
+
     let Some(object) = objects.get(index) else { return Ok(Effects::default()) };
     let target = Target::from_key(ctx.kinds, &object.key).ok_or_else(|| Status::internal("budgets are not served"))?;
     let (compare, op) = status_update(&target, object, json!(status), MANAGER, &ctx.request_time.now)?;

@@ -71,6 +71,7 @@ pub(super) fn random_pod(random: &mut StdRng) -> Value {
         "metadata": { "labels": { "app": "web" }, "annotations": { "text": random_text(random) } },
         "spec": { "containers": [{ "name": "c", "image": "i:1", "env": env, "resources": { "requests": { "cpu": "0.5" } } }] },
     });
+
     for (field, content) in [
         ("nodeName", json!("n")),
         ("hostNetwork", json!(true)),
@@ -84,6 +85,7 @@ pub(super) fn random_pod(random: &mut StdRng) -> Value {
             pod["spec"][field] = content;
         }
     }
+
     pod
 }
 

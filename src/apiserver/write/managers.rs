@@ -71,22 +71,25 @@ pub(super) fn validate_apply<'a>(
         let cause = Cause::required("fieldManager", "is required for apply patch");
         return Err(Status::invalid("meta.k8s.io", "PatchOptions", "", vec![cause]));
     };
+
     let info = target.info();
     let format_gvk = |version: &str, kind: &str| {
         let slash = if version.contains('/') { "" } else { "/" };
         format!("{slash}{version}, Kind={kind}")
     };
     if config.text("apiVersion") != info.api_version() || config.text("kind") != info.kind {
-        let found = format_gvk(config.text("apiVersion"), config.text("kind"));
-        return Err(Status::bad_request(format!("invalid object type: {found}")));
+        let actual_gvk = format_gvk(config.text("apiVersion"), config.text("kind"));
+        return Err(Status::bad_request(format!("invalid object type: {actual_gvk}")));
     }
     if config.has("metadata.managedFields") {
         return Err(Status::bad_request("metadata.managedFields must be nil"));
     }
+
     let errors = managed_fields::validate_config(&*target.kind, config);
     if errors.is_empty() {
         return Ok(manager);
     }
+
     let listed = match errors.as_slice() {
         [error] => error.clone(),
         errors => format!("errors:\n  {}", errors.join("\n  ")),
@@ -142,12 +145,14 @@ fn conflict_error(conflicts: &[Conflict]) -> Status {
             format!("{} conflicts: {}", fields.len(), conflicts.iter().map(describe).collect::<Vec<_>>().join("\n"))
         }
     };
+
     let cause = |(conflict, field): &(&Conflict, &String)| {
         json!({
             "reason": "FieldManagerConflict", "message": format!("conflict with {}", describe_owner(conflict)), "field": field,
         })
     };
     let causes: Vec<Value> = fields.iter().map(cause).collect();
+
     Status {
         details: Some(json!({ "causes": causes })),
         ..Status::new(409, "Conflict", format!("Apply failed with {listed}"))

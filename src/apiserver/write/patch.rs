@@ -44,9 +44,9 @@ impl PatchKind {
 }
 
 /// Returns a 415 that lists the supported types. `more` holds those that only built-in kinds support.
-fn unsupported(found: &str, more: &str) -> Status {
+fn unsupported(content_type: &str, more: &str) -> Status {
     let message = format!(
-        "the body of the request was in an unknown format ({found}) - accepted media types include: application/json-patch+json, application/merge-patch+json, {more}application/apply-patch+yaml, application/apply-patch+cbor"
+        "the body of the request was in an unknown format ({content_type}) - accepted media types include: application/json-patch+json, application/merge-patch+json, {more}application/apply-patch+yaml, application/apply-patch+cbor"
     );
     Status::new(415, "UnsupportedMediaType", message)
 }
@@ -75,6 +75,7 @@ impl Api {
             {
                 return Ok(plan);
             }
+
             let current = self.current(ctx.view, target)?;
             let old = to_request_version(ctx, target, &current)?;
             let new = if target.subresource == Some(Subresource::Scale) {
@@ -83,8 +84,10 @@ impl Api {
                 let new = apply_patch(target, kind, &old, body)?;
                 with_path_identity(target, require_name(target, decode_patched(target, new, body, options)?)?)?
             };
+
             self.plan_update(ctx, caller, target, &current, &old, new, options, Ownership::Changes)
         };
+
         Ok(self.execute(caller, &target.namespace, options.dry_run, plan).await?.object)
     }
 }
@@ -112,6 +115,7 @@ fn apply_patch(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> R
             }
         }
     };
+
     result.map_err(|error| match error.code {
         400 => Status::bad_request(error.message),
         413 => Status::new(413, "RequestEntityTooLarge", error.message),

@@ -44,16 +44,20 @@ pub(super) fn draft(pod: &Object, binding: &Binding, now: &str) -> Result<Draft,
     let decode_error =
         |error: serde_json::Error| Status::internal(format!("the stored {} cannot be read: {error}", pod.key));
     let node = to_raw_value(&binding.node).map_err(decode_error)?;
+
     let json = pod.json();
     let RawPod { mut metadata, mut spec, status } = serde_json::from_slice(&json).map_err(decode_error)?;
     let managed_fields = metadata.remove("managedFields");
+
     let mut bound = json!({ "kind": "Pod", "apiVersion": "v1" });
     set(&mut bound, "metadata", parse_fields(&metadata, |_| true).map_err(decode_error)?);
     set(&mut bound, "spec", parse_fields(&spec, |name| PARSED_SPEC_FIELDS.contains(&name)).map_err(decode_error)?);
     set(&mut bound, "status", status);
+
     assign_node(&mut bound, binding, now).map_err(|message| Status::conflict("", "pods/binding", name, &message))?;
     remove(&mut bound, "spec");
     let meta = bound_meta(&pod.meta, &bound, binding);
+
     spec.insert("nodeName".to_owned(), &node);
     let body = with_raw_fields(&bound, managed_fields, &spec, json.len()).map_err(decode_error)?;
     Ok(Draft { key: pod.key.clone(), meta: Arc::new(meta), body })
@@ -80,6 +84,7 @@ fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), Stri
     if !pod.list("spec.schedulingGates").is_empty() {
         return Err(format!("pod {name} has non-empty .spec.schedulingGates"));
     }
+
     for (path, added) in [("metadata.annotations", &binding.annotations), ("metadata.labels", &binding.labels)] {
         if !added.is_empty()
             && let Some(map) = ensure(pod, path)
@@ -87,11 +92,13 @@ fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), Stri
             map.extend(added.clone());
         }
     }
+
     let scheduled =
         json!({ "type": "PodScheduled", "status": "True", "lastProbeTime": null, "lastTransitionTime": now });
     let conditions = raftsman_apimachinery::conditions::with(pod, [scheduled]);
     set(pod, "status.conditions", conditions);
     remove(pod, "status.nominatedNodeName");
+
     Ok(())
 }
 
@@ -99,6 +106,7 @@ fn assign_node(pod: &mut Value, binding: &Binding, now: &str) -> Result<(), Stri
 fn bound_meta(before: &Meta, bound: &Value, binding: &Binding) -> Meta {
     let node: Arc<str> = binding.node.as_str().into();
     let mut meta = before.clone();
+
     let fields = before.fields.iter().map(|(path, value)| match path {
         "spec.nodeName" => (path, &*node),
         "status.nominatedNodeName" => (path, ""),
@@ -109,6 +117,7 @@ fn bound_meta(before: &Meta, bound: &Value, binding: &Binding) -> Meta {
     if !binding.labels.is_empty() {
         meta.labels = meta::labels(bound).into_iter().map(|(key, value)| (key.into(), value.into())).collect();
     }
+
     meta
 }
 
@@ -124,6 +133,7 @@ fn with_raw_fields(
     // The closing quote of the revision is a known position within `metadata`.
     let split = at.and_then(|at| members.split_at_checked(at as usize + 1));
     let (head, tail) = split.ok_or_else(|| serde_json::Error::custom("it has no place for a revision"))?;
+
     let mut out = Vec::with_capacity(size + BINDING_BYTES);
     out.extend_from_slice(head);
     if let Some(managed_fields) = managed_fields {
@@ -134,6 +144,7 @@ fn with_raw_fields(
     out.extend_from_slice(b",\"spec\":");
     serde_json::to_writer(&mut out, spec)?;
     out.push(b'}');
+
     Ok(Body { json: out.into(), at })
 }
 
@@ -174,6 +185,7 @@ mod tests {
             let draft = draft(&stored(&pending_pod()), &binding, "2026-01-01T00:00:00Z").unwrap();
             let object = Object::new(draft.key.clone(), draft.meta.clone(), &draft.body, 8);
             let pod: Value = from_slice(&object.json()).unwrap();
+
             let mut expected = pending_pod();
             set(&mut expected, "metadata.resourceVersion", "8");
             set(&mut expected, "spec.nodeName", "n1");
@@ -184,6 +196,7 @@ mod tests {
                 set(&mut expected, "metadata.annotations", json!({ "zone": "z" }));
             }
             assert_eq!(pod, expected);
+
             let statuses: Vec<&str> =
                 pod.list("status.conditions").iter().map(|condition| condition.text("status")).collect();
             assert_eq!(statuses, ["True", "True"]);

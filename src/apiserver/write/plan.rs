@@ -81,6 +81,7 @@ impl Change {
 /// Returns the JSON without the `resourceVersion` placeholder.
 fn without_revision(body: &Body) -> Bytes {
     const FIELD: &str = "\"resourceVersion\":\"";
+
     let split = body.at.and_then(|at| {
         let (before, after) = body.json.split_at_checked(at as usize)?;
         Some((before.strip_suffix(FIELD.as_bytes())?, after.strip_prefix(b"\"")?))
@@ -88,6 +89,7 @@ fn without_revision(body: &Body) -> Bytes {
     let Some((before, after)) = split else {
         return body.json.clone();
     };
+
     // Remove one adjacent comma too.
     let (before, after) = match (before.strip_suffix(b","), after.strip_prefix(b",")) {
         (_, Some(after)) => (before, after),

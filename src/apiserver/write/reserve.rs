@@ -42,6 +42,7 @@ pub(crate) fn status_update(
     let mut object = old.clone();
     set(&mut object, "status", status);
     managers::record(&mut object, Some(&old), &target.with_subresource(Subresource::Status), manager, now);
+
     let draft = encode::draft(target, object)?;
     Ok((Compare::Revision(draft.key.clone(), current.revision), draft.put()))
 }

@@ -25,10 +25,12 @@ pub(crate) fn scale_of(kind: &dyn Strategy, object: &Value) -> Value {
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         copy(&mut scale, object, &format!("metadata.{field}"));
     }
+
     let selector = selector_string(object.at(selector_path));
     if !selector.is_empty() {
         set(&mut scale, "status.selector", selector);
     }
+
     scale
 }
 
@@ -92,10 +94,12 @@ pub(super) fn patched(
     let [path, ..] = target.kind.scale_paths();
     let mut scale = scale_of(&*target.kind, object);
     set(&mut scale, "spec.replicas", object.int(path).unwrap_or(ABSENT_REPLICAS));
+
     let mut scale = patch(&scale)?;
     if scale.int("spec.replicas") == Some(ABSENT_REPLICAS) {
         return Err(Status::bad_request(format!("the spec replicas field \".{path}\" cannot be empty")));
     }
+
     // Clients such as Ansible put the workload's kind into the patch.
     remove(&mut scale, "kind");
     Ok(with_replicas(&*target.kind, object, &decode(target, scale, options)?))

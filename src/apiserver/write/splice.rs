@@ -15,6 +15,7 @@ pub(super) fn splice(body: &Body, mut parts: Vec<(Range<usize>, &str)>) -> Optio
     parts.sort_unstable_by_key(|(range, _)| range.start);
     let size =
         parts.iter().try_fold(body.json.len(), |size, (range, text)| (size + text.len()).checked_sub(range.len()))?;
+
     let mut out = Vec::with_capacity(size);
     let mut copied = 0;
     let mut at = body.at;
@@ -27,6 +28,7 @@ pub(super) fn splice(body: &Body, mut parts: Vec<(Range<usize>, &str)>) -> Optio
         }
     }
     out.extend_from_slice(body.json.get(copied..)?);
+
     Some(Body { json: out.into(), at })
 }
 

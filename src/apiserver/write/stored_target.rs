@@ -22,6 +22,7 @@ impl Api {
         if let Some(target) = Target::from_key(&kinds, key) {
             return Ok(target);
         }
+
         let group = key.resource.group();
         let plural = key.resource.plural();
         let served = kinds.all().iter().find(|kind| kind.info().group == group && kind.info().plural == plural);
@@ -32,6 +33,7 @@ impl Api {
                 schemaless(object).ok_or_else(|| Status::bad_request(format!("{} are not served", key.resource)))?
             }
         };
+
         Ok(Target::new(kind, key.namespace(), key.name()))
     }
 }

@@ -63,9 +63,10 @@ impl Api {
         } else {
             (Value::Null, Some(with_path_identity(target, decode(target, json, options)?)?))
         };
+
         let plan = |ctx: &WriteContext<'_>| {
-            let found = self.current(ctx.view, target);
-            created = creates && found.is_err();
+            let lookup = self.current(ctx.view, target);
+            created = creates && lookup.is_err();
             if let (true, Some(object)) = (created, &sent) {
                 options.check_create_allowed()?;
                 let uid = object.text("metadata.uid");
@@ -75,10 +76,12 @@ impl Api {
                     let message = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: ");
                     return Err(Status::conflict(info.group, info.plural, &target.name, &message).into());
                 }
+
                 let ownership = Ownership::Changes;
                 return self.plan_create(ctx, caller, target, object, &new_uid, options, ownership);
             }
-            let current = found?;
+
+            let current = lookup?;
             let old = to_request_version(ctx, target, &current)?;
             let new = match &sent {
                 Some(object) => object.clone(),
@@ -86,6 +89,7 @@ impl Api {
             };
             self.plan_update(ctx, caller, target, &current, &old, new, options, Ownership::Changes)
         };
+
         let done = self.execute(caller, &target.namespace, options.dry_run, plan).await?;
         Ok((done.object, created))
     }
@@ -131,23 +135,28 @@ impl Api {
         let options = WriteOptions::default();
         // A no-op is planned again on a linearizable view, where the object usually has the same revision.
         let mut decoded: Option<(u64, Value)> = None;
+
         let plan = |ctx: &WriteContext<'_>| {
             if may_abridge && let Some(plan) = self.plan_status(ctx, caller, target, &options, &mut change) {
                 return Ok(plan);
             }
+
             let current = self.current(ctx.view, target)?;
             let old = match decoded.take() {
                 Some((revision, old)) if revision == current.revision => old,
                 _ => to_request_version(ctx, target, &current)?,
             };
+
             let Some(mut new) = change(&old) else {
                 decoded = Some((current.revision, old));
                 return Ok(Plan::Unchanged(current));
             };
+
             set(&mut new, "metadata.resourceVersion", current.revision.to_string());
             let new = with_path_identity(target, decode(target, new, &options)?)?;
             self.plan_update(ctx, caller, target, &current, &old, new, &options, Ownership::Changes)
         };
+
         Ok(self.execute(caller, &target.namespace, false, plan).await?.object)
     }
 
@@ -173,6 +182,7 @@ impl Api {
         let request_time = ctx.request_time;
         let info = target.info();
         let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
+
         let uid = Some(object.text("metadata.uid")).filter(|uid| !uid.is_empty()).map(str::to_owned);
         let resource_version = expected_revision(&object)?;
         if resource_version.is_none() && !target.kind.unconditional_update() {
@@ -180,6 +190,7 @@ impl Api {
             return Err(Status::invalid(info.group, info.plural, &target.name, vec![cause]).into());
         }
         check_preconditions(&Preconditions { uid, resource_version }, current, target)?;
+
         set(&mut object, "metadata.resourceVersion", current.revision.to_string());
         drop_duplicate_owners(&mut object, options);
         let defaults = SpecDefaults::new(view, caller, target, &object, Some(old));
@@ -189,17 +200,20 @@ impl Api {
         if ownership == Ownership::Changes {
             managers::record(&mut object, Some(old), target, managers::manager(caller, options), &request_time.now);
         }
+
         self.mutate(ctx, requester, Operation::Update, target, &mut object, Some(old))?;
         defaults.apply_after_admission(&mut object);
         drop_duplicate_owners(&mut object, options);
         // Again, because a webhook may have replaced parts of the object.
         raftsman_registry::unset_fields::add_zero_values(target.kind.schema(), &mut object);
+
         // Scaling changes the main resource's spec.
         let subresource = target.subresource.filter(|subresource| *subresource != Subresource::Scale);
         target.kind.prepare_update(&mut object, old, subresource);
         target.kind.set_update_times(&mut object, old, request_time);
         let main = Target { subresource: None, ..target.clone() };
         let reserved = allocator::allocate(view, &self.config, &main, Some(old), &mut object, request_time)?;
+
         let (object_errors, mut update_errors) = target.kind.validate_change(&object, old, subresource);
         let mut causes = meta_validation::validate(&object, info);
         causes.extend(object_errors);
@@ -211,6 +225,7 @@ impl Api {
             let existing: HashSet<_> = existing.iter().map(|cause| (&cause.field, &cause.message)).collect();
             causes.retain(|cause| !existing.contains(&(&cause.field, &cause.message)));
         }
+
         if !update_errors.is_empty() {
             // A default introduced after the object was stored does not count as a change.
             let mut old = old.clone();
@@ -221,10 +236,12 @@ impl Api {
         if caller.is_client {
             causes.extend(target.kind.validate_client_update(&object, old, subresource));
         }
+
         waive_new_rules(view, caller, None, &mut causes, &options.warnings);
         if !causes.is_empty() {
             return Err(Status::invalid(info.group, info.kind, &target.name, causes).into());
         }
+
         if ownership == Ownership::Applied {
             object = prune_applied(target, object)?;
         }
@@ -235,9 +252,11 @@ impl Api {
             let warnings = target.kind.update_warnings(&object, old, subresource);
             warnings.into_iter().for_each(|warning| options.warnings.add(warning));
         }
+
         if unchanged {
             return Ok(Plan::Unchanged(current.clone()));
         }
+
         if !deletion::is_finished(target, &object) {
             effects.extend(reserved);
         }
@@ -258,10 +277,12 @@ impl Api {
     ) -> Result<Plan, Status> {
         let removes = deletion::is_finished(target, &object);
         let draft = draft(target, object)?;
+
         let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
         compares.extend(effects.compares);
         let mut ops = if removes { deletion::removal_ops(ctx.view, target, old) } else { vec![draft.put()] };
         ops.extend(effects.ops);
+
         Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes, previous_revision: current.revision })))
     }
 }
@@ -296,6 +317,7 @@ pub(super) fn check_preconditions(
 ) -> Result<(), Status> {
     let info = target.info();
     let conflict = |message: &str| Err(Status::conflict(info.group, info.plural, &target.name, message));
+
     if let Some(uid) = &preconditions.uid
         && **uid != *current.meta.uid
     {
@@ -304,6 +326,7 @@ pub(super) fn check_preconditions(
             current.meta.uid
         ));
     }
+
     match &preconditions.resource_version {
         Some(version) if *version != current.revision.to_string() => conflict(OPTIMISTIC_LOCK_ERROR),
         _ => Ok(()),

@@ -32,6 +32,7 @@ impl ApiClient {
         let stream = TcpStream::connect(address).await.with_context(|| format!("cannot connect to {address}"))?;
         stream.set_nodelay(true)?;
         let stream = TlsConnector::from(tls).connect(ServerName::IpAddress(address.ip().into()), stream).await?;
+
         let (sender, connection) = http2::Builder::new(TokioExecutor::new())
             .initial_stream_window_size(WINDOW_SIZES.0)
             .initial_connection_window_size(WINDOW_SIZES.1)
@@ -39,6 +40,7 @@ impl ApiClient {
             .await?;
         // The connection ends when the last sender is dropped.
         task::spawn(connection);
+
         Ok(Self {
             sender,
             server: format!("https://{address}").into(),
@@ -85,12 +87,14 @@ impl ApiClient {
         body: Bytes,
     ) -> anyhow::Result<(StatusCode, Bytes)> {
         let (code, mut response) = self.send(method, path, content_type, body).await?;
+
         let mut buffer = BytesMut::new();
         while let Some(frame) = response.frame().await {
             if let Ok(data) = frame?.into_data() {
                 buffer.extend_from_slice(&data);
             }
         }
+
         Ok((code, buffer.freeze()))
     }
 
@@ -124,6 +128,7 @@ impl ApiClient {
             request = request.header("authorization", format!("Bearer {token}"));
         }
         let request = request.body(Full::new(body))?;
+
         let mut sender = self.sender.clone();
         sender.ready().await?;
         let response = sender.send_request(request).await?;

@@ -11,12 +11,14 @@ use std::path::Path;
 pub(super) fn start(binaries: &Path, directory: &Path, with_controllers: bool) -> anyhow::Result<Started> {
     let members = etcd_members(&binaries.join("etcd"), directory, 3)?;
     let stores: Vec<String> = members.iter().map(|member| format!("http://{}", member.clients)).collect();
+
     let ca = CertificateAuthority::generate("bench")?;
     let pki = directory.join("api");
     ca.write_host(&pki, &host_profile("api"))?;
     let keys = ca.issue_client("tokens", &[])?;
     write_private(&pki.join("tokens.key"), &keys.key)?;
     write_public(&pki.join("tokens.crt"), &keys.certificate)?;
+
     let file = |name: &str| pki.join(name).display().to_string();
     let address = free_address()?;
     let mut flags = vec![
@@ -37,10 +39,12 @@ pub(super) fn start(binaries: &Path, directory: &Path, with_controllers: bool) -
         flags.push(("disable-admission-plugins", "ServiceAccount".into()));
     }
     let flags: Vec<String> = flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
+
     // Start etcd first: the API server waits for it only briefly.
     let stores = members.iter().map(|member| Process::spawn(&member.binary, &member.args, &member.log));
     let stores = stores.collect::<anyhow::Result<Vec<_>>>()?;
     let server = Process::spawn(&binaries.join("kube-apiserver"), &flags, &directory.join("api.log"))?;
+
     Ok(Started {
         addresses: vec![address],
         processes: std::iter::once(server).chain(stores).collect(),
@@ -69,6 +73,7 @@ pub(super) fn start_controllers(binaries: &Path, directory: &Path, kubeconfig: &
         // The default directory would be created under /usr.
         ("flex-volume-plugin-dir", file("flex-volumes")),
     ];
+
     let spawn = |name: &str, own: &[(&str, String)]| {
         let mut flags: Vec<String> = common.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
         flags.extend(own.iter().map(|(flag, value)| format!("--{flag}={value}")));

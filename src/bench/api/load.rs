@@ -59,7 +59,9 @@ impl Workers {
         let idle = self.0.split_off(count.min(self.0.len()));
         let mut clients = std::mem::take(&mut self.0);
         clients.iter_mut().for_each(|client| client.verb = verb);
+
         let (measured, clients) = closed_loop(clients, until, || servers.usage()).await?;
+
         self.0 = clients;
         self.0.extend(idle);
         Ok(measured)
@@ -94,6 +96,7 @@ impl PodClient {
             }
             Verb::List => drop(self.client.get(&format!("{PODS}?limit={PAGE_SIZE}")).await?),
         }
+
         Ok(())
     }
 

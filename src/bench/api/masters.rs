@@ -43,6 +43,7 @@ fn start_cluster(
         .collect();
     let ports = free_ports(addresses)?;
     let binary = std::env::current_exe()?;
+
     let processes = masters.iter().map(|master| {
         let mut config = host_config(directory, name, &masters, master, ports)?;
         config.network = network.clone();
@@ -52,6 +53,7 @@ fn start_cluster(
         let arguments = ["serve".to_owned(), "--config".to_owned(), file.display().to_string()];
         Process::spawn(&binary, &arguments, &directory.join(format!("{}.log", master.name)))
     });
+
     Ok(Started {
         processes: processes.collect::<anyhow::Result<_>>()?,
         addresses: addresses.iter().map(|address| SocketAddr::new((*address).into(), ports.api)).collect(),
@@ -109,5 +111,6 @@ fn free_ports(addresses: &[Ipv4Addr]) -> anyhow::Result<Ports> {
         }
         held.push(first);
     }
+
     Ok(Ports { api: free[0], peer: free[1], node: free[2] })
 }

@@ -50,6 +50,7 @@ impl PodTemplate {
             });
             pod.to_string()
         };
+
         let fill = value(size.saturating_sub(pod("").len()), 0);
         let json = pod(&String::from_utf8_lossy(&fill));
         let (before, after) = json.split_once(NAME_PLACEHOLDER).unwrap_or((&json, ""));

@@ -54,6 +54,7 @@ impl Population {
         let claim = claim_name(profile);
         let pod = |number| pod(profile, number);
         self.create(PODS, count, pod).await?;
+
         // The last pods created are the last to be marked.
         for number in count.saturating_sub(CLIENTS)..count {
             let path = format!("{PODS}/{claim}-{number}");
@@ -65,6 +66,7 @@ impl Population {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         }
+
         Ok(())
     }
 
@@ -90,6 +92,7 @@ impl Population {
                 "hostPath": { "path": "/var/empty" },
             },
         });
+
         for (path, object) in [("/api/v1/persistentvolumes", volume), (CLAIMS, claim)] {
             self.first_client()?.call(Method::POST, path, "application/json", Bytes::from(object.to_string())).await?;
         }
@@ -113,6 +116,7 @@ pub(crate) fn pod(profile: PodProfile, number: u32) -> Value {
     let claim = claim_name(profile);
     let app = format!("{claim}-{}", number / GROUP_SIZE);
     let selector = json!({ "matchLabels": { "app": app } });
+
     let mut pod = json!({
         "apiVersion": "v1",
         "kind": "Pod",
@@ -127,6 +131,7 @@ pub(crate) fn pod(profile: PodProfile, number: u32) -> Value {
             "volumes": [{ "name": "data", "persistentVolumeClaim": { "claimName": claim } }],
         },
     });
+
     if profile == PodProfile::Apart {
         let term = json!({ "topologyKey": "kubernetes.io/hostname", "labelSelector": selector });
         pod["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] = json!([term]);
@@ -137,6 +142,7 @@ pub(crate) fn pod(profile: PodProfile, number: u32) -> Value {
             "labelSelector": selector,
         }]);
     }
+
     pod
 }
 

@@ -93,6 +93,7 @@ impl RetryingClient {
                 }
                 Err(error) => (error, RETRY_DELAY),
             };
+
             ensure!(start.elapsed() < RETRY_TIMEOUT, "{method} {path} failed for {RETRY_TIMEOUT:?}: {error:#}");
             sleep(delay).await;
         }
@@ -108,6 +109,7 @@ impl RetryingClient {
         let (server, client) = self.current().await?;
         let response = timeout(REQUEST_TIMEOUT, client.request(method, path, content_type, body)).await;
         let response = response.unwrap_or_else(|_| Err(anyhow!("no response within {REQUEST_TIMEOUT:?}")));
+
         if response.is_err() {
             let mut connection = self.connection.lock().await;
             // A concurrent request may have failed over already.
@@ -115,6 +117,7 @@ impl RetryingClient {
                 connection.client = None;
             }
         }
+
         response
     }
 

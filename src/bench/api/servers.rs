@@ -102,13 +102,16 @@ impl Servers {
             .prefix("raftsman-bench-")
             .tempdir_in(root)
             .with_context(|| format!("cannot create a directory in {}", root.display()))?;
+
         let started = start(directory.path())?;
         let tls = Arc::new(client_tls(&started)?);
         let Started { addresses, processes, ca, admin } = started;
+
         let urls: Vec<(String, String)> =
             (1..).zip(&addresses).map(|(id, address)| (format!("m{id}"), format!("https://{address}"))).collect();
         let mut servers = Self { name, addresses, processes, tls, directory };
         write_private(&servers.kubeconfig(), &admin_kubeconfig("bench", None, &urls, &ca, &admin).to_string())?;
+
         for index in 0..servers.addresses.len() {
             servers.wait_until_ready(index).await?;
         }
@@ -136,12 +139,14 @@ impl Servers {
             for process in &mut self.processes {
                 process.check_running()?;
             }
+
             let response = match self.connect(index).await {
                 // Kubernetes can be ready before it has created the namespace that the workloads use.
                 Ok(client) => client.get("/readyz").await.and(client.get("/api/v1/namespaces/default").await),
                 Err(error) => Err(error),
             };
             let Err(error) = response else { return Ok(()) };
+
             let name = self.name;
             anyhow::ensure!(Instant::now() < deadline, "{name}: {} is not ready: {error:#}", self.addresses[index]);
             tokio::time::sleep(POLL_INTERVAL).await;

@@ -38,6 +38,7 @@ pub(crate) async fn watchers(
 ) -> anyhow::Result<Measurement> {
     let writer = servers.connect(0).await?;
     writer.call(Method::POST, PODS, "application/json", PodTemplate::new(size).render(POD)).await?;
+
     let epoch = Instant::now();
     let before = servers.usage().cpu;
     write(&writer, writes, interval, epoch).await?;
@@ -51,10 +52,12 @@ pub(crate) async fn watchers(
         // Move the client into the task to keep its connection open.
         running.push(task::spawn(receive(client, watch, writes, epoch)));
     }
+
     let before = servers.usage().cpu;
     let client_before = own_usage().cpu;
     let started = Instant::now();
     write(&writer, writes, interval, epoch).await?;
+
     let deadline = Instant::now() + DELIVERY_TIMEOUT;
     let mut latencies = Vec::new();
     let mut failures = 0;
@@ -63,6 +66,7 @@ pub(crate) async fn watchers(
         failures += writes - received.len() as u64;
         latencies.extend(received);
     }
+
     let mut measured = Measurement::from_latencies(latencies, failures, started.elapsed());
     let watched = servers.usage().cpu.saturating_sub(before);
     measured.members_cpu_us = measured.per_operation(watched.saturating_sub(unwatched));
@@ -96,6 +100,7 @@ async fn receive(_client: ApiClient, mut watch: Incoming, writes: u64, epoch: In
         let Some(Ok(frame)) = watch.frame().await else { break };
         let Ok(data) = frame.into_data() else { continue };
         let now = epoch.elapsed().as_micros();
+
         rest.extend_from_slice(&data);
         while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
             if let Some(start) = write_timestamp(&rest[..end]) {
@@ -104,6 +109,7 @@ async fn receive(_client: ApiClient, mut watch: Incoming, writes: u64, epoch: In
             rest.advance(end + 1);
         }
     }
+
     latencies
 }
 

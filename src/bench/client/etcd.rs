@@ -69,7 +69,7 @@ impl Client for EtcdClient {
 
     async fn get(&self, name: &str) -> Result<GetResult, tonic::Status> {
         let response = self.kv.clone().range(RangeRequest { key: key(name) }).await?.into_inner();
-        Ok(response.kvs.into_iter().next().map(|found| (found.value, unsigned(found.mod_revision))))
+        Ok(response.kvs.into_iter().next().map(|kv| (kv.value, unsigned(kv.mod_revision))))
     }
 
     async fn watch(
@@ -81,16 +81,18 @@ impl Client for EtcdClient {
         let all = Bytes::from_static(b"\0");
         let create = WatchCreateRequest { key: all.clone(), range_end: all, start_revision: start };
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
+
         // Keep the request stream open: closing it would end the watch.
         let requests = futures::stream::once(std::future::ready(request)).chain(futures::stream::pending());
         let messages = self.watch.clone().watch(requests).await?.into_inner();
+
         let events = messages.map(|message| {
             let message = message?;
             if message.canceled {
                 return Err(tonic::Status::cancelled(message.cancel_reason));
             }
-            let found = message.events.into_iter().filter_map(|event| event.kv);
-            Ok(found.map(|kv| WatchEvent { value: kv.value, revision: unsigned(kv.mod_revision) }).collect())
+            let key_values = message.events.into_iter().filter_map(|event| event.kv);
+            Ok(key_values.map(|kv| WatchEvent { value: kv.value, revision: unsigned(kv.mod_revision) }).collect())
         });
         Ok(events.boxed())
     }

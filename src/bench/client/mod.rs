@@ -49,7 +49,7 @@ impl Status {
     /// The value of a metric without labels, if present.
     pub(crate) fn metric(&self, name: &str) -> Option<f64> {
         let mut lines = self.metrics.lines().filter_map(|line| line.split_once(' '));
-        lines.find(|(found, _)| *found == name).and_then(|(_, value)| value.parse().ok())
+        lines.find(|(metric_name, _)| *metric_name == name).and_then(|(_, value)| value.parse().ok())
     }
 }
 

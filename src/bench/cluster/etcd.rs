@@ -14,15 +14,18 @@ pub(crate) fn members(binary: &Path, directory: &Path, size: u64) -> anyhow::Res
     let (peer_ports, client_ports) = free_ports(size)?;
     let file = |name: String| directory.join(name).display().to_string();
     write_public(&directory.join("ca.crt"), ca.certificate())?;
+
     let cluster: Vec<String> =
         peer_ports.iter().enumerate().map(|(index, peer)| format!("m{}=https://{peer}", index + 1)).collect();
     let cluster = cluster.join(",");
+
     let mut members = Vec::new();
     for (index, (peer, clients)) in peer_ports.iter().zip(client_ports).enumerate() {
         let name = format!("m{}", index + 1);
         let credentials = ca.issue_host(&host_profile(&name))?;
         write_public(&directory.join(format!("{name}.crt")), &credentials.certificate)?;
         write_private(&directory.join(format!("{name}.key")), &credentials.key)?;
+
         let data = directory.join(&name);
         let flags = [
             ("name", name.clone()),
@@ -41,6 +44,7 @@ pub(crate) fn members(binary: &Path, directory: &Path, size: u64) -> anyhow::Res
             ("logger", "zap".into()),
             ("log-level", "error".into()),
         ];
+
         members.push(Member {
             binary: binary.to_owned(),
             args: flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect(),
@@ -50,5 +54,6 @@ pub(crate) fn members(binary: &Path, directory: &Path, size: u64) -> anyhow::Res
             process: None,
         });
     }
+
     Ok(members)
 }

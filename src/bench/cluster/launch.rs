@@ -71,11 +71,13 @@ impl Cluster {
             System::Raftsman => raftsman::members(directory.path(), SIZE)?,
             System::Etcd(binary) => etcd::members(binary, directory.path(), SIZE)?,
         };
+
         let mut cluster = Self { system, members, _directory: directory };
         for member in 0..cluster.members.len() {
             cluster.start_member(member)?;
         }
         cluster.wait_for_leader().await?;
+
         Ok(cluster)
     }
 
@@ -133,9 +135,11 @@ impl Cluster {
                     statuses.push((index, self.status(index).await));
                 }
             }
+
             if let Some(leader) = agreed_leader(&statuses) {
                 return Ok(leader);
             }
+
             let name = self.system.name();
             anyhow::ensure!(
                 Instant::now() < deadline,
@@ -164,6 +168,7 @@ impl Cluster {
             if let Some(process) = &mut self.members[member].process {
                 process.check_running()?;
             }
+
             if let Ok(client) = self.connect(member).await
                 && tokio::time::timeout(STARTUP_TIMEOUT, client.get("none"))
                     .await
@@ -171,6 +176,7 @@ impl Cluster {
             {
                 return Ok(());
             }
+
             anyhow::ensure!(Instant::now() < deadline, "member {member} does not serve within {timeout:?}");
             tokio::time::sleep(POLL_INTERVAL).await;
         }

@@ -44,6 +44,7 @@ impl Process {
     pub(crate) fn spawn(binary: &Path, args: &[String], log: &Path) -> anyhow::Result<Self> {
         let output = File::options().create(true).append(true).open(log)?;
         let errors = output.try_clone()?;
+
         // util-linux's setpriv sets PR_SET_PDEATHSIG (prctl(2)) and then execs the binary.
         let child = Command::new("setpriv")
             .args(["--pdeathsig", "KILL", "--"])
@@ -54,6 +55,7 @@ impl Process {
             .stderr(errors)
             .spawn()
             .context("cannot run setpriv (of util-linux)")?;
+
         Ok(Self { child, binary: binary.to_owned(), args: args.to_vec(), log: log.to_owned(), is_killed: false })
     }
 

@@ -14,6 +14,7 @@ pub(super) fn members(directory: &Path, size: u64) -> anyhow::Result<Vec<Member>
     let peers: Vec<Peer> =
         (1..=size).zip(peer_ports).map(|(id, address)| Peer { id, name: format!("m{id}"), address }).collect();
     let binary = std::env::current_exe()?;
+
     peers
         .iter()
         .zip(client_ports)
@@ -31,6 +32,7 @@ pub(super) fn members(directory: &Path, size: u64) -> anyhow::Result<Vec<Member>
             };
             let path = directory.join(format!("{}.json", peer.name));
             write_private(&path, &serde_json::to_string(&settings)?)?;
+
             Ok(Member {
                 binary: binary.clone(),
                 args: vec!["bench".into(), "member".into(), path.display().to_string()],

@@ -71,9 +71,11 @@ async fn write(
         if stop.load(Ordering::Relaxed) {
             break;
         }
+
         let start = Instant::now();
         let result = client.put(&key(number, n), content.clone()).await;
         let latency = u32::try_from(start.elapsed().as_micros()).unwrap_or(u32::MAX);
+
         if result.is_ok() {
             samples.lock().latencies.push(latency);
         } else {

@@ -40,6 +40,7 @@ pub(crate) async fn closed_loop<W: Worker>(
         Until::Operations(_) => None,
     };
     let running: Vec<_> = clients.into_iter().map(|client| tokio::spawn(run_client(client, until, window))).collect();
+
     if let Some((begin, _)) = window {
         tokio::time::sleep_until(begin).await;
     }
@@ -49,6 +50,7 @@ pub(crate) async fn closed_loop<W: Worker>(
         tokio::time::sleep_until(end).await;
         after = Some((server_usage(), own_usage()));
     }
+
     let mut latencies = Vec::new();
     let mut failures = 0;
     let mut clients = Vec::new();
@@ -58,6 +60,7 @@ pub(crate) async fn closed_loop<W: Worker>(
         failures += failed;
         clients.push(client);
     }
+
     let elapsed = window.map_or_else(|| started.elapsed(), |(begin, end)| end - begin);
     let mut measured = Measurement::from_latencies(latencies, failures, elapsed);
     let after = after.unwrap_or_else(|| (server_usage(), own_usage()));
@@ -84,12 +87,14 @@ async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Inst
             (_, Some((_, end))) if Instant::now() >= end => break,
             _ => {}
         }
+
         let started = Instant::now();
         let result = client.operate(n).await;
         let ended = Instant::now();
         if window.is_some_and(|(begin, end)| started < begin || ended > end) {
             continue;
         }
+
         match result {
             Ok(()) => latencies.push(u32::try_from((ended - started).as_micros()).unwrap_or(u32::MAX)),
             Err(reason) => {
@@ -99,5 +104,6 @@ async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Inst
             }
         }
     }
+
     (latencies, failures, client)
 }

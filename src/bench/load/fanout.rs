@@ -45,6 +45,7 @@ pub(crate) async fn fan_out(
     let connections = load.watchers.div_ceil(WATCHES_PER_CONNECTION).max(1);
     let connections = try_join_all((0..connections).map(|_| cluster.connect(watch_member))).await?;
     let writer = cluster.connect(write_member).await?;
+
     let epoch = Instant::now();
     let base = writer.put(&key(0, 0), value(load.size, 0)).await?;
     let mut watchers = Vec::new();
@@ -52,9 +53,11 @@ pub(crate) async fn fan_out(
         let watch = connections[number % connections.len()].watch(base).await.context("failed to start a watch")?;
         watchers.push(tokio::spawn(receive(watch, load.writes, epoch)));
     }
+
     let before = (cluster.usage(), own_usage());
     let started = Instant::now();
     write(&writer, load, epoch).await?;
+
     let mut latencies = Vec::new();
     let mut failures = 0;
     let deadline = Instant::now() + DELIVERY_TIMEOUT;
@@ -64,6 +67,7 @@ pub(crate) async fn fan_out(
         failures += load.writes - received.len() as u64;
         latencies.extend(received);
     }
+
     let mut measured = Measurement::from_latencies(latencies, failures, started.elapsed());
     measured.members_cpu_us = measured.per_operation(cluster.usage().cpu.saturating_sub(before.0.cpu));
     measured.client_cpu_us = measured.per_operation(own_usage().cpu.saturating_sub(before.1.cpu));
@@ -80,6 +84,7 @@ async fn write(writer: &Arc<dyn Client>, load: FanOut, epoch: Instant) -> anyhow
         let content = content.clone();
         writes.spawn(async move { writer.put(&key(0, n), with_timestamp(epoch, &content)).await });
     }
+
     while let Some(result) = writes.join_next().await {
         result??;
     }
@@ -114,5 +119,6 @@ async fn receive(
             latencies.push(u32::try_from(now.saturating_sub(start)).unwrap_or(u32::MAX));
         }
     }
+
     latencies
 }

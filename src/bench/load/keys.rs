@@ -77,6 +77,7 @@ impl KeyClient {
                     // The key may come from an earlier workload; read its revision once.
                     None => self.client.get(&key).await?.map_or(0, |(_, revision)| revision),
                 };
+
                 let written = self.client.put_if_revision(&key, self.content.clone(), expected).await?;
                 let revision =
                     written.ok_or_else(|| tonic::Status::aborted(format!("{key} is not at revision {expected}")))?;

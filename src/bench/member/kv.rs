@@ -53,6 +53,7 @@ impl Kv for KvService {
             Some(revision) => vec![Compare::Revision(key.clone(), revision)],
         };
         let ops = vec![Op::Put { key, meta: self.meta.clone(), body: Body::plain(value) }];
+
         let outcome =
             self.store.propose(Txn { compares, ops, origin: None }).await.map_err(|error| to_status(&error))?;
         let response = match outcome {
@@ -67,8 +68,8 @@ impl Kv for KvService {
 
     async fn get(&self, request: Request<GetRequest>) -> Result<Response<GetResponse>, Status> {
         let view = self.store.read().await.map_err(|error| to_status(&error))?;
-        let found = view.get(&self.key(&request.into_inner().key));
-        Ok(Response::new(found.map_or_else(GetResponse::default, |object| GetResponse {
+        let stored = view.get(&self.key(&request.into_inner().key));
+        Ok(Response::new(stored.map_or_else(GetResponse::default, |object| GetResponse {
             revision: object.revision,
             value: object.json(),
         })))
@@ -78,6 +79,7 @@ impl Kv for KvService {
         let store = self.store.clone();
         let resource = self.resource.clone();
         let cursor = Some((request.into_inner().after, store.revisions()));
+
         let stream = futures::stream::unfold(cursor, move |cursor| {
             let store = store.clone();
             let resource = resource.clone();
@@ -89,6 +91,7 @@ impl Kv for KvService {
                         Ok(changes) => changes,
                         Err(compacted) => return Some((Err(Status::out_of_range(compacted.to_string())), None)),
                     };
+
                     let events: Vec<Event> = changes.take(MAX_BATCH).map(|change| event(change)).collect();
                     if let Some(last) = events.last() {
                         let next = Some((last.revision, revisions));
@@ -98,6 +101,7 @@ impl Kv for KvService {
                 }
             }
         });
+
         Ok(Response::new(Box::pin(stream)))
     }
 
@@ -107,6 +111,7 @@ impl Kv for KvService {
         let ready = self.store.health().borrow().ready;
         let leading = self.store.leadership().borrow().leading.is_some();
         let metrics = self.store.metrics();
+
         Ok(Response::new(StatusResponse {
             member: status.member,
             term: status.term,

@@ -39,15 +39,18 @@ pub(super) async fn serve(settings: &Settings, server: SocketAddr, pki: &Path) -
     let identity = Identity { certificate: user.certificate.as_bytes(), key: user.key.as_bytes() };
     let tls = Arc::new(client_config(Trust::CaBundle(ca.certificate().as_bytes()), Some(identity), &[b"h2"])?);
     let api = Arc::new(RetryingClient::new(vec![server], tls.clone()));
+
     for number in 0..settings.nodes {
         api.create("/api/v1/nodes", &objects::node(number, 0)).await?;
         if settings.sends(Traffic::Renewals) {
             task::spawn(renew_forever(api.clone(), objects::name(number)));
         }
     }
+
     let writer = Writer { api, tokens: settings.sends(Traffic::Tokens), events: settings.sends(Traffic::Events) };
     let mut kubelets =
         Kubelets { writer, pods: HashMap::new(), serials: HashMap::new(), revision: ANY_REVISION.into() };
+
     loop {
         let client = ApiClient::connect(server, tls.clone()).await?;
         if let Err(error) = kubelets.watch(&client).await {
@@ -60,6 +63,7 @@ pub(super) async fn serve(settings: &Settings, server: SocketAddr, pki: &Path) -
 async fn renew_forever(api: Arc<RetryingClient>, node: String) {
     let path = format!("/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/{node}?fieldManager=kubelet");
     sleep(LEASE_INTERVAL.mul_f64(rand::random())).await;
+
     loop {
         let now = format!("{:.6}", jiff::Timestamp::now());
         let lease = json!({
@@ -68,6 +72,7 @@ async fn renew_forever(api: Arc<RetryingClient>, node: String) {
             "metadata": { "name": node },
             "spec": { "holderIdentity": node, "leaseDurationSeconds": 40, "renewTime": now },
         });
+
         if let Err(error) = api.patch(&path, "apply-patch+yaml", &lease).await {
             eprintln!("cannot renew the lease of {node}: {error:#}");
         }
@@ -90,6 +95,7 @@ impl Kubelets {
         let path =
             format!("/api/v1/pods?watch=true&fieldSelector=spec.nodeName%21%3D&resourceVersion={}", self.revision);
         let mut body = client.get_stream(&path).await?;
+
         let mut buffer = BytesMut::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame?.into_data() else { continue };
@@ -106,6 +112,7 @@ impl Kubelets {
             ANY_REVISION.clone_into(&mut self.revision);
             return;
         }
+
         self.revision.clone_from(&pod.metadata.resource_version);
         let Some(node) = objects::number(&pod.spec.node_name) else { return };
         let uid = pod.metadata.uid.clone();
@@ -113,12 +120,14 @@ impl Kubelets {
             self.pods.remove(&uid);
             return;
         }
+
         let stage = if pod.metadata.deletion_timestamp.is_some() { Stage::Stopped } else { Stage::Running };
         let local = self.pods.entry(uid).or_insert_with(|| {
             let serial = self.serials.entry(node).or_default();
             *serial += 1;
             LocalPod::new(pod, node, *serial)
         });
+
         if local.stage != stage {
             local.stage = stage;
             let writer = self.writer.clone();
@@ -145,6 +154,7 @@ impl Writer {
         let Metadata { namespace, name, uid, .. } = local.pod.metadata.clone();
         let base = format!("/api/v1/namespaces/{namespace}");
         let path = format!("{base}/pods/{name}");
+
         if local.stage == Stage::Running {
             local.stage = Stage::Creating;
             self.patch_status(&path, &local).await?;
@@ -155,10 +165,12 @@ impl Writer {
             }
             local.stage = Stage::Running;
         }
+
         self.patch_status(&path, &local).await?;
         if local.stage == Stage::Stopped {
             self.api.delete(&format!("{path}?gracePeriodSeconds=0")).await?;
         }
+
         let events = if self.events { local.events() } else { Vec::new() };
         for (reason, message) in events {
             let event = json!({
@@ -169,6 +181,7 @@ impl Writer {
             });
             self.api.create(&format!("{base}/events"), &event).await?;
         }
+
         Ok(())
     }
 

@@ -34,6 +34,7 @@ pub(super) fn node(number: u32, port: u16) -> Value {
     let now = now();
     let id = format!("{number:032x}");
     let resources = json!({ "cpu": "16", "memory": "64Gi", "ephemeral-storage": "200Gi", "pods": "110" });
+
     let conditions = [
         ("MemoryPressure", "False", "KubeletHasSufficientMemory", "the node has sufficient memory available"),
         ("DiskPressure", "False", "KubeletHasNoDiskPressure", "the node has no disk pressure"),
@@ -46,12 +47,14 @@ pub(super) fn node(number: u32, port: u16) -> Value {
             "lastHeartbeatTime": now, "lastTransitionTime": now,
         })
     });
+
     let labels = json!({
         "kubernetes.io/hostname": name,
         "kubernetes.io/os": "linux",
         "kubernetes.io/arch": "amd64",
         "topology.kubernetes.io/zone": format!("zone-{}", number % 3),
     });
+
     let version = raftsman_api::version::GIT_VERSION;
     let info = json!({
         "architecture": "amd64", "operatingSystem": "linux", "osImage": "simulated", "kernelVersion": "6.1.0",
@@ -66,6 +69,7 @@ pub(super) fn node(number: u32, port: u16) -> Value {
         "daemonEndpoints": { "kubeletEndpoint": { "Port": port } },
         "nodeInfo": info,
     });
+
     json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name, "labels": labels }, "status": status })
 }
 
@@ -138,10 +142,12 @@ impl LocalPod {
                 ("Succeeded", json!({ "terminated": exit }))
             }
         };
+
         let conditions = ["PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"].map(|kind| {
             let status = if is_ready || kind == "Initialized" { "True" } else { "False" };
             json!({ "type": kind, "status": status, "lastTransitionTime": since })
         });
+
         let container_status = |container: &Container| {
             let mut status = json!({
                 "name": container.name, "image": container.image, "imageID": "",
@@ -154,6 +160,7 @@ impl LocalPod {
             status
         };
         let containers: Vec<Value> = self.pod.spec.containers.iter().map(container_status).collect();
+
         let mut status = json!({
             "phase": phase, "startTime": since, "hostIP": self.host, "hostIPs": [{ "ip": self.host }],
             "conditions": conditions, "containerStatuses": containers,

@@ -46,11 +46,13 @@ impl Pods {
         let uid = pod.metadata.uid.clone();
         let is_deleting = pod.metadata.deletion_timestamp.is_some();
         let stage = self.entries.get(&uid).map(|entry| entry.local.stage);
+
         if stage.is_none() {
             self.serial += 1;
             let local = LocalPod::new(pod, self.node, self.serial);
             self.entries.insert(uid.clone(), Entry { local, request: Request::Done });
         }
+
         if is_deleting && stage != Some(Stage::Stopped) {
             self.enter(&uid, Stage::Stopped);
         } else if stage.is_none() {
@@ -114,6 +116,7 @@ impl Pods {
     fn report(&mut self, uid: &str) {
         let Some(entry) = self.entries.get_mut(uid) else { return };
         let metadata = entry.local.pod.metadata.clone();
+
         self.sequence += 1;
         let report = PodReport {
             namespace: metadata.namespace.clone(),
@@ -123,6 +126,7 @@ impl Pods {
             sequence: self.sequence,
         };
         self.output.push(Output::Send(Message::Pod(report)));
+
         entry.request = match entry.local.stage {
             Stage::Creating => {
                 self.output.push(Output::FetchToken(metadata));
@@ -187,13 +191,16 @@ mod tests {
         pods.put(pod(None));
         pods.start("u");
         pods.output.clear();
+
         pods.retry(false);
         assert!(pods.output.is_empty());
         pods.retry(true);
         assert_eq!(take_output(&mut pods), ["Running"]);
+
         pods.answer(&Answer { sequence: 3, error: "no leader".into(), gone: false });
         pods.retry(false);
         assert_eq!(take_output(&mut pods), ["Running"]);
+
         pods.answer(&Answer { sequence: 4, ..Answer::default() });
         pods.retry(true);
         assert!(pods.output.is_empty());

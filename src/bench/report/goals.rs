@@ -90,6 +90,7 @@ impl fmt::Display for GoalResult {
             Metric::PerSecond => ("per second", "at least"),
             Metric::P50 => ("p50", "at most"),
         };
+
         write!(f, "goal {}: {figure} {bound} {} times etcd's: ", self.goal.work, self.goal.ratio)?;
         match (self.measured, self.margin()) {
             (Some(measured), Some(margin)) => {
@@ -123,13 +124,15 @@ mod tests {
         let requested = goals(
             "write-64-leader=3,write-256-leader=2.5,write-1-leader:p50=0.6,write-64-leader:p50=0.2,read-64-leader=3",
         );
+
         let lines: Vec<String> =
             GoalResult::evaluate_all(&requested, &ratios).iter().map(ToString::to_string).collect();
+
         let suffixes =
             ["2.70, MISSED by 10 %", "2.50, met by 0 %", "0.48, met by 20 %", "0.30, MISSED by 50 %", "not measured"];
         assert_eq!(lines.len(), suffixes.len());
-        for (lines, suffix) in lines.iter().zip(suffixes) {
-            assert!(lines.ends_with(suffix), "{lines}");
+        for (line, suffix) in lines.iter().zip(suffixes) {
+            assert!(line.ends_with(suffix), "{line}");
         }
         assert_eq!(lines[2], "goal write-1-leader: p50 at most 0.6 times etcd's: 0.48, met by 20 %");
     }

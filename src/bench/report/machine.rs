@@ -29,6 +29,7 @@ impl Machine {
         let model = cpuinfo.lines().find(|line| line.starts_with("model name"));
         let model = model.and_then(|line| line.split_once(':')).map_or("", |(_, name)| name.trim());
         let load = read("/proc/loadavg").split(' ').next().and_then(|first| first.parse().ok());
+
         Self {
             cpus: std::thread::available_parallelism().map_or(0, usize::from),
             model: model.to_owned(),

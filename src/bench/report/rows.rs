@@ -103,6 +103,7 @@ impl Report {
         let mut systems: Vec<&'static str> = self.restarts.iter().map(|restart| restart.system).collect();
         systems.sort_by_key(|system| *system != "raftsman");
         systems.dedup();
+
         let summarize = |system: &'static str| {
             let all = || self.restarts.iter().filter(move |restart| restart.system == system);
             let count: f64 = all().filter_map(|restart| restart.snapshots).map(|(count, _)| count).sum();
@@ -111,6 +112,7 @@ impl Report {
             let seconds = median(all().map(|restart| restart.seconds).collect());
             Restart { system, seconds, snapshots: has_snapshots.then(|| (count, ratio(sum, count))) }
         };
+
         systems.into_iter().map(summarize).collect()
     }
 }
@@ -124,11 +126,13 @@ pub(crate) fn medians(rows: &[Row]) -> Vec<Row> {
             names.push(name);
         }
     }
+
     let summarize = |work: Workload, system: &'static str| {
         let measurements: Vec<&Measurement> =
             rows.iter().filter(|row| row.work == work && row.system == system).map(|row| &row.measured).collect();
         let median_of =
             |metric: fn(&Measurement) -> f64| median(measurements.iter().map(|measured| metric(measured)).collect());
+
         let threads = measurements.iter().flat_map(|measured| measured.threads_cpu_us.keys().cloned());
         let threads: std::collections::BTreeSet<String> = threads.collect();
         let thread = |name: &String| {
@@ -136,6 +140,7 @@ pub(crate) fn medians(rows: &[Row]) -> Vec<Row> {
                 measurements.iter().map(|measured| measured.threads_cpu_us.get(name).copied().unwrap_or(0.0)).collect(),
             )
         };
+
         let measured = Measurement {
             operations: measurements.iter().map(|measured| measured.operations).sum(),
             failures: measurements.iter().map(|measured| measured.failures).sum(),
@@ -149,6 +154,7 @@ pub(crate) fn medians(rows: &[Row]) -> Vec<Row> {
         };
         Row { system, work, round: 0, measured }
     };
+
     names.into_iter().map(|(work, system)| summarize(work, system)).collect()
 }
 
@@ -204,10 +210,12 @@ mod tests {
             row("etcd", 2, 50.0, 6.0),
             row("raftsman", 3, 150.0, 3.0),
         ];
+
         let medians = medians(&rows);
         let results: Vec<_> = medians.iter().map(|r| (r.system, r.measured.per_second, r.measured.p50_ms)).collect();
         assert_eq!(results, [("raftsman", 150.0, 3.0), ("etcd", 45.0, 7.0)]);
         assert_eq!(medians[0].measured.operations, 30);
+
         let ratios = ratios(&medians);
         assert_eq!((ratios.len(), ratios[0].per_second), (1, 150.0 / 45.0));
         assert_eq!(ratios[0].p99, 0.0);

@@ -26,12 +26,14 @@ pub(crate) fn table(report: &Report, threads: bool) -> String {
         text.push('\n');
         report.goals.iter().for_each(|goal| text.push_str(&format!("{goal}\n")));
     }
+
     text.push('\n');
     for Restart { system, seconds, snapshots } in report.restarts() {
         let snapshots =
             snapshots.map_or_else(String::new, |(count, mean)| format!(", {count} snapshots of {:.0} ms", mean * 1e3));
         text.push_str(&format!("{system}: a member restarts in {seconds:.2} s{snapshots}\n"));
     }
+
     text.push_str(&format!(
         "\n{}; values of {} bytes, fsync on; elections under load: {}\n",
         report.machine, report.value_bytes, report.elections,
@@ -46,6 +48,7 @@ pub(crate) fn rows_table(medians: &[Row], threads: bool) -> String {
     let mut rows = vec![head.map(str::to_owned)];
     rows.extend(medians.iter().map(result_cells));
     let mut text = columns(&rows);
+
     if threads {
         for row in medians {
             let shares = row.measured.threads_cpu_us.iter().filter(|(_, cpu)| **cpu >= 0.1);
@@ -53,6 +56,7 @@ pub(crate) fn rows_table(medians: &[Row], threads: bool) -> String {
             text.push_str(&format!("{} {} µs/op by thread: {}\n", row.work.name(), row.system, shares.join(", ")));
         }
     }
+
     text
 }
 

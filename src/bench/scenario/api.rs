@@ -87,9 +87,11 @@ pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
     if let Some(unknown) = options.only.iter().find(|name| !names.contains(name)) {
         anyhow::bail!("unknown workload {unknown:?}; available: {}", names.join(", "));
     }
+
     let machine = Machine::current();
     let mut systems = vec![ApiSystem::Raftsman];
     systems.extend(options.kubernetes.clone().map(ApiSystem::Kubernetes));
+
     let mut rows = Vec::new();
     let mut memory = Vec::new();
     for round in 1..=options.rounds.max(1) {
@@ -99,6 +101,7 @@ pub(crate) async fn api(options: &ApiOptions) -> anyhow::Result<()> {
         }
         systems.reverse();
     }
+
     let medians = medians(&rows);
     let ratios = ratios(&medians);
     let report = ApiReport { machine, pod_bytes: options.size, rows, medians, ratios, memory };
@@ -115,6 +118,7 @@ async fn measure(
     let servers = Servers::start(system, &options.dir).await?;
     let until = options.operations.map_or(Until::Time(Duration::from_secs_f64(options.seconds)), Until::Operations);
     let mut clients = Workers::connect(&servers, CLIENTS, options.size).await?;
+
     for (work, verb) in workloads() {
         let is_selected = options.only.is_empty() || options.only.contains(&work.name());
         let measured = match verb {
@@ -126,14 +130,17 @@ async fn measure(
             Some(verb) => clients.run(&servers, verb, work.clients, until).await?,
             None => fan_out(&servers, options).await?,
         };
+
         eprintln!("round {round}: {} {} {:.0} per second", work.name(), servers.name, measured.per_second);
         rows.push(Row { system: servers.name, work, round, measured });
     }
+
     if options.pods > 0 {
         let missing = options.pods.saturating_sub(clients.created()).div_ceil(CLIENTS as u64);
         clients.run(&servers, Verb::Create, CLIENTS, Until::Operations(missing)).await?;
         memory.push(Memory { system: servers.name, pods: clients.created(), resident: servers.resident_bytes() });
     }
+
     Ok(())
 }
 
@@ -148,11 +155,13 @@ fn table(report: &ApiReport, threads: bool) -> String {
         text.push('\n');
         text.push_str(&comparison(&report.ratios, "KUBERNETES"));
     }
+
     text.push('\n');
     for Memory { system, pods, resident } in &report.memory {
         let each: Vec<String> = resident.iter().map(|bytes| format!("{:.0} MB", *bytes as f64 / 1e6)).collect();
         text.push_str(&format!("{system}: {pods} pods; memory of each process: {}\n", each.join(", ")));
     }
+
     text.push_str(&format!("\n{}; pods of {} bytes, fsync on\n", report.machine, report.pod_bytes));
     text
 }

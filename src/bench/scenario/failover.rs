@@ -57,6 +57,7 @@ pub(crate) async fn failover(options: &FailoverOptions) -> anyhow::Result<()> {
     for system in options.common.systems() {
         clusters.push((Cluster::start(system, &options.common.dir).await?, Vec::new()));
     }
+
     for number in 1..=options.kills.max(1) {
         // Interleave the systems so that both see the same machine load, and alternate the order.
         clusters.reverse();
@@ -66,6 +67,7 @@ pub(crate) async fn failover(options: &FailoverOptions) -> anyhow::Result<()> {
             all.push(elapsed.as_secs_f64() * 1000.0);
         }
     }
+
     let results: Vec<FailoverResult> =
         raftsman_first(clusters).into_iter().map(|(cluster, all)| summary(cluster.system.name(), all)).collect();
     let mut text = String::new();
@@ -79,6 +81,7 @@ pub(crate) async fn failover(options: &FailoverOptions) -> anyhow::Result<()> {
     if let Some((p50, p99)) = ratios {
         text.push_str(&format!("raftsman / etcd: p50 {p50:.2}, p99 {p99:.2}\n"));
     }
+
     let p99 = results.first().map_or(0.0, |ours| ours.p99_ms);
     print(&text, &FailoverReport { machine, figures: results, ratios }, options.common.json.as_deref())?;
     if let Some(limit) = options.limit_ms {
@@ -91,9 +94,11 @@ async fn measure_failover(cluster: &mut Cluster, number: usize, size: usize) -> 
     let leader = cluster.wait_for_leader().await?;
     let survivor = cluster.follower().await?;
     let client = cluster.connect(survivor).await?;
+
     let content = crate::load::value(size, number as u64);
     client.put("before", content.clone()).await?;
     tokio::time::sleep(SETTLE_PERIOD).await;
+
     let started = Instant::now();
     cluster.kill(leader);
     loop {
@@ -105,6 +110,7 @@ async fn measure_failover(cluster: &mut Cluster, number: usize, size: usize) -> 
         tokio::time::sleep(RETRY_DELAY).await;
     }
     let elapsed = started.elapsed();
+
     cluster.start_member(leader)?;
     cluster.wait_until_serving(leader).await?;
     Ok(elapsed)
@@ -117,6 +123,7 @@ fn summary(system: &'static str, all_ms: Vec<f64>) -> FailoverResult {
         let rank = (quantile * sorted.len() as f64).ceil() as usize;
         sorted.get(rank.saturating_sub(1)).copied().unwrap_or(0.0)
     };
+
     FailoverResult {
         system,
         kills: all_ms.len(),

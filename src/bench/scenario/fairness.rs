@@ -56,9 +56,11 @@ struct FairnessReport {
 pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
     let servers = Arc::new(Servers::start(&ApiSystem::Raftsman, &options.dir).await?);
+
     let mut creators = Workers::connect(&servers, CREATE_CLIENTS, 2048).await?;
     let each = Until::Operations(options.pods.div_ceil(CREATE_CLIENTS as u64));
     creators.run(&servers, Verb::Create, CREATE_CLIENTS, each).await?;
+
     let admin = servers.connect(0).await?;
     let binding = serde_json::json!({
         "metadata": { "name": "bench" },
@@ -68,13 +70,16 @@ pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
     admin.call(Method::POST, BINDINGS, "application/json", binding.to_string().into()).await?;
     let reader = servers.connect(0).await?.impersonating("reader");
     wait_until_authorized(&reader).await?;
+
     let time = Duration::from_secs_f64(options.seconds);
     let idle = measure_reads(&reader, time).await;
+
     let flood = ListFlood::start(servers.clone(), options.connections)?;
     // Wait for a steady state.
     tokio::time::sleep(time / 4).await;
     let busy = measure_reads(&reader, time).await;
     let (lists, refused) = flood.stop();
+
     let report =
         FairnessReport { machine, connections: options.connections, pods: options.pods, lists, refused, idle, busy };
     print(&table(&report), &report, options.json.as_deref())
@@ -102,6 +107,7 @@ async fn measure_reads(client: &ApiClient, time: Duration) -> Measurement {
         }
         tokio::time::sleep(READ_INTERVAL).await;
     }
+
     Measurement::from_latencies(latencies, failures, start.elapsed())
 }
 
@@ -118,12 +124,14 @@ impl ListFlood {
         let stop = Arc::<AtomicBool>::default();
         let lists = Arc::<[AtomicU64; 2]>::default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+
         let stopped = stop.clone();
         let counters = lists.clone();
         let work = move || {
             let _ = rustix::process::nice(19);
             let connect = (0..connections).map(|_| servers.connect(0));
             let Ok(clients) = runtime.block_on(try_join_all(connect)) else { return };
+
             let loops = clients.into_iter().map(|client| {
                 let stopped = stopped.clone();
                 let counters = counters.clone();
@@ -140,6 +148,7 @@ impl ListFlood {
             });
             runtime.block_on(futures::future::join_all(loops));
         };
+
         let thread =
             std::thread::Builder::new().name("greedy".to_owned()).spawn(work).context("failed to spawn a thread")?;
         Ok(Self { thread, stop, lists })

@@ -79,6 +79,7 @@ pub(crate) async fn federation(options: &FederationOptions) -> anyhow::Result<()
         placed_objects: u64::from(options.simulated) * u64::from(options.templates),
         added_bytes: Box::pin(measure_memory(options)).await?,
     };
+
     let FederationReport { machine, members, latency, simulated, placed_objects, added_bytes } = &report;
     let text = format!(
         "a change is applied in {members} members: p50 {:.1} ms, p99 {:.1} ms\n\
@@ -105,12 +106,14 @@ async fn start_hub(options: &FederationOptions, group: &str, resource: &str) -> 
     let hub = servers.connect(0).await?;
     post(&hub, &format!("{PATH}/init"), json!({"name": "hub"})).await?;
     post(&hub, "/api/v1/namespaces", json!({"metadata": {"name": NAMESPACE, "labels": {TEMPLATE_LABEL: ""}}})).await?;
+
     let policies = format!("{GROUP_PATH}/namespaces/{NAMESPACE}/placementpolicies");
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     while let Err(error) = hub.get(&policies).await {
         ensure!(Instant::now() < deadline, "the hub does not serve PlacementPolicies: {error:#}");
         sleep(POLL_INTERVAL).await;
     }
+
     let policy = json!({
         "apiVersion": "federation.raftsman.io/v1alpha1",
         "kind": "PlacementPolicy",
@@ -158,12 +161,14 @@ impl Watch {
 
 async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurement> {
     let (_servers, hub) = start_hub(options, "", "configmaps").await?;
+
     let mut members = Vec::new();
     let mut watches = Vec::new();
     for number in 1..=options.members {
         let servers = Servers::start_member(number, &options.dir).await?;
         let member = servers.connect(0).await?;
         post(&member, "/api/v1/namespaces", json!({"metadata": {"name": NAMESPACE}})).await?;
+
         let group = "rbac.authorization.k8s.io";
         let grant = json!({
             "metadata": {"name": "federation"},
@@ -171,15 +176,18 @@ async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurem
             "subjects": [{"apiGroup": group, "kind": "User", "name": user_name(NAMESPACE)}],
         });
         post(&member, &format!("/apis/{group}/v1/namespaces/{NAMESPACE}/rolebindings"), grant).await?;
+
         let token = create_token(&hub, &format!("member-{number}")).await?;
         post(&member, &format!("{PATH}/join"), json!({"token": token})).await?;
         members.push((servers, member));
     }
+
     for (_, member) in &members {
         watches.push(Watch::open(member, CONFIG_MAPS).await?);
     }
     post(&hub, CONFIG_MAPS, json!({"metadata": {"name": "timed"}, "data": {"version": "0"}})).await?;
     wait_until_applied(&mut watches, "0").await?;
+
     let start = Instant::now();
     let mut latencies = Vec::new();
     for version in (1..=options.changes).map(|version| version.to_string()) {
@@ -188,6 +196,7 @@ async fn measure_latency(options: &FederationOptions) -> anyhow::Result<Measurem
         wait_until_applied(&mut watches, &version).await?;
         latencies.push(u32::try_from(sent_at.elapsed().as_micros()).unwrap_or(u32::MAX));
     }
+
     Ok(Measurement::from_latencies(latencies, 0, start.elapsed()))
 }
 
@@ -199,12 +208,14 @@ async fn wait_until_applied(watches: &mut [Watch], version: &str) -> anyhow::Res
 async fn measure_memory(options: &FederationOptions) -> anyhow::Result<u64> {
     let (servers, hub) = start_hub(options, "apps", "deployments").await?;
     let before = servers.resident_bytes();
+
     let mut members = JoinSet::new();
     for number in 1..=options.simulated {
         let name = format!("simulated-{number}");
         let connection = register(&create_token(&hub, &name).await?, number).await?;
         members.spawn_boxed(simulate(name, connection));
     }
+
     for number in 0..options.templates {
         let labels = json!({"app": format!("web-{number}")});
         let template =
@@ -213,21 +224,25 @@ async fn measure_memory(options: &FederationOptions) -> anyhow::Result<u64> {
         let deployment = json!({"metadata": {"name": format!("web-{number}")}, "spec": spec});
         post(&hub, &format!("/apis/apps/v1/namespaces/{NAMESPACE}/deployments"), deployment).await?;
     }
+
     let wanted = i64::from(options.simulated) * i64::from(options.templates);
     let deadline = Instant::now() + PLACEMENT_TIMEOUT;
     loop {
         if let Some(ended) = members.try_join_next() {
             ended?.context("a simulated member failed")?;
         }
+
         let policy = hub.get(&format!("{GROUP_PATH}/namespaces/{NAMESPACE}/placementpolicies/all")).await?;
         let policy: Value = serde_json::from_slice(&policy)?;
         let ready: i64 = policy.list("status.clusters").iter().filter_map(|cluster| cluster.int("readyObjects")).sum();
         if ready == wanted {
             break;
         }
+
         ensure!(Instant::now() < deadline, "timed out with {ready} of {wanted} objects placed");
         sleep(POLL_INTERVAL).await;
     }
+
     let growth = servers.resident_bytes().into_iter().zip(before).map(|(after, before)| after.saturating_sub(before));
     Ok(growth.max().unwrap_or(0))
 }
@@ -284,12 +299,14 @@ async fn send_heartbeats(client: &ApiClient, path: &str) -> anyhow::Result<()> {
 async fn report_ready(client: &ApiClient, member: &str) -> anyhow::Result<()> {
     let works = Collection::Works.hub_path(member);
     let mut watch = Watch::open(client, &works).await?;
+
     loop {
         let mut work = watch.next_object().await?;
         if work.text("status.observedVersion") != work.text("spec.version") {
             let counts = json!({"replicas": 1, "updatedReplicas": 1, "readyReplicas": 1, "availableReplicas": 1});
             let status = json!({"observedVersion": work.text("spec.version"), "state": "Ready", "counts": counts});
             work["status"] = status;
+
             // A member may update the status, but not patch it.
             let path = format!("{works}/{}/status", work.text("metadata.name"));
             client.call(Method::PUT, &path, "application/json", work.to_string().into()).await?;

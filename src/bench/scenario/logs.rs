@@ -103,6 +103,7 @@ pub(crate) async fn logs(options: &LogsOptions) -> anyhow::Result<()> {
     let lines = options.lines;
     let file = directory.join(format!("pods/shop_web-0_{POD_UID}/web/0.log"));
     write_log(&file, lines).with_context(|| format!("write {}", file.display()))?;
+
     let machine = Machine::current();
     let store = open_store(&directory.join("node"))?;
     let mut rows = vec![collect_and_copy(&directory, &store, lines).await?];
@@ -113,6 +114,7 @@ pub(crate) async fn logs(options: &LogsOptions) -> anyhow::Result<()> {
     if let Some(binary) = &options.rsyslog {
         rows.push(forward_with_rsyslog(binary, &directory, &file, lines).await?);
     }
+
     let report = LogsReport { machine, lines, rows };
     print(&table(&report), &report, options.json.as_deref())
 }
@@ -122,6 +124,7 @@ fn write_log(path: &Path, lines: u64) -> anyhow::Result<()> {
     std::fs::create_dir_all(path.parent().context("no parent directory")?)?;
     let mut file = BufWriter::new(File::create(path)?);
     let second = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S").to_string();
+
     for number in 0..lines {
         let (trace, user): (u128, u32) = rand::random();
         let message = if number + 1 == lines { RARE_WORD } else { "request completed" };
@@ -134,6 +137,7 @@ fn write_log(path: &Path, lines: u64) -> anyhow::Result<()> {
         text.truncate(LINE_BYTES);
         writeln!(file, "{second}.{:09}Z stdout F {text}", number.min(999_999_999))?;
     }
+
     Ok(file.flush()?)
 }
 
@@ -166,8 +170,10 @@ async fn wait_for(lines: u64, progress: &mut dyn FnMut() -> anyhow::Result<u64>)
             done = now_done;
             changed = Instant::now();
         }
+
         ensure!(changed.elapsed() < STALL_TIMEOUT, "no progress after {done} of {lines} lines");
     }
+
     Ok(())
 }
 
@@ -204,6 +210,7 @@ async fn collect_and_copy(directory: &Path, store: &Arc<Store>, lines: u64) -> a
     let service = LogCopiesServer::new(CopyReceiver(Arc::new(Ingest::new(copies.clone(), u64::MAX))));
     let incoming = TcpIncoming::from(listener).with_nodelay(Some(true));
     let server = Server::builder().add_service(service).serve_with_incoming(incoming);
+
     let logs = HostLogs::new(store.clone(), HOST, CLUSTER_ID, LogsConfig::default());
     let stopwatch = Stopwatch::start();
     let mut tasks = JoinSet::new();
@@ -211,6 +218,7 @@ async fn collect_and_copy(directory: &Path, store: &Arc<Store>, lines: u64) -> a
     tasks.spawn_boxed(replicate::run(logs.clone(), targets));
     tasks.spawn_boxed(ContainerCollector::new(logs, directory.join("pods"), Box::new(describe)).run());
     wait_for(lines, &mut || Ok(copies.streams().iter().map(|stream| stream.extent.end_offset).sum())).await?;
+
     let is_whole = |store: &Store| store.streams().iter().all(|stream| stream.extent.first_offset == 0);
     ensure!(is_whole(store) && is_whole(&copies), "{} has too little free space", directory.display());
     Ok(stopwatch.row("collect, compress and copy"))
@@ -224,18 +232,21 @@ async fn ship(directory: &Path, store: &Arc<Store>, kind: LogSinkKind, lines: u6
         LogSinkKind::Syslog => ("syslog", "tcp", "ship: syslog"),
     };
     let sink = LogSink::new(name, kind, &format!("{scheme}://{}", listener.local_addr()?));
+
     let mut receiver = JoinSet::new();
     if kind == LogSinkKind::Syslog {
         receiver.spawn_boxed(discard_tcp(listener, None));
     } else {
         receiver.spawn_boxed(discard_http(listener));
     }
+
     let shipper = Shipper::new(&[sink], CLUSTER_ID, directory.join("cursors"));
     let mut shipped = || -> anyhow::Result<u64> {
         let status = shipper.status().pop().unwrap_or_default();
         ensure!(status.error.is_none(), "{work}: {}", status.error.unwrap_or_default());
         Ok(status.shipped)
     };
+
     let stopwatch = Stopwatch::start();
     tokio::select! {
         () = shipper.run(store.clone(), Default::default()) => anyhow::bail!("{work}: the shipper stopped"),
@@ -248,6 +259,7 @@ async fn discard_http(listener: TcpListener) {
     async fn respond(request: http::Request<hyper::body::Incoming>) -> hyper::Result<http::Response<Full<Bytes>>> {
         let is_bulk = request.uri().path() == "/_bulk";
         let body = request.into_body().collect().await?.to_bytes();
+
         let mut response = String::new();
         if is_bulk {
             let items = r#"{"create":{"status":201}},"#.repeat(count_lines(&body) / 2);
@@ -255,6 +267,7 @@ async fn discard_http(listener: TcpListener) {
         }
         Ok(http::Response::new(Full::new(response.into())))
     }
+
     while let Ok((stream, _)) = listener.accept().await {
         task::spawn(http1::Builder::new().serve_connection(TokioIo::new(stream), service_fn(respond)));
     }
@@ -283,10 +296,12 @@ async fn search(store: Arc<Store>) -> anyhow::Result<LogsRow> {
     let key = stream.info.id.key.to_string();
     let ranges = vec![LogReadRange { host, key, start: 0, end: stream.extent.end_offset }];
     let request = ReadLogLinesRequest { query: format!("text={RARE_WORD}"), ranges, ..Default::default() };
+
     let stopwatch = Stopwatch::start();
     let batches: Vec<LogLineBatch> = LogHost::read(&LogSearchService::new(store), request).try_collect().await?;
-    let found: usize = batches.iter().map(|batch| batch.lines.len()).sum();
-    ensure!(found == 1, "the search found {found} lines instead of 1");
+
+    let match_count: usize = batches.iter().map(|batch| batch.lines.len()).sum();
+    ensure!(match_count == 1, "the search found {match_count} lines instead of 1");
     Ok(stopwatch.row("search for a word"))
 }
 
@@ -302,14 +317,17 @@ async fn forward_with_rsyslog(binary: &Path, directory: &Path, file: &Path, line
          if $inputname == \"imfile\" then action(type=\"omfwd\" protocol=\"tcp\" target=\"127.0.0.1\" port=\"{port}\")\n"
     );
     std::fs::write(directory.join("rsyslog.conf"), config)?;
+
     let received = Arc::new(AtomicU64::new(0));
     let mut receiver = JoinSet::new();
     receiver.spawn_boxed(discard_tcp(listener, Some(received.clone())));
+
     let start = Instant::now();
     let arguments = ["-n".to_owned(), "-iNONE".to_owned(), format!("-f{dir}/rsyslog.conf")];
     let mut process = Process::spawn(binary, &arguments, &directory.join("rsyslog.log"))?;
     let mut forwarded = || process.check_running().map(|()| received.load(Ordering::Relaxed));
     wait_for(lines, &mut forwarded).await.context("rsyslog")?;
+
     let seconds = start.elapsed().as_secs_f64();
     let cpu_seconds = process.usage().cpu.as_secs_f64();
     Ok(LogsRow { work: "rsyslog: imfile to TCP", seconds, cpu_seconds })

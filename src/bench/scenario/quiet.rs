@@ -64,6 +64,7 @@ impl CpuLoad {
                 }
             })
         };
+
         let threads = (0..count).map(spawn_thread).collect::<Result<_, _>>()?;
         Ok(Self { stop, threads })
     }
@@ -95,10 +96,12 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
     let machine = Machine::current();
     let busy_threads = machine.cpus * options.busy;
     let time = Duration::from_secs_f64(options.minutes.clamp(0.01, 600.0) * 60.0);
+
     let mut clusters = Vec::new();
     for system in options.common.systems() {
         clusters.push((Cluster::start(system, &options.common.dir).await?, Observation::default()));
     }
+
     let busy = CpuLoad::start(busy_threads)?;
     // Alternate between the clusters, so that both see the same machine load.
     let turns = (time.as_secs_f64() / TURN_DURATION.as_secs_f64()).ceil().max(1.0);
@@ -108,6 +111,7 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
         }
     }
     drop(busy);
+
     let results = raftsman_first(clusters).into_iter().map(|(cluster, observation)| QuietResult {
         system: cluster.system.name(),
         seconds: observation.seconds,
@@ -118,6 +122,7 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
         slowest_ms: observation.slowest.as_secs_f64() * 1000.0,
     });
     let results: Vec<QuietResult> = results.collect();
+
     let line = |row: &QuietResult| {
         format!(
             "{}: {} elections in {:.0} s with {} busy threads on {} CPUs; {} writes, {} failed, slowest {:.0} ms\n",
@@ -132,10 +137,12 @@ pub(crate) async fn quiet(options: &QuietOptions) -> anyhow::Result<()> {
         )
     };
     let text: String = results.iter().map(line).collect();
+
     let ours = results.iter().filter(|row| row.system == "raftsman").map(|row| row.elections).sum::<u64>();
     let ratio = pair(&results).map(|(ours, other)| ours.slowest_ms / other.slowest_ms);
     let ratio = ratio.map(|ratio| format!("raftsman / etcd: slowest write {ratio:.2}\n")).unwrap_or_default();
     print(&(text + &ratio), &QuietReport { machine, figures: results }, options.common.json.as_deref())?;
+
     anyhow::ensure!(ours == 0, "{ours} elections were caused by CPU load alone");
     Ok(())
 }
@@ -146,6 +153,7 @@ async fn observe(cluster: &mut Cluster, observation: &mut Observation, time: Dur
     let client = cluster.connect(leader).await?;
     let now = client.status().await?.term;
     let term = *observation.term.get_or_insert(now);
+
     let started = Instant::now();
     let mut ticks = tokio::time::interval(WRITE_INTERVAL);
     while started.elapsed() < time {
@@ -157,6 +165,7 @@ async fn observe(cluster: &mut Cluster, observation: &mut Observation, time: Dur
         }
         observation.slowest = observation.slowest.max(start.elapsed());
     }
+
     let leader = cluster.wait_for_leader().await?;
     observation.elections = cluster.status(leader).await.map_or(0, |status| status.term).saturating_sub(term);
     observation.seconds += started.elapsed().as_secs_f64();

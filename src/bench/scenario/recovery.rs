@@ -77,21 +77,25 @@ pub(crate) async fn recovery(options: &RecoveryOptions) -> anyhow::Result<()> {
     for system in options.common.systems() {
         clusters.push((Cluster::start(system, &options.common.dir).await?, Samples::default()));
     }
+
     // Alternate between the systems at each step, so that both see the same machine conditions.
     for (cluster, samples) in &mut clusters {
         measure_fill(cluster, samples, options).await?;
     }
+
     for _ in 0..RESTARTS {
         clusters.reverse();
         for (cluster, samples) in &mut clusters {
             measure_restart(cluster, samples, options).await?;
         }
     }
+
     for (cluster, samples) in &mut clusters {
         if cluster.system == System::Raftsman {
             measure_wipe(cluster, samples, options).await?;
         }
     }
+
     let results = raftsman_first(clusters).into_iter().map(|(cluster, samples)| RecoveryResult {
         system: cluster.system.name(),
         objects: options.objects,
@@ -103,12 +107,14 @@ pub(crate) async fn recovery(options: &RecoveryOptions) -> anyhow::Result<()> {
         load: samples.load,
     });
     let results: Vec<RecoveryResult> = results.collect();
+
     let mut text: String = results.iter().map(|row| format_result(row, options)).collect();
     let ratios = pair(&results)
         .map(|(ours, other)| (ours.fill_seconds / other.fill_seconds, ours.restart_seconds / other.restart_seconds));
     if let Some((fill, restart)) = ratios {
         text.push_str(&format!("raftsman / etcd: writing {fill:.2}, restart {restart:.2}\n"));
     }
+
     let failures = failures(&results);
     print(&text, &RecoveryReport { machine, figures: results, ratios }, options.common.json.as_deref())?;
     anyhow::ensure!(failures == 0, "{failures} writes failed while a member was recovering");
@@ -133,6 +139,7 @@ fn format_result(row: &RecoveryResult, options: &RecoveryOptions) -> String {
         row.disk_bytes >> 20,
         row.restart_seconds
     );
+
     if let Some((before, during)) = &row.load {
         for (when, load) in [("before", before), ("during recovery", during)] {
             text.push_str(&format!(
@@ -141,6 +148,7 @@ fn format_result(row: &RecoveryResult, options: &RecoveryOptions) -> String {
             ));
         }
     }
+
     text
 }
 
@@ -169,16 +177,19 @@ async fn measure_restart(
     cluster.kill(member);
     let DiskUsage(bytes) = cluster.disk(member);
     samples.disk = bytes;
+
     let started = Instant::now();
     cluster.start_member(member)?;
     cluster.wait_until_serving_within(member, recovery_timeout(options)).await?;
     samples.restarts.push(started.elapsed().as_secs_f64());
+
     Ok(())
 }
 
 async fn measure_wipe(cluster: &mut Cluster, samples: &mut Samples, options: &RecoveryOptions) -> anyhow::Result<()> {
     let leader = cluster.wait_for_leader().await?;
     let member = cluster.follower().await?;
+
     let mut load = None;
     if options.load > 0 {
         let writers = BackgroundWriters::start(cluster, leader, options.load, options.size).await?;
@@ -187,16 +198,20 @@ async fn measure_wipe(cluster: &mut Cluster, samples: &mut Samples, options: &Re
         tokio::time::sleep(BASELINE_PERIOD).await;
         load = Some((writers.take(), writers));
     }
+
     cluster.kill(member);
     cluster.wipe(member)?;
+
     let started = Instant::now();
     cluster.start_member(member)?;
     cluster.wait_until_serving_within(member, recovery_timeout(options)).await?;
     samples.wiped = Some(started.elapsed().as_secs_f64());
+
     if let Some((before, writers)) = load {
         samples.load = Some((before, writers.take()));
         writers.stop().await;
     }
+
     Ok(())
 }
 
@@ -217,10 +232,12 @@ mod tests {
             wiped_seconds: Some(1.0),
             load,
         };
+
         let ours = row("raftsman", Some((load(1, 3.0), load(2, 41.5))));
         let common = CommonOptions { dir: "/".into(), json: None, etcd: None };
         let text = format_result(&ours, &RecoveryOptions { common, objects: 1, size: 1, load: 8 });
         assert!(text.contains("8 writers during recovery") && text.contains("p99 41.5 ms, 2 failed"), "{text}");
+
         assert_eq!(failures(&[ours, row("etcd", None)]), 3);
         assert_eq!(failures(&[row("raftsman", None)]), 0);
     }

@@ -70,6 +70,7 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
     let workloads = select_workloads(&options.only)?;
     let goal_names: Vec<String> = options.goals.iter().map(|goal| goal.work().to_owned()).collect();
     select_workloads(&goal_names)?;
+
     let machine = Machine::current();
     let mut rows = Vec::new();
     let mut restarts = Vec::new();
@@ -83,6 +84,7 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
         if round % 2 == 0 {
             clusters.reverse();
         }
+
         let before = current_term(&mut clusters).await?;
         for work in &workloads {
             for cluster in &mut clusters {
@@ -93,10 +95,12 @@ pub(crate) async fn store(options: &StoreOptions) -> anyhow::Result<()> {
             }
         }
         elections += current_term(&mut clusters).await? - before;
+
         for cluster in &mut clusters {
             restarts.push(measure_restart(cluster).await?);
         }
     }
+
     let report = Report::new(machine, options.size, elections, rows, restarts, &options.goals);
     print(&table(&report, options.threads), &report, options.common.json.as_deref())
 }
@@ -137,6 +141,7 @@ async fn measure(cluster: &mut Cluster, work: &Workload, options: &StoreOptions)
     let leader = cluster.wait_for_leader().await?;
     let follower = cluster.follower().await?;
     let member = if work.through == "leader" { leader } else { follower };
+
     let until = match options.operations {
         Some(operations) => Until::Operations(operations),
         None => Until::Time(Duration::from_secs_f64(options.seconds)),
@@ -151,11 +156,13 @@ async fn measure(cluster: &mut Cluster, work: &Workload, options: &StoreOptions)
             return fan_out(cluster, member, leader, load).await;
         }
     };
+
     let load = Load { operation, clients: work.clients, until, size: options.size };
     if operation == Operation::Get {
         // Write the keys first, so that they exist whichever workloads ran before.
         let all = Until::Operations(options.operations.unwrap_or(KEYS_PER_CLIENT).min(KEYS_PER_CLIENT));
         run_key_load(cluster, leader, Load { operation: Operation::Put, until: all, ..load }).await?;
     }
+
     run_key_load(cluster, member, load).await
 }

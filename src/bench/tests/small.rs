@@ -10,6 +10,7 @@ fn run_bench(benchmark: &str, name: &str, extra_args: &[&str]) -> Value {
     let directory = std::env::temp_dir().join(format!("bench-{name}-{}", std::process::id()));
     std::fs::create_dir(&directory).unwrap();
     let json = directory.join("figures.json");
+
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman"))
         .args(["bench", benchmark, "--rounds", "1", "--operations", "5", "--dir"])
         .arg(&directory)
@@ -19,14 +20,17 @@ fn run_bench(benchmark: &str, name: &str, extra_args: &[&str]) -> Value {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let report: Value = serde_json::from_slice(&std::fs::read(&json).unwrap()).unwrap();
     for row in report["rows"].as_array().unwrap() {
         let expected = row["clients"].as_u64().unwrap() * 5;
         assert_eq!((row["operations"].as_u64(), row["failures"].as_u64()), (Some(expected), Some(0)), "{row}");
     }
+
     std::fs::remove_file(&json).unwrap();
     // Only an empty directory can be removed.
     std::fs::remove_dir(&directory).unwrap();
+
     report
 }
 
@@ -60,6 +64,7 @@ fn scheduler_binds_pods_to_simulated_nodes() {
     let directory = std::env::temp_dir().join(format!("bench-scheduler-{}", std::process::id()));
     std::fs::create_dir(&directory).unwrap();
     let json = directory.join("figures.json");
+
     let output = Command::new(env!("CARGO_BIN_EXE_raftsman"))
         .args(["bench", "scheduler", "--nodes", "60", "--pods", "100", "--dir"])
         .arg(&directory)
@@ -68,10 +73,12 @@ fn scheduler_binds_pods_to_simulated_nodes() {
         .output()
         .unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+
     let report: Value = serde_json::from_slice(&std::fs::read(&json).unwrap()).unwrap();
     let rates: Vec<bool> =
         report["rows"].as_array().unwrap().iter().map(|row| row["per_second"].as_f64().unwrap() > 0.0).collect();
     assert_eq!(rates, [true, true], "{report}");
+
     std::fs::remove_file(&json).unwrap();
     std::fs::remove_dir(&directory).unwrap();
 }
@@ -83,12 +90,14 @@ fn scale_runs_every_phase_on_simulated_nodes() {
     std::fs::create_dir(&directory).unwrap();
     let json = directory.join("figures.json");
     let chart = directory.join("chart.svg");
+
     let mut command = Command::new(env!("CARGO_BIN_EXE_raftsman"));
     command.args(["bench", "scale", "--nodes", "6", "--pods", "30", "--backlog", "40", "--rest-seconds", "1"]);
     command.args(["--kills", "2", "--timeout-seconds", "120", "--dir"]).arg(&directory);
     let output = command.arg("--json").arg(&json).arg("--chart").arg(&chart).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
+
     let report: Value = serde_json::from_slice(&std::fs::read(&json).unwrap()).unwrap();
     let results = &report["systems"][0];
     for figure in [
@@ -108,10 +117,12 @@ fn scale_runs_every_phase_on_simulated_nodes() {
             "{figure}: {results}"
         );
     }
+
     assert!(text.contains("worst kill: new pod running"), "{text}");
     // Every node connected at the start and after the restart.
     assert!(results["streams"]["accepted"].as_u64().unwrap() >= 12, "{results}");
     assert!(std::fs::read_to_string(&chart).unwrap().contains("new pod running"));
+
     std::fs::remove_file(&json).unwrap();
     std::fs::remove_file(&chart).unwrap();
     std::fs::remove_dir(&directory).unwrap();

@@ -15,9 +15,10 @@ const MAX_PATTERN_WEIGHT: u64 = 256;
 
 impl<'s> Compiler<'_, 's> {
     pub(super) fn call(&mut self, id: u64, call: &CallExpr, depth: usize) -> Typed<'s> {
-        if let Some(found) = self.expand(id, call, depth) {
-            return found;
+        if let Some(expansion) = self.expand(id, call, depth) {
+            return expansion;
         }
+
         let name = call.func_name.trim_start_matches('.');
         match (name, &*call.args) {
             (operators::LOGICAL_AND, _) => (Node::And(self.terms(name, &call.args, depth)), Type::Bool),
@@ -90,8 +91,8 @@ impl<'s> Compiler<'_, 's> {
         }
 
         let (operand, kind) = self.node(operand, depth);
-        let found = self.field_type(id, kind.unwrapped(), name.inner());
-        (Node::SelectOptional(Box::new(operand), name.inner().to_owned().into()), Type::optional(found))
+        let selected_type = self.field_type(id, kind.unwrapped(), name.inner());
+        (Node::SelectOptional(Box::new(operand), name.inner().to_owned().into()), Type::optional(selected_type))
     }
 
     fn function(&mut self, id: u64, name: &str, call: &CallExpr, depth: usize) -> Typed<'s> {
@@ -99,6 +100,7 @@ impl<'s> Compiler<'_, 's> {
         let path = call.target.as_deref().and_then(|target| self.dotted_path(target));
         let namespaced = path.and_then(|path| library::find(&format!("{path}.{name}")));
         let receiver = call.target.as_deref().filter(|_| namespaced.is_none());
+
         let mixed = self.allow_mixed_items;
         self.allow_mixed_items |= name == "format";
         let mut arguments = Vec::new();
@@ -109,12 +111,14 @@ impl<'s> Compiler<'_, 's> {
             kinds.push(kind);
         }
         self.allow_mixed_items = mixed;
+
         let Some(function) = namespaced.or_else(|| library::find(name)) else {
             return self.undeclared(id, name);
         };
         self.check_literal_arguments(function.name, &call.args, receiver.is_some());
         self.check_format_call(id, function.name, call);
         let kind = self.result_type(id, function, receiver.is_some(), &kinds);
+
         if matches!(function.name, "or" | "orValue")
             && let (Some(other), Some(optional)) = (arguments.pop(), arguments.pop())
         {
@@ -135,22 +139,24 @@ impl<'s> Compiler<'_, 's> {
 
     /// Resolves overloads and returns the result type.
     fn result_type(&mut self, id: u64, function: &Function, member: bool, kinds: &[Type<'s>]) -> Type<'s> {
-        let mut found: Option<Type<'s>> = None;
+        let mut return_type: Option<Type<'s>> = None;
         for overload in &function.overloads {
             if overload.is_member != member || overload.parameters.len() != kinds.len() {
                 continue;
             }
+
             let mut bound = [None, None];
             if overload.parameters.iter().zip(kinds).all(|(parameter, kind)| parameter.accepts(kind, &mut bound)) {
                 let next = overload.result.substitute(&bound);
                 // If matching overloads disagree, the type is only known at run time.
-                found = Some(match found {
+                return_type = Some(match return_type {
                     Some(previous) if previous.to_string() != next.to_string() => Type::Dyn,
                     _ => next,
                 });
             }
         }
-        found.unwrap_or_else(|| {
+
+        return_type.unwrap_or_else(|| {
             self.report_no_overload(id, function.name, member, kinds);
             Type::Dyn
         })
@@ -183,6 +189,7 @@ impl<'s> Compiler<'_, 's> {
         let Some(IdedExpr { id, expr: Expr::Literal(LiteralValue::String(text)) }) = arguments.get(at) else {
             return;
         };
+
         let valid = match function {
             "matches" | "find" | "findAll"
                 if self.pattern_weight < MAX_PATTERN_WEIGHT && !self.patterns.contains_key(text.inner()) =>
@@ -197,6 +204,7 @@ impl<'s> Compiler<'_, 's> {
             "timestamp" => OffsetTime::parse(text.inner()).is_some(),
             _ => true,
         };
+
         if !valid {
             self.report(*id, format!("invalid {function} argument"));
         }

@@ -15,6 +15,7 @@ impl<'s> Compiler<'_, 's> {
                 _ => None,
             };
         };
+
         // (kind, number of variables, whether a filter precedes the last argument)
         let (comprehension, variables, filtered) = match (&*call.func_name, call.args.len()) {
             ("optMap" | "optFlatMap", 2) => return Some(self.optional_map(target, call, depth)),
@@ -41,9 +42,11 @@ impl<'s> Compiler<'_, 's> {
             ("transformMapEntry", 4) => (ComprehensionKind::Entries, 2, true),
             _ => return None,
         };
+
         let (range_node, range_type) = self.node(target, depth);
         let kinds = self.variable_types(target.id, &range_type, variables == 2);
         let (names, exprs) = call.args.split_at(variables);
+
         let outer = self.locals.len();
         for (name, kind) in names.iter().zip(kinds.iter()) {
             let name = self.variable_name(name);
@@ -62,6 +65,7 @@ impl<'s> Compiler<'_, 's> {
             (Some(body), _) => self.node(body, depth),
         };
         self.locals.truncate(outer);
+
         let [first, _] = kinds;
         let result = match comprehension {
             ComprehensionKind::All | ComprehensionKind::Exists | ComprehensionKind::ExistsOne => Type::Bool,
@@ -70,6 +74,7 @@ impl<'s> Compiler<'_, 's> {
             ComprehensionKind::Map => Type::Map(first.into(), kind.into()),
             ComprehensionKind::Entries => kind,
         };
+
         Some((
             Node::Comprehension(Box::new(Comprehension {
                 kind: comprehension,
@@ -128,11 +133,13 @@ impl<'s> Compiler<'_, 's> {
     fn bind(&mut self, call: &CallExpr, depth: usize) -> Typed<'s> {
         let [name, value, body] = &*call.args else { return placeholder() };
         let (value, kind) = self.node(value, depth);
+
         let name = self.variable_name(name);
         self.locals.push((name, kind));
-        let (body, found) = self.node(body, depth);
+        let (body, body_type) = self.node(body, depth);
         self.locals.pop();
-        (Node::Bind(Box::new([value, body])), found)
+
+        (Node::Bind(Box::new([value, body])), body_type)
     }
 
     fn optional_map(&mut self, target: &IdedExpr, call: &CallExpr, depth: usize) -> Typed<'s> {
@@ -141,12 +148,14 @@ impl<'s> Compiler<'_, 's> {
         if !matches!(kind, Type::Optional(_) | Type::Dyn | Type::Unresolved) {
             self.report(target.id, format!("expected type 'optional_type(dyn)' but found '{kind}'"));
         }
+
         let name = self.variable_name(name);
         self.locals.push((name, kind.unwrapped().clone()));
-        let (body, found) = self.node(body, depth);
+        let (body, body_type) = self.node(body, depth);
         self.locals.pop();
+
         let flat = call.func_name == "optFlatMap";
-        let found = if flat { found } else { Type::optional(found) };
-        (Node::OptionalMap { optional: Box::new(optional), body: Box::new(body), flat }, found)
+        let result_type = if flat { body_type } else { Type::optional(body_type) };
+        (Node::OptionalMap { optional: Box::new(optional), body: Box::new(body), flat }, result_type)
     }
 }

@@ -63,10 +63,12 @@ pub(super) fn compile(environment: &Environment<'_>, text: &str) -> Result<Expre
         allow_mixed_items: false,
         last_item_types: Vec::new(),
     };
+
     let (root, result) = compiler.node(&root, 0);
     if !compiler.issues.is_empty() {
         return Err(format_issues(text, compiler.issues));
     }
+
     let Compiler { names: used_variables, patterns, height: depth, .. } = compiler;
     Ok(Expression::new(Compiled { root, used_variables, patterns, result: result.to_static(), depth }))
 }
@@ -159,9 +161,10 @@ impl<'s> Compiler<'_, 's> {
             let kind = self.locals.get(index).map_or(Type::Dyn, |(_, kind)| kind.clone());
             return (Node::Local(index), kind);
         }
+
         let plain = absolute.unwrap_or(name);
-        let found = self.input(plain).or_else(|| type_name(plain));
-        found.unwrap_or_else(|| self.undeclared(id, name))
+        let resolved = self.input(plain).or_else(|| type_name(plain));
+        resolved.unwrap_or_else(|| self.undeclared(id, name))
     }
 
     /// The full `a.b.c` path, unless it starts with a macro variable.
@@ -182,13 +185,14 @@ impl<'s> Compiler<'_, 's> {
 
         if let Some(path) = self.dotted_path(&select.operand) {
             let path = format!("{path}.{}", select.field);
-            if let Some(found) = self.input(&path).or_else(|| type_name(&path)) {
-                return found;
+            if let Some(resolved) = self.input(&path).or_else(|| type_name(&path)) {
+                return resolved;
             }
         }
+
         let (operand, kind) = self.node(&select.operand, depth);
-        let found = self.field_type(id, &kind, &select.field);
-        (Node::Select(Box::new(operand), select.field.clone().into()), found)
+        let selected_type = self.field_type(id, &kind, &select.field);
+        (Node::Select(Box::new(operand), select.field.clone().into()), selected_type)
     }
 
     /// Whether this is the `variables` of a policy, and not a macro variable of that name.
@@ -211,13 +215,13 @@ impl<'s> Compiler<'_, 's> {
 
     /// Selecting a field of an optional yields an optional.
     fn field_type(&mut self, id: u64, kind: &Type<'s>, name: &str) -> Type<'s> {
-        let found = match kind.unwrapped() {
+        let selected_type = match kind.unwrapped() {
             Type::Unresolved => Some(Type::Unresolved),
             Type::Dyn | Type::Null => Some(Type::Dyn),
             Type::Map(_, value_type) => Some(Type::clone(value_type)),
             Type::Schema(schema) => {
-                let found = schema.field(name).or_else(|| schema.field(&unescape(name)?));
-                found.map(Type::from_schema)
+                let field_schema = schema.field(name).or_else(|| schema.field(&unescape(name)?));
+                field_schema.map(Type::from_schema)
             }
             Type::Record(record) => {
                 record.fields.iter().find(|(candidate, _)| *candidate == name).map(|(_, kind)| kind.clone())
@@ -229,11 +233,13 @@ impl<'s> Compiler<'_, 's> {
                 Some(Type::Dyn)
             }
         };
-        let found = found.unwrap_or_else(|| {
+
+        let selected_type = selected_type.unwrap_or_else(|| {
             self.report(id, format!("undefined field '{name}'"));
             Type::Dyn
         });
-        if matches!(kind, Type::Optional(_)) { Type::optional(found) } else { found }
+
+        if matches!(kind, Type::Optional(_)) { Type::optional(selected_type) } else { selected_type }
     }
 
     /// The common type of the items or entries of a literal. `dyn` does not mix with concrete types.
@@ -266,6 +272,7 @@ impl<'s> Compiler<'_, 's> {
         let mut kinds = Vec::new();
         let mut kind = Type::Unresolved;
         let optional_indices: BTreeSet<usize> = list.optional_indices.iter().copied().collect();
+
         for (at, item) in list.elements.iter().enumerate() {
             let optional = optional_indices.contains(&at);
             let (node, next) = self.node(item, depth);
@@ -274,6 +281,7 @@ impl<'s> Compiler<'_, 's> {
             kinds.push(next);
             items.push((node, optional));
         }
+
         self.last_item_types = kinds;
         (Node::List(items), Type::list(kind))
     }
@@ -291,6 +299,7 @@ impl<'s> Compiler<'_, 's> {
             values = self.join_element_types(entry.value.id, &values, &next);
             entries.push((key, value, entry.optional));
         }
+
         (Node::Map(entries), Type::Map(keys.into(), values.into()))
     }
 
@@ -303,6 +312,7 @@ impl<'s> Compiler<'_, 's> {
         if !self.environment.allows_construction || !is_constructible(name) {
             return self.undeclared(id, name);
         }
+
         let mut fields = Vec::new();
         for entry in &object.entries {
             let EntryExpr::StructField(field) = &entry.expr else { continue };
@@ -313,6 +323,7 @@ impl<'s> Compiler<'_, 's> {
             }
             fields.push((field.field.clone().into(), value, field.optional));
         }
+
         (Node::Construct(name.to_owned().into(), fields), Type::Named(name.into()))
     }
 

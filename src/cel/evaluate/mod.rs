@@ -118,49 +118,53 @@ impl<'w, 'a> Evaluator<'w, 'a> {
 
     fn composite_variable(&mut self, defined: &Arc<CompositeVariable>) -> EvalResult<'a> {
         self.budget.spend(1)?;
-        if let Some(found) = self.inputs.cached(defined) {
-            return found;
+        if let Some(cached_outcome) = self.inputs.cached(defined) {
+            return cached_outcome;
         }
+
         let inputs = self.inputs;
-        let found = self.budget.with_expression_limit(|budget| defined.expression.run(inputs, budget));
-        let found = found.map_err(|error| match error {
+        let outcome = self.budget.with_expression_limit(|budget| defined.expression.run(inputs, budget));
+        let outcome = outcome.map_err(|error| match error {
             EvalError::Failed(error) => {
                 EvalError::Failed(format!("composited variable \"{}\" fails to evaluate: {error}", defined.name).into())
             }
             fatal => fatal,
         });
-        inputs.cache(defined, found.clone());
-        found
+
+        inputs.cache(defined, outcome.clone());
+        outcome
     }
 
     fn select(&mut self, operand: &Node, name: &Text<'static>) -> EvalResult<'a> {
         let value = self.evaluate(operand)?;
         self.budget.spend(1)?;
-        let found = match &value {
+
+        let selected = match &value {
             Value::Optional(value) => optional_field(value.as_deref(), name),
             value => field(value, name)?.map_or_else(|| failed(format!("no such key: {name}")), Ok),
         };
-        self.charge_bytes(found)
+        self.charge_bytes(selected)
     }
 
     /// Charges for a bytes value: bytes from the inputs are decoded on every access.
-    fn charge_bytes(&mut self, found: EvalResult<'a>) -> EvalResult<'a> {
-        let found = found?;
-        let value: &Value<'a> = if let Value::Optional(Some(value)) = &found { value } else { &found };
+    fn charge_bytes(&mut self, evaluated: EvalResult<'a>) -> EvalResult<'a> {
+        let evaluated = evaluated?;
+        let value: &Value<'a> = if let Value::Optional(Some(value)) = &evaluated { value } else { &evaluated };
         if let Value::Bytes(bytes) = value {
             self.budget.spend(bytes.len() as u64 / 100)?;
         }
-        Ok(found)
+        Ok(evaluated)
     }
 
     fn select_optional(&mut self, operand: &Node, name: &Text<'static>) -> EvalResult<'a> {
         let value = self.evaluate(operand)?;
         self.budget.spend(1)?;
-        let found = match &value {
+
+        let selected = match &value {
             Value::Optional(value) => optional_field(value.as_deref(), name),
             value => optional_field(Some(value), name),
         };
-        self.charge_bytes(found)
+        self.charge_bytes(selected)
     }
 
     fn has(&mut self, operand: &Node, name: &Text<'static>) -> EvalResult<'a> {
@@ -220,6 +224,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
 
     fn map(&mut self, entries: &[(Node, Node, bool)]) -> EvalResult<'a> {
         self.budget.spend(30)?;
+
         let mut out = BTreeMap::new();
         for (key, value, optional) in entries {
             let key = self.evaluate(key)?;
@@ -231,6 +236,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
                 out.insert(key, value);
             }
         }
+
         Ok(Value::Map(Map::Built(Arc::new(out))))
     }
 
@@ -250,12 +256,14 @@ impl<'w, 'a> Evaluator<'w, 'a> {
         for argument in &call.arguments {
             arguments.push(self.evaluate(argument)?);
         }
+
         self.budget.spend(1)?;
         if matches!(call.function.name, operators::INDEX | operators::OPT_INDEX | operators::IN) {
             arguments.iter().try_for_each(|argument| self.charge_long_string(argument))?;
         }
-        let found = call.function.run(self, call.is_member, &arguments);
-        self.charge_bytes(found)
+
+        let returned = call.function.run(self, call.is_member, &arguments);
+        self.charge_bytes(returned)
     }
 
     fn optional_or(&mut self, optional: &Node, other: &Node, unwrap: bool) -> EvalResult<'a> {
@@ -273,11 +281,12 @@ impl<'w, 'a> Evaluator<'w, 'a> {
             Value::Optional(None) => return Ok(Value::Optional(None)),
             _ => return no_such_overload(),
         };
-        let found = self.with_locals(vec![Value::clone(&value)], |evaluator| evaluator.evaluate(body))?;
-        match found {
-            Value::Optional(_) if flat => Ok(found),
+
+        let mapped = self.with_locals(vec![Value::clone(&value)], |evaluator| evaluator.evaluate(body))?;
+        match mapped {
+            Value::Optional(_) if flat => Ok(mapped),
             _ if flat => no_such_overload(),
-            found => Ok(Value::some(found)),
+            mapped => Ok(Value::some(mapped)),
         }
     }
 
@@ -290,9 +299,9 @@ impl<'w, 'a> Evaluator<'w, 'a> {
     fn with_locals<T>(&mut self, variables: Vec<Value<'a>>, run: impl FnOnce(&mut Self) -> T) -> T {
         let outer = self.locals.len();
         self.locals.extend(variables);
-        let found = run(self);
+        let output = run(self);
         self.locals.truncate(outer);
-        found
+        output
     }
 
     fn comprehension(&mut self, fold: &Comprehension) -> EvalResult<'a> {
@@ -305,6 +314,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
             Value::List(_) => Vec::new(),
             _ => return no_such_overload(),
         };
+
         let mut accumulator = Accumulator::default();
         for at in 0..range.size() {
             self.budget.spend(match fold.kind {
@@ -316,6 +326,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
                 | ComprehensionKind::Entries
                 | ComprehensionKind::Sorted => 2,
             })?;
+
             let Some((first, second)) = iteration_variables(&range, &keys, at, fold.two_variables) else { continue };
             let mut variables = vec![self.charge_bytes(Ok(first.clone()))?];
             variables.extend(second.map(|second| self.charge_bytes(Ok(second))).transpose()?);
@@ -323,6 +334,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
                 break;
             }
         }
+
         self.finish(fold.kind, accumulator)
     }
 
@@ -338,6 +350,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
         {
             return Ok(false);
         }
+
         match fold.kind {
             ComprehensionKind::All | ComprehensionKind::Exists => match self.evaluate_bool(&fold.body) {
                 Ok(boolean) if boolean == (fold.kind == ComprehensionKind::Exists) => {
@@ -369,6 +382,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
                 let Value::Map(entries) = self.evaluate(&fold.body)? else {
                     return Err(EvalError::Failed("no such overload".into()));
                 };
+
                 self.budget.spend_bytes(entries.len())?;
                 for key in entries.keys() {
                     let Some(value) = entries.get(&key) else { continue };
@@ -379,6 +393,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
                 }
             }
         }
+
         Ok(false)
     }
 
@@ -444,10 +459,12 @@ pub(super) fn sort<'a>(budget: &mut Budget, mut pairs: Vec<(Value<'a>, Value<'a>
         }
         bytes += key.size();
     }
+
     // Charge up front: aborting in the middle of the sort would give it an inconsistent order.
     let passes = pairs.len().checked_ilog2().unwrap_or(0) as usize + 1;
     budget.spend((pairs.len() * passes) as u64)?;
     budget.spend_bytes(bytes * passes)?;
+
     pairs.sort_by(|(left, _), (right, _)| order(left, right).unwrap_or(Ordering::Equal));
     Ok(Value::list(pairs.into_iter().map(|(_, item)| item).collect()))
 }
@@ -463,13 +480,13 @@ fn field<'a>(value: &Value<'a>, name: &Text<'static>) -> Result<Option<Value<'a>
 }
 
 fn optional_field<'a>(value: Option<&Value<'a>>, name: &Text<'static>) -> EvalResult<'a> {
-    let found = match value {
+    let field_value = match value {
         None => None,
         Some(Value::Map(map @ Map::Json(..))) if !map.has_field(name) => None,
         Some(value) => field(value, name)?,
     };
 
-    Ok(Value::Optional(found.map(Arc::new)))
+    Ok(Value::Optional(field_value.map(Arc::new)))
 }
 
 #[cfg(test)]

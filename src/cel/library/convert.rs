@@ -119,7 +119,9 @@ fn double<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<
 }
 
 fn int<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
-    let checked = |found: Option<i64>| found.map_or_else(|| failed("integer overflow"), |int| Ok(Value::Int(int)));
+    let checked =
+        |converted: Option<i64>| converted.map_or_else(|| failed("integer overflow"), |int| Ok(Value::Int(int)));
+
     match arguments {
         [Value::Int(int)] | [Value::Duration(int)] => Ok(Value::Int(*int)),
         [Value::Uint(uint)] => checked(i64::try_from(*uint).ok()),
@@ -136,8 +138,10 @@ fn int<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a>
 }
 
 fn uint<'a>(_: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
-    let checked =
-        |found: Option<u64>| found.map_or_else(|| failed("unsigned integer overflow"), |uint| Ok(Value::Uint(uint)));
+    let checked = |converted: Option<u64>| {
+        converted.map_or_else(|| failed("unsigned integer overflow"), |uint| Ok(Value::Uint(uint)))
+    };
+
     match arguments {
         [Value::Uint(uint)] => Ok(Value::Uint(*uint)),
         [Value::Int(int)] => checked(u64::try_from(*int).ok()),

@@ -59,6 +59,7 @@ pub(super) const DECLARATIONS: &[Declaration] = &[
 fn is_sorted<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list)] = arguments else { return no_such_overload() };
     evaluator.budget.spend_bytes(list.len())?;
+
     let mut last: Option<Value<'a>> = None;
     for item in list.iter() {
         if let Some(last) = &last
@@ -68,6 +69,7 @@ fn is_sorted<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> 
         }
         last = Some(item);
     }
+
     Ok(Value::Bool(true))
 }
 
@@ -94,14 +96,16 @@ fn extreme<'a>(
 ) -> EvalResult<'a> {
     let [Value::List(list)] = arguments else { return no_such_overload() };
     evaluator.budget.spend_bytes(list.len())?;
-    let mut found: Option<Value<'a>> = None;
+
+    let mut best_so_far: Option<Value<'a>> = None;
     for item in list.iter() {
-        match &found {
+        match &best_so_far {
             Some(best) if compare(evaluator.budget, &item, best)? != direction => {}
-            _ => found = Some(item),
+            _ => best_so_far = Some(item),
         }
     }
-    found.map_or_else(|| failed(format!("{name} called on empty list")), Ok)
+
+    best_so_far.map_or_else(|| failed(format!("{name} called on empty list")), Ok)
 }
 
 fn min<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
@@ -139,6 +143,7 @@ fn first_position<'a>(
 
 fn slice<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list), Value::Int(from), Value::Int(to)] = arguments else { return no_such_overload() };
+
     let fail = |reason: String| failed(format!("cannot slice({from}, {to}), {reason}"));
     let (Ok(start), Ok(end)) = (usize::try_from(*from), usize::try_from(*to)) else {
         return fail("negative indexes not supported".to_owned());
@@ -149,6 +154,7 @@ fn slice<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eval
     if end > list.len() {
         return fail(format!("list is length {}", list.len()));
     }
+
     evaluator.budget.spend((end - start) as u64)?;
     Ok(Value::list((start..end).filter_map(|at| list.get(at)).collect()))
 }

@@ -58,6 +58,7 @@ impl Function {
         let types_match = |overload: &&Overload| {
             overload.parameters.iter().zip(arguments).all(|(parameter, value)| value_has_type(parameter, value))
         };
+
         let mut overloads = self.overloads.iter().filter(same_arity);
         match overloads.clone().find(types_match).or_else(|| overloads.next()) {
             Some(overload) => (overload.run)(evaluator, arguments),

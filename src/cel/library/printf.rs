@@ -45,6 +45,7 @@ fn format<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eva
     let [Value::Text(text), Value::List(values)] = arguments else { return no_such_overload() };
     let budget = &mut *evaluator.budget;
     budget.spend_bytes(text.len())?;
+
     let mut out = String::with_capacity(text.len());
     parse_format(text, values.len(), |part| match part {
         Part::Text(text) => {
@@ -58,6 +59,7 @@ fn format<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eva
             Ok(())
         }
     })?;
+
     Ok(Value::text(out))
 }
 
@@ -73,6 +75,7 @@ pub(crate) fn check(text: &str, kinds: &[Type<'_>]) -> Result<(), (Option<usize>
         }
         Ok(())
     });
+
     match (mismatch, parsed) {
         (Some(mismatch), _) => Err(mismatch),
         (None, Err(error)) => Err((None, error.to_string())),
@@ -120,9 +123,11 @@ fn parse_format(
             rest = after;
             continue;
         }
+
         if at >= count {
             return fail(format!("index {at} out of range"));
         }
+
         let (precision, after) = parse_precision(after)?;
         let Some(clause) = after.chars().next() else {
             return fail("unexpected end of string");
@@ -130,10 +135,12 @@ fn parse_format(
         if !CLAUSE_ERRORS.iter().any(|(candidate, _)| *candidate == clause) {
             return fail(format!("could not parse formatting clause: unrecognized formatting clause \"{clause}\""));
         }
+
         visit(Part::Clause { at, clause, precision })?;
         at += 1;
         rest = after.get(clause.len_utf8()..).unwrap_or("");
     }
+
     visit(Part::Text(rest))?;
     Ok(at)
 }
@@ -193,6 +200,7 @@ fn hex(budget: &mut Budget, bytes: &[u8]) -> Result<String, EvalError> {
 
 fn format_string(budget: &mut Budget, value: &Value<'_>) -> Result<String, EvalError> {
     budget.spend(1)?;
+
     match value {
         Value::Null => Ok("null".to_owned()),
         Value::Text(text) => {

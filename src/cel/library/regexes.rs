@@ -28,13 +28,16 @@ fn find_all<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> E
     let [Value::Text(text), Value::Text(pattern), rest @ ..] = arguments else { return no_such_overload() };
     // A negative limit means no limit.
     let limit = if let [Value::Int(limit)] = rest { usize::try_from(*limit).unwrap_or(usize::MAX) } else { usize::MAX };
+
     let pattern = evaluator.pattern(pattern)?;
     evaluator.budget.spend(pattern.cost(text.len()))?;
-    let mut found = Vec::new();
+
+    let mut matches = Vec::new();
     for part in pattern.find_all(text).take(limit) {
         // Finding the end of a match may rescan the whole text.
         evaluator.budget.spend(1 + text.len() as u64 / 1000)?;
-        found.push(Value::text(part));
+        matches.push(Value::text(part));
     }
-    Ok(Value::list(found))
+
+    Ok(Value::list(matches))
 }

@@ -22,16 +22,19 @@ pub(super) const DECLARATIONS: &[Declaration] = &[
 /// Normalizes `v1.02` to `1.2.0`.
 fn normalized(text: &str) -> String {
     let text = text.strip_prefix('v').unwrap_or(text);
+
     let mut parts: Vec<String> = Vec::new();
     for part in text.splitn(3, '.') {
         let rest = part.trim_start_matches('0');
         let zero = rest.len() < part.len() && !rest.starts_with(|first: char| first.is_ascii_digit());
         parts.push(if zero { format!("0{rest}") } else { rest.to_owned() });
     }
+
     // A version with pre-release or build metadata must already have three components.
     if !parts.last().is_some_and(|last| last.contains(['+', '-'])) {
         parts.resize_with(3, || "0".to_owned());
     }
+
     parts.join(".")
 }
 
@@ -45,8 +48,9 @@ fn parse_arguments(
         _ => return Err(EvalError::Failed("no such overload".into())),
     };
     evaluator.budget.spend_bytes(text.len())?;
-    let found = if normalize { Version::parse(&normalized(text)) } else { Version::parse(text) };
-    Ok(found.map_err(|error| error.to_string()))
+
+    let parsed = if normalize { Version::parse(&normalized(text)) } else { Version::parse(text) };
+    Ok(parsed.map_err(|error| error.to_string()))
 }
 
 fn semver<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {

@@ -36,6 +36,7 @@ pub(super) fn parse(text: &'static str) -> Option<Signature> {
             _ => {}
         }
     }
+
     None
 }
 
@@ -65,6 +66,7 @@ fn split_arguments(text: &str) -> Vec<&str> {
             _ => {}
         }
     }
+
     out.extend(text.get(from..));
     out.into_iter().map(str::trim).filter(|part| !part.is_empty()).collect()
 }
@@ -79,6 +81,7 @@ fn parse_type(text: &str) -> Option<Type<'static>> {
             _ => None,
         };
     }
+
     Some(match text {
         "A" => Type::Parameter(0),
         "B" => Type::Parameter(1),

@@ -67,6 +67,7 @@ fn char_at<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Ev
 fn index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::Text(text), Value::Text(part), rest @ ..] = arguments else { return no_such_overload() };
     evaluator.budget.spend_bytes(text.len() + part.len())?;
+
     let from = if let [Value::Int(from)] = rest { *from } else { 0 };
     if part.is_empty() {
         return Ok(Value::Int(from));
@@ -74,17 +75,20 @@ fn index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> E
     if from < 0 {
         return out_of_range(from);
     }
-    let found = byte_offset(text, from).and_then(|start| Some(start + text.get(start..)?.find(&**part)?));
-    Ok(Value::Int(found.and_then(|at| text.get(..at)).map_or(-1, char_count)))
+
+    let match_offset = byte_offset(text, from).and_then(|start| Some(start + text.get(start..)?.find(&**part)?));
+    Ok(Value::Int(match_offset.and_then(|at| text.get(..at)).map_or(-1, char_count)))
 }
 
 fn last_index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::Text(text), Value::Text(part), rest @ ..] = arguments else { return no_such_overload() };
     evaluator.budget.spend_bytes(text.len() + part.len())?;
+
     let from = if let [Value::Int(from)] = rest { Some(*from) } else { None };
     if part.is_empty() {
         return Ok(Value::Int(from.unwrap_or_else(|| char_count(text))));
     }
+
     let end = match from {
         Some(from) if from < 0 => return out_of_range(from),
         Some(from) => match byte_offset(text, from).filter(|start| *start < text.len()) {
@@ -93,10 +97,11 @@ fn last_index_of<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>])
         },
         None => text.len(),
     };
+
     // A match cannot end inside a character.
     let end = (0..=end).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);
-    let found = text.get(..end).and_then(|text| text.rfind(&**part));
-    Ok(Value::Int(found.and_then(|at| text.get(..at)).map_or(-1, char_count)))
+    let match_offset = text.get(..end).and_then(|text| text.rfind(&**part));
+    Ok(Value::Int(match_offset.and_then(|at| text.get(..at)).map_or(-1, char_count)))
 }
 
 /// Applies a transformation whose output is about as long as its input.
@@ -151,6 +156,7 @@ fn quoted(text: &str) -> String {
         };
         out.extend(['\\', escape]);
     }
+
     out.push('"');
     out
 }
@@ -171,12 +177,14 @@ fn replace<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Ev
 fn split<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::Text(text), Value::Text(separator), rest @ ..] = arguments else { return no_such_overload() };
     let limit = if let [Value::Int(limit)] = rest { usize::try_from(*limit).unwrap_or(usize::MAX) } else { usize::MAX };
+
     evaluator.budget.spend_bytes(text.len().saturating_mul(2))?;
     // The charge above covers this many parts.
     let prepaid = text.len() / 5;
     if limit == 0 {
         return Ok(Value::list(Vec::new()));
     }
+
     let mut parts = Vec::new();
     if separator.is_empty() {
         // Split into characters; the last part takes the remainder.
@@ -192,6 +200,7 @@ fn split<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eval
             push_part(evaluator, &mut parts, part, prepaid)?;
         }
     }
+
     Ok(Value::list(parts))
 }
 
@@ -209,6 +218,7 @@ fn push_part<'a>(
 fn substring<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::Text(text), Value::Int(from), rest @ ..] = arguments else { return no_such_overload() };
     evaluator.budget.spend_bytes(text.len())?;
+
     let end = match rest {
         [Value::Int(to)] if from > to => {
             return failed(format!("invalid substring range. start: {from}, end: {to}"));
@@ -216,6 +226,7 @@ fn substring<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> 
         [Value::Int(to)] => (*to, byte_offset(text, *to)),
         _ => (0, Some(text.len())),
     };
+
     match (byte_offset(text, *from), end) {
         (None, _) => out_of_range(*from),
         (_, (to, None)) => out_of_range(to),
@@ -226,6 +237,7 @@ fn substring<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> 
 fn join<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list), rest @ ..] = arguments else { return no_such_overload() };
     let separator = if let [Value::Text(separator)] = rest { &**separator } else { "" };
+
     let mut out = String::new();
     evaluator.budget.spend_bytes(list.len().saturating_mul(separator.len() + 2))?;
     for (at, item) in list.iter().enumerate() {
@@ -233,10 +245,12 @@ fn join<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalR
             return failed(format!("join: invalid input: {}", item.type_name()));
         };
         evaluator.budget.spend_bytes(item.len())?;
+
         if at > 0 {
             out.push_str(separator);
         }
         out.push_str(item);
     }
+
     Ok(Value::text(out))
 }

@@ -44,10 +44,12 @@ impl Url {
         if text.is_empty() {
             return Err("empty url".to_owned());
         }
+
         let (scheme, rest) = split_scheme(text)?;
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
         unescape(fragment, false)?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
+
         let mut url = Self {
             text: text.to_owned(),
             scheme: scheme.to_ascii_lowercase(),
@@ -55,6 +57,7 @@ impl Url {
             path: String::new(),
             query: query.to_owned(),
         };
+
         if text == "*" {
             url.path = text.to_owned();
             return Ok(url);
@@ -63,6 +66,7 @@ impl Url {
             // An opaque URL such as `mailto:user` has no path.
             return if scheme.is_empty() { Err("invalid URI for request".to_owned()) } else { Ok(url) };
         }
+
         let mut path = rest;
         if let Some(authority) = rest.strip_prefix("//").filter(|_| !scheme.is_empty() || !rest.starts_with("///")) {
             let end = authority.find('/').unwrap_or(authority.len());
@@ -70,12 +74,14 @@ impl Url {
             path = remainder;
             url.host = parse_host(authority)?;
         }
+
         let decoded = unescape(path, false)?;
         url.path = if path.bytes().all(|byte| is_path_safe(byte) || b"!'()*[]%".contains(&byte)) {
             path.to_owned()
         } else {
             escape(&decoded)
         };
+
         Ok(url)
     }
 
@@ -109,6 +115,7 @@ fn parse_host(authority: &str) -> Result<String, String> {
     if !user.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._:~!$&'()*+,;=%@".contains(&byte)) {
         return Err("net/url: invalid userinfo".to_owned());
     }
+
     let port = if host.starts_with('[') {
         host.rsplit_once(']').ok_or("missing ']' in host")?.1
     } else {
@@ -118,6 +125,7 @@ fn parse_host(authority: &str) -> Result<String, String> {
     if (!port.is_empty() && !port.starts_with(':')) || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(format!("invalid port {} after host", quote(port)));
     }
+
     let is_host_char =
         |byte: u8| byte >= 0x80 || byte.is_ascii_alphanumeric() || b"-_.~!$&'()*+,;=:[]<>\"%".contains(&byte);
     // Only non-ASCII bytes may be percent-encoded in a host.
@@ -128,6 +136,7 @@ fn parse_host(authority: &str) -> Result<String, String> {
     {
         return Err(format!("invalid URL escape {}", quote(escape)));
     }
+
     match host.chars().find(|ch| ch.is_ascii() && !is_host_char(*ch as u8)) {
         Some(ch) => Err(format!("invalid character {} in host name", quote(&ch.to_string()))),
         None => unescape(host, false),
@@ -164,6 +173,7 @@ fn unescape(text: &str, is_query: bool) -> Result<String, String> {
                     let invalid: String = text.get(at..).unwrap_or("%").chars().take(3).collect();
                     return Err(format!("invalid URL escape {}", quote(&invalid)));
                 };
+
                 out.push(value);
                 bytes.nth(1);
             }
@@ -171,6 +181,7 @@ fn unescape(text: &str, is_query: bool) -> Result<String, String> {
             _ => out.push(byte),
         }
     }
+
     Ok(String::from_utf8_lossy(&out).into_owned())
 }
 

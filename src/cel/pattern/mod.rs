@@ -61,6 +61,7 @@ impl Pattern {
 
     fn compile(text: &str, sizes: &[(usize, u64)], double_dash: DoubleDash) -> Result<Self, PatternError> {
         let Translation { text: translated, go_error } = translate(text, double_dash);
+
         for (size, weight) in sizes {
             match build(&translated, *size) {
                 Ok(regex) => return Ok(Self { regex, length: text.len(), weight: *weight, go_error }),
@@ -76,6 +77,7 @@ impl Pattern {
                 }
             }
         }
+
         Err(PatternError::TooLarge { pattern: text.to_owned() })
     }
 
@@ -92,7 +94,7 @@ impl Pattern {
 
     /// All matches, from left to right.
     pub fn find_all<'t>(&self, text: &'t str) -> impl Iterator<Item = &'t str> {
-        self.regex.find_iter(text).map(|found| found.as_str())
+        self.regex.find_iter(text).map(|regex_match| regex_match.as_str())
     }
 
     /// The cost of searching this many bytes.

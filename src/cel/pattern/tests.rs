@@ -17,7 +17,7 @@ fn reports_what_only_go_rejects() {
 
 #[test]
 fn syntax_matches_go() {
-    for (pattern, text, found) in [
+    for (pattern, text, should_match) in [
         (r"^\d+$", "123", true),
         (r"^\d+$", "١٢٣", false),
         (r"^[\w.]+$", "a_1.b", true),
@@ -54,7 +54,7 @@ fn syntax_matches_go() {
         (r"^[_-[:alpha:]]+$", "a-_", true),
         (r"^[+-]?\d", "-1", true),
     ] {
-        assert_eq!(Pattern::new(pattern).unwrap().is_match(text), found, "{pattern} in {text}");
+        assert_eq!(Pattern::new(pattern).unwrap().is_match(text), should_match, "{pattern} in {text}");
     }
 }
 

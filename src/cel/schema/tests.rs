@@ -30,6 +30,7 @@ impl Node {
             ("object", _) => Kind::Object,
             _ => Kind::Any,
         };
+
         let fields = json["properties"].as_object().into_iter().flatten();
         let element = json.get("items").or(json.get("additionalProperties"));
         let keys = json["x-kubernetes-list-map-keys"].as_array().into_iter().flatten();
@@ -96,9 +97,11 @@ fn run(text: &str) -> Result<Json, String> {
         "set": ["b", "a"], "ports": [{ "name": "b", "port": 2 }, { "name": "a", "port": 1 }], "list": [2, 1],
         "ratio": null, "labels": { "a": null },
     });
+
     let kind = Type::from_schema(&schema);
     let environment = Environment::new().with_variable("self", kind.clone()).with_variable("oldSelf", kind.clone());
     let expression = environment.with_variable("before", Type::optional(kind)).compile(text)?;
+
     let inputs = Inputs::new().with_schema("self", &new, &schema).with_schema("oldSelf", &old, &schema);
     let inputs = inputs.with_optional("before", Some(&old), Some(&schema));
     expression.evaluate(&inputs, &mut Budget::for_request()).map_err(|error| error.to_string())
@@ -122,6 +125,7 @@ fn values_have_the_types_of_their_schema() {
     ] {
         assert_eq!(run(text), Ok(Json::Bool(true)), "{text}");
     }
+
     for (text, message) in [
         ("self.nothing == 1", "1:5: undefined field 'nothing'"),
         ("has(self.nothing)", "undefined field 'nothing'"),
@@ -131,7 +135,7 @@ fn values_have_the_types_of_their_schema() {
         ("self.size() == 1", "found no matching overload for 'size' applied to 'object.()'"),
         ("oldSelf.count == 1", "no such key: count"),
     ] {
-        let found = run(text).expect_err(text);
-        assert!(found.contains(message), "{text}: {found}");
+        let error = run(text).expect_err(text);
+        assert!(error.contains(message), "{text}: {error}");
     }
 }

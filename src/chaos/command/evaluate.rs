@@ -96,6 +96,7 @@ fn check_faults(record: &RunRecord) -> Result<String, String> {
     if let Some((span, error)) = record.faults.iter().find_map(|span| Some((span, span.error.as_ref()?))) {
         return Err(format!("{}: {error}", span.description));
     }
+
     let (skipped, injected): (Vec<_>, Vec<_>) = record.faults.iter().partition(|span| span.skipped.is_some());
     match (injected.len(), skipped.first().and_then(|span| span.skipped.as_ref())) {
         (0, Some(reason)) => Err(format!("none injected: {reason}")),

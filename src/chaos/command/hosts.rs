@@ -93,6 +93,7 @@ impl HostAccess {
     pub async fn revert(&self, active: ActiveFault) -> anyhow::Result<()> {
         let ActiveFault { remote, stopped, disconnected, bridge_cut } = active;
         drop(bridge_cut);
+
         let mut outcome = Ok(());
         match self {
             Self::Local(cluster) => {
@@ -110,6 +111,7 @@ impl HostAccess {
             }
             Self::ApiOnly => {}
         }
+
         outcome
     }
 
@@ -142,10 +144,12 @@ async fn inject_locally(
             links.remove(&cluster.link_name(cluster_dir::host(cluster, name)?)).await?;
         }
     }
+
     for name in hosts {
         let host = cluster_dir::host(cluster, name)?;
         let affected = if fault == HostFault::Cut { &mut active.disconnected } else { &mut active.stopped };
         affected.insert(name.clone());
+
         match fault {
             HostFault::Check => {}
             HostFault::Kill => {
@@ -157,6 +161,7 @@ async fn inject_locally(
             HostFault::Loss => heal::power_off(cluster, host, &namespaces, &Links::new()?).await?,
         }
     }
+
     Ok(())
 }
 

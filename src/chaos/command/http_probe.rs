@@ -58,6 +58,7 @@ impl HttpProbe {
                 .map_err(|error| format!("failed to read the response body: {error}"))?;
             if status.is_client_error() || status.is_server_error() { Err(status.to_string()) } else { Ok(()) }
         };
+
         match tokio::time::timeout(self.timeout, request).await {
             Ok(response) => response,
             Err(_) => Err(format!("no response within {} s", self.timeout.as_secs_f64())),
@@ -103,10 +104,12 @@ mod tests {
                 stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).await.unwrap();
             }
         });
+
         let probe = HttpProbe::new(uri, Duration::from_secs(60)).unwrap();
         assert_eq!(probe.check().await, Ok(()));
         assert!(probe.check().await.unwrap_err().starts_with("503"));
         assert!(probe.check().await.unwrap_err().starts_with("failed to read the response body"));
+
         serve.await.unwrap();
         assert!(probe.check().await.unwrap_err().contains("refused"));
     }

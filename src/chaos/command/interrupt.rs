@@ -10,6 +10,7 @@ pub struct Interrupt(watch::Receiver<bool>);
 impl Interrupt {
     pub fn install() -> std::io::Result<Self> {
         let (sender, receiver) = watch::channel(false);
+
         // CI systems cancel a job with SIGTERM, and a closed terminal sends SIGHUP.
         for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup()] {
             let mut signals = signal(kind)?;
@@ -22,6 +23,7 @@ impl Interrupt {
                 }
             });
         }
+
         Ok(Self(receiver))
     }
 

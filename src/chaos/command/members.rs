@@ -31,6 +31,7 @@ pub async fn open_local(
     } else {
         names.iter().map(|name| find(&siblings, name)).collect::<anyhow::Result<_>>()?
     };
+
     let mut members = Vec::new();
     for cluster in clusters {
         let name = cluster.name.clone();
@@ -40,6 +41,7 @@ pub async fn open_local(
         api.read("/version").await.with_context(|| format!("cluster {name} does not respond; start it first"))?;
         members.push(MemberCluster { name, api, access: HostAccess::Local(Box::new(cluster)) });
     }
+
     Ok(members)
 }
 
@@ -54,6 +56,7 @@ pub async fn open_remote(
         template.uses_address(),
         "--via must contain {{address}}: hosts of different clusters may have the same name"
     );
+
     let mut members = Vec::new();
     for name in contexts {
         let target =
@@ -62,6 +65,7 @@ pub async fn open_remote(
         let via = Via::open(template, &api).await.with_context(|| format!("--member {name}"))?;
         members.push(MemberCluster { name: name.clone(), api, access: HostAccess::Via(via) });
     }
+
     Ok(members)
 }
 
@@ -87,6 +91,7 @@ fn members_among<'a>(
             hub.name
         );
     }
+
     // The same seed must select the same clusters.
     members.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(members)

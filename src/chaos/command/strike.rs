@@ -53,11 +53,13 @@ pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
     })?;
     ensure!(config.name == options.host, "this is host {}, not {}: no fault was injected", config.name, options.host);
     ensure!(options.length <= MAX_FAULT_DURATION, "--for: a fault may last at most {} s", MAX_FAULT_DURATION.as_secs());
+
     let pods = pod_cgroups(&config)?;
     find_host_process()?;
     if options.fault != HostFault::Kill {
         Cut::check_possible(config.address)?;
     }
+
     raftsman_client::outln!("{START_MARKER}");
     match options.fault {
         HostFault::Check => Ok(()),
@@ -66,6 +68,7 @@ pub(super) async fn run(options: &StrikeOptions) -> anyhow::Result<()> {
             tokio::time::sleep(FLUSH_DELAY).await;
             let _cut = Cut::at(config.address)?;
             tokio::time::sleep(options.length).await;
+
             // Kill at the end, or the service manager would restart everything at once. Other hosts cannot tell the
             // difference.
             if options.fault == HostFault::Loss {

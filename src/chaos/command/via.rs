@@ -52,6 +52,7 @@ impl Template {
                 "host {name:?}: {arg:?} is not a valid name or address"
             );
         }
+
         let mut line: Vec<String> =
             self.0.iter().map(|arg| arg.replace("{name}", name).replace("{address}", address)).collect();
         let fault = fault.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default();
@@ -80,10 +81,12 @@ impl Via {
     /// Discovers the hosts and checks that each is reachable.
     pub async fn open(template: &Template, api: &Cluster) -> anyhow::Result<Self> {
         let mut via = Self { template: template.clone(), addresses: BTreeMap::new(), nodes: Vec::new() };
+
         for master in parse_members(&api.read(MEMBERS_PATH).await?) {
             let address = master.address.rsplit_once(':').map_or(master.address.as_str(), |(host, _)| host);
             via.addresses.insert(master.name.clone(), address.trim_matches(['[', ']']).to_owned());
         }
+
         let nodes = api.read(&format!("/api/v1/nodes?labelSelector=%21{}", raftsman_api::simulation::LABEL)).await?;
         for node in items(&nodes).filter(|node| is_ready(node)) {
             let mut addresses = node["status"]["addresses"].as_array().into_iter().flatten();
@@ -94,9 +97,11 @@ impl Via {
                 via.addresses.insert(name.to_owned(), address.to_owned());
             }
         }
+
         for host in via.addresses.keys() {
             via.check(host).await?;
         }
+
         Ok(via)
     }
 
@@ -110,11 +115,13 @@ impl Via {
         let address = self.addresses.get(host).with_context(|| format!("there is no host {host}"))?;
         let line = self.template.command_line(host, address, fault, length)?;
         let [program, arguments @ ..] = &line[..] else { bail!("--via is empty") };
+
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         // Use a separate process group, so that Ctrl-C does not kill the command and its end can still be awaited.
         let command = command.process_group(0).kill_on_drop(true).spawn();
         let mut command = command.with_context(|| format!("--via: cannot run {program}"))?;
+
         let mut lines = BufReader::new(command.stdout.as_mut().context("--via: no output")?).lines();
         let wait_for_marker = async {
             // Skip any login banner.
@@ -128,6 +135,7 @@ impl Via {
         let started = tokio::time::timeout(COMMAND_TIMEOUT, wait_for_marker).await.with_context(|| {
             format!("host {host}: `{}` timed out without output; it must not prompt for a password", line.join(" "))
         })?;
+
         let remote = RemoteFault { host: host.to_owned(), command, length };
         if !started {
             remote.wait().await?;

@@ -73,19 +73,24 @@ pub async fn record_leaders(
             }
         };
         let statuses = futures::future::join_all((0..api.masters().count()).map(poll)).await;
+
         for status in statuses.iter().filter(|status| status.is_object()) {
             let reporter = name(&status["member"]).unwrap_or_default();
             let leader = name(&status["leader"]);
             let term = status["term"].as_u64().unwrap_or_default();
+
             if changes.iter().all(|previous| previous.term < term || previous.leader.is_none()) && leader.is_some() {
                 current_leader.send_replace(leader.clone());
             }
+
             let previous = changes.iter().rfind(|previous| previous.reporter == reporter);
             if previous.is_none_or(|previous| (previous.term, &previous.leader) != (term, &leader)) {
                 changes.push(LeaderSample { at: start.elapsed(), reporter, leader, term });
             }
         }
+
         tokio::time::sleep(LEADER_POLL_INTERVAL).await;
     }
+
     changes
 }

@@ -47,6 +47,7 @@ fn from_labels(nodes: &Value, hosts: &[String]) -> anyhow::Result<Vec<Zone>> {
             zones.entry(zone).or_default().push(host.clone());
         }
     }
+
     ensure!(
         zones.len() > 1,
         "--fault zone-loss: the nodes are not in two or more zones; label them with {ZONE_LABEL}, or pass --zone NAME=HOST,HOST"

@@ -138,9 +138,11 @@ impl<'a> FaultWindows<'a> {
         // and leaves may have become leader.
         let is_relevant =
             |span: &FaultSpan| !stream.uses_vip() || span.impact.hosts.is_empty() || self.hit_leader(span);
+
         let direct = self.faults().filter(|span| is_relevant(span)).find(|span| {
             let hit = span.impact.hosts.contains(through);
             let during_fault = overlaps(at, until, span.started, recovered_at(span).saturating_add(API_SETTLE_PERIOD));
+
             let settling =
                 |from: Duration, to: Duration| overlaps(at, until, from, to.saturating_add(API_SETTLE_PERIOD));
             // A restarted master may start an election just before it reports ready.
@@ -151,9 +153,11 @@ impl<'a> FaultWindows<'a> {
             let near_transition = settling(span.started, span.injected.saturating_add(detection))
                 || settling(healed, healed)
                 || settling(ready.max(healed), recovered_at(span));
+
             (hit && during_fault)
                 || (span.impact.api && (near_transition || (span.impact.slow && self.hit_leader(span) && during_fault)))
         });
+
         direct.or_else(|| self.quorum_loss(at, until))
     }
 
@@ -187,6 +191,7 @@ impl<'a> FaultWindows<'a> {
     /// When the masters must have reacted to a change at `from`. This is later if they were disrupted in the meantime.
     fn settled_at(&self, own: &FaultSpan, from: Duration) -> Duration {
         let mut end = from.saturating_add(POD_SETTLE_PERIOD);
+
         // Each disruption restarts the grace period, and those that begin within it extend it again.
         for span in self.faults().filter(|span| span.impact.api && !std::ptr::eq(*span, own)) {
             for moment in [span.injected, recovered_at(span)] {
@@ -195,6 +200,7 @@ impl<'a> FaultWindows<'a> {
                 }
             }
         }
+
         // Without quorum the masters can neither withdraw an endpoint nor record a restart. The leader that they elect
         // afterwards may be lost too.
         while let Some(moment) =
@@ -202,6 +208,7 @@ impl<'a> FaultWindows<'a> {
         {
             end = moment.saturating_add(POD_SETTLE_PERIOD);
         }
+
         end
     }
 
@@ -263,6 +270,7 @@ mod tests {
         let impact = FaultImpact { hosts: targets.clone(), api, pods, ..FaultImpact::default() };
         let started = seconds(injected);
         let injected = seconds(injected);
+
         FaultSpan {
             started,
             injected,
@@ -281,13 +289,16 @@ mod tests {
             leader: Some(leader.to_owned()),
             term,
         };
+
         let leader_samples = vec![sample(0, "m1", 1), sample(200, "m2", 2)];
         let record = RunRecord { faults, masters: 3, leader_samples, ..RunRecord::default() };
+
         let error = Some(RequestError::from_message("no"));
         let through = through.to_owned();
         let at = seconds(at);
         let duration = seconds(1);
         let request = Request { stream, through, keep_alive_client: None, at, duration, error };
+
         FaultWindows::new(&record).excusing_fault(&request).map(|span| span.description.clone())
     }
 
@@ -328,6 +339,7 @@ mod tests {
             span.impact.slow = true;
             vec![span]
         };
+
         assert!(excused(slow("m1", 100, 140), Stream::Write, "m2", 120).is_some());
         assert!(excused(slow("m3", 100, 140), Stream::Write, "m2", 120).is_none());
         assert!(
@@ -398,6 +410,7 @@ mod tests {
             let record = RunRecord { faults: vec![restart], requests, masters: 3, ..RunRecord::default() };
             FaultWindows::new(&record).excusing_fault(&record.requests[0]).is_some()
         };
+
         let reset = io::ErrorKind::ConnectionReset;
         let refused = io::ErrorKind::ConnectionRefused;
         assert!(is_excused(Stream::Ingress, 120, reset, 3));

@@ -16,6 +16,7 @@ pub struct LeaderTerm {
 pub fn leader_terms(record: &RunRecord, end: Duration) -> Vec<LeaderTerm> {
     let mut samples: Vec<_> = record.leader_samples.iter().filter(|sample| sample.leader.is_some()).collect();
     samples.sort_by_key(|sample| sample.at);
+
     let mut terms: Vec<LeaderTerm> = Vec::new();
     for sample in samples {
         let newer = terms.last().is_none_or(|last| sample.term > last.term);
@@ -26,5 +27,6 @@ pub fn leader_terms(record: &RunRecord, end: Duration) -> Vec<LeaderTerm> {
             terms.push(LeaderTerm { from: sample.at, until: end, leader: leader.clone(), term: sample.term });
         }
     }
+
     terms
 }

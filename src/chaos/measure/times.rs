@@ -89,11 +89,13 @@ pub fn vip_failover(record: &RunRecord, span: &FaultSpan) -> Outcome {
     let until = isolated_until(record, span);
     let requests =
         || record.requests.iter().filter(|r| r.stream == Stream::Vip && r.at >= span.injected && r.at < until);
+
     // Time after `until` may be the cost of the next fault.
     let is_slow = |request: &Request| request.end().min(until) > request.at + MAX_VIP_LATENCY;
     let next_fault = next_fault_start(record, span);
     let has_failed = |request: &Request| request.error.is_some() && request.end() <= next_fault;
     let failed = requests().filter(|r| has_failed(r) || is_slow(r)).map(|r| r.at - span.injected).max();
+
     match requests().next() {
         Some(_) => Outcome::After(failed.unwrap_or_default()),
         None => Outcome::NotApplicable,
@@ -121,6 +123,7 @@ pub fn write_outage(record: &RunRecord, span: &FaultSpan) -> Outcome {
         .filter(|at| *at >= span.started)
         .collect();
     acknowledged.sort_unstable();
+
     let mut last = span.started;
     let mut longest = None;
     for at in acknowledged {
@@ -130,6 +133,7 @@ pub fn write_outage(record: &RunRecord, span: &FaultSpan) -> Outcome {
         longest = longest.max(Some(at - last));
         last = at;
     }
+
     match longest {
         Some(time) if last > span.injected => Outcome::After(time),
         _ => Outcome::Never,
@@ -145,6 +149,7 @@ pub fn pods_replaced(record: &RunRecord, app: &str, node: &str, span: &FaultSpan
     let elsewhere = |pods: &BTreeMap<&str, &PodChange>| {
         pods.values().filter(|pod| pod.ready && !pod.deleting && pod.node != node).count()
     };
+
     for change in record.pods.iter().filter(|pod| pod.app == app) {
         if change.at >= span.started && before.is_none() {
             let is_available = |pod: &&PodChange| pod.ready && !pod.deleting;
@@ -153,10 +158,12 @@ pub fn pods_replaced(record: &RunRecord, app: &str, node: &str, span: &FaultSpan
                 pods.values().copied().filter(is_available).any(|pod| pod.node == node),
             ));
         }
+
         match change.deleted {
             true => drop(pods.remove(change.name.as_str())),
             false => drop(pods.insert(&change.name, change)),
         }
+
         if let Some((before, true)) = before {
             let count = elsewhere(&pods);
             missing |= count < before;
@@ -165,6 +172,7 @@ pub fn pods_replaced(record: &RunRecord, app: &str, node: &str, span: &FaultSpan
             }
         }
     }
+
     match before {
         Some((_, true)) => Outcome::Never,
         // The node had no pod of the application.
@@ -202,6 +210,7 @@ pub fn unexcused_gap(
     end: Duration,
 ) -> (Duration, Duration) {
     const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
+
     let mut longest = (Duration::ZERO, Duration::ZERO);
     let mut last = successes.first().map_or(end, |first| first.0);
     let ends = successes.iter().map(|(_, ended)| *ended).filter(|ended| *ended < end).chain([end]);
@@ -219,7 +228,9 @@ pub fn unexcused_gap(
                 }
             }
         }
+
         last = last.max(ended);
     }
+
     longest
 }

@@ -21,6 +21,7 @@ fn list_failed_requests(record: &RunRecord, limit: usize) -> String {
     let windows = FaultWindows::new(record);
     let mut failed: Vec<&Request> = record.requests.iter().filter(|request| request.error.is_some()).collect();
     failed.sort_by_key(|request| request.at);
+
     let mut lines = vec!["time\tduration\tstream\tthrough\texcused by\terror".to_owned()];
     let mut excused = 0_usize;
     let mut unexplained = 0_usize;
@@ -33,6 +34,7 @@ fn list_failed_requests(record: &RunRecord, limit: usize) -> String {
             omitted += 1;
             continue;
         }
+
         let excuse = match fault {
             Some(span) => format!("{} at {:.1}", span.description, span.started.as_secs_f64()),
             None => "UNEXPLAINED".to_owned(),
@@ -46,9 +48,11 @@ fn list_failed_requests(record: &RunRecord, limit: usize) -> String {
             single_line(request.error.as_ref().map_or("", |error| error.message.as_str()))
         ));
     }
+
     if omitted > 0 {
         lines.push(format!("# {omitted} more omitted"));
     }
+
     lines.join("\n") + "\n"
 }
 
@@ -71,11 +75,13 @@ pub fn pod_states_log(record: &RunRecord) -> String {
             change.restarts,
             single_line(status)
         );
+
         if last.get(change.uid.as_str()) != Some(&state) {
             lines.push(format!("{:.3}\t{state}", change.at.as_secs_f64()));
             last.insert(change.uid.as_str(), state);
         }
     }
+
     lines.join("\n") + "\n"
 }
 
@@ -95,6 +101,7 @@ mod tests {
             duration: Duration::from_millis(20),
             error: error.map(RequestError::from_message),
         };
+
         let fault = FaultSpan {
             description: "m1 lost".to_owned(),
             healed: Some(Duration::from_secs(10)),
@@ -104,6 +111,7 @@ mod tests {
         let requests =
             vec![request(50, Some("503:\n  why")), request(1, Some("no")), request(2, Some("no")), request(60, None)];
         let record = RunRecord { requests, faults: vec![fault], masters: 3, ..RunRecord::default() };
+
         let expected = [
             "1.000\t0.020\twrites\tm1\tm1 lost at 0.0\tno",
             "50.000\t0.020\twrites\tm1\tUNEXPLAINED\t503: why",

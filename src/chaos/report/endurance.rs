@@ -60,12 +60,14 @@ impl EnduranceReport {
                 Err(violation) => violations.push(format!("round {}: {violation}", index + 1)),
             }
         }
+
         if !violations.is_empty() {
             return Err(violations.join("\n"));
         }
         if exercised == 0 && self.required.contains(&name) {
             return Err("no round exercised it".to_owned());
         }
+
         Ok(if exercised == 0 { NOT_EXERCISED.to_owned() } else { format!("exercised in {exercised} rounds") })
     }
 
@@ -115,6 +117,7 @@ impl EnduranceReport {
         let largest = series.values().flatten().map(|(_, amount)| *amount).max().unwrap_or(0).max(2);
         let x = |seconds: f64| LEFT + (RIGHT - LEFT) * seconds / self.end().max(1.0);
         let y = |amount: u64| BOTTOM - (BOTTOM - TOP) * amount as f64 / largest as f64;
+
         let mut body = format!(r#"<text x="{LEFT}" y="14" font-weight="600">{}</text>"#, resource.name());
         for amount in [0, largest / 2, largest] {
             let at = y(amount);
@@ -122,11 +125,13 @@ impl EnduranceReport {
             body += &format!(r#"<line class="grid" x1="{LEFT}" x2="{RIGHT}" y1="{at:.1}" y2="{at:.1}"/>"#);
             body += &format!(r#"<text class="label" x="{}" y="{:.1}">{label}</text>"#, LEFT - 8.0, at + 4.0);
         }
+
         for seconds in [0.0, 0.25, 0.5, 0.75, 1.0].map(|share| share * self.end()) {
             let at = x(seconds);
             let minutes = seconds / 60.0;
             body += &format!(r#"<text class="tick" x="{at:.1}" y="{}">{minutes:.0} min</text>"#, BOTTOM + 16.0);
         }
+
         for (host, values) in &series {
             let points: Vec<String> =
                 values.iter().map(|(at, amount)| format!("{:.1},{:.1}", x(at.as_secs_f64()), y(*amount))).collect();
@@ -138,6 +143,7 @@ impl EnduranceReport {
                 escape(host)
             );
         }
+
         format!("<svg viewBox=\"0 0 600 180\" width=\"600\" height=\"180\">{body}</svg>\n")
     }
 
@@ -161,6 +167,7 @@ impl EnduranceReport {
         let checks = self.checks();
         let hosts = self.samples.first().into_iter().flat_map(|sample| sample.hosts.keys());
         let colours: Vec<(&str, &str)> = hosts.map(|host| (host_colour(host), host.as_str())).collect();
+
         format!(
             "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\">\
              <title>chaos: endurance</title><style>{STYLE}{CHART_STYLE}</style>\n<h1 class={class}>{headline}</h1>\n\
@@ -197,10 +204,12 @@ mod tests {
             }],
             ..RoundResult::default()
         };
+
         let sample = |(seconds, threads): (u64, u64)| {
             let usage = HostUsage { amounts: [(Resource::Threads, threads)].into(), ..HostUsage::default() };
             UsageSample { at: Duration::from_secs(seconds), hosts: [("m1".to_owned(), usage)].into() }
         };
+
         EnduranceReport {
             spared: vec!["m1"],
             rounds: outcomes.iter().map(round).collect(),

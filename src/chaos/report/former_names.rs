@@ -111,6 +111,7 @@ mod tests {
             "requests": [{"stream": "HTTP by NodePort", "all": 1, "excused": 0, "failed": 0}],
         }))
         .unwrap();
+
         assert_eq!(run.verdicts[0].name, "a CronJob misses no schedule");
         assert_eq!(run.recoveries[0].what, "isolated leader failure (kill) to the last failed request via virtual IP");
         assert_eq!(run.recoveries[1].what, "fault healed to master ready");

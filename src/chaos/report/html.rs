@@ -65,6 +65,7 @@ pub(super) fn check_rows(checks: &[CheckResult]) -> String {
             escape(detail).replace('\n', "<br>")
         )
     };
+
     // Violations first.
     let (good, bad): (Vec<_>, Vec<_>) = checks.iter().partition(|check| check.outcome.is_ok());
     bad.into_iter().chain(good).map(row).collect()
@@ -92,12 +93,14 @@ fn requests(model: &ReportModel<'_>) -> String {
             let through = if through.is_empty() { String::new() } else { format!(" (through {})", escape(through)) };
             format!("{}{through}", format_duration(*gap))
         });
+
         let class = if failed > 0 { "n no" } else { "n" };
         format!(
             "<tr><td>{}</td><td class=n>{all}</td><td class=n>{excused}</td><td class=\"{class}\">{failed}</td><td class=n>{gap}</td></tr>\n",
             stream.name()
         )
     };
+
     model.streams().map(row).collect()
 }
 
@@ -110,6 +113,7 @@ fn reasons(model: &ReportModel<'_>) -> String {
             counts.entry((request.stream, last)).or_insert((0, request.at)).0 += 1;
         }
     }
+
     let mut all: Vec<_> = counts.into_iter().collect();
     all.sort_by_key(|(_, (count, _))| std::cmp::Reverse(*count));
     let row = |((stream, reason), (count, at)): &((Stream, String), (usize, Duration))| {
@@ -133,6 +137,7 @@ fn faults(model: &ReportModel<'_>) -> String {
             Some(_) => String::new(),
             None => links(model.record, span.started, span.recovered_at().min(model.end).max(span.started)),
         };
+
         format!(
             "<tr><td class=n>{:.1}</td><td class=n>{until}</td><td><code>{}</code> {}</td><td>{result}</td><td>{logs}</td></tr>\n",
             span.started.as_secs_f64(),
@@ -140,6 +145,7 @@ fn faults(model: &ReportModel<'_>) -> String {
             escape(&span.description)
         )
     };
+
     model.record.faults.iter().map(row).collect()
 }
 
@@ -168,6 +174,7 @@ fn legend() -> String {
         [("#4ade80", "succeeded"), ("#fbbf24", "failed because of a fault"), ("#dc2626", "failed at another time")];
     let latency = [("#1e40af", "median"), ("#94a3b8", "99th percentile")];
     let star = "; \u{2605} hit the leader";
+
     let all = [
         legend_line("Faults", &faults, star),
         legend_line("Requests", &requests, "; white: no requests started"),
@@ -189,6 +196,7 @@ pub fn page(model: &ReportModel<'_>) -> String {
         let summary = "<summary>input for <code>--replay</code></summary>";
         (format!("<h2>The schedule</h2><details>{summary}<pre>{yaml}</pre></details>"), "")
     };
+
     format!(
         "<!doctype html>\n<html lang=en><meta charset=utf-8><meta name=viewport content=\"width=device-width\"><title>chaos: {scenario}, {seed}</title><style>{STYLE}</style>\n<h1 class={class}>{headline}</h1>\n<p class=sub>Scenario <b>{scenario}</b>, {seed}. Rerun: <code>{again}</code></p>\n{keys}<div class=chart>{chart}</div>\n<h2>Invariants</h2><table><tr><th>result<th>invariant<th>evidence or violation</tr>\n{verdicts}</table>\n{outages}<h2>Recovery</h2><p class=sub>\"Isolated\" means that no other fault overlapped. 0 ms to the last failed request means that none failed.</p><table><tr><th>measurement<th class=n>count<th class=n>p50<th class=n>p99<th class=n>worst</tr>\n{recoveries}</table>\n<h2>Requests</h2>{counted}<table><tr><th>kind<th class=n>all<th class=n>failed because of a fault<th class=n>failed at another time<th class=n>longest outage</tr>\n{requests}</table>\n<h2>Request errors</h2><table><tr><th class=\"n s\">count<th>kind<th>reason<th class=n>first (s)</tr>\n{reasons}</table>\n{failures}<h2>Faults</h2><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th>fault<th>result<th>{logs_heading}</tr>\n{faults}</table>\n{notes}{schedule}</html>\n",
         scenario = escape(&model.schedule.scenario),

@@ -51,6 +51,7 @@ pub(super) fn failures_section(record: &RunRecord) -> String {
     if record.dashboard.is_none() || periods.is_empty() {
         return String::new();
     }
+
     let row = |period: &FailurePeriod| {
         format!(
             "<tr><td class=n>{:.1}</td><td class=n>{:.1}</td><td class=n>{}</td><td>{}</td></tr>\n",
@@ -61,10 +62,12 @@ pub(super) fn failures_section(record: &RunRecord) -> String {
         )
     };
     let rows: String = periods.iter().take(MAX_ROWS).map(row).collect();
+
     let omitted = match periods.len().saturating_sub(MAX_ROWS) {
         0 => String::new(),
         count => format!("<p class=sub>{count} later periods are omitted.</p>"),
     };
+
     format!(
         "<h2>Logs around failures</h2><p class=sub>The links open the cluster's dashboard, and work while the cluster \
          keeps these logs.</p><table><tr><th class=\"n s\">from (s)<th class=\"n s\">until (s)<th class=\"n s\">failed<th>logs</tr>\n\

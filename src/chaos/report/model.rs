@@ -59,6 +59,7 @@ impl<'a> ReportModel<'a> {
         let last_request = record.requests.iter().map(crate::record::Request::end).max().unwrap_or_default();
         let service = record.recovery_checks.iter().filter_map(|item| item.after).max().unwrap_or_default();
         let end = last_request.max(record.healed.unwrap_or_default() + service);
+
         Self {
             record,
             schedule,
@@ -99,6 +100,7 @@ fn seconds(record: &RunRecord, end: Duration) -> BTreeMap<Stream, Vec<SecondStat
         .chain([Stream::Probe])
         .map(|item| (item, vec![SecondStats::default(); length]))
         .collect();
+
     for request in &record.requests {
         let second = all.get_mut(&request.stream).and_then(|list| list.get_mut(request.at.as_secs() as usize));
         let Some(second) = second else { continue };
@@ -111,6 +113,7 @@ fn seconds(record: &RunRecord, end: Duration) -> BTreeMap<Stream, Vec<SecondStat
             second.failed += 1;
         }
     }
+
     all.values_mut().flatten().for_each(|second| second.latencies.sort_unstable());
     all
 }

@@ -13,6 +13,7 @@ fn scenarios(runs: &[SavedRun]) -> Vec<String> {
     for run in runs {
         all.entry(&run.scenario).or_default().push(run);
     }
+
     let row = |(scenario, runs): (&str, Vec<&SavedRun>)| {
         let minutes: f64 = runs.iter().map(|run| run.minutes).sum();
         let faults: usize = runs.iter().map(|run| run.faults).sum();
@@ -24,6 +25,7 @@ fn scenarios(runs: &[SavedRun]) -> Vec<String> {
                 format!("BROKEN{seed} {}: {}", check.name, check.basis.lines().next().unwrap_or_default())
             })
             .collect();
+
         let checks = || runs.iter().flat_map(|run| &run.verdicts);
         let names: BTreeSet<&str> = checks().map(|check| check.name.as_str()).collect();
         let judged: BTreeSet<&str> =
@@ -33,8 +35,10 @@ fn scenarios(runs: &[SavedRun]) -> Vec<String> {
             (true, unjudged) => format!("{} hold, {unjudged} not exercised", judged.len()),
             (false, _) => broken.join("\n    "),
         };
+
         format!("{scenario:<14} {:>5} {minutes:>8.1} {faults:>7}  {result}", runs.len())
     };
+
     all.into_iter().map(row).collect()
 }
 
@@ -52,6 +56,7 @@ fn recoveries(runs: &[SavedRun]) -> Vec<Recovery> {
 pub fn overall(runs: &[SavedRun]) -> String {
     let mut lines = vec![format!("{:<14} {:>5} {:>8} {:>7}  result", "scenario", "runs", "minutes", "faults")];
     lines.extend(scenarios(runs));
+
     let minutes: f64 = runs.iter().map(|run| run.minutes).sum();
     let passed = runs.iter().filter(|run| run.passed()).count();
     let sum = |count: fn(&SavedRun) -> usize| runs.iter().map(count).sum::<usize>();
@@ -66,6 +71,7 @@ pub fn overall(runs: &[SavedRun]) -> String {
         sum(|run| run.leader_kills),
         sum(|run| run.node_losses)
     ));
+
     lines.push(String::new());
     let row = |name: &str, cells: [String; 4]| {
         format!("{name:<84} {:>6} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
@@ -75,11 +81,13 @@ pub fn overall(runs: &[SavedRun]) -> String {
         let [p50, p99, worst] = [50, 99, 100].map(|percent| format_duration(item.percentile(percent)));
         lines.push(row(&item.name, [item.times.len().to_string(), p50, p99, worst]));
     }
+
     lines.push(String::new());
     lines.push(row(
         "requests (failed because of a fault, or otherwise)",
         ["all", "by fault", "otherwise", ""].map(str::to_owned),
     ));
+
     let mut requests: BTreeMap<&str, (usize, usize, usize)> = BTreeMap::new();
     for item in runs.iter().flat_map(|run| &run.requests) {
         let sum = requests.entry(&item.stream).or_default();
@@ -88,5 +96,6 @@ pub fn overall(runs: &[SavedRun]) -> String {
     for (stream, (all, excused, failed)) in requests {
         lines.push(row(stream, [all.to_string(), excused.to_string(), failed.to_string(), String::new()]));
     }
+
     lines.join("\n")
 }

@@ -50,9 +50,11 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
             series.entry(name).or_default().push(time);
         }
     };
+
     let was_healed = |span: &&FaultSpan| span.healed.is_some() && span.skipped.is_none();
     for (number, span) in record.faults.iter().enumerate().filter(|(_, span)| was_healed(span)) {
         let node = span.impact.hosts.iter().find(|host| host.starts_with('n'));
+
         if span.hit_leader {
             let prefix = if times::is_isolated_leader_loss(record, span) { ISOLATED_PREFIX } else { "" };
             let failure = format!("{prefix}leader failure ({})", span.name());
@@ -61,6 +63,7 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
                 format!("{failure} to a new pod created and bound"),
                 times::time_to_schedule(record, number, span).time(),
             );
+
             if !prefix.is_empty() {
                 let failed = times::vip_failover(record, span).time();
                 add(format!("{failure} to the last failed request via virtual IP"), failed);
@@ -69,23 +72,28 @@ pub fn recoveries(record: &RunRecord) -> Vec<Recovery> {
             let healed = span.healed.and_then(|until| next_write(record, until));
             add("power restored to the next acknowledged write".to_owned(), healed);
         }
+
         if let (Some(node), "host-loss" | "unplug") = (node, span.kind.as_str()) {
             let prefix = if times::isolated_node_loss(record, span).is_some() { ISOLATED_PREFIX } else { "" };
             let replaced = times::pods_replaced(record, "web", node, span).time();
             add(format!("{prefix}node loss to its web pods replaced and ready"), replaced);
+
             let failed = times::last_failure(record, span).time();
             add(format!("{prefix}node loss to the last failed request through another node"), failed);
         }
+
         let time_to_ready = span.healed.and_then(|until| Some(span.ready?.saturating_sub(until)));
         if !span.impact.hosts.is_empty() {
             let role = if span.impact.hosts.iter().all(|host| host.starts_with('m')) { "master" } else { "host" };
             add(format!("fault healed to {role} ready"), time_to_ready);
         }
     }
+
     for check in &record.recovery_checks {
         let name =
             if check.name == HOSTS_READY { "last fault healed to all hosts ready" } else { "time to full recovery" };
         add(name.to_owned(), check.after);
     }
+
     sort_series(series)
 }

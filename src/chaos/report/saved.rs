@@ -77,20 +77,24 @@ impl SavedRun {
             let (Ok(basis) | Err(basis)) = &item.outcome;
             SavedCheck { name: item.name.clone(), holds: item.outcome.is_ok(), basis: basis.clone() }
         };
+
         let times = |item: &super::Recovery| SavedTimes {
             what: item.name.clone(),
             micros: item.times.iter().map(micros).collect(),
         };
+
         let requests = |stream: Stream| {
             let (all, excused, failed) = model.counts(stream);
             SavedRequests { stream: stream.name().to_owned(), all, excused, failed }
         };
+
         let injected = || model.record.faults.iter().filter(|span| span.skipped.is_none() && span.error.is_none());
         let count = |counts: fn(&&FaultSpan) -> bool| injected().filter(counts).count();
         let lost = |span: &&FaultSpan| {
             let is_host_loss = ["host-loss", "unplug", "power-cut"].contains(&span.kind.as_str());
             is_host_loss && span.targets.iter().any(|host| host.starts_with('n'))
         };
+
         Self {
             scenario: model.schedule.scenario.clone(),
             seed: model.schedule.seed,

@@ -17,6 +17,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
     let mut lines = check_lines(model.checks);
     lines.extend(model.outages.iter().flat_map(super::Outage::lines));
     lines.push(String::new());
+
     let row = |name: &str, cells: [String; 4]| {
         format!("{name:<84} {:>7} {:>9} {:>9} {:>9}", cells[0], cells[1], cells[2], cells[3])
     };
@@ -26,6 +27,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
         let [p50, p99, worst] = times;
         lines.push(row(&item.name, [item.times.len().to_string(), p50, p99, worst]));
     }
+
     if model.streams().next().is_some() {
         lines.push(String::new());
         lines.push(row(
@@ -40,8 +42,10 @@ pub fn summary(model: &ReportModel<'_>) -> String {
         let [all, excused, failed] = cells;
         lines.push(row(stream.name(), [all, excused, failed, gap.map(format_duration).unwrap_or_default()]));
     }
+
     lines.push(String::new());
     lines.push(format!("{}: {}", model.schedule.scenario, headline(model)));
     lines.push(format!("rerun:  {}", model.rerun_command));
+
     lines.join("\n")
 }

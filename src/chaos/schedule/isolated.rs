@@ -45,15 +45,18 @@ impl Schedule {
             let leader = loses_leader(&step.fault)?;
             let (effect_ms, min_ms) =
                 if leader { (LEADER_LOSS_MS, MIN_LEADER_OUTAGE_MS) } else { (NODE_LOSS_MS, NODE_LOSS_MS) };
+
             let disturbs = |other: &Step| {
                 let settled = other.at_ms.saturating_add(other.for_ms).saturating_add(QUIET_PERIOD_MS);
                 other.at_ms <= step.at_ms.saturating_add(effect_ms) && step.at_ms <= settled
             };
+
             let mut others = self.steps.iter().enumerate().filter(|(other, _)| *other != number);
             let long = step.for_ms.min(end.saturating_sub(step.at_ms)) >= min_ms;
             let isolated = long && !others.any(|(_, other)| disturbs(other));
             isolated.then(|| IsolatedFault { at: Duration::from_millis(step.at_ms), kind: step.fault.kind(), leader })
         };
+
         self.steps.iter().enumerate().filter_map(find).collect()
     }
 }

@@ -96,11 +96,13 @@ pub struct Outcome {
 /// Applies all documents.
 pub async fn run(options: &ApplyOptions) -> anyhow::Result<ExitCode> {
     validate_options(options)?;
+
     let mut printer = options.printing.printer()?;
     let documents = manifest::read_selected(&options.sources, options.selector.as_deref())?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = ErrorReporter::default();
+
+    let mut errors = ErrorReporter::default();
     let mut applied = Vec::new();
     for document in documents {
         let outcome = match document {
@@ -113,16 +115,18 @@ pub async fn run(options: &ApplyOptions) -> anyhow::Result<ExitCode> {
         match outcome {
             Ok(outcome) if printer.is_some() => applied.push((outcome.object, outcome.value)),
             Ok(outcome) => raftsman_client::outln!("{} {}{}", outcome.object, outcome.action, options.dry_run.suffix()),
-            Err(error) => finish.report(&error),
+            Err(error) => errors.report(&error),
         }
     }
+
     if let Some(printer) = &mut printer {
         let single = applied.len() == 1;
         if !applied.is_empty() {
             printer.print_all(applied, single, json!({}))?;
         }
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 /// Applies every document of a trusted manifest.
@@ -138,12 +142,14 @@ pub async fn apply_text(cluster: &Cluster, name: &str, text: &str) -> anyhow::Re
         overwrite: true,
         ..ApplyOptions::default()
     };
+
     let mut outcomes = Vec::new();
     for document in manifest::parse(name, text) {
         let document = document?;
         let result = apply(cluster, &catalog, &options, &document).await;
         outcomes.push(result.with_context(|| format!("{}, {} {:?}", document.location, document.kind, document.name))?);
     }
+
     Ok(outcomes)
 }
 
@@ -152,24 +158,31 @@ fn validate_options(options: &ApplyOptions) -> anyhow::Result<()> {
     if !options.sources.is_specified() {
         bail!("specify what to apply: -f FILE, -f DIR, or -f - for standard input");
     }
+
     if options.prune {
         bail!("--prune is not supported; use `raftsman delete -l SELECTOR`");
     }
+
     if options.all && options.selector.is_some() {
         bail!("--all and --selector are mutually exclusive");
     }
+
     if options.subresource.is_some() && !options.server_side {
         bail!("--subresource requires --server-side");
     }
+
     if options.force_conflicts && !options.server_side {
         bail!("--force-conflicts requires --server-side");
     }
+
     if options.force && (options.server_side || options.dry_run == DryRun::Server) {
         bail!("--force cannot be used with --server-side or --dry-run=server");
     }
+
     if options.server_side && options.dry_run == DryRun::Client {
         bail!("--dry-run=client cannot be used with --server-side; use --dry-run=server");
     }
+
     Ok(())
 }
 
@@ -194,6 +207,7 @@ async fn apply(
     if document.name.is_empty() {
         bail!("metadata.name: is missing; apply requires a name, `raftsman create` accepts generateName");
     }
+
     let namespace = namespace_of(cluster, &options.target, document)?;
     let object = resource.qualified(&document.name);
     let mut desired = document.value.clone();
@@ -201,6 +215,7 @@ async fn apply(
         desired["metadata"]["namespace"] = Value::String(namespace.clone());
     }
     let path = resource.object_path(&namespace, &document.name);
+
     if options.dry_run == DryRun::Client {
         let action = match cluster.read(&path).await {
             Ok(_) => "configured",
@@ -209,11 +224,13 @@ async fn apply(
         };
         return Ok(Outcome { object, action, value: desired });
     }
+
     let change = ObjectApply { cluster, options, resource, namespace: &namespace, path: &path, desired: &desired };
     if options.server_side {
         let value = change.server_side().await?;
         return Ok(Outcome { object, action: "serverside-applied", value });
     }
+
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -221,6 +238,7 @@ async fn apply(
             Ok((action, value)) => return Ok(Outcome { object, action, value }),
             Err(error) => error,
         };
+
         match error.downcast_ref().map_or("", ClientError::reason) {
             // The object was created, deleted or modified concurrently.
             "Conflict" | "AlreadyExists" | "NotFound" if attempt < MAX_ATTEMPTS => {
@@ -280,9 +298,11 @@ impl ObjectApply<'_> {
             Err(error) if error.code() == Some(404) => return Ok(("created", self.create().await?)),
             Err(error) => return Err(error.into()),
         };
+
         let last_applied = live["metadata"]["annotations"][LAST_APPLIED].as_str();
         let last: Value = last_applied.and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
         let shape = shape(&self.resource.group, &self.resource.version, &self.resource.kind);
+
         // The annotations always contain the last applied configuration, so they cannot be removed as a whole: the
         // patch must name each one.
         let mut desired = self.desired.clone();
@@ -290,6 +310,7 @@ impl ObjectApply<'_> {
             desired["metadata"]["annotations"] = json!({});
         }
         let mut patch = three_way(&last, &live, &desired, shape);
+
         if !self.options.overwrite {
             let fields = conflicts(&last, &live, self.desired, shape);
             if !fields.is_empty() {
@@ -301,12 +322,15 @@ impl ObjectApply<'_> {
             // Fail if the object changes between the read and this write.
             patch["metadata"]["resourceVersion"] = live["metadata"]["resourceVersion"].clone();
         }
+
         let annotated = with_last_applied(self.desired);
         patch["metadata"]["annotations"][LAST_APPLIED] = annotated["metadata"]["annotations"][LAST_APPLIED].clone();
+
         let content_type =
             if shape.is_some() { "application/strategic-merge-patch+json" } else { "application/merge-patch+json" };
         let path = format!("{}{}", self.path, query(&parameters(self.options)));
         let changed = self.cluster.write(Method::PATCH, &path, content_type, &patch).await?;
+
         let same = match self.options.dry_run {
             // A dry run never changes the resource version.
             DryRun::Server => changed == live,
@@ -330,8 +354,9 @@ impl ObjectApply<'_> {
         let Self { cluster, options, path, .. } = *self;
         let previous = match cluster.read(path).await {
             Err(error) if error.code() == Some(404) => return Err(rejection),
-            found => found?,
+            response => response?,
         };
+
         // The server validates first, so a valid manifest fails this dry run with AlreadyExists.
         let dry_run = [("fieldValidation", options.validate.parameter()), ("dryRun", DryRun::Server.parameter())];
         if let Err(error) = self.post(&with_last_applied(self.desired), &dry_run).await
@@ -339,6 +364,7 @@ impl ObjectApply<'_> {
         {
             return Err(error).context("nothing was deleted");
         }
+
         let grace = (options.grace_period >= 0).then_some(options.grace_period);
         let uid = previous["metadata"]["uid"].as_str();
         let body = delete_options(options.cascade, grace, true, false, uid);
@@ -348,10 +374,12 @@ impl ObjectApply<'_> {
             Ok(created) => return Ok(created),
             Err(error) => error,
         };
+
         let mut restored = previous.clone();
         if let Some(metadata) = restored["metadata"].as_object_mut() {
             metadata.retain(|field, _| !matches!(field.as_str(), "uid" | "resourceVersion"));
         }
+
         let outcome = match self.post(&restored, &[]).await {
             Ok(_) => "the previous object was deleted and has been created again".to_owned(),
             Err(second) => format!("the previous object was deleted and could not be restored ({})", second.message()),

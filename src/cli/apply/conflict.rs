@@ -9,31 +9,38 @@ use std::collections::BTreeSet;
 /// Returns the paths of fields whose `live` value matches neither `last` nor `desired`. Fields in neither manifest,
 /// such as defaults, are not conflicts.
 pub(super) fn conflicts(last: &Value, live: &Value, desired: &Value, shape: Option<&Shape>) -> Vec<String> {
-    let mut found = Vec::new();
-    check_fields("", [last, live, desired], shape, &mut found);
-    found
+    let mut conflicting_paths = Vec::new();
+    check_fields("", [last, live, desired], shape, &mut conflicting_paths);
+    conflicting_paths
 }
 
-fn check_fields(path: &str, [last, live, desired]: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
+fn check_fields(
+    path: &str,
+    [last, live, desired]: [&Value; 3],
+    shape: Option<&Shape>,
+    conflicting_paths: &mut Vec<String>,
+) {
     let specified: BTreeSet<&String> =
         [last, desired].into_iter().filter_map(Value::as_object).flat_map(Map::keys).collect();
+
     for name in specified.into_iter().filter(|name| *name != LAST_APPLIED) {
         let (inner, rule) = field_schema(shape, name);
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
         let all = [&last[name], &live[name], &desired[name]];
+
         match rule {
             Some(rule) if merges(rule) && rule.merge_key.is_empty() => {}
             Some(rule) if merges(rule) && all.iter().any(|value| value.is_array()) => {
                 let inner = if let Some(Shape::List(items)) = inner { Some(&**items) } else { None };
-                check_items(&path, all, rule.merge_key, inner, found);
+                check_items(&path, all, rule.merge_key, inner, conflicting_paths);
             }
-            _ => check_value(&path, all, inner, found),
+            _ => check_value(&path, all, inner, conflicting_paths),
         }
     }
 }
 
 /// Checks list items that are identified by a merge key.
-fn check_items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, found: &mut Vec<String>) {
+fn check_items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, conflicting_paths: &mut Vec<String>) {
     let [last, _, desired] = all;
     let mut keys: Vec<&Value> = Vec::new();
     for item in list_items(last).chain(list_items(desired)) {
@@ -41,28 +48,31 @@ fn check_items(path: &str, all: [&Value; 3], key: &str, shape: Option<&Shape>, f
             keys.push(&item[key]);
         }
     }
+
     for name in keys {
         let [last, live, desired] =
             all.map(|list| list_items(list).find(|item| item[key] == *name).unwrap_or(&Value::Null));
         let name = name.as_str().map_or_else(|| name.to_string(), str::to_owned);
-        check_value(&format!("{path}[{key}={name}]"), [last, live, desired], shape, found);
+        check_value(&format!("{path}[{key}={name}]"), [last, live, desired], shape, conflicting_paths);
     }
 }
 
-fn check_value(path: &str, all: [&Value; 3], shape: Option<&Shape>, found: &mut Vec<String>) {
+fn check_value(path: &str, all: [&Value; 3], shape: Option<&Shape>, conflicting_paths: &mut Vec<String>) {
     let [last, live, desired] = all;
     if last.is_null() && desired.is_null() {
         return;
     }
+
     if all.iter().all(|value| value.is_object() || value.is_null()) {
-        return check_fields(path, all, shape, found);
+        return check_fields(path, all, shape, conflicting_paths);
     }
+
     // The server canonicalizes quantities: 1000m becomes 1.
     let same = |specified: &Value| {
         shape == Some(&Shape::Quantity) && quantity(live).is_some() && quantity(live) == quantity(specified)
     };
     if ![last, desired].into_iter().any(|specified| contains(live, specified) || same(specified)) {
-        found.push(path.to_owned());
+        conflicting_paths.push(path.to_owned());
     }
 }
 

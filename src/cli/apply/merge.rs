@@ -26,6 +26,7 @@ fn diff_objects(last: &Value, live: &Value, desired: &Value, shape: Option<&Shap
         let (inner, rule) = field_schema(shape, name);
         let last = &last[name];
         let live = &live[name];
+
         let patched = match value {
             Value::Object(_) if rule.is_some_and(|rule| rule.strategy == PatchStrategy::RetainKeys) => {
                 Value::Object(diff_retain_keys(last, live, value, inner))
@@ -44,10 +45,13 @@ fn diff_objects(last: &Value, live: &Value, desired: &Value, shape: Option<&Shap
             },
             other => other.clone(),
         };
+
         patch.insert(name.clone(), patched);
     }
+
     let removed = last.as_object().into_iter().flat_map(Map::keys).filter(|name| desired.get(name).is_none());
     patch.extend(removed.map(|name| (name.clone(), Value::Null)));
+
     patch
 }
 

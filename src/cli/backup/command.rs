@@ -71,16 +71,19 @@ async fn inspect(options: &BackupOptions) -> anyhow::Result<()> {
     let inspect_file = |path: &Path, name: &str| {
         if options.check { check(path, name, &options.passphrase) } else { list(path, &options.passphrase) }
     };
+
     let Some(location) = Location::parse(&options.file, &options.s3, None)? else {
         return inspect_file(&options.file, &options.file.to_string_lossy());
     };
+
     match location.find().await? {
         Found::Backups(entries) if options.list => raftsman_client::out!("{}", location.table(&entries)),
-        found => {
-            let downloaded = location.download(found).await?;
+        lookup => {
+            let downloaded = location.download(lookup).await?;
             inspect_file(downloaded.file.path(), &escape(&downloaded.url))?;
         }
     }
+
     Ok(())
 }
 
@@ -98,7 +101,7 @@ async fn create(options: &BackupOptions) -> anyhow::Result<()> {
         );
     }
     // The new file is renamed into place, which would replace a device such as /dev/stdout.
-    if std::fs::metadata(&file).is_ok_and(|found| !found.is_file())
+    if std::fs::metadata(&file).is_ok_and(|metadata| !metadata.is_file())
         || file.starts_with("/dev/fd")
         || file == Path::new("/dev/stdout")
     {
@@ -141,15 +144,18 @@ async fn write(options: &BackupOptions, file: PathBuf) -> anyhow::Result<()> {
         eprintln!("Warning: {} is set, but the backup is encrypted only with --encrypt", super::PASSPHRASE_ENV);
     }
     let passphrase = encrypted.then(|| options.passphrase.for_new_backup()).transpose()?;
+
     let cluster = options.choice.open().await?;
     let path = if options.with_keys { "/raftsman/v1/backup?keys=true" } else { "/raftsman/v1/backup" };
     let request = http::Request::get(path).body(Vec::new()).context("request")?;
     let download = spawn_download(cluster.send(request).await?.into_body());
+
     let written = tokio::task::spawn_blocking(move || save(&file, download, passphrase.as_ref())).await?;
     let written = written.map_err(|error| match error {
         BackupError::Truncated { .. } => anyhow::anyhow!("the backup stream from the master ended early; try again"),
         other => other.into(),
     })?;
+
     raftsman_client::out!("{}", summary(&written.manifest, written.totals, written.bytes, encrypted));
     Ok(())
 }
@@ -158,6 +164,7 @@ async fn write(options: &BackupOptions, file: PathBuf) -> anyhow::Result<()> {
 fn save(path: &Path, download: Download, passphrase: Option<&Passphrase>) -> Result<WrittenBackup, BackupError> {
     let mut reader = Reader::open(download, None)?;
     let manifest = reader.manifest().clone();
+
     write_file(path, passphrase, |out: BufWriter<File>| {
         let mut writer = Writer::begin(out, &manifest, passphrase)?;
         while let Some(item) = reader.next_item()? {
@@ -211,6 +218,7 @@ pub(super) fn unlock_with(
         Err(BackupError::NeedsPassphrase) => {}
         other => return Ok((other?, None)),
     }
+
     let try_each = |passphrases: Vec<Passphrase>| -> anyhow::Result<_> {
         for passphrase in passphrases {
             match Reader::open(open_buffered(path)?, Some(&passphrase)) {
@@ -220,11 +228,13 @@ pub(super) fn unlock_with(
         }
         Ok(None)
     };
+
     if !options.is_given()
         && let Some(unlocked) = try_each(known)?
     {
         return Ok(unlocked);
     }
+
     let candidates = options.candidates().context(KEY_FILE_HINT)?;
     try_each(candidates)?.ok_or_else(|| BackupError::WrongPassphrase.into())
 }
@@ -240,8 +250,10 @@ fn check(path: &Path, name: &str, passphrase: &PassphraseOptions) -> anyhow::Res
         );
         return Ok(());
     }
+
     let mut reader = open(path, passphrase)?;
     let totals: Totals = reader.drain()?;
+
     raftsman_client::out!("{}", summary(reader.manifest(), totals, reader.bytes(), outline.encrypted));
     raftsman_client::outln!("\n{name}: verified");
     Ok(())

@@ -32,12 +32,14 @@ pub(super) fn spawn_download(mut body: Body) -> Download {
                 Ok(Some(Err(error))) => Err(error.to_string()),
                 Err(_) => Err(format!("no data from the master for {} s", READ_TIMEOUT.as_secs())),
             };
+
             let last = chunk.is_err();
             if sender.send(chunk).await.is_err() || last {
                 break;
             }
         }
     });
+
     Download { chunks, rest: Bytes::new(), eof: false }
 }
 

@@ -80,6 +80,7 @@ impl RestoreOptions {
             Some(download) => (download.url.clone(), download.file.path().to_owned()),
             None => (self.file.display().to_string(), self.file.clone()),
         };
+
         let (reader, passphrase) = unlock_with(&path, &self.passphrase, passphrases).with_context(|| name.clone())?;
         if download.is_some() {
             let expects_encryption =
@@ -92,6 +93,7 @@ impl RestoreOptions {
             }
             raftsman_client::outln!("using {}", escape(&name));
         }
+
         Ok(UnlockedBackup { name, path, passphrase, _download: download })
     }
 
@@ -108,21 +110,25 @@ impl RestoreOptions {
     /// Fails if the backup has no keys, or the directory already has keys or is not writable.
     pub fn extract_keys(&self, backup: &UnlockedBackup) -> anyhow::Result<()> {
         let Some(dir) = &self.keys_to else { return Ok(()) };
+
         let mut reader = backup.open()?;
         let keys = read_keys(&mut reader)?;
         if keys.is_empty() {
             bail!("{}: the backup contains no keys; it was created without --with-keys or a passphrase", backup.name);
         }
+
         // Verify the whole file before using any of it.
         reader.drain().with_context(|| backup.name.clone())?;
         write_keys(dir, &keys)?;
         raftsman_pki::write_public(&dir.join("cluster-id"), &format!("{}\n", reader.manifest().cluster_id))?;
+
         raftsman_client::outln!(
             "keys of cluster {} ({}): {}",
             reader.manifest().cluster,
             reader.manifest().cluster_id,
             dir.display()
         );
+
         Ok(())
     }
 }
@@ -158,6 +164,7 @@ pub fn write_keys(dir: &Path, keys: &[KeyFile]) -> anyhow::Result<()> {
             bail!("{} already exists; refusing to overwrite it", dir.join(&file.name).display());
         }
     }
+
     // Write the CA certificate last: its presence marks the set as complete.
     for file in keys.iter().filter(|file| file.name != "ca.crt") {
         raftsman_pki::write_private(&dir.join(&file.name), &file.content)?;
@@ -165,5 +172,6 @@ pub fn write_keys(dir: &Path, keys: &[KeyFile]) -> anyhow::Result<()> {
     for file in keys.iter().filter(|file| file.name == "ca.crt") {
         raftsman_pki::write_public(&dir.join(&file.name), &file.content)?;
     }
+
     Ok(())
 }

@@ -92,14 +92,17 @@ fn prompt_passphrase(prompt: &str) -> anyhow::Result<Passphrase> {
             "a passphrase is needed and there is no terminal to prompt on: use --passphrase-file FILE or set {PASSPHRASE_ENV}"
         );
     }
+
     let mut err = std::io::stderr();
     write!(err, "{prompt}").and_then(|()| err.flush()).context("failed to prompt for the passphrase")?;
+
     let guard = EchoGuard::disable_echo()?;
     let mut line = String::new();
     let read = input.lock().read_line(&mut line);
     drop(guard);
     // The typed newline was not echoed.
     let _ = writeln!(err);
+
     read.context("failed to read the passphrase")?;
     Ok(Passphrase::new(line)?)
 }

@@ -78,6 +78,7 @@ impl Location {
     ) -> anyhow::Result<Option<Self>> {
         let Some(rest) = strip_scheme(argument) else { return Ok(None) };
         let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+
         let options = options.clone();
         let defaults = defaults.cloned().unwrap_or_default();
         let config = S3Config {
@@ -89,6 +90,7 @@ impl Location {
             credentials_file: options.s3_credentials_file.or(defaults.credentials_file),
             ..S3Config::default()
         };
+
         let bucket = Bucket::open(&config, Timeouts::default())?;
         Ok(Some(Self { bucket, bucket_name: config.bucket, key: key.to_owned() }))
     }
@@ -103,10 +105,12 @@ impl Location {
         if key.ends_with(".backup") {
             return Ok(Found::Object);
         }
+
         let objects = self.bucket.list(key).await?;
         if objects.iter().any(|object| object.key == *key && object.bytes > 0) {
             return Ok(Found::Object);
         }
+
         // `prod` must not match `prod2/`. A trailing hyphen selects among files in one directory.
         let prefix = if key.is_empty() || key.ends_with(['/', '-']) { key.clone() } else { format!("{key}/") };
         let entry = |object: Object| {
@@ -115,10 +119,12 @@ impl Location {
             let cluster_prefix = backup.cluster_prefix.to_owned();
             Some(Entry { object, time, cluster_prefix })
         };
+
         let mut entries: Vec<Entry> = objects.into_iter().filter_map(entry).collect();
         if entries.is_empty() {
             bail!("no such object, and no scheduled backups below this prefix");
         }
+
         let now = Timestamp::now();
         entries.sort_by_key(|entry| newest_first(entry.time, now, CLOCK_SKEW));
         Ok(Found::Backups(entries))
@@ -177,12 +183,14 @@ impl Location {
     }
 
     /// Downloads the object, or the newest backup below the prefix whose checksums are valid.
-    pub(super) async fn download(&self, found: Found) -> anyhow::Result<Downloaded> {
-        let Found::Backups(entries) = found else { return self.download_object(&self.key).await };
+    pub(super) async fn download(&self, lookup: Found) -> anyhow::Result<Downloaded> {
+        let Found::Backups(entries) = lookup else { return self.download_object(&self.key).await };
+
         let mut clusters = BTreeMap::new();
         for entry in &entries {
             clusters.entry(entry.cluster_prefix.as_str()).or_insert(entry);
         }
+
         // The newest may be that of an empty cluster that formed after the loss of all masters.
         if clusters.len() > 1 {
             let rows = clusters.iter().map(|(prefix, entry)| (*entry, *prefix));
@@ -193,6 +201,7 @@ impl Location {
                 table.trim_end()
             );
         }
+
         for entry in &entries {
             // A failed download is no reason to settle for an older backup.
             let downloaded = self.download_object(&entry.object.key).await?;
@@ -202,6 +211,7 @@ impl Location {
                 Err(error) => return Err(error).context(downloaded.url),
             }
         }
+
         bail!("all {} backups below this prefix are damaged", entries.len())
     }
 

@@ -8,6 +8,7 @@ pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, encrypted: bool)
     let when = jiff::Timestamp::from_second(i64::try_from(manifest.time).unwrap_or(i64::MAX));
     let members: Vec<&str> = manifest.members.iter().map(|member| member.name.as_str()).collect();
     let keys = if manifest.keys.is_empty() { "none".to_owned() } else { manifest.keys.join(", ") };
+
     let rows = [
         ("cluster", format!("{} ({})", manifest.cluster, manifest.cluster_id)),
         (
@@ -35,6 +36,7 @@ pub fn summary(manifest: &Manifest, totals: Totals, bytes: u64, encrypted: bool)
             ),
         ),
     ];
+
     columns(&rows.map(|(name, value)| [name.to_owned(), value]))
 }
 

@@ -9,11 +9,13 @@ pub(crate) fn status_text<'a>(rows: impl Iterator<Item = &'a MemberRow>) -> Stri
     let mut masters = Vec::new();
     let mut s3 = Vec::new();
     let mut warnings = String::new();
+
     for row in rows {
         let (name, Some(backups)) = (&row.name, &row.backups) else { continue };
         if backups.is_empty() {
             masters.push(format!("{name} disabled"));
         }
+
         for backup in backups {
             let is_s3 = backup.destination == "s3";
             if is_s3 {
@@ -21,12 +23,14 @@ pub(crate) fn status_text<'a>(rows: impl Iterator<Item = &'a MemberRow>) -> Stri
             } else {
                 masters.push(format!("{name} {}", age(backup)));
             }
+
             if backup.overdue {
                 let what = if is_s3 { "the backup to S3" } else { "the scheduled backup" };
                 warnings.push_str(&format!("{name}: {what} is overdue; see this master's log\n"));
             }
         }
     }
+
     masters.append(&mut s3);
     if masters.is_empty() { String::new() } else { format!("Backups: {}\n{warnings}", masters.join(", ")) }
 }
@@ -53,6 +57,7 @@ mod tests {
             { "name": "older" },
         ]))
         .unwrap();
+
         assert_eq!(
             status_text(rows.iter()),
             "Backups: m1 12m ago, m2 none known, m3 disabled, S3 10h ago\n\

@@ -9,10 +9,12 @@ fn a_passphrase_comes_from_a_files_first_line() {
     std::fs::write(&path, "correct horse\nsomething else\n").unwrap();
     let options =
         <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", path.to_str().unwrap()]).unwrap();
+
     assert_eq!(
         options.passphrase.for_existing_backup().unwrap(),
         raftsman_backup::Passphrase::new("correct horse").unwrap()
     );
+
     std::fs::write(&path, "\n").unwrap();
     let error = format!("{:#}", options.passphrase.for_existing_backup().unwrap_err());
     assert!(error.contains("empty") && error.contains(path.to_str().unwrap()), "{error}");
@@ -77,6 +79,7 @@ fn a_passphrase_file_of_several_lines_opens_manual_and_scheduled_backups() {
     std::fs::write(&file, "first\nsecond\n").unwrap();
     let line =
         <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+
     for (used, opens) in [("first", true), ("first\nsecond\n", true), ("second", false)] {
         let passphrase = raftsman_backup::Passphrase::new(used).unwrap();
         let writer = raftsman_backup::Writer::begin(Vec::new(), &Manifest::default(), Some(&passphrase)).unwrap();
@@ -108,6 +111,7 @@ fn every_key_of_a_disk_key_file_is_tried() {
     std::fs::write(&file, format!("# comment\n{new}\n{old}\n")).unwrap();
     let line =
         <TestCli as clap::Parser>::try_parse_from(["raftsman", "--passphrase-file", file.to_str().unwrap()]).unwrap();
+
     for (disk_key, opens) in [(new, true), (old, true), (other, false)] {
         let mut keyring = raftsman_backup::Keyring::default();
         keyring.follow(&disk_key);
@@ -154,15 +158,18 @@ async fn a_prefix_means_the_newest_good_backup_of_one_cluster() {
     mock.put(&key("p/c-a/epoch-10", 2999), content(4, None));
     mock.put(&key("p2/c-b/epoch-0", 2023), content(5, None));
     mock.put("p/manual", content(6, None));
+
     for (key, revision) in
         [("p", 2), ("p/", 2), ("p/c-a/epoch-9", 1), (&key("p/c-a/epoch-9", 2020), 1), ("p/manual", 6)]
     {
         assert_eq!(chosen(&mock, key, &[]).await, Ok(revision), "{key}");
     }
+
     for (key, reason) in [("", "s3://backups/p2/c-b/"), ("p/c", "no scheduled backups"), ("p/x.backup", "NoSuchKey")] {
         let error = chosen(&mock, key, &[]).await.unwrap_err();
         assert!(error.contains(reason), "{key}: {error}");
     }
+
     mock.inject(Some(Fault::InterruptDownloads));
     assert!(chosen(&mock, "p", &[]).await.unwrap_err().contains("request to"));
 }

@@ -48,10 +48,12 @@ pub(super) async fn nodes(cluster: &Cluster, requested: &[String]) -> anyhow::Re
             Some(Node { name: node.metadata.name.clone()?, problem: problem(node), reach: reachability(node) })
         })
         .collect();
+
     if let Some(unknown) = requested.iter().find(|requested| nodes.iter().all(|node| node.name != **requested)) {
         let names: Vec<_> = nodes.iter().map(|node| node.name.as_str()).collect();
         bail!("node {unknown:?} not found; available nodes: {}", names.join(", "));
     }
+
     nodes.retain(|node| requested.is_empty() || requested.contains(&node.name));
     Ok(nodes)
 }
@@ -114,6 +116,7 @@ impl Fixture {
         });
         let service = services.create(&PostParams::default(), &serde_json::from_value(service)?).await;
         let spec = decode::<Service>(&service.context("create a Service")?)?.spec.unwrap_or_default();
+
         for node in nodes {
             let large = format!("head -c {LARGE_PAYLOAD_BYTES} /dev/zero > /tmp/large");
             let serve = format!("hostname > /tmp/index.html; {large}; exec httpd -f -p 8080 -h /tmp");
@@ -124,6 +127,7 @@ impl Fixture {
                 self.pods().create(&PostParams::default(), &pod).await.with_context(|| format!("create pod {name}"))?;
             }
         }
+
         let servers = self.wait_until_ready(nodes, image, timeout).await?;
         Ok(FixtureEndpoints { servers, service: spec.cluster_ip.unwrap_or_default(), name: SERVICE.to_owned() })
     }
@@ -138,6 +142,7 @@ impl Fixture {
         // A watch from version "0" starts with the existing pods.
         let mut changes = self.pods().watch(&WatchParams::default(), "0").await.context("watch the pods")?.boxed();
         let mut pods = BTreeMap::new();
+
         let all = async {
             while let Some(event) = changes.try_next().await? {
                 if let WatchEvent::Added(pod) | WatchEvent::Modified(pod) = event {
@@ -149,6 +154,7 @@ impl Fixture {
             }
             bail!("the watch ended")
         };
+
         let Ok(all) = tokio::time::timeout(timeout, all).await else {
             let pending: Vec<String> =
                 pods.iter().filter_map(|(name, state)| Some(format!("{name}: {}", state.as_ref().err()?))).collect();
@@ -159,6 +165,7 @@ impl Fixture {
             );
         };
         all?;
+
         let addresses = nodes.iter().map(|node| {
             let address = pods.get(&server_pod_name(node)).and_then(|state| state.as_ref().ok());
             Ok(((*node).to_owned(), address.cloned().context("a server pod has no IP address")?))
@@ -215,6 +222,7 @@ fn state(pod: &Pod) -> Result<String, String> {
     if ready && let Some(address) = status.pod_ip {
         return Ok(address);
     }
+
     let waiting = status.container_statuses.iter().flatten().find_map(|item| item.state.clone()?.waiting);
     Err(match waiting {
         Some(waiting) => {
@@ -259,6 +267,7 @@ mod tests {
         };
         assert_eq!(retry_for(RETRY_DELAY * 4, third).await, Ok(()));
         assert_eq!(tries.get(), 3, "no retry after success");
+
         let never = || async {
             tries.set(tries.get() + 1);
             Err("no".to_owned())

@@ -76,10 +76,12 @@ async fn check(
 ) -> anyhow::Result<bool> {
     let ready: Vec<&str> = nodes.iter().filter(|node| node.problem.is_none()).map(|node| node.name.as_str()).collect();
     raftsman_client::outln!("Starting two pods on each of {} in namespace {} …", ready.join(", "), fixture.namespace());
+
     let vip = vip::find(cluster).await;
     let endpoints = fixture.deploy(&ready, &options.image, options.timeout).await?;
     let extra_targets = ExtraTargets { vip: vip.as_ref().ok().copied().flatten(), egress: options.egress.clone() };
     let probes = plan(&endpoints, &extra_targets);
+
     let mut outcomes: Vec<(Probe, Outcome)> = stream::iter(probes)
         .map(|probe| async {
             let outcome = fixture.run_probe(&probe).await;
@@ -89,11 +91,13 @@ async fn check(
         .collect()
         .await;
     outcomes.extend(vip::probe_locally(cluster, vip).await);
+
     let (text, passed) = report::report(nodes, &outcomes);
     raftsman_client::out!("{text}");
     if options.egress == Egress::None {
         raftsman_client::outln!("skipped pod egress (--egress HOST:PORT checks it)");
     }
+
     Ok(passed)
 }
 

@@ -168,16 +168,19 @@ pub(super) fn plan(endpoints: &FixtureEndpoints, extra: &ExtraTargets) -> Vec<Pr
         let mut add = |topic, to: String, command: String, expect: &str| {
             probes.push(Probe { topic, from: (*node).clone(), to, command, expect: expect.to_owned() });
         };
+
         add(Topic::SameNode, server_pod_name(node), fetch_command(&endpoints.servers[*node]), &server_pod_name(node));
         for peer in nodes.iter().cycle().skip(index + 1).take(MAX_PEERS_PER_NODE.min(nodes.len() - 1)) {
             let address = &endpoints.servers[*peer];
             add(Topic::CrossNode, server_pod_name(peer), fetch_command(address), &server_pod_name(peer));
             add(Topic::CrossNodeLarge, server_pod_name(peer), fetch_large_command(address), "all");
         }
+
         add(Topic::Service, endpoints.service.clone(), fetch_command(&endpoints.service), "server-");
         add(Topic::Dns, endpoints.name.clone(), fetch_command(&endpoints.name), "server-");
         let api = connect_command("$KUBERNETES_SERVICE_HOST", "$KUBERNETES_SERVICE_PORT");
         add(Topic::Api, "kubernetes.default".to_owned(), api, "reached");
+
         if let Some(vip) = extra.vip {
             add(
                 Topic::Vip,
@@ -190,6 +193,7 @@ pub(super) fn plan(endpoints: &FixtureEndpoints, extra: &ExtraTargets) -> Vec<Pr
             add(Topic::Egress, format!("{host}:{port}"), connect_command(host, &port.to_string()), "reached");
         }
     }
+
     probes.sort_by_key(|probe| probe.topic);
     probes
 }
@@ -233,6 +237,7 @@ mod tests {
         let vip = Some("10.0.0.9:6443".parse().unwrap());
         let egress = Egress::To("example.org".to_owned(), 80);
         let probes = plan(&endpoints(&["a", "b", "c"]), &ExtraTargets { vip, egress });
+
         assert_eq!(pairs(&probes, Topic::SameNode), [("a", "server-a"), ("b", "server-b"), ("c", "server-c")]);
         for topic in [Topic::CrossNode, Topic::CrossNodeLarge] {
             let [a, b, c] = ["server-a", "server-b", "server-c"];
@@ -241,6 +246,7 @@ mod tests {
         for topic in [Topic::Service, Topic::Dns, Topic::Api, Topic::Vip, Topic::Egress] {
             assert_eq!(pairs(&probes, topic).len(), 3, "{topic}");
         }
+
         let across = probes.iter().find(|probe| probe.topic == Topic::CrossNode).unwrap();
         assert!(across.command.contains("http://10.1.3.2:8080/") && across.expect == "server-b");
     }

@@ -15,6 +15,7 @@ pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, 
             text.push_str(&format!("FAILED  network of node {}: {problem}\n", node.name));
         }
     }
+
     let topics: BTreeSet<_> = outcomes.iter().map(|(probe, _)| probe.topic).collect();
     for topic in topics {
         let of_topic = || outcomes.iter().filter(|(probe, _)| probe.topic == topic);
@@ -25,6 +26,7 @@ pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, 
             })
             .collect();
         let total = of_topic().count();
+
         if failed.is_empty() {
             text.push_str(&format!("ok      {topic} ({total} of {total})\n"));
         } else {
@@ -36,6 +38,7 @@ pub(super) fn report(nodes: &[Node], outcomes: &[(Probe, Outcome)]) -> (String, 
             }
         }
     }
+
     let is_healthy = |node: &Node| node.problem.is_none() && node.reach.problem.is_none();
     let passed = outcomes.iter().all(|(_, outcome)| outcome.is_ok()) && nodes.iter().all(is_healthy);
     (text, passed)
@@ -60,6 +63,7 @@ mod tests {
             command: String::new(),
             expect: String::new(),
         };
+
         let nodes = [node("a", None), node("b", None), node("c", Some("not ready: the agent stopped posting status"))];
         let outcomes = [
             (probe(Topic::SameNode, "a", "server-a"), Ok(())),
@@ -67,6 +71,7 @@ mod tests {
             (probe(Topic::Service, "a", "10.96.0.7"), Err("wget: download timed out".to_owned())),
             (probe(Topic::Service, "b", "10.96.0.7"), Ok(())),
         ];
+
         let golden = format!(
             "\
 FAILED  node c: not ready: the agent stopped posting status
@@ -78,12 +83,15 @@ FAILED  Service by address (1 of 2)
             Topic::Service.advice()
         );
         assert_eq!(report(&nodes, &outcomes), (golden, false));
+
         assert!(report(&nodes[..2], &outcomes[..2]).1);
         assert!(!report(&nodes, &outcomes[..2]).1, "a skipped node fails the check");
+
         let reach =
             Reachability { problem: Some("this kernel has no VXLAN".to_owned()), ..Reachability::host_gw_only() };
         let (output, passed) = report(&[Node { reach, ..node("a", None) }], &outcomes[..2]);
         assert!(output.starts_with("FAILED  network of node a: this kernel has no VXLAN\n") && !passed, "{output}");
+
         let across = (probe(Topic::CrossNode, "a", "server-b"), Err("no response".to_owned()));
         let output = report(&nodes[..2], &[across]).0;
         assert!(output.contains("from a to server-b: no response") && output.contains("host-gw: "), "{output}");

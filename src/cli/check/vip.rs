@@ -20,9 +20,9 @@ fn address(members: &Value) -> Option<SocketAddr> {
 /// Probes the address returned by [`find`]. A failed lookup is reported as a failed probe.
 pub(super) async fn probe_locally(
     cluster: &Cluster,
-    found: Result<Option<SocketAddr>, String>,
+    vip: Result<Option<SocketAddr>, String>,
 ) -> Option<(Probe, Outcome)> {
-    match found {
+    match vip {
         Ok(None) => None,
         // Retried: leadership, and the address with it, may move between the two requests.
         Ok(Some(address)) => Some((
@@ -40,6 +40,7 @@ fn probe(topic: Topic, to: String) -> Probe {
 async fn check_routes_to_leader(cluster: &Cluster, address: SocketAddr) -> Outcome {
     let uri = format!("https://{address}/").parse().map_err(|error| format!("{address}: {error}"))?;
     let index = cluster.masters().add(uri).ok_or("cannot connect with these credentials")?;
+
     let (code, body) =
         cluster.masters().get_from(index, "/raftsman/v1/status").await.map_err(|reason| reason.to_string())?;
     if code != 200 {
@@ -47,6 +48,7 @@ async fn check_routes_to_leader(cluster: &Cluster, address: SocketAddr) -> Outco
     }
     let status: Value =
         serde_json::from_slice(&body).map_err(|error| format!("the responding server is not a master: {error}"))?;
+
     let members = cluster
         .read(MEMBERS_PATH)
         .await
@@ -103,6 +105,7 @@ mod tests {
         };
         let vip_holder = fake.server(vip_holder).await;
         let cluster = fake.cluster(&[master.address]).await;
+
         let (probe, outcome) = probe_locally(&cluster, Ok(Some(vip_holder.address))).await.unwrap();
         assert_eq!((probe.topic, outcome), (Topic::Vip, Ok(())));
         assert_eq!(vip_holder.requests.lock().unwrap().len(), 2);
@@ -115,9 +118,11 @@ mod tests {
         let forbidden = json!({ "kind": "Status", "code": 403, "reason": "Forbidden", "message": reason }).to_string();
         let master = fake.server(move |_| FakeResponse::Json(403, forbidden.clone())).await;
         let cluster = fake.cluster(&[master.address]).await;
-        let found = find(&cluster).await;
-        assert_eq!(found, Err(reason.to_owned()));
-        let failed = probe_locally(&cluster, found).await.unwrap();
+
+        let vip = find(&cluster).await;
+        assert_eq!(vip, Err(reason.to_owned()));
+
+        let failed = probe_locally(&cluster, vip).await.unwrap();
         let golden = format!(
             "\
 FAILED  master member list (0 of 1)
@@ -127,6 +132,7 @@ FAILED  master member list (0 of 1)
             Topic::Members.advice()
         );
         assert_eq!(report(&[], &[failed]), (golden, false));
+
         assert!(probe_locally(&cluster, Ok(None)).await.is_none(), "no probe without a virtual address");
     }
 }

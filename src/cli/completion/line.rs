@@ -32,11 +32,13 @@ impl CommandLine {
         let mut line = Self { args: words.iter().skip(1).cloned().collect(), ..Self::default() };
         let mut command = root;
         let mut position = 0;
+
         while let Some(word) = line.args.get(position).filter(|word| *word != "--") {
             if word.starts_with('-') && word.len() > 1 {
                 position += flag_len(command, word).or_else(|| flag_len(&common_flags(), word)).unwrap_or(1);
                 continue;
             }
+
             match command.find_subcommand(word).filter(|_| line.positionals.is_empty()) {
                 Some(inner) => {
                     command = inner;
@@ -46,6 +48,7 @@ impl CommandLine {
             }
             position += 1;
         }
+
         line
     }
 
@@ -54,6 +57,7 @@ impl CommandLine {
         let command = T::augment_args(Command::new("flags").no_binary_name(true));
         let mut given = Vec::new();
         let mut position = 0;
+
         while let Some(word) = self.args.get(position).filter(|word| *word != "--") {
             let flag_len = flag_len(&command, word).filter(|_| word.starts_with('-') && word.len() > 1);
             let next = (position + flag_len.unwrap_or(1)).min(self.args.len());
@@ -62,6 +66,7 @@ impl CommandLine {
             }
             position = next;
         }
+
         T::from_arg_matches(&command.try_get_matches_from(given).ok()?).ok()
     }
 }

@@ -73,11 +73,12 @@ fn cluster_candidates(arg: &Arg, line: &CommandLine, current: &str) -> Option<Ve
         let kubeconfig = KubeconfigFiles::find(target.kubeconfig.as_deref()).ok()?.read().ok()?;
         return Some(kubeconfig.contexts.into_iter().map(|context| context.name).collect());
     }
+
     let query = objects::CompletionQuery::for_arg(arg, line, current)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     runtime.block_on(async {
-        let found = async { query.find(&Cluster::open(&target).await?).await };
-        tokio::time::timeout(LOOKUP_TIMEOUT, found).await.ok()?.ok()
+        let lookup = async { query.find(&Cluster::open(&target).await?).await };
+        tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok()?.ok()
     })
 }
 

@@ -25,6 +25,7 @@ impl CompletionQuery {
     /// Derives the query from the argument and the preceding words. `None` if the cluster cannot complete the argument.
     pub(super) fn for_arg(arg: &Arg, line: &CommandLine, current: &str) -> Option<Self> {
         let value = arg.get_value_names().and_then(|names| names.first()).map_or("", |name| name.as_str());
+
         let names = |resource_type: &str| Self::Names {
             resource_type: resource_type.to_owned(),
             prefix: String::new(),
@@ -35,6 +36,7 @@ impl CompletionQuery {
             prefix: format!("{resource_type}/"),
             exclude: Vec::new(),
         };
+
         let slash = current.split_once('/').map(|(resource_type, _)| resource_type);
         let verb = line.subcommands.first().map_or("", String::as_str);
         match (arg.get_id().as_str(), value) {
@@ -111,7 +113,8 @@ mod tests {
         let current = words.pop().unwrap();
         let line = CommandLine::parse(&root, &words);
         let command = line.subcommands.iter().fold(&root, |command, verb| command.find_subcommand(verb).unwrap());
-        let flag = words.last().filter(|resource_type| resource_type.starts_with('-'));
+
+        let flag = words.last().filter(|word| word.starts_with('-'));
         let arg = match flag {
             Some(flag) => {
                 let shared = <raftsman_client::kubeconfig::Target as clap::Args>::augment_args(Command::new("flags"));
@@ -122,6 +125,7 @@ mod tests {
             }
             None => command.get_positionals().next().unwrap().clone(),
         };
+
         Some(CompletionQuery::for_arg(&arg, &line, &current)?.find(cluster).await.unwrap())
     }
 
@@ -138,6 +142,7 @@ mod tests {
                     let items: Vec<Value> = names.iter().map(|name| json!({"metadata": {"name": name}})).collect();
                     json!({ "items": items })
                 };
+
                 let body = match line {
                     "GET /api" => json!({"kind": "APIGroupDiscoveryList", "items": [{"metadata": {"name": ""}, "versions": [
                         {"version": "v1", "resources": [resource("pods", "Pod", true), resource("namespaces", "Namespace", false)]}]}]}),
@@ -151,6 +156,7 @@ mod tests {
             })
             .await;
         let cluster = fake.cluster(&[server.address]).await;
+
         for (line, expected) in [
             ("x get ", Some(&["pods", "namespaces"][..])),
             ("x get pods,n", Some(&["pods,pods", "pods,namespaces"])),

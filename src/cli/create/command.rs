@@ -61,21 +61,25 @@ pub async fn run(options: &CreateOptions) -> anyhow::Result<ExitCode> {
     if options.sources.is_specified() || options.edit || options.raw.is_some() {
         bail!("-f, --edit and --raw cannot be used with {:?}: they apply to manifests", generator.subcommand_name());
     }
+
     let mut value = generator.object()?;
     if let Some(namespace) = options.target.namespace().filter(|_| generator.is_namespaced()) {
         value["metadata"]["namespace"] = namespace.into();
     }
     let mut documents = manifest::parse(generator.subcommand_name(), &value.to_string());
     let document = documents.pop().context("no object was generated")??;
+
     if options.dry_run == DryRun::Client {
         // Do not connect: the output may be for a cluster that is not running yet.
         let qualified = generator.qualified_name(&document.name);
         return printer.print(&qualified, &request_body(options, &document.value)).map(|()| ExitCode::SUCCESS);
     }
+
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
     let (qualified, created) = create(&cluster, &catalog, options, &document).await?;
     printer.print(&qualified, &created)?;
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -85,42 +89,48 @@ async fn from_manifests(options: &CreateOptions, printer: &mut Printer<'_>) -> a
             "specify what to create: -f FILE, -f DIR, -f - for standard input, or for example `deployment NAME --image IMAGE`"
         );
     }
+
     if let Some(path) = &options.raw {
         if options.dry_run != DryRun::None {
             bail!("--raw sends the path as it is: add ?dryRun=All to it instead of --dry-run");
         }
         return raw::send(&options.target, Method::POST, path, &options.sources).await;
     }
+
     let documents = manifest::read_selected(&options.sources, options.selector.as_deref())?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
     let editor = options.edit.then(|| Editor::from_env(options.printing.is_json(), options.windows_line_endings));
-    let mut finish = ErrorReporter::default();
+
+    let mut errors = ErrorReporter::default();
     for document in documents {
         let saved = document.map_err(anyhow::Error::from).and_then(|document| maybe_edit(editor.as_ref(), document));
         let EditResult { documents, file } = match saved {
             Ok(saved) => saved,
             Err(error) => {
-                finish.report(&error);
+                errors.report(&error);
                 continue;
             }
         };
+
         let mut failed = false;
         for document in &documents {
             let created = create(&cluster, &catalog, options, document).await;
             match created.with_context(|| format!("{}, {} {:?}", document.location, document.kind, document.name)) {
                 Ok((qualified, value)) => printer.print(&qualified, &value)?,
                 Err(error) => {
-                    finish.report(&error);
+                    errors.report(&error);
                     failed = true;
                 }
             }
         }
+
         if let (true, Some(file)) = (failed, file) {
             eprintln!("{}", keep_file(file));
         }
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 /// Opens the document in the editor, if there is one.
@@ -164,6 +174,7 @@ async fn create(
     if options.dry_run == DryRun::Client {
         return Ok((resource.qualified(&document.name), value));
     }
+
     let parameters = query(&[
         ("fieldManager", Some(options.field_manager.clone())),
         ("fieldValidation", options.validate.parameter()),
@@ -171,6 +182,7 @@ async fn create(
     ]);
     let path = format!("{}{parameters}", resource.collection_path(Some(&namespace)));
     let created = cluster.write(Method::POST, &path, "application/json", &value).await?;
+
     let name = created["metadata"]["name"].as_str().unwrap_or(&document.name);
     Ok((resource.qualified(name), created))
 }

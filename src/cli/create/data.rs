@@ -29,12 +29,14 @@ impl DataSources {
         if has_other_sources && !self.from_env_file.is_empty() {
             bail!("--from-env-file cannot be combined with --from-file or --from-literal");
         }
+
         let mut data = BTreeMap::new();
         for literal in &self.from_literal {
             let pair = literal.split_once('=').filter(|(key, _)| !key.is_empty());
             let (key, value) = pair.with_context(|| format!("--from-literal {literal:?}: expected KEY=VALUE"))?;
             add(&mut data, key, value.as_bytes().to_vec())?;
         }
+
         for source in &self.from_file {
             match source.split_once('=') {
                 Some((key, path)) if !key.is_empty() && !path.is_empty() => {
@@ -44,12 +46,14 @@ impl DataSources {
                 None => add_files(&mut data, source.as_ref())?,
             }
         }
+
         for path in &self.from_env_file {
             let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
             for (key, value) in parse_env_file(&text, |name| std::env::var(name).ok()) {
                 add(&mut data, &key, value.into_bytes())?;
             }
         }
+
         Ok(data)
     }
 }
@@ -64,6 +68,7 @@ pub(super) fn add_files(data: &mut BTreeMap<String, Vec<u8>>, path: &Path) -> an
     if !path.is_dir() {
         return add(data, &name(path), read_bytes(path)?);
     }
+
     for entry in std::fs::read_dir(path).with_context(|| path.display().to_string())? {
         let file = entry.with_context(|| path.display().to_string())?.path();
         // As in kubectl, skip subdirectories and files whose name is not a valid key.
@@ -71,6 +76,7 @@ pub(super) fn add_files(data: &mut BTreeMap<String, Vec<u8>>, path: &Path) -> an
             add(data, &name(&file), read_bytes(&file)?)?;
         }
     }
+
     Ok(())
 }
 
@@ -119,12 +125,14 @@ impl ConfigMap {
                 Err(error) => drop(binaries.insert(key, STANDARD.encode(error.as_bytes()).into())),
             }
         }
+
         let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap"});
         for (field, map) in [("data", texts), ("binaryData", binaries)] {
             if !map.is_empty() {
                 object[field] = map.into();
             }
         }
+
         Ok(self.name.set_on(object))
     }
 }

@@ -46,8 +46,9 @@ impl Editor {
             let file = self.open(&text, last_error.as_deref())?;
             let saved =
                 std::fs::read_to_string(file.path()).context("failed to read the edited file")?.replace("\r\n", "\n");
-            let found: Result<Vec<Document>, _> = manifest::parse("the edited file", &saved).into_iter().collect();
-            match found {
+
+            let parsed: Result<Vec<Document>, _> = manifest::parse("the edited file", &saved).into_iter().collect();
+            match parsed {
                 Ok(documents) => {
                     let cancelled = match &documents[..] {
                         [] => "saved file was empty",
@@ -62,6 +63,7 @@ impl Editor {
                     if last_error.is_some() && rest == text {
                         bail!("Edit cancelled, no valid changes were saved: {error}\n{}", keep_file(file));
                     }
+
                     eprintln!("error: {}", raftsman_client::output::escape(&error.to_string()));
                     text = rest;
                     last_error = Some(error.to_string());
@@ -98,10 +100,12 @@ impl Editor {
         {
             shell.stdin(terminal);
         }
+
         let status = shell.status().context("failed to run sh to start the editor")?;
         if !status.success() {
             bail!("the editor {:?} failed ({status}): set KUBE_EDITOR or EDITOR to use another one", self.command);
         }
+
         Ok(())
     }
 }

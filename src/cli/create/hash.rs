@@ -34,6 +34,7 @@ impl HashedName {
         if let Some(data) = object.get("binaryData") {
             content["binaryData"] = data.clone();
         }
+
         let hash = format!("{:x}", Sha256::digest(escape_like_go(&content.to_string())));
         // Replace vowels and their look-alikes, so that a hash never spells a word.
         let letter = |letter: char| match letter {

@@ -31,12 +31,14 @@ impl PriorityClass {
             "value": self.value,
             "preemptionPolicy": self.preemption_policy,
         });
+
         if self.global_default {
             object["globalDefault"] = true.into();
         }
         if let Some(text) = self.description.as_deref().filter(|text| !text.is_empty()) {
             object["description"] = text.into();
         }
+
         object
     }
 }

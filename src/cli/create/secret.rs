@@ -91,6 +91,7 @@ impl RegistryLogin {
                 None => add(&mut data, DOCKER_CONFIG_KEY, read_bytes(source.as_ref())?)?,
             }
         }
+
         if let (Some(username), Some(password)) = (&self.docker_username, &self.docker_password) {
             let auth = STANDARD.encode(format!("{username}:{password}"));
             let entry = DockerConfigEntry { username, password, email: self.docker_email.as_deref(), auth };
@@ -98,6 +99,7 @@ impl RegistryLogin {
             let text = format!("{{\"auths\":{{{}:{text}}}}}", json!(self.docker_server));
             add(&mut data, DOCKER_CONFIG_KEY, escape_like_go(&text).into_bytes())?;
         }
+
         Ok(data)
     }
 }
@@ -112,6 +114,7 @@ impl Secret {
             }
             Self::Registry { name, login } => (name, Some("kubernetes.io/dockerconfigjson"), login.read()?),
         };
+
         let mut object = json!({"apiVersion": "v1", "kind": "Secret"});
         if let Some(kind) = kind {
             object["type"] = kind.into();
@@ -121,6 +124,7 @@ impl Secret {
                 data.iter().map(|(key, value)| (key.clone(), STANDARD.encode(value).into())).collect();
             object["data"] = data.into();
         }
+
         Ok(name.set_on(object))
     }
 }

@@ -56,10 +56,12 @@ impl Service {
             Self::LoadBalancer(common) => (common, "LoadBalancer"),
             Self::ExternalName { common, .. } => (common, "ExternalName"),
         };
+
         let headless = matches!(self, Self::ClusterIp { clusterip: Some(address), .. } if address == "None");
         if common.tcp.is_empty() && !headless && kind != "ExternalName" {
             bail!("--tcp: at least one port must be given, for example --tcp=80:8080");
         }
+
         let mut ports = common.tcp.iter().map(|text| parse_port(text)).collect::<anyhow::Result<Vec<Value>>>()?;
         let mut spec = json!({"type": kind, "selector": {"app": common.name}});
         match self {
@@ -74,6 +76,7 @@ impl Service {
         if !ports.is_empty() {
             spec["ports"] = ports.into();
         }
+
         let metadata = json!({"name": common.name, "labels": {"app": common.name}});
         Ok(json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}))
     }

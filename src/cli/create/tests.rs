@@ -36,11 +36,14 @@ fn deployment_matches_kubectl() {
     });
     let line = "deployment web --image=reg.io:5000/lib/nginx:1.2 --replicas=3 --port 80 -- sleep 9";
     assert_eq!(generate(line).unwrap(), expected);
+
     let two = generate("deploy web --image=a_b@sha256:1 --image a.b -r 2").unwrap();
     let names: Vec<&Value> = (0..2).map(|at| &two["spec"]["template"]["spec"]["containers"][at]["name"]).collect();
     assert_eq!(names, ["a-b", "a-b-2"]);
+
     assert!(generate("deployment web").is_err());
     assert!(generate("deployment web --image=a --image=b -- sleep").is_err());
+
     let job = generate("job once --image=busybox -- date").unwrap();
     assert_eq!(job["spec"]["template"]["spec"]["containers"][0]["command"], json!(["date"]));
     assert!(generate("job once").is_err());
@@ -55,11 +58,14 @@ fn services_match_kubectl() {
         {"name": "81", "protocol": "TCP", "port": 81, "targetPort": 81},
     ]});
     assert_eq!(service["spec"], expected);
+
     let node = generate("svc nodeport web --tcp=80:8080 --node-port=30007").unwrap();
     assert_eq!((&node["spec"]["type"], &node["spec"]["ports"][0]["nodePort"]), (&json!("NodePort"), &json!(30007)));
     assert_eq!(generate("service clusterip web --clusterip=None").unwrap()["spec"]["clusterIP"], "None");
+
     let external = generate("service externalname db --external-name=db.example.org").unwrap();
     assert_eq!(external["spec"]["externalName"], "db.example.org");
+
     for bad in
         ["service clusterip web", "service nodeport web --tcp=0", "service clusterip web --tcp=80:", "service web"]
     {
@@ -73,15 +79,19 @@ fn values_come_from_flags_and_files() {
     std::fs::write(dir.path().join("text"), "hello\n").unwrap();
     std::fs::write(dir.path().join("bytes"), [0xff, 0]).unwrap();
     let path = dir.path().display();
+
     let map =
         generate(&format!("configmap m --from-literal=a=b=c --from-file={path} --from-file=x={path}/text")).unwrap();
     assert_eq!(map["data"], json!({"a": "b=c", "text": "hello\n", "x": "hello\n"}));
     assert_eq!(map["binaryData"], json!({"bytes": "/wA="}));
+
     let secret = generate(&format!("secret generic s --from-literal=p=w --from-file={path}/text --type=t")).unwrap();
     assert_eq!((&secret["type"], &secret["data"]), (&json!("t"), &json!({"p": "dw==", "text": "aGVsbG8K"})));
     assert_eq!(generate("secret generic s").unwrap()["type"], Value::Null, "the server defaults the type");
+
     let tls = generate(&format!("secret tls s --cert={path}/text --key={path}/text")).unwrap();
     assert_eq!((&tls["type"], &tls["data"]["tls.key"]), (&json!("kubernetes.io/tls"), &json!("aGVsbG8K")));
+
     let registry = "secret docker-registry r --docker-server=x --docker-username=u --docker-password=p";
     assert_eq!(generate(registry).unwrap()["type"], "kubernetes.io/dockerconfigjson");
     let file = "secret docker-registry r --from-file";
@@ -91,11 +101,13 @@ fn values_come_from_flags_and_files() {
     assert!(
         generate("secret docker-registry r").is_err() && generate(&format!("{file}=a --docker-username=u")).is_err()
     );
+
     for bad in
         ["--from-literal=a", "--from-literal=a=1 --from-literal=a=2", "--from-file=/none", "--from-literal=a/b=1"]
     {
         assert!(generate(&format!("cm m {bad}")).is_err(), "{bad}");
     }
+
     assert_eq!(generate("ns n").unwrap()["kind"], "Namespace");
     assert_eq!(generate("sa n").unwrap()["kind"], "ServiceAccount");
 }
@@ -119,6 +131,7 @@ fn names_end_with_the_hash_of_the_content() {
     std::fs::write(dir.path().join("txt"), "a<b>&\n é").unwrap();
     std::fs::write(dir.path().join("bin"), [0xff, 0]).unwrap();
     let files = format!("configmap m --from-file={0}/bin --from-file={0}/txt", dir.path().display());
+
     for (line, name) in [
         ("configmap m --from-literal=a=b", "m-k8bhd2f7kc"),
         ("configmap m", "m-dc9f9c9275"),
@@ -140,10 +153,12 @@ async fn run_create(line: &str) -> (Vec<String>, Vec<Value>) {
             discovery_response(line).unwrap_or(FakeResponse::Json(201, body))
         })
         .await;
+
     let args = std::iter::once("create").chain(line.split_whitespace());
     let mut options = CreateArgs::try_parse_from(args).unwrap().options;
     options.target.kubeconfig = fake.target(&[server.address]).kubeconfig;
     run(&options).await.unwrap();
+
     let requests = server.requests.lock().unwrap().iter().filter(|line| line.starts_with("POST")).cloned().collect();
     let bodies = server.bodies.lock().unwrap().clone();
     (requests, bodies)
@@ -161,6 +176,7 @@ async fn accepts_flags_before_and_after_subcommand() {
         assert_eq!(requests, [expected], "{line}");
         assert_eq!((&bodies[0]["data"]["a"], &bodies[0]["metadata"]["namespace"]), (&json!("b"), &json!("other")));
     }
+
     let (_, bodies) = run_create("configmap m --save-config").await;
     assert!(bodies[0]["metadata"]["annotations"][crate::apply::LAST_APPLIED].is_string());
 }

@@ -28,6 +28,7 @@ impl Deployment {
         if self.image.len() > 1 && !self.command.is_empty() {
             bail!("a command cannot be combined with more than one --image");
         }
+
         let mut containers = containers(&self.image);
         if let Some(first) = containers.first_mut() {
             if !self.command.is_empty() {
@@ -37,6 +38,7 @@ impl Deployment {
                 first["ports"] = json!([{"containerPort": port}]);
             }
         }
+
         let labels = json!({"app": self.name});
         Ok(json!({
             "apiVersion": "apps/v1",
@@ -90,6 +92,7 @@ fn containers(images: &[String]) -> Vec<Value> {
         let last = last.split(['@', ':']).next().unwrap_or_default();
         let base: String =
             last.to_lowercase().chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '-' }).collect();
+
         let name = match names.iter().filter(|known| **known == base).count() {
             0 => base.clone(),
             count => format!("{base}-{}", count + 1),
@@ -97,5 +100,6 @@ fn containers(images: &[String]) -> Vec<Value> {
         names.push(base);
         json!({"name": name, "image": image})
     };
+
     images.iter().map(name).collect()
 }

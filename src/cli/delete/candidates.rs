@@ -26,6 +26,7 @@ pub(super) async fn find_candidates(
     } else {
         parse_arguments(catalog, &options.what)?
     };
+
     let by_selector_or_all = options.is_selective() || options.all;
     let mut all = Vec::new();
     for selection in selections {
@@ -42,6 +43,7 @@ pub(super) async fn find_candidates(
         if has_names && options.all_namespaces && selection.resource.namespaced {
             bail!("an object cannot be deleted by name across namespaces: use --namespace, not --all-namespaces");
         }
+
         if has_names {
             let namespace = selection.namespace(cluster).to_owned();
             let Selection { resource, names, .. } = selection;
@@ -53,10 +55,12 @@ pub(super) async fn find_candidates(
             }));
             continue;
         }
+
         let scope = (!options.all_namespaces).then(|| cluster.namespace());
         let query =
             query(&[("labelSelector", options.selector.clone()), ("fieldSelector", options.field_selector.clone())]);
         let list = cluster.read(&format!("{}{query}", selection.resource.collection_path(scope))).await?;
+
         for item in list["items"].as_array().into_iter().flatten() {
             let text = |field: &str| item["metadata"][field].as_str().unwrap_or_default().to_owned();
             let name = text("name");
@@ -64,5 +68,6 @@ pub(super) async fn find_candidates(
             all.push(Candidate { resource: selection.resource.clone(), namespace, name, uid: Some(text("uid")) });
         }
     }
+
     Ok(all)
 }

@@ -26,8 +26,10 @@ pub(super) async fn pin_uids(
                 }
             }
         }
+
         pinned.push(candidate);
     }
+
     Ok(pinned)
 }
 

@@ -98,19 +98,23 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
         }
         return raw::send(&options.target, Method::DELETE, path, &options.sources).await;
     }
+
     validate_flags(options)?;
     if options.force {
         eprintln!(
             "Warning: force deletion removes the object immediately; it may keep running until its node is notified"
         );
     }
+
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
+
     let mut errors = ErrorReporter::default();
     let mut candidates = find_candidates(&cluster, &catalog, options, &mut errors).await?;
     if options.target.namespace().is_some() && candidates.iter().any(|candidate| !candidate.resource.namespaced) {
         eprintln!("Warning: deleting cluster-scoped resources, not scoped to the provided namespace");
     }
+
     if options.interactive {
         candidates = confirm::pin_uids(&cluster, candidates, options.ignore_not_found, &mut errors).await?;
     }
@@ -121,12 +125,14 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
         raftsman_client::outln!("deletion is cancelled");
         return Ok(errors.exit_code());
     }
+
     let mut deleted: Vec<(Candidate, Option<String>)> = Vec::new();
     for candidate in candidates {
         if options.dry_run == DryRun::Client {
             print_deleted(options, &candidate);
             continue;
         }
+
         let path = candidate.resource.object_path(&candidate.namespace, &candidate.name);
         match object::delete(&cluster, &path, candidate.uid.as_deref(), |uid| request_body(options, uid)).await {
             Ok(uid) => {
@@ -139,6 +145,7 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
             Err(error) => errors.report(&error.into()),
         }
     }
+
     if options.wait && options.dry_run == DryRun::None && !(options.force && grace_period(options) == Some(0)) {
         for (candidate, uid) in &deleted {
             let path = candidate.resource.object_path(&candidate.namespace, &candidate.name);
@@ -146,33 +153,42 @@ pub async fn run(options: &DeleteOptions) -> anyhow::Result<ExitCode> {
             wait_until_deleted(&cluster, &path, uid.as_deref(), &qualified, options.timeout).await?;
         }
     }
+
     Ok(errors.exit_code())
 }
 
 /// Rejects missing and conflicting flags.
 fn validate_flags(options: &DeleteOptions) -> anyhow::Result<()> {
     let has_selector = options.is_selective();
+
     if !options.sources.is_specified() && options.what.is_empty() {
         bail!("specify what to delete: TYPE NAME, TYPE -l SELECTOR, TYPE --all, or -f FILE");
     }
+
     if options.sources.is_specified() && !options.what.is_empty() {
         bail!("-f cannot be combined with names: the manifests specify what to delete");
     }
+
     if options.sources.is_specified() && (options.all || options.field_selector.is_some()) {
         bail!("-f cannot be combined with --all or --field-selector");
     }
+
     if options.all && has_selector {
         bail!("--all cannot be combined with --selector or --field-selector");
     }
+
     if options.now && options.grace_period >= 0 {
         bail!("--now and --grace-period are mutually exclusive");
     }
+
     if options.force && grace_period(options).is_some_and(|seconds| seconds > 0) {
         bail!("--force cannot be combined with --now or a --grace-period above 0");
     }
+
     if options.all_namespaces && options.target.namespace().is_some() {
         bail!("--all-namespaces and --namespace are mutually exclusive");
     }
+
     Ok(())
 }
 

@@ -35,6 +35,7 @@ pub(super) async fn delete(
         Some(uid) => Some(uid.to_owned()),
         None => fetch_uid(cluster, path).await?,
     };
+
     let mut attempt = 0;
     loop {
         attempt += 1;
@@ -52,6 +53,7 @@ pub(super) async fn delete(
                 if listed_uid.is_some() {
                     return Err(ClientError::gone(path));
                 }
+
                 uid = current_uid;
             }
             Err(error) => return Err(error),

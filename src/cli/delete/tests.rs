@@ -111,6 +111,7 @@ async fn handles_object_replaced_before_delete() {
                     let uid = format!("u{}", gets.fetch_add(1, Ordering::Relaxed) + u32::from(listed.is_some()));
                     return FakeResponse::Json(200, json!({"metadata": {"uid": uid}}).to_string());
                 }
+
                 let conflict = json!({"kind": "Status", "code": 409, "reason": "Conflict", "message": "no"});
                 match deleted.fetch_add(1, Ordering::Relaxed) {
                     0 => FakeResponse::Json(409, conflict.to_string()),
@@ -118,9 +119,11 @@ async fn handles_object_replaced_before_delete() {
                 }
             })
             .await;
+
         let cluster = fake.cluster(&[server.address]).await;
         let sent = |uid: Option<&str>| json!({ "uid": uid });
         let done = object::delete(&cluster, "/api/v1/namespaces/default/pods/a", listed, sent).await;
+
         match listed {
             None => assert_eq!(done.unwrap().as_deref(), Some("u1")),
             Some(_) => assert_eq!(done.unwrap_err().code(), Some(404)),
@@ -143,16 +146,20 @@ async fn delete_requests(line: &str) -> Vec<String> {
 async fn selects_by_name_field_or_manifest_and_honors_dry_run() {
     let delete_line = |name: &str| format!("DELETE /api/v1/namespaces/default/pods/{name}");
     assert_eq!(delete_requests("pod a c").await, [delete_line("a"), delete_line("c")]);
+
     let list = "GET /api/v1/namespaces/default/pods?fieldSelector=spec.nodeName%3Dn1".to_owned();
     assert_eq!(delete_requests("pods --field-selector spec.nodeName=n1").await, [list, delete_line("b")]);
     assert_eq!(delete_requests("pods --all").await, [delete_line("b")]);
+
     assert!(delete_requests("pod a --dry-run=client").await.is_empty());
     assert_eq!(delete_requests("pod a --dry-run=server").await, [delete_line("a")]);
+
     let file = tempfile::NamedTempFile::new().unwrap();
     let manifest = "apiVersion: v1\nkind: Pod\nmetadata: {name: x, namespace: other, labels: {a: b}}\n---\n\
                     apiVersion: v1\nkind: Pod\nmetadata: {name: z}\n";
     std::fs::write(file.path(), manifest).unwrap();
     let path = file.path().display();
+
     let other = "DELETE /api/v1/namespaces/other/pods/x".to_owned();
     assert_eq!(delete_requests(&format!("-f {path}")).await, [other.clone(), delete_line("z")]);
     assert_eq!(delete_requests(&format!("-f {path} -l a=b")).await, [other]);
@@ -189,6 +196,7 @@ async fn an_empty_name_or_selector_and_a_raw_dry_run_delete_nothing() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "{apiVersion: v1, kind: Pod, metadata: {generateName: job-}}").unwrap();
     let path = "/api/v1/namespaces/default/pods/a";
+
     let mut harmful = Vec::new();
     for args in [
         &["pod", ""][..],
@@ -204,11 +212,13 @@ async fn an_empty_name_or_selector_and_a_raw_dry_run_delete_nothing() {
         let server = pod_server(&fake).await;
         let mut options = DeleteArgs::try_parse_from(["delete", "--wait=false"].iter().chain(args)).unwrap().options;
         options.target = fake.target(&[server.address]);
+
         let succeeded = run(&options).await.is_ok_and(|code| code == ExitCode::SUCCESS);
         if succeeded || server.requests.lock().unwrap().iter().any(|line| line.starts_with("DELETE")) {
             harmful.push(args.join(" "));
         }
     }
+
     assert!(harmful.is_empty(), "{harmful:?}");
 }
 

@@ -30,6 +30,7 @@ pub(crate) async fn wait_until_deleted(
             Err(error) if error.code() == Some(404) => return Ok(()),
             Err(error) => return Err(error.into()),
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -12,6 +12,7 @@ pub(super) async fn table(cluster: &Cluster, object: &Value) -> Result<String, C
     let metadata = &object["metadata"];
     // Events for cluster-scoped objects are in `default`.
     let namespace = metadata["namespace"].as_str().unwrap_or("default");
+
     let mut selector = format!("involvedObject.name={}", value_text(&metadata["name"]));
     // A node's events refer to it by name, but not always by UID.
     if metadata["namespace"].is_string() {
@@ -19,6 +20,7 @@ pub(super) async fn table(cluster: &Cluster, object: &Value) -> Result<String, C
     } else if let Some(kind) = object["kind"].as_str() {
         selector = format!("{selector},involvedObject.kind={kind}");
     }
+
     let query = query(&[("fieldSelector", Some(selector))]);
     let list = cluster.read(&format!("/api/v1/namespaces/{namespace}/events{query}")).await?;
     Ok(render(&list, Timestamp::now()))
@@ -29,6 +31,7 @@ pub(super) fn render(list: &Value, now: Timestamp) -> String {
     if events.is_empty() {
         return format!("{:<18} <none>\n", "Events:");
     }
+
     events.sort_by_key(|event| last_seen(event));
     let mut rows = vec![
         ["  Type", "Reason", "Age", "From", "Message"].map(str::to_owned).to_vec(),
@@ -42,6 +45,7 @@ pub(super) fn render(list: &Value, now: Timestamp) -> String {
             .into_iter()
             .map(value_text)
             .find(|from| !from.is_empty());
+
         rows.push(vec![
             format!("  {}", value_text(&event["type"])),
             value_text(&event["reason"]),
@@ -50,6 +54,7 @@ pub(super) fn render(list: &Value, now: Timestamp) -> String {
             value_text(&event["message"]).trim().to_owned(),
         ]);
     }
+
     format!("Events:\n{}", columns(&rows))
 }
 

@@ -7,6 +7,7 @@ use serde_json::Value;
 pub(super) fn describe(page: &mut Page, object: &Value) {
     let spec = &object["spec"];
     let status = &object["status"];
+
     page.field("Selector", crate::pods::selector_of(object).unwrap_or_default());
     page.optional_field("Parallelism", &spec["parallelism"]);
     page.optional_field("Completions", &spec["completions"]);
@@ -18,6 +19,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
     page.optional_field("TTL Seconds After Finished", &spec["ttlSecondsAfterFinished"]);
     page.optional_field("Start Time", &status["startTime"]);
     page.optional_field("Completed At", &status["completionTime"]);
+
     let count = |field: &str| status[field].as_u64().unwrap_or(0);
     page.field(
         "Pods Statuses",
@@ -34,6 +36,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
         page.field("Completed Indexes", value_text(&status["completedIndexes"]));
         page.optional_field("Failed Indexes", &status["failedIndexes"]);
     }
+
     template(page, &spec["template"]);
     page.conditions(object);
 }

@@ -50,15 +50,18 @@ pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
     if options.sources.is_specified() && (!options.what.is_empty() || options.selector.is_some()) {
         bail!("-f cannot be combined with names or --selector: the manifests specify what to describe");
     }
+
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = ErrorReporter::default();
+
+    let mut errors = ErrorReporter::default();
     let mut first = true;
     let selections = if options.sources.is_specified() {
-        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
+        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut errors)?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
+
     for selection in selections {
         let mut objects = Vec::new();
         if selection.names.is_empty() {
@@ -70,13 +73,15 @@ pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
                 }
             }
         }
+
         for name in &selection.names {
             match get_or_match_prefix(&cluster, options, &selection, name).await {
-                Ok(found) => objects.extend(found),
+                Ok(matches) => objects.extend(matches),
                 Err(error @ ClientError::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.report(&error.into()),
+                Err(error) => errors.report(&error.into()),
             }
         }
+
         for object in objects {
             if !first {
                 raftsman_client::outln!("\n");
@@ -85,7 +90,8 @@ pub async fn run(options: &DescribeOptions) -> anyhow::Result<ExitCode> {
             raftsman_client::out!("{}", describe(&cluster, options, &selection.resource, &object).await?);
         }
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 async fn list(cluster: &Cluster, options: &DescribeOptions, resource: &Resource) -> Result<Vec<Value>, ClientError> {
@@ -114,9 +120,10 @@ async fn get_or_match_prefix(
             let has_prefix = |object: &Value| {
                 object["metadata"]["name"].as_str().is_some_and(|candidate| candidate.starts_with(name))
             };
+
             let all = list(cluster, options, &selection.resource).await?;
-            let found: Vec<Value> = all.into_iter().filter(has_prefix).collect();
-            if found.is_empty() { Err(error) } else { Ok(found) }
+            let matches: Vec<Value> = all.into_iter().filter(has_prefix).collect();
+            if matches.is_empty() { Err(error) } else { Ok(matches) }
         }
         Err(error) => Err(error),
     }
@@ -130,6 +137,7 @@ async fn describe(
 ) -> Result<String, ClientError> {
     let mut page = Page::default();
     page.metadata(object, resource.namespaced);
+
     match (resource.group.as_str(), resource.kind.as_str()) {
         ("", "Pod") => pod::describe(&mut page, object),
         ("", "Node") => {
@@ -149,6 +157,7 @@ async fn describe(
         ("batch", "Job") => job::describe(&mut page, object),
         ("apps", "Deployment") => {
             workload::describe(&mut page, object);
+
             let namespace = object["metadata"]["namespace"].as_str().unwrap_or_default();
             let query = query(&[("labelSelector", crate::pods::selector_of(object))]);
             let path = format!("/apis/apps/v1/namespaces/{namespace}/replicasets{query}");
@@ -158,8 +167,10 @@ async fn describe(
         ("apps", _) | ("", "ReplicationController") => workload::describe(&mut page, object),
         _ => generic::describe(&mut page, object),
     }
+
     if options.show_events {
         page.text(&events::table(cluster, object).await?);
     }
+
     Ok(page.finish())
 }

@@ -8,6 +8,7 @@ use serde_json::Value;
 pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
     let spec = &node["spec"];
     let status = &node["status"];
+
     let taints = items(&spec["taints"]).map(|taint| {
         let value = taint["value"].as_str().map(|value| format!("={value}")).unwrap_or_default();
         format!("{}{value}:{}", value_text(&taint["key"]), value_text(&taint["effect"]))
@@ -15,11 +16,13 @@ pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
     page.lines("Taints", &taints.collect::<Vec<_>>());
     page.field("Unschedulable", if spec["unschedulable"] == true { "true" } else { "false" });
     page.conditions(node);
+
     page.section("Addresses", |page| {
         for address in items(&status["addresses"]) {
             page.field(&value_text(&address["type"]), value_text(&address["address"]));
         }
     });
+
     for (title, field) in [("Capacity", "capacity"), ("Allocatable", "allocatable")] {
         page.section(title, |page| {
             for (name, amount) in status[field].as_object().into_iter().flatten() {
@@ -27,12 +30,14 @@ pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
             }
         });
     }
+
     page.section("System Info", |page| {
         for (name, value) in status["nodeInfo"].as_object().into_iter().flatten() {
             page.optional_field(name, value);
         }
     });
     page.optional_field("PodCIDR", &spec["podCIDR"]);
+
     page.section(&format!("Pods ({} in total)", items(&pods["items"]).count()), |page| {
         let mut rows =
             vec![["Namespace", "Name", "Status", "CPU Requests", "Memory Requests"].map(str::to_owned).to_vec()];
@@ -49,6 +54,7 @@ pub(super) fn describe(page: &mut Page, node: &Value, pods: &Value) {
         }
         page.table(&rows);
     });
+
     allocated(page, &status["allocatable"], pods);
 }
 
@@ -64,8 +70,10 @@ fn allocated(page: &mut Page, allocatable: &Value, pods: &Value) {
         }
         all
     };
+
     let requests = sum(requests);
     let limits = sum(limits);
+
     let mut rows = vec![["Resource", "Requests", "Limits"].map(str::to_owned).to_vec()];
     for (name, total) in allocatable.as_object().into_iter().flatten().filter(|(name, _)| *name != "pods") {
         let total = value_text(total).parse::<Quantity>().unwrap_or_default();
@@ -76,5 +84,6 @@ fn allocated(page: &mut Page, allocatable: &Value, pods: &Value) {
         };
         rows.push(vec![name.clone(), share(&requests), share(&limits)]);
     }
+
     page.section("Allocated", |page| page.table(&rows));
 }

@@ -74,10 +74,12 @@ impl Page {
         if namespaced {
             self.field("Namespace", value_text(&metadata["namespace"]));
         }
+
         self.map("Labels", &metadata["labels"]);
         self.map("Annotations", &metadata["annotations"]);
         self.optional_field("Created", &metadata["creationTimestamp"]);
         self.optional_field("Terminating since", &metadata["deletionTimestamp"]);
+
         for owner in metadata["ownerReferences"].as_array().into_iter().flatten() {
             if owner["controller"] == true {
                 self.field("Controlled By", format!("{}/{}", value_text(&owner["kind"]), value_text(&owner["name"])));

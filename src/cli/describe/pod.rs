@@ -6,6 +6,7 @@ use serde_json::Value;
 pub(super) fn describe(page: &mut Page, pod: &Value) {
     let spec = &pod["spec"];
     let status = &pod["status"];
+
     let host = value_text(&status["hostIP"]);
     let node = value_text(&spec["nodeName"]);
     page.field("Node", if host.is_empty() { node } else { format!("{node}/{host}") });
@@ -13,15 +14,18 @@ pub(super) fn describe(page: &mut Page, pod: &Value) {
     page.field("Status", value_text(&status["phase"]));
     page.optional_field("Reason", &status["reason"]);
     page.optional_field("Message", &status["message"]);
+
     page.field("IP", value_text(&status["podIP"]));
     let addresses: Vec<String> = items(&status["podIPs"]).map(|item| value_text(&item["ip"])).collect();
     if addresses.len() > 1 {
         page.field("IPs", addresses.join(", "));
     }
+
     page.optional_field("Nominated Node", &status["nominatedNodeName"]);
     page.optional_field("Priority Class", &spec["priorityClassName"]);
     page.optional_field("QoS Class", &status["qosClass"]);
     page.optional_field("Service Account", &spec["serviceAccountName"]);
+
     for (title, list, statuses) in [
         ("Init Containers", "initContainers", "initContainerStatuses"),
         ("Containers", "containers", "containerStatuses"),
@@ -31,6 +35,7 @@ pub(super) fn describe(page: &mut Page, pod: &Value) {
             page.section(title, |page| containers(page, &spec[list], &status[statuses]));
         }
     }
+
     page.conditions(pod);
     volumes(page, &spec["volumes"]);
     page.map("Node-Selectors", &spec["nodeSelector"]);
@@ -64,23 +69,28 @@ fn containers(page: &mut Page, containers: &Value, statuses: &Value) {
             if let Some(status) = status {
                 page.optional_field("Image ID", &status["imageID"]);
             }
+
             let ports: Vec<String> = items(&container["ports"])
                 .map(|port| format!("{}/{}", port["containerPort"], port["protocol"].as_str().unwrap_or("TCP")))
                 .collect();
             page.field("Ports", ports.join(", "));
+
             for (title, field) in [("Command", "command"), ("Args", "args")] {
                 if items(&container[field]).next().is_some() {
                     page.lines(title, &items(&container[field]).map(value_text).collect::<Vec<_>>());
                 }
             }
+
             if let Some(status) = status {
                 write_state(page, "State", &status["state"]);
                 write_state(page, "Last State", &status["lastState"]);
                 page.field("Ready", if status["ready"] == true { "True" } else { "False" });
                 page.field("Restart Count", value_text(&status["restartCount"]));
             }
+
             page.optional_field("Limits", &container["resources"]["limits"]);
             page.optional_field("Requests", &container["resources"]["requests"]);
+
             for (title, field) in
                 [("Liveness", "livenessProbe"), ("Readiness", "readinessProbe"), ("Startup", "startupProbe")]
             {
@@ -88,11 +98,13 @@ fn containers(page: &mut Page, containers: &Value, statuses: &Value) {
                     page.field(title, format_probe(&container[field]));
                 }
             }
+
             page.lines("Environment", &items(&container["env"]).map(format_env_var).collect::<Vec<_>>());
             let env_sources: Vec<String> = items(&container["envFrom"]).map(format_env_source).collect();
             if !env_sources.is_empty() {
                 page.lines("Environment From", &env_sources);
             }
+
             let mounts = items(&container["volumeMounts"]).map(|mount| {
                 let mode = if mount["readOnly"] == true { "ro" } else { "rw" };
                 let sub_path = mount["subPath"].as_str().map(|path| format!(",path=\"{path}\"")).unwrap_or_default();
@@ -107,11 +119,13 @@ fn write_state(page: &mut Page, title: &str, state: &Value) {
     let Some((kind, detail)) = state.as_object().and_then(|state| state.iter().next()) else {
         return;
     };
+
     let mut label = kind.clone();
     if let Some(first) = label.get_mut(..1) {
         first.make_ascii_uppercase();
     }
     page.field(title, label);
+
     for (name, field) in [
         ("  Reason", "reason"),
         ("  Message", "message"),
@@ -141,6 +155,7 @@ fn format_probe(probe: &Value) -> String {
     } else {
         format!("grpc :{}", value_text(&probe["grpc"]["port"]))
     };
+
     format!(
         "{action} delay={}s timeout={}s period={}s #success={} #failure={}",
         number("initialDelaySeconds", 0),
@@ -203,6 +218,7 @@ fn format_toleration(toleration: &Value) -> String {
     if toleration["operator"] == "Exists" {
         text = format!("{text} op=Exists");
     }
+
     match toleration["tolerationSeconds"].as_i64() {
         Some(seconds) => format!("{text} for {seconds}s"),
         None => text,

@@ -12,6 +12,7 @@ pub(super) fn describe(page: &mut Page, service: &Value, slices: &Value) {
         page.field("IPs", items(&spec["clusterIPs"]).map(value_text).collect::<Vec<_>>().join(", "));
     }
     page.optional_field("IP Family Policy", &spec["ipFamilyPolicy"]);
+
     let ingress = items(&service["status"]["loadBalancer"]["ingress"]);
     let ingress: Vec<String> = ingress.map(|item| value_text(&item["ip"]) + &value_text(&item["hostname"])).collect();
     if spec["type"] == "LoadBalancer" {
@@ -21,8 +22,10 @@ pub(super) fn describe(page: &mut Page, service: &Value, slices: &Value) {
         );
         page.optional_field("Source Ranges", &spec["loadBalancerSourceRanges"]);
     }
+
     page.optional_field("External IPs", &spec["externalIPs"]);
     page.optional_field("External Name", &spec["externalName"]);
+
     for port in items(&spec["ports"]) {
         let name = port["name"].as_str().unwrap_or("<unset>");
         let protocol = port["protocol"].as_str().unwrap_or("TCP");
@@ -33,6 +36,7 @@ pub(super) fn describe(page: &mut Page, service: &Value, slices: &Value) {
         }
         page.field("Endpoints", endpoints(slices, &port["name"]).join(","));
     }
+
     page.optional_field("Session Affinity", &spec["sessionAffinity"]);
     page.optional_field("External Traffic Policy", &spec["externalTrafficPolicy"]);
     page.optional_field("Internal Traffic Policy", &spec["internalTrafficPolicy"]);

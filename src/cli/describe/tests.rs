@@ -22,10 +22,12 @@ fn pod_shows_waiting_reason() {
             "state": {"waiting": {"reason": "CrashLoopBackOff"}}, "lastState": {"terminated": {"exitCode": 3}},
         }]},
     });
+
     let text = page(|page| {
         page.metadata(&object, true);
         pod::describe(page, &object);
     });
+
     // The width of the columns does not matter here.
     let words = text.split_whitespace().collect::<Vec<_>>().join(" ");
     for part in [

@@ -8,6 +8,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
     let spec = &object["spec"];
     let status = &object["status"];
     page.field("Selector", crate::pods::selector_of(object).unwrap_or_default());
+
     let number = |value: &Value| value.as_u64().unwrap_or(0);
     let desired = number(&spec["replicas"]);
     let current = number(&status["replicas"]);
@@ -20,6 +21,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
         ),
         None => page.field("Replicas", format!("{current} current / {desired} desired, {ready} ready")),
     }
+
     page.optional_field("Strategy", &spec["strategy"]["type"]);
     page.optional_field("Update Strategy", &spec["updateStrategy"]["type"]);
     page.optional_field("Partition", &spec["updateStrategy"]["rollingUpdate"]["partition"]);
@@ -34,6 +36,7 @@ pub(super) fn describe(page: &mut Page, object: &Value) {
             ),
         );
     }
+
     template(page, &spec["template"]);
     page.conditions(object);
 }
@@ -47,8 +50,10 @@ pub(super) fn revisions(page: &mut Page, deployment: &Value, sets: &Value) {
         let revision = set["metadata"]["annotations"]["deployment.kubernetes.io/revision"].as_str();
         revision.and_then(|text| text.parse::<u64>().ok()).unwrap_or(0)
     };
+
     let mut sets: Vec<&Value> = items(&sets["items"]).filter(is_owned).collect();
     sets.sort_by_key(|set| std::cmp::Reverse(revision(set)));
+
     let mut rows = vec![["Name", "Revision", "Desired", "Ready"].map(str::to_owned).to_vec()];
     for set in sets {
         let number = |value: &Value| value.as_u64().unwrap_or(0).to_string();
@@ -56,5 +61,6 @@ pub(super) fn revisions(page: &mut Page, deployment: &Value, sets: &Value) {
         let ready = number(&set["status"]["readyReplicas"]);
         rows.push(vec![value_text(&set["metadata"]["name"]), revision(set).to_string(), desired, ready]);
     }
+
     page.section("ReplicaSets", |page| page.table(&rows));
 }

@@ -59,6 +59,7 @@ impl MasterEncryption {
                 let parts: Vec<String> = parts
                     .map(|(number, noun, location)| format!("{} of the {location}", pluralize(*number, noun)))
                     .collect();
+
                 let parts = if parts.is_empty() { "almost nothing".to_owned() } else { parts.join(" and ") };
                 format!("re-encrypting: {parts} left")
             }
@@ -73,15 +74,18 @@ impl MasterEncryption {
     fn warnings(&self) -> String {
         let mut text = String::new();
         let name = &self.name;
+
         for resource in &self.unknown_resources {
             text.push_str(&format!(
                 "{name}: there is no resource {resource}; `encryption.resources` takes plural names, such as secrets or \
                  widgets.example.com\n"
             ));
         }
+
         if self.error.is_none() && !self.resources.iter().any(|resource| resource == "secrets") {
             text.push_str(&format!("{name}: Secrets are not encrypted; add secrets to `encryption.resources`\n"));
         }
+
         text
     }
 }
@@ -115,12 +119,14 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
         EncryptionCommand::Status(options) => (options, false),
         EncryptionCommand::Rotate(options) => (options, true),
     };
+
     let cluster = options.common.choice.open().await?;
     let response = if rotate {
         cluster.write(Method::POST, PATH, "application/json", &json!({})).await?
     } else {
         cluster.read(PATH).await?
     };
+
     let rows = rows(&response);
     let failed = rotate && rows.iter().any(|row| row.error.is_some());
     if !options.common.print_if_json(&response)? {
@@ -131,6 +137,7 @@ pub async fn run(command: EncryptionCommand) -> anyhow::Result<ExitCode> {
             raftsman_client::outln!("\n`raftsman encryption status` shows the progress.");
         }
     }
+
     Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
 }
 

@@ -66,11 +66,13 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
     let name = text("name");
     let pods: Api<Pod> = Api::namespaced(cluster.client().clone(), text("namespace"));
+
     // As in kubectl, request a TTY only if standard input is a terminal.
     let tty = options.tty && options.stdin && terminal::is_terminal();
     if options.tty && !tty {
         eprintln!("Unable to use a TTY - input is not a terminal");
     }
+
     let parameters = AttachParams {
         container: options.container.clone().or_else(|| default_container(&pod, options.quiet)),
         stdin: options.stdin,
@@ -81,6 +83,7 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
         ..AttachParams::default()
     };
     let process = pods.exec(name, &options.command, &parameters).await.map_err(|error| exec_error(&error, name))?;
+
     let raw = if tty { Some(RawMode::enter()?) } else { None };
     let result = stream_session(process, tty, options.quiet).await;
     drop(raw);
@@ -91,16 +94,18 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
 async fn resolve_pod(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Value> {
     let start = Instant::now();
     loop {
-        let (mut found, is_workload) = match &options.pod {
+        let (mut pods, is_workload) = match &options.pod {
             Some(reference) => (resolve_pods(cluster, reference).await?, reference.contains('/')),
             None => (pods_from_manifest(cluster, options).await?, true),
         };
-        let pod = if found.is_empty() { bail!("no pods found") } else { found.swap_remove(0) };
+        let pod = if pods.is_empty() { bail!("no pods found") } else { pods.swap_remove(0) };
+
         let phase = pod["status"]["phase"].as_str().unwrap_or_default();
         if raftsman_api::pod::is_terminal_phase(phase) {
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
             bail!("cannot exec into a container in a completed pod; {name} is {phase}");
         }
+
         if !is_workload || phase != "Pending" || start.elapsed() >= options.pod_running_timeout {
             return Ok(pod);
         }
@@ -111,8 +116,8 @@ async fn resolve_pod(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result
 async fn pods_from_manifest(cluster: &Cluster, options: &ExecOptions) -> anyhow::Result<Vec<Value>> {
     let sources = ManifestSources { files: options.files.clone(), ..ManifestSources::default() };
     let catalog = Catalog::fetch(cluster).await?;
-    let mut finish = ErrorReporter::default();
-    let all = select_from_manifests(&sources, None, &catalog, cluster, &options.target, &mut finish)?;
+    let mut errors = ErrorReporter::default();
+    let all = select_from_manifests(&sources, None, &catalog, cluster, &options.target, &mut errors)?;
     match &all[..] {
         [selection] if selection.names.len() == 1 => workload_pods(cluster, selection).await,
         _ => bail!("-f must name exactly one pod or workload"),
@@ -131,6 +136,7 @@ fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
 
 async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) -> anyhow::Result<ExitCode> {
     let status = process.take_status();
+
     if let Some(mut input) = process.stdin() {
         let mut chunks = read_stdin();
         task::spawn(async move {
@@ -143,6 +149,7 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
             let _ = input.shutdown().await;
         });
     }
+
     if tty && let Some(mut sizes) = process.terminal_size() {
         let mut changes = signal(SignalKind::window_change()).context("failed to watch the terminal size")?;
         task::spawn(async move {
@@ -159,6 +166,7 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
             }
         });
     }
+
     let stdout = process.stdout();
     let stderr = process.stderr();
     let out = async {
@@ -174,17 +182,20 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
         }
     };
     tokio::join!(out, err);
+
     let final_status = match status {
         Some(status) => status.await,
         None => None,
     };
     process.abort();
+
     let Some(status) = final_status else {
         bail!("the connection ended before the command did; its outcome is not known")
     };
     if status.status.as_deref() == Some("Success") {
         return Ok(ExitCode::SUCCESS);
     }
+
     let causes = status.details.and_then(|details| details.causes).unwrap_or_default();
     let code = causes.iter().find(|cause| cause.reason.as_deref() == Some("ExitCode"));
     match code.and_then(|cause| cause.message.as_deref()?.parse::<u8>().ok()) {
@@ -219,6 +230,7 @@ async fn copy(from: &mut (impl AsyncReadExt + Unpin), to: &mut (impl AsyncWriteE
         if count == 0 {
             break;
         }
+
         let written = match to.write_all(&buffer[..count]).await {
             Ok(()) => to.flush().await,
             Err(error) => Err(error),

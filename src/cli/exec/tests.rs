@@ -29,9 +29,11 @@ async fn resolve(line: &str) -> anyhow::Result<String> {
             discovery_response(line).unwrap_or_else(|| FakeResponse::Json(200, body.to_string()))
         })
         .await;
+
     let args = std::iter::once("exec").chain(line.split_whitespace());
     let mut options = ExecArgs::try_parse_from(args)?.options;
     options.target = fake.target(&[server.address]);
+
     let pod = resolve_pod(&Cluster::open(&options.target).await?, &options).await?;
     Ok(format!("{} {}", pod["metadata"]["name"].as_str().unwrap(), pod["status"]["phase"].as_str().unwrap()))
 }

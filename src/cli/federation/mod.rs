@@ -163,10 +163,12 @@ pub async fn run(command: FederationCommand) -> anyhow::Result<ExitCode> {
             (common, Method::DELETE, format!("members/{name}"), json!(RemoveRequest { force }), message)
         }
     };
+
     let response = call(&common.choice.open().await?, method, &route, &body).await?;
     if !common.print_if_json(&response)? {
         outln!("{message}");
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -178,11 +180,13 @@ async fn token(options: &TokenOptions) -> anyhow::Result<ExitCode> {
         rejoin: options.rejoin,
     };
     let response = call(&options.common.choice.open().await?, Method::POST, "tokens", &json!(request)).await?;
+
     if !options.common.print_if_json(&response)? {
         let response: TokenResponse = serde_json::from_value(response).context("invalid response")?;
         outln!("{}", response.token);
         eprintln!("Before {}, run `raftsman federation join TOKEN` against the new member.", response.expiration);
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -198,17 +202,20 @@ pub async fn federate(clusters: &[(Cluster, String, String)]) -> anyhow::Result<
         if current.cluster.as_ref() == Some(name) && at_hub.members.iter().any(|member| member.name == *name) {
             continue;
         }
+
         let cluster = NewCluster { name: name.clone(), labels: [(ZONE_LABEL.to_owned(), zone.clone())].into() };
         if index == 0 {
             call(hub, Method::POST, "init", &json!(cluster)).await?;
             continue;
         }
+
         let request = TokenRequest { cluster, ttl_seconds: 600, servers: Vec::new(), rejoin: true };
         let response = call(hub, Method::POST, "tokens", &json!(request)).await?;
         let TokenResponse { token, .. } = serde_json::from_value(response)?;
         let joined = call(api, Method::POST, "join", &json!(JoinRequest { token })).await;
         joined.with_context(|| format!("cluster {name:?} failed to join"))?;
     }
+
     Ok(())
 }
 

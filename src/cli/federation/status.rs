@@ -69,6 +69,7 @@ impl Summary {
         let Some(name) = &status.cluster else {
             return "This cluster is not in a federation; see `raftsman federation --help`.\n".to_owned();
         };
+
         let role = if status.is_hub { "the hub" } else { "a member" };
         let link = match (&status.connected_to, &status.problem) {
             (Some(server), _) => format!("connected to {server}"),
@@ -76,13 +77,16 @@ impl Summary {
             (None, None) => "connecting".to_owned(),
         };
         let mut text = format!("Federation: {name} is {role}, {link}").replace(char::is_control, " ") + "\n";
+
         if !status.is_hub {
             let peers = if status.peers.is_empty() { "none".to_owned() } else { status.peers.join(", ") };
             return text + &format!("Other clusters: {peers}\n");
         }
+
         let mut rows = vec![["CLUSTER", "HEALTHY", "SINCE", "ZONE", "PODS"].map(str::to_owned)];
         rows.extend(status.members.iter().map(member_row));
         text += &columns(&rows);
+
         if !self.placements.is_empty() {
             let mut rows = vec![["PLACEMENT", "READY", "REASON", "CLUSTERS"].map(str::to_owned)];
             rows.extend(self.placements.iter().map(|placement| {
@@ -95,6 +99,7 @@ impl Summary {
             }));
             text += &format!("\n{}", columns(&rows));
         }
+
         text
     }
 }

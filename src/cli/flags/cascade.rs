@@ -25,6 +25,7 @@ pub fn delete_options(cascade: Cascade, grace: Option<i64>, force: bool, dry_run
         Cascade::Foreground => "Foreground",
         Cascade::Orphan => "Orphan",
     };
+
     let mut body = json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy});
     if let Some(seconds) = grace {
         body["gracePeriodSeconds"] = json!(if force { seconds } else { seconds.max(1) });
@@ -35,5 +36,6 @@ pub fn delete_options(cascade: Cascade, grace: Option<i64>, force: bool, dry_run
     if dry_run {
         body["dryRun"] = json!(["All"]);
     }
+
     body
 }

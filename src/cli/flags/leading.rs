@@ -44,6 +44,7 @@ pub fn flag_len(command: &Command, word: &str) -> Option<usize> {
             (find_arg(&letters[index])?, index + 1 < letters.len())
         }
     };
+
     Some(if attached || !arg.get_action().takes_values() || arg.is_require_equals_set() { 1 } else { 2 })
 }
 
@@ -56,6 +57,7 @@ mod tests {
     fn moves_leading_flags_after_subcommand() {
         let root = crate::Command::augment_subcommands(Command::new("x"));
         let moved = |line: &str| move_leading_flags(line.split(' ').map(str::to_owned).collect(), &root).join(" ");
+
         for (line, expected) in [
             ("x -n web get pods", "x get -n web pods"),
             ("x --context=c -nweb exec p -- ls", "x exec --context=c -nweb p -- ls"),

@@ -135,6 +135,7 @@ pub async fn run(options: &GetOptions) -> anyhow::Result<ExitCode> {
     if let Some(path) = &options.raw {
         return raw::send(&options.target, Method::GET, path, &ManifestSources::default()).await;
     }
+
     if options.output_watch_events && !options.watch && !options.watch_only {
         bail!("--output-watch-events requires --watch or --watch-only");
     }
@@ -144,15 +145,18 @@ pub async fn run(options: &GetOptions) -> anyhow::Result<ExitCode> {
     if options.all_namespaces && options.target.namespace().is_some() {
         bail!("--all-namespaces and --namespace are mutually exclusive");
     }
+
     let objects = options.object_printer()?;
     let cluster = Cluster::open(&options.target).await?;
     let catalog = Catalog::fetch(&cluster).await?;
-    let mut finish = ErrorReporter::default();
+
+    let mut errors = ErrorReporter::default();
     let selections = if options.sources.is_specified() {
-        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut finish)?
+        select_from_manifests(&options.sources, None, &catalog, &cluster, &options.target, &mut errors)?
     } else {
         parse_arguments(&catalog, &options.what)?
     };
+
     if options.subresource.is_some() && selections.iter().any(|selection| selection.names.is_empty()) {
         bail!("--subresource requires names: TYPE NAME or TYPE/NAME");
     }
@@ -161,6 +165,7 @@ pub async fn run(options: &GetOptions) -> anyhow::Result<ExitCode> {
     {
         bail!("an object cannot be retrieved by name across namespaces: use --namespace, not --all-namespaces");
     }
+
     if options.watch || options.watch_only {
         if options.sort_by.is_some() {
             eprintln!("warning: --sort-by is ignored with --watch");
@@ -168,11 +173,13 @@ pub async fn run(options: &GetOptions) -> anyhow::Result<ExitCode> {
         let [selection] = &selections[..] else { bail!("--watch supports only one resource type") };
         return watch::run(&cluster, options, selection, objects).await;
     }
+
     match objects {
-        None => print_tables(&cluster, options, &selections, &mut finish).await?,
-        Some(objects) => list::print(&cluster, options, &selections, objects, &mut finish).await?,
+        None => print_tables(&cluster, options, &selections, &mut errors).await?,
+        Some(objects) => list::print(&cluster, options, &selections, objects, &mut errors).await?,
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 /// Path and query of a list or watch request on a collection.
@@ -196,6 +203,7 @@ async fn fetch_tables(
         let pages = fetch_pages(cluster, options, selection, options.accept(), extra_params).await;
         return vec![pages.map(|pages| merge_pages(pages.into_iter().map(|page| options.to_table(page)), "rows"))];
     }
+
     let mut tables = Vec::new();
     for name in &selection.names {
         let path = format!("{}{}", options.object_path(cluster, selection, name), query(extra_params));
@@ -219,12 +227,13 @@ async fn print_tables(
     cluster: &Cluster,
     options: &GetOptions,
     selections: &[Selection],
-    finish: &mut ErrorReporter,
+    errors: &mut ErrorReporter,
 ) -> anyhow::Result<()> {
     let mut shown = 0;
     let sort_path = options.sort_path()?;
     // To sort, the rows must carry their whole objects.
     let include_object: &[_] = if sort_path.is_some() { &[("includeObject", Some("Object".to_owned()))] } else { &[] };
+
     for selection in selections {
         let mut printer = TablePrinter::new(options, &selection.resource, selections.len() > 1);
         for table in fetch_tables(cluster, options, selection, include_object).await {
@@ -237,9 +246,10 @@ async fn print_tables(
                 }
                 Err(error) if options.ignore_not_found && error.code() == Some(404) => {}
                 Err(error @ ClientError::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.report(&error.into()),
+                Err(error) => errors.report(&error.into()),
             }
         }
+
         let text = printer.finish();
         if !text.is_empty() {
             // Separate the tables of different types with a blank line.
@@ -250,13 +260,15 @@ async fn print_tables(
             shown += 1;
         }
     }
+
     let has_names = selections.iter().any(|selection| !selection.names.is_empty());
-    if shown == 0 && !has_names && !options.ignore_not_found && finish.is_clean() {
+    if shown == 0 && !has_names && !options.ignore_not_found && errors.is_clean() {
         let namespaced = selections.iter().all(|selection| selection.resource.namespaced);
         match options.scope(cluster).filter(|_| namespaced) {
             Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
             None => eprintln!("No resources found"),
         }
     }
+
     Ok(())
 }

@@ -12,31 +12,35 @@ pub(super) async fn print(
     options: &GetOptions,
     selections: &[Selection],
     mut printer: ObjectPrinter,
-    finish: &mut ErrorReporter,
+    errors: &mut ErrorReporter,
 ) -> anyhow::Result<()> {
     let mut objects: Vec<(String, Value)> = Vec::new();
     let mut single = selections.len() == 1;
+
     for selection in selections {
         single &= selection.names.len() == 1;
         if selection.names.is_empty() {
             match list_items(cluster, options, selection).await {
-                Ok(found) => objects.extend(found),
+                Ok(items) => objects.extend(items),
                 Err(error @ ClientError::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.report(&error.into()),
+                Err(error) => errors.report(&error.into()),
             }
         }
+
         for name in &selection.names {
             match cluster.read(&options.object_path(cluster, selection, name)).await {
                 Ok(object) => objects.push((selection.resource.qualified(name), object)),
                 Err(error) if options.ignore_not_found && error.code() == Some(404) => {}
                 Err(error @ ClientError::Connect(_)) => return Err(error.into()),
-                Err(error) => finish.report(&error.into()),
+                Err(error) => errors.report(&error.into()),
             }
         }
     }
+
     if let Some(by) = options.sort_path()? {
         sort(&mut objects, &by, |(_, object)| object);
     }
+
     printer.print_all(objects, single, json!({"resourceVersion": ""}))
 }
 
@@ -55,6 +59,7 @@ async fn list_items(
             objects.push((name, item));
         }
     }
+
     Ok(objects)
 }
 
@@ -69,6 +74,7 @@ pub(super) async fn fetch_pages(
     let mut pages: Vec<Value> = Vec::new();
     let mut limit = (options.chunk_size > 0).then(|| options.chunk_size.to_string());
     let mut token: Option<String> = None;
+
     loop {
         let mut pairs = vec![("limit", limit.clone()), ("continue", token.clone())];
         pairs.extend(extra_params.iter().cloned());
@@ -82,6 +88,7 @@ pub(super) async fn fetch_pages(
             }
             Err(error) => return Err(error),
         };
+
         token = page["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
         pages.push(page);
         if token.is_none() {

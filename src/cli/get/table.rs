@@ -52,12 +52,14 @@ impl TablePrinter {
             let row = json!({"cells": cells, "object": table});
             return self.add_event(&json!({"kind": "Table", "columnDefinitions": columns, "rows": [row]}), event);
         }
+
         let definitions = table["columnDefinitions"].as_array().map(Vec::as_slice).unwrap_or_default();
         if self.shown.is_empty() && !definitions.is_empty() {
             let is_visible = |definition: &&Value| self.wide || definition["priority"].as_i64().unwrap_or(0) == 0;
             self.shown = (0..definitions.len())
                 .filter(|index| definitions.get(*index).is_some_and(|d| is_visible(&d)))
                 .collect();
+
             if self.headers {
                 let names = self.shown.iter().map(|index| text(&definitions[*index]["name"]).to_uppercase());
                 let labels =
@@ -74,6 +76,7 @@ impl TablePrinter {
                 self.rows.push(header);
             }
         }
+
         for row in table["rows"].as_array().into_iter().flatten() {
             self.rows.push(self.row(row, event));
         }
@@ -88,6 +91,7 @@ impl TablePrinter {
         if self.namespaces {
             cells.push(text(&metadata["namespace"]));
         }
+
         for (position, index) in self.shown.iter().enumerate() {
             let cell = text(&row["cells"][*index]);
             match &self.prefix {
@@ -95,6 +99,7 @@ impl TablePrinter {
                 _ => cells.push(cell),
             }
         }
+
         for label in &self.label_columns {
             cells.push(text(&metadata["labels"][label.as_str()]));
         }
@@ -103,6 +108,7 @@ impl TablePrinter {
             let all: Vec<String> = all.map(|(name, value)| format!("{name}={}", text(value))).collect();
             cells.push(if all.is_empty() { "<none>".to_owned() } else { all.join(",") });
         }
+
         cells
     }
 
@@ -116,12 +122,14 @@ impl TablePrinter {
     pub(super) fn drain(&mut self) -> String {
         let rows = std::mem::take(&mut self.rows);
         let mut lines = String::new();
+
         for row in &rows {
             self.widths.resize(self.widths.len().max(row.len()), 0);
             for (index, cell) in row.iter().enumerate() {
                 self.widths[index] = self.widths[index].max(cell.chars().count());
             }
         }
+
         for row in &rows {
             lines.push_str(&padded(row, &self.widths));
         }

@@ -25,9 +25,11 @@ pub(super) async fn run(
     if selection.names.len() > 1 {
         bail!("--watch supports one name or a whole collection");
     }
+
     let printer = TablePrinter::new(options, &selection.resource, false);
     let mut watch = Watch { cluster, options, selection, printer, objects };
     let mut version = watch.list(!options.watch_only).await?;
+
     let mut failures = 0;
     loop {
         match watch.follow(&mut version).await {
@@ -88,6 +90,7 @@ impl Watch<'_> {
         if self.objects.is_none() {
             list = self.options.to_table(list);
         }
+
         if print {
             if self.objects.is_none() {
                 self.printer.add(&list);
@@ -104,6 +107,7 @@ impl Watch<'_> {
             // Print only the header.
             self.printer.add(&json!({"columnDefinitions": list["columnDefinitions"], "rows": []}));
         }
+
         if self.flush().is_err() {
             return Ok(String::new());
         }
@@ -120,6 +124,7 @@ impl Watch<'_> {
             Ok(lines) => lines,
             Err(error) => return Err(self.classify_error(error)),
         };
+
         let mut made_progress = false;
         loop {
             let line = match lines.next().await {
@@ -130,6 +135,7 @@ impl Watch<'_> {
                     return Err(WatchEnd::Disconnected(made_progress));
                 }
             };
+
             // A truncated last line of a broken response. The next watch delivers the event again.
             let Ok(event) = serde_json::from_slice::<Value>(&line) else {
                 return Err(WatchEnd::Disconnected(made_progress));
@@ -145,6 +151,7 @@ impl Watch<'_> {
         if kind == "ERROR" {
             return Err(self.classify_error(ClientError::Status(Box::new(object))));
         }
+
         let newest =
             [&object["rows"][0]["object"]["metadata"]["resourceVersion"], &object["metadata"]["resourceVersion"]];
         if let Some(newest) = newest.into_iter().filter_map(Value::as_str).find(|newest| !newest.is_empty()) {
@@ -153,6 +160,7 @@ impl Watch<'_> {
         if kind == "BOOKMARK" {
             return Ok(());
         }
+
         if self.objects.is_none() {
             self.printer.add_event(&self.options.to_table(object), kind);
             self.flush().map_err(|_| WatchEnd::OutputClosed)

@@ -35,6 +35,7 @@ mod tests {
             let loaded = names.iter().map(|name| (*name).to_owned()).collect();
             image_to_tag("new:1", &loaded, &stored).map(str::to_owned).map_err(|error| error.to_string())
         };
+
         assert_eq!(choose(&["web:1", "web:latest"]).unwrap(), "web:1");
         assert_eq!(choose(&["unlisted:1"]).unwrap(), "unlisted:1");
         for names in [&["web:1", "web:latest", "db:1"][..], &["web:1", "unlisted:1"]] {

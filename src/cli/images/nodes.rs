@@ -99,12 +99,14 @@ impl NodeImageClients {
         let list = Cluster::from_access(&access)?.read("/api/v1/nodes").await?;
         let nodes: Vec<Node> =
             serde_json::from_slice(list["items"].to_string().as_bytes()).context("failed to parse the node list")?;
+
         let mut all = Vec::new();
         for node in nodes {
             let name = node.metadata.name.clone().unwrap_or_default();
             let address = address(&node).with_context(|| format!("node {name:?} has not reported its address"))?;
             all.push((name, ImageStoreClient::new(channel(address, tls.clone())?)));
         }
+
         match all.is_empty() {
             true => bail!("the cluster {:?} has no nodes", access.cluster),
             false => Ok(Self(all)),
@@ -168,6 +170,7 @@ impl NodeImageClients {
                 })),
             }
         }
+
         (images, errors)
     }
 
@@ -177,6 +180,7 @@ impl NodeImageClients {
     /// Fails if the file cannot be opened.
     pub async fn load(&self, archive: &Path) -> anyhow::Result<Vec<NodeResult>> {
         std::fs::File::open(archive).with_context(|| archive.display().to_string())?;
+
         let load = |mut client: ImageStoreClient<Channel>| {
             let archive = archive.to_owned();
             async move {
@@ -190,6 +194,7 @@ impl NodeImageClients {
                 client.load(chunks.boxed()).await
             }
         };
+
         Ok(self.call_all_for_names(load).await)
     }
 

@@ -16,19 +16,20 @@ use std::process::ExitCode;
 /// The nodes cannot be listed, or an archive cannot be read.
 pub async fn run_on_nodes(target: &Target, command: &ImageCommand) -> anyhow::Result<ExitCode> {
     let nodes = NodeImageClients::find(target).await?;
-    let mut finish = ErrorReporter::default();
+    let mut errors = ErrorReporter::default();
+
     match command {
-        ImageCommand::Load(options) => load(nodes, options, &mut finish).await?,
+        ImageCommand::Load(options) => load(nodes, options, &mut errors).await?,
         ImageCommand::Ls => {
-            let (images, errors) = nodes.list().await;
+            let (images, node_errors) = nodes.list().await;
             raftsman_client::out!("{}", table(&images, nodes.count()));
-            for (node, error) in errors {
-                finish.report(&anyhow!("node {node}: {error}"));
+            for (node, error) in node_errors {
+                errors.report(&anyhow!("node {node}: {error}"));
             }
         }
         ImageCommand::Tag { image, name } => {
             let image = resolve(&nodes.list().await.0, image)?;
-            print_results("tagged", nodes.tag(&image, name).await, &mut finish);
+            print_results("tagged", nodes.tag(&image, name).await, &mut errors);
         }
         ImageCommand::Rm { images } => {
             let existing = nodes.list().await.0;
@@ -36,21 +37,23 @@ pub async fn run_on_nodes(target: &Target, command: &ImageCommand) -> anyhow::Re
                 let results = match resolve(&existing, image) {
                     Ok(image) => nodes.remove(&image).await,
                     Err(error) => {
-                        finish.report(&error);
+                        errors.report(&error);
                         continue;
                     }
                 };
+
                 if results.iter().all(|(_, names)| names.as_ref().is_ok_and(Vec::is_empty)) {
-                    finish.report(&anyhow!("image {image:?} not found on any node; see `raftsman image ls`"));
+                    errors.report(&anyhow!("image {image:?} not found on any node; see `raftsman image ls`"));
                 }
-                print_results("removed", results, &mut finish);
+                print_results("removed", results, &mut errors);
             }
         }
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
-async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut ErrorReporter) -> anyhow::Result<()> {
+async fn load(nodes: NodeImageClients, options: &LoadOptions, errors: &mut ErrorReporter) -> anyhow::Result<()> {
     let nodes = match &options.node {
         Some(name) => nodes.only(name)?,
         None => nodes,
@@ -67,7 +70,7 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
 
         loaded.extend(image_names(&results));
         failed.extend(results.iter().filter(|(_, names)| names.is_err()).map(|(node, _)| node.clone()));
-        print_results("loaded", results, finish);
+        print_results("loaded", results, errors);
     }
     if let Some(tag) = options.tag.as_ref().filter(|_| !loaded.is_empty()) {
         // On a node whose load failed, the names may refer to older images.
@@ -77,7 +80,7 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, finish: &mut Error
         let results = nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await;
 
         let tagged = image_names(&results);
-        print_results("tagged", results, finish);
+        print_results("tagged", results, errors);
         latest::print_hints(&tagged);
     } else {
         latest::print_hints(&loaded);
@@ -91,12 +94,12 @@ fn image_names(results: &[NodeResult]) -> BTreeSet<String> {
 }
 
 /// Prints one line per image name with the nodes that succeeded, and one error per node that failed.
-fn print_results(verb: &str, results: Vec<NodeResult>, finish: &mut ErrorReporter) {
+fn print_results(verb: &str, results: Vec<NodeResult>, errors: &mut ErrorReporter) {
     let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (node, results) in results {
         match results {
             Ok(all) => all.into_iter().for_each(|name| names.entry(name).or_default().push(node.clone())),
-            Err(error) => finish.report(&anyhow!("node {node}: {error}")),
+            Err(error) => errors.report(&anyhow!("node {node}: {error}")),
         }
     }
     for (name, nodes) in names {

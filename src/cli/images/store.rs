@@ -32,16 +32,17 @@ pub async fn run_on_store(dir: &Path, command: &ImageCommand) -> anyhow::Result<
             raftsman_client::outln!("tagged {}", store.tag(&image, name).await?);
         }
         ImageCommand::Rm { images } => {
-            let mut finish = ErrorReporter::default();
+            let mut errors = ErrorReporter::default();
             for image in images {
                 match remove(&store, image).await {
                     Ok(()) => raftsman_client::outln!("removed {image}"),
-                    Err(error) => finish.report(&error),
+                    Err(error) => errors.report(&error),
                 }
             }
-            return Ok(finish.exit_code());
+            return Ok(errors.exit_code());
         }
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -100,6 +101,7 @@ fn table(images: Vec<ImageInfo>) -> String {
     for image in images {
         let id: String = image.id.trim_start_matches("sha256:").chars().take(12).collect();
         let size = format!("{:.1}MB", image.size as f64 / 1e6);
+
         // An image without a name is kept under its id.
         let mut names: Vec<String> = image.names.into_iter().filter(|name| *name != image.id).collect();
         if names.is_empty() {
@@ -107,6 +109,7 @@ fn table(images: Vec<ImageInfo>) -> String {
         }
         lines.extend(names.into_iter().map(|name| [name, id.clone(), size.clone()]));
     }
+
     raftsman_client::output::columns(&lines)
 }
 
@@ -128,6 +131,7 @@ mod tests {
         {
             assert_eq!(resolve(&all, reference).ok().as_deref(), expected, "{reference}");
         }
+
         let golden = "\
 IMAGE    ID             SIZE
 <none>   abcdef100000   1.5MB

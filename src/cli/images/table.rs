@@ -23,12 +23,14 @@ pub fn table(images: &[NodeImage], nodes: usize) -> String {
         if names.is_empty() {
             names.push("<none>");
         }
+
         for name in names {
             let (size, holders) = lines.entry((name, &image.id)).or_default();
             *size = image.size;
             holders.push(&image.node);
         }
     }
+
     let mut rows = vec![["IMAGE", "ID", "SIZE", "NODES"].map(str::to_owned)];
     rows.extend(lines.into_iter().map(|((name, id), (size, mut holders))| {
         holders.sort_unstable();
@@ -36,6 +38,7 @@ pub fn table(images: &[NodeImage], nodes: usize) -> String {
         let id = id.trim_start_matches("sha256:").chars().take(12).collect();
         [name.to_owned(), id, format!("{:.1}MB", size as f64 / 1e6), holders]
     }));
+
     raftsman_client::output::columns(&rows)
 }
 
@@ -52,6 +55,7 @@ mod tests {
             size: 1_500_000,
         };
         let images = [image("n2", "a", &["web:1"]), image("n1", "a", &["web:1", "web:2"]), image("n1", "b", &[])];
+
         let golden = "\
 IMAGE    ID             SIZE    NODES
 <none>   b00000000000   1.5MB   n1

@@ -74,6 +74,7 @@ impl MasterClient {
                 |error: serde_json::Error| JoinError::Rejected(format!("{}: invalid response: {error}", self.server));
             return serde_json::from_slice(&text).map_err(invalid);
         }
+
         let status: Value = serde_json::from_slice(&text).unwrap_or_default();
         let message = status["message"].as_str().map_or_else(|| format!("HTTP status {code}"), str::to_owned);
         match code {
@@ -101,15 +102,18 @@ impl MasterClient {
             Ok(Err(error)) => return Err(with_clock_hint(error)).with_context(unreachable),
             Err(_) => bail!("{}: no response within {} s", unreachable(), CONNECT_TIMEOUT.as_secs()),
         };
+
         let (mut sender, connection) = http1::handshake(stream).await?;
         // Aborted once the response is complete.
         let connection = task::spawn(connection);
+
         let mut request = Request::builder().method(method).uri(path).header(header::HOST, &self.server);
         if let Some(token) = bearer {
             request = request.header(header::AUTHORIZATION, format!("Bearer {token}"));
         }
         let body = Full::new(Bytes::from(serde_json::to_vec(body)?));
         let request = request.header(header::CONTENT_TYPE, "application/json").body(body)?;
+
         let result = tokio::time::timeout(RESPONSE_TIMEOUT, async {
             let response = sender.send_request(request).await?;
             let code = response.status().as_u16();
@@ -117,6 +121,7 @@ impl MasterClient {
         });
         let result = result.await;
         connection.abort();
+
         result
             .with_context(|| format!("master {}: no response within {} s", self.server, RESPONSE_TIMEOUT.as_secs()))?
             .with_context(unreachable)
@@ -132,6 +137,7 @@ fn with_clock_hint(error: std::io::Error) -> anyhow::Error {
             Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. }
         ))
     );
+
     let error = anyhow::Error::from(error);
     if is_validity_error {
         error.context("its certificate has expired or is not yet valid; check this host's clock")

@@ -64,6 +64,7 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
     if file.exists() {
         return Ok(file);
     }
+
     let token = JoinToken::parse(options.token.as_deref().unwrap_or_default())?;
     let name = match &options.name {
         Some(name) => name.clone(),
@@ -73,9 +74,11 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         Some(address) => address,
         None => local_address_for(server)?,
     };
+
     let pki = options.data_dir.join("pki");
     let key = host_key(&pki, &name)?;
     let ca_pem = fetch_ca(server, &token).await?;
+
     let request = JoinRequest {
         name: name.clone(),
         address,
@@ -86,13 +89,16 @@ pub async fn prepare(options: &JoinOptions, server: &str, config: Option<&Path>)
         time: jiff::Timestamp::now().as_second(),
     };
     let joined = join(&MasterClient::with_ca(server, &ca_pem)?, &token, &request).await?;
+
     // The pinned CA has authenticated the response.
     write_public(&pki.join("ca.crt"), joined.trusted_cas.as_ref().unwrap_or(&ca_pem))?;
     write_public(&pki.join("host.crt"), &joined.certificate)?;
+
     let text = serde_yaml::to_string(&host_config(options, &name, address, pki, joined))
         .context("failed to serialize the configuration")?;
     // Written last: its presence marks the host as joined.
     write_public(&file, &text)?;
+
     eprintln!(
         "joined as {} {name:?} at {address}; configuration: {}",
         if options.node { "node" } else { "master" },
@@ -120,17 +126,20 @@ async fn fetch_ca(server: &str, token: &JoinToken) -> anyhow::Result<String> {
     let client = MasterClient::unverified(server)?;
     let response: CaResponse =
         with_retries(|| client.request_json(Method::GET, "/raftsman/v1/ca", None, &json!(null))).await?;
-    let found = pin(&response.certificate).with_context(|| format!("invalid CA certificate from {server}"))?;
-    if found != token.pin {
+
+    let actual_pin = pin(&response.certificate).with_context(|| format!("invalid CA certificate from {server}"))?;
+    if actual_pin != token.pin {
         bail!(
-            "{server} belongs to another cluster than the token, or the connection is being intercepted: its CA has the hash {found}, but the token expects {}",
+            "{server} belongs to another cluster than the token, or the connection is being intercepted: its CA has the hash {actual_pin}, but the token expects {}",
             token.pin
         );
     }
+
     // The hash covers only the first certificate, and the response is not authenticated.
     if raftsman_util::tls::parse_certificates(response.certificate.as_bytes())?.len() != 1 {
         bail!("{server} sent CA certificates that the token does not cover; the connection may be being intercepted");
     }
+
     Ok(response.certificate)
 }
 
@@ -173,6 +182,7 @@ async fn with_retries<T, F: Future<Output = Result<T, JoinError>>>(
                 }
             }
         }
+
         tokio::time::sleep(RETRY_DELAY).await;
     }
 }

@@ -65,15 +65,18 @@ async fn a_host_joins_once_with_its_own_key() {
             _ => FakeResponse::Disconnect,
         })
         .await;
+
     let dir = tempfile::tempdir().unwrap();
     let address = server.address.to_string();
     let options = options(dir.path(), &format!("abc123.s3cret.{pin}"));
+
     let file = prepare(&options, &address, None).await.unwrap();
     let config: HostConfig = serde_yaml::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
     assert_eq!(config.validate(), Vec::<String>::new());
     assert!(config.joined && config.has_role(Role::Master) && config.own_master().unwrap().id == 4);
     let mode = |name: &str| std::fs::metadata(dir.path().join("pki").join(name)).unwrap().permissions().mode() & 0o777;
     assert_eq!((mode("host.key"), mode("host.crt")), (0o600, 0o644));
+
     // A second start sends no request.
     let request_count = server.requests.lock().unwrap().len();
     assert_eq!(prepare(&options, &address, None).await.unwrap(), file);
@@ -108,8 +111,10 @@ async fn rejection_is_one_line_and_leaves_only_the_key() {
             ),
         })
         .await;
+
     let dir = tempfile::tempdir().unwrap();
     let options = options(dir.path(), &format!("abc123.s3cret.{pin}"));
+
     let error = format!("{:#}", prepare(&options, &server.address.to_string(), None).await.unwrap_err());
     assert_eq!(error, "the token was used already, by m9");
     assert!(dir.path().join("pki/host.key").exists() && !dir.path().join("config.yaml").exists());

@@ -17,6 +17,7 @@ impl JoinToken {
         let is_valid_part = |text: &str| {
             !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
         };
+
         match parts.as_slice() {
             [id, secret, pin]
                 if is_valid_part(id)

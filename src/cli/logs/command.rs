@@ -39,11 +39,13 @@ async fn read_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow:
         preflight::check_names(cluster, &options.query(cluster.namespace())?).await?;
         return search::run(cluster, options).await;
     }
+
     let mut followers = Vec::new();
     let error = match print_existing_pods(cluster, options, &mut followers).await {
         Err(error) if is_out_of_reach(&error) && !followers.iter().any(Follower::has_printed) => error,
         result => return result,
     };
+
     let Some(pod) = options.pod_name().filter(|name| !name.is_empty()) else { return Err(error) };
     let query = Query { follow: false, ..options.query(cluster.namespace())? };
     match retained::search(cluster, options, query, false, &mut std::io::stdout()).await {
@@ -136,6 +138,7 @@ async fn print_existing_pods<'a>(
             followers.push(Follower::new(cluster, options, pod, container));
         }
     }
+
     if options.follow && followers.len() > options.max_streams() {
         bail!(
             "you are attempting to follow {} log streams, but maximum allowed concurrency is {}, use --max-log-requests to \
@@ -144,6 +147,7 @@ async fn print_existing_pods<'a>(
             options.max_streams()
         );
     }
+
     if options.follow {
         let all = followers.iter_mut().map(|follower| async { handle_error(options, follower.run().await) });
         futures::future::try_join_all(all).await?;
@@ -152,6 +156,7 @@ async fn print_existing_pods<'a>(
             handle_error(options, follower.run().await)?;
         }
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -171,10 +176,10 @@ async fn wait_for_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow::Resu
     let workload = options.what.first().is_some_and(|what| what.contains('/'));
     let start = Instant::now();
     loop {
-        let found = find_pods(cluster, options).await?;
-        let is_pending = workload && found.first().is_some_and(|pod| pod["status"]["phase"] == "Pending");
+        let pods = find_pods(cluster, options).await?;
+        let is_pending = workload && pods.first().is_some_and(|pod| pod["status"]["phase"] == "Pending");
         if !is_pending || start.elapsed() >= options.pod_running_timeout {
-            return Ok(found);
+            return Ok(pods);
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
@@ -186,22 +191,25 @@ async fn find_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow::Result<V
         if !options.what.is_empty() {
             bail!("a name cannot be combined with --selector");
         }
-        let found = list_by_selector(cluster, namespace, selector).await?;
-        if found.is_empty() {
+        let pods = list_by_selector(cluster, namespace, selector).await?;
+        if pods.is_empty() {
             eprintln!("No resources found in {namespace} namespace.");
         }
-        return Ok(found);
+        return Ok(pods);
     }
+
     let Some(what) = options.what.first() else {
         bail!("specify the pods: `raftsman logs POD`, `raftsman logs -l SELECTOR`, or `raftsman logs -A` for all")
     };
-    let mut found = resolve_pods(cluster, what).await?;
-    if found.len() > 1 && !options.all_pods {
-        let name = found[0]["metadata"]["name"].as_str().unwrap_or_default();
-        eprintln!("Found {} pods, using pod/{name}", found.len());
-        found.truncate(1);
+
+    let mut pods = resolve_pods(cluster, what).await?;
+    if pods.len() > 1 && !options.all_pods {
+        let name = pods[0]["metadata"]["name"].as_str().unwrap_or_default();
+        eprintln!("Found {} pods, using pod/{name}", pods.len());
+        pods.truncate(1);
     }
-    Ok(found)
+
+    Ok(pods)
 }
 
 /// The selected containers. Defaults to the annotated container, or else the first.
@@ -212,9 +220,11 @@ fn containers(pod: &Value, options: &LogsOptions) -> anyhow::Result<Vec<String>>
     };
     let main = names("containers");
     let init = names("initContainers");
+
     if options.all_containers {
         return Ok(init.into_iter().chain(main).chain(names("ephemeralContainers")).collect());
     }
+
     if let Some(name) = options.container.as_ref().or(options.what.get(1)) {
         if !main.contains(name) && !init.contains(name) && !names("ephemeralContainers").contains(name) {
             let pod = pod["metadata"]["name"].as_str().unwrap_or_default();
@@ -222,5 +232,6 @@ fn containers(pod: &Value, options: &LogsOptions) -> anyhow::Result<Vec<String>>
         }
         return Ok(vec![name.clone()]);
     }
+
     Ok(default_container(pod, options.is_multi_pod()).into_iter().collect())
 }

@@ -23,6 +23,7 @@ impl Escaping {
                 out.write_all(line)?;
                 continue;
             }
+
             let line = String::from_utf8_lossy(line);
             // A container with a terminal ends its lines with CRLF.
             let content = line.strip_suffix("\r\n").or_else(|| line.strip_suffix('\n'));
@@ -32,6 +33,7 @@ impl Escaping {
                 _ => write!(out, "{}{ending}", escape(content))?,
             }
         }
+
         Ok(())
     }
 }

@@ -43,6 +43,7 @@ impl<'a> Follower<'a> {
         let id = running_instance(pod, &container).map(|(id, _)| id.to_owned()).unwrap_or_default();
         let label = options.label(&text("namespace"), &text("name"), &container);
         let label = if options.is_search() { colorize(&label) } else { label };
+
         Self {
             cluster,
             options,
@@ -81,6 +82,7 @@ impl<'a> Follower<'a> {
     pub(super) async fn run(&mut self) -> anyhow::Result<()> {
         let mut failures = 0;
         let mut has_streamed = false;
+
         loop {
             let before = self.resume.clone();
             match self.stream_once().await {
@@ -93,15 +95,18 @@ impl<'a> Follower<'a> {
                     return Err(error).with_context(|| format!("logs of {}/{}", self.pod, self.container));
                 }
             }
+
             // A master that shuts down gracefully also ends the response cleanly, so check whether the container still
             // runs.
             if !self.options.follow || !self.is_still_running().await? {
                 return Ok(());
             }
+
             failures = if before == self.resume { failures + 1 } else { 0 };
             if failures > MAX_RETRIES {
                 bail!("the log of {} keeps disconnecting; check the masters with `raftsman status`", self.pod);
             }
+
             tokio::time::sleep(RETRY_DELAY).await;
             self.resume.start_resume();
         }
@@ -113,6 +118,7 @@ impl<'a> Follower<'a> {
         let flag = |set: bool| set.then(|| "true".to_owned());
         let resume_from = self.resume.since().map(str::to_owned);
         let first = resume_from.is_none() && !self.from_start;
+
         let pairs = [
             ("container", Some(self.container.clone())),
             ("follow", flag(options.follow)),
@@ -133,6 +139,7 @@ impl<'a> Follower<'a> {
                 self.remaining_bytes.filter(|_| options.server_limits_bytes()).map(|bytes| bytes.to_string()),
             ),
         ];
+
         format!("{}/log{}", pod_path(&self.namespace, &self.pod), query(&pairs))
     }
 
@@ -149,6 +156,7 @@ impl<'a> Follower<'a> {
                 }
                 Err(reason) => bail!("{reason}"),
             };
+
             // A truncated line is sent again after resuming.
             if self.options.follow && !line.ends_with(b"\n") {
                 return Ok(false);
@@ -172,9 +180,11 @@ impl<'a> Follower<'a> {
         if !self.options.matches_line(output) {
             return Ok(());
         }
+
         let max_len = self.remaining_bytes.and_then(|remaining| usize::try_from(remaining).ok()).unwrap_or(usize::MAX);
         let output = &output[..output.len().min(max_len)];
         self.remaining_bytes = self.remaining_bytes.map(|remaining| remaining.saturating_sub(output.len() as u64));
+
         self.has_printed = true;
         self.escaping.write(&mut self.out, &self.label, output)?;
         self.out.flush()
@@ -190,6 +200,7 @@ impl<'a> Follower<'a> {
                     let older = self.resume.since().is_some_and(|line| strip_fraction(started) < strip_fraction(line));
                     !id.is_empty() && (id == self.id || (!started.is_empty() && older))
                 };
+
                 Ok(pod["metadata"]["uid"] == self.uid.as_str()
                     && running_instance(&pod, &self.container).is_some_and(same))
             }

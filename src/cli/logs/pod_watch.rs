@@ -45,9 +45,11 @@ impl<'a> PodWatch<'a> {
                 self.failures = 0;
                 return Ok(pod);
             }
+
             if self.failures > MAX_RETRIES {
                 bail!("the pod watch keeps disconnecting; check the masters with `raftsman status`");
             }
+
             match self.poll_once().await {
                 Ok(()) => {}
                 Err(error) if is_transient(&error) => {
@@ -65,6 +67,7 @@ impl<'a> PodWatch<'a> {
             self.pending.extend(all);
             return Ok(());
         };
+
         let watch = match &mut self.watch {
             Some(watch) => watch,
             none => {
@@ -77,6 +80,7 @@ impl<'a> PodWatch<'a> {
                 none.insert(self.cluster.lines(&path, "application/json").await?)
             }
         };
+
         let event = match watch.next().await {
             // A truncated last line of a broken response is delivered again by the next watch.
             Ok(Some(line)) => serde_json::from_slice::<Value>(&line).ok(),
@@ -89,6 +93,7 @@ impl<'a> PodWatch<'a> {
                 self.failures += 1;
             }
         }
+
         Ok(())
     }
 

@@ -51,6 +51,7 @@ impl<'a> Printer<'a> {
     pub(super) fn add_stream(&mut self, stream: Stream) {
         let [namespace, pod, container] =
             [&stream.namespace, &stream.pod, &stream.container].map(|name| name.as_deref().unwrap_or_default());
+
         let has_kubectl_format =
             self.options.pod_name().is_some() || !(self.options.is_search() || self.options.needs_retained_logs());
         let label = match stream.source {
@@ -61,6 +62,7 @@ impl<'a> Printer<'a> {
         };
         let label = escape(&label).replace('\n', " ");
         let label = if has_kubectl_format { label } else { colorize(&label) };
+
         let remaining_bytes =
             self.options.byte_limit().and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(usize::MAX);
         self.sources.entry(stream.id.clone()).or_insert(Source { stream, label, remaining_bytes });
@@ -70,6 +72,7 @@ impl<'a> Printer<'a> {
         let Some(source) = self.sources.get_mut(&line.stream).filter(|source| source.remaining_bytes > 0) else {
             return Ok(());
         };
+
         if self.options.is_json() {
             source.remaining_bytes = source.remaining_bytes.saturating_sub(line.text.len() + 1);
             let json = JsonLine {
@@ -85,18 +88,22 @@ impl<'a> Printer<'a> {
             };
             return writeln!(self.out, "{}", escape(&serde_json::to_string(&json)?));
         }
+
         let mut text = if self.options.timestamps { format!("{} ", line.time).into_bytes() } else { Vec::new() };
         text.extend_from_slice(&line.bytes());
         let is_whole_log = self.options.pod_name().is_some() && !self.options.searches_retained_logs();
         if !(is_whole_log && line.partial) {
             text.push(b'\n');
         }
+
         text.truncate(source.remaining_bytes);
         source.remaining_bytes -= text.len();
+
         // The log of a named pod is the same bytes before and after its deletion. In a search, another's line may follow.
         if !is_whole_log && !text.ends_with(b"\n") {
             text.push(b'\n');
         }
+
         self.escaping.write(&mut self.out, &source.label, &text)
     }
 

@@ -30,6 +30,7 @@ impl ResumeState {
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
         let time = String::from_utf8_lossy(&line[..split]).into_owned();
         let text = line.get(split + 1..).unwrap_or_default();
+
         if let Some((newest, count)) = &mut self.newest {
             match sort_key(&time).cmp(&sort_key(newest)) {
                 std::cmp::Ordering::Less if self.resumed => return None,
@@ -45,6 +46,7 @@ impl ResumeState {
         } else {
             self.newest = Some((time, 1));
         }
+
         // The response has passed the point where the previous one broke off.
         self.resumed = false;
         Some(TimestampedLine { raw: line, text })

@@ -41,6 +41,7 @@ pub(super) async fn search(
     out: &mut (dyn Write + Send),
 ) -> anyhow::Result<Outcome> {
     query.validate()?;
+
     let mut search = Search {
         query,
         needs_all_hosts,
@@ -54,6 +55,7 @@ pub(super) async fn search(
         warnings: Vec::new(),
         errors: ErrorReporter::default(),
     };
+
     let mut failures = 0;
     loop {
         let before = search.progress;
@@ -67,6 +69,7 @@ pub(super) async fn search(
             }
             Err(error) => return Err(error),
         }
+
         failures = if search.progress == before { failures + 1 } else { 0 };
         if failures > MAX_RETRIES {
             bail!("the search keeps disconnecting; check the masters with `raftsman status`");
@@ -122,10 +125,12 @@ impl Search<'_> {
             }
             self.query.since = self.query.since.max(self.newest.map(|newest| newest.saturating_sub(RESUME_OVERLAP)));
         }
+
         let earlier = self.printed.clone();
         self.warnings.clear();
         let path = format!("{SEARCH_PATH}?{}", self.query.encode());
         let mut frames = cluster.lines(&path, "application/x-ndjson").await?;
+
         loop {
             let mut next = frames.next().now_or_never();
             if next.is_none() {
@@ -136,6 +141,7 @@ impl Search<'_> {
                 self.flush();
                 return Ok(None);
             };
+
             match serde_json::from_slice(&frame).map_err(|error| anyhow!("invalid search response: {error}"))? {
                 Frame::Stream(stream) => self.printer.add_stream(stream),
                 Frame::Line(line) => self.print(&line, &earlier),
@@ -148,9 +154,11 @@ impl Search<'_> {
                 Frame::Counts(counts) => self.counts = Some(counts),
                 Frame::Unknown => {}
             }
+
             if !self.is_live || (self.query.follow && self.warnings.is_empty()) {
                 continue;
             }
+
             self.flush();
             for Warning { host, message, .. } in self.warnings.drain(..) {
                 self.errors.report(&anyhow!("lines of {host} may be missing: {message}"));

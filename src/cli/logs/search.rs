@@ -32,15 +32,18 @@ pub(super) async fn run(cluster: &Cluster, options: &LogsOptions) -> anyhow::Res
     if options.follow {
         return follow(cluster, options, &pods, pod_watch).await;
     }
+
     if pods.is_empty() {
         eprintln!("No pods found");
     }
-    let mut finish = ErrorReporter::default();
-    find(cluster, options, &pods, |lines| print(lines, options.escaping()), |error| finish.report(&error)).await;
-    if !options.searches_retained_logs() && (pods.is_empty() || !finish.is_clean()) {
+
+    let mut errors = ErrorReporter::default();
+    find(cluster, options, &pods, |lines| print(lines, options.escaping()), |error| errors.report(&error)).await;
+    if !options.searches_retained_logs() && (pods.is_empty() || !errors.is_clean()) {
         eprintln!("With --limit, --since or --grep, the search includes deleted pods and dead nodes.");
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }
 
 /// Passes the wanted lines of these pods to `emit`, sorted by time. Lines of a node that stalls follow in a later batch.
@@ -56,32 +59,36 @@ pub(super) async fn find(
         let containers = containers_with_logs(pod, options).into_iter().map(|container| (pod, container));
         by_node.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default()).or_default().extend(containers);
     }
+
     let search = Search { cluster, options, last_progress: Cell::new(Instant::now()) };
     let mut nodes =
         stream::iter(by_node).map(|(node, sources)| search.read_node(node, sources)).buffer_unordered(CONCURRENT_NODES);
-    let mut flush = |found: &mut Vec<MatchedLine>| {
+
+    let mut flush = |matches: &mut Vec<MatchedLine>| {
         // Lines of one container keep their order, whatever its clock did.
-        found.sort_by(|a, b| (a.time, &a.label).cmp(&(b.time, &b.label)));
-        emit(found);
-        found.clear();
+        matches.sort_by(|a, b| (a.time, &a.label).cmp(&(b.time, &b.label)));
+        emit(matches);
+        matches.clear();
     };
-    let mut found = Vec::new();
+
+    let mut matches = Vec::new();
     let mut errors = Vec::new();
     loop {
         tokio::select! {
             next = nodes.next() => {
                 let Some((lines, failed)) = next else { break };
-                found.extend(lines);
+                matches.extend(lines);
                 errors.extend(failed);
             }
-            () = sleep_until(search.last_progress.get() + STALL_TIMEOUT), if !found.is_empty() => {
+            () = sleep_until(search.last_progress.get() + STALL_TIMEOUT), if !matches.is_empty() => {
                 if search.last_progress.get().elapsed() >= STALL_TIMEOUT {
-                    flush(&mut found);
+                    flush(&mut matches);
                 }
             }
         }
     }
-    flush(&mut found);
+
+    flush(&mut matches);
     // Report errors last, so that they do not scroll out of sight.
     errors.into_iter().for_each(report);
 }
@@ -101,11 +108,12 @@ impl Search<'_> {
         let mut unread = sources.len();
         let logs = stream::iter(sources).map(|(pod, container)| read_with_retries(self, pod, container));
         let mut logs = logs.buffer_unordered(CONCURRENT_LOGS_PER_NODE);
-        let mut found = Vec::new();
+
+        let mut matches = Vec::new();
         let mut errors = Vec::new();
         while let Some(log) = logs.next().await {
             match log {
-                Ok(lines) => found.extend(lines),
+                Ok(lines) => matches.extend(lines),
                 Err(error) if error.downcast_ref().is_some_and(ClientError::is_node_unreachable) => {
                     errors.push(error.context(format!("{unread} of the {total} logs on node {node} were not read")));
                     break;
@@ -114,7 +122,8 @@ impl Search<'_> {
             }
             unread -= 1;
         }
-        (found, errors)
+
+        (matches, errors)
     }
 }
 
@@ -171,6 +180,7 @@ async fn read_with_retries(search: &Search<'_>, pod: &Value, container: String) 
     let options = search.options;
     let label = label(pod, options, &container);
     let path = Follower::new(cluster, options, pod, container).path();
+
     let mut attempt = 1;
     loop {
         match read(search, &path, &label).await {
@@ -178,7 +188,7 @@ async fn read_with_retries(search: &Search<'_>, pod: &Value, container: String) 
             Err(ReadError::Disconnected(error) | ReadError::RequestFailed(error)) => {
                 return Err(error).context(label.trim().to_owned());
             }
-            Ok(found) => return Ok(found),
+            Ok(matches) => return Ok(matches),
         }
     }
 }
@@ -205,11 +215,13 @@ async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Matche
         Err(error) => return Err(ReadError::RequestFailed(error.into())),
     };
     search.last_progress.set(Instant::now());
-    let mut found = Vec::new();
+
+    let mut matches = Vec::new();
     let mut time = Timestamp::MIN;
     let mut remaining = options.byte_limit();
     while let Some(line) = lines.next().await.map_err(|reason| ReadError::Disconnected(anyhow::Error::msg(reason)))? {
         search.last_progress.set(Instant::now());
+
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());
         let timestamp = line.get(..split).and_then(|timestamp| std::str::from_utf8(timestamp).ok()?.parse().ok());
         time = timestamp.unwrap_or(time);
@@ -217,6 +229,7 @@ async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Matche
         if !options.matches_line(message) || remaining == Some(0) {
             continue;
         }
+
         let mut text = if options.timestamps { line.to_vec() } else { message.to_vec() };
         text.truncate(remaining.and_then(|remaining| usize::try_from(remaining).ok()).unwrap_or(usize::MAX));
         remaining = remaining.map(|remaining| remaining.saturating_sub(text.len() as u64));
@@ -224,9 +237,11 @@ async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Matche
         if !text.ends_with(b"\n") {
             text.push(b'\n');
         }
-        found.push(MatchedLine { time, label: label.to_owned(), text });
+
+        matches.push(MatchedLine { time, label: label.to_owned(), text });
     }
-    Ok(found)
+
+    Ok(matches)
 }
 
 /// Follows all containers, including those that start later.
@@ -240,6 +255,7 @@ async fn follow(
     for pod in pods {
         following.add(pod, false)?;
     }
+
     loop {
         tokio::select! {
             pod = pod_watch.next() => following.add(&pod?, true)?,
@@ -265,6 +281,7 @@ impl FollowSet<'_> {
     fn add(&mut self, pod: &Value, is_new: bool) -> anyhow::Result<()> {
         let cluster = self.cluster;
         let options = self.options;
+
         for name in
             statuses(pod).filter_map(|status| status["name"].as_str()).filter(|name| options.includes_container(name))
         {
@@ -272,15 +289,18 @@ impl FollowSet<'_> {
             if !self.container_ids.insert(id.to_owned()) {
                 continue;
             }
+
             ensure!(
                 self.logs.len() < options.max_streams(),
                 "cannot follow more than {} logs at once: narrow the selection with -n, -l, --node or -c, or raise --max-log-requests",
                 options.max_streams()
             );
+
             let follower = Follower::new(cluster, options, pod, name.to_owned());
             let mut follower = if is_new { follower.starting_at_beginning() } else { follower };
             self.logs.push(async move { follower.run().await }.boxed_local());
         }
+
         Ok(())
     }
 }

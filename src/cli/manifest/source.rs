@@ -37,27 +37,32 @@ pub fn read(sources: &ManifestSources) -> anyhow::Result<Vec<Result<Document, Do
         let dir = dir.display();
         bail!("-k {dir}: kustomizations are not supported: pipe `kustomize build {dir}` into -f -");
     }
+
     let mut documents = Vec::new();
     for source in &sources.files {
         if let Some(url) = source.to_str().filter(|text| text.starts_with("http://") || text.starts_with("https://")) {
             bail!("-f {url}: URLs are not supported: pipe `curl -fsSL {url}` into -f -");
         }
+
         if source == Path::new("-") {
             let mut bytes = Vec::new();
             std::io::stdin().read_to_end(&mut bytes).context("standard input")?;
             documents.extend(parse("standard input", &text(&bytes).context("standard input")?));
             continue;
         }
+
         for file in files(source, sources.recursive)? {
             let name = file.display().to_string();
             let bytes = std::fs::read(&file).with_context(|| name.clone())?;
             documents.extend(parse(&name, &text(&bytes).with_context(|| name.clone())?));
         }
     }
+
     if documents.is_empty() {
         let names: Vec<String> = sources.files.iter().map(|file| file.display().to_string()).collect();
         bail!("no objects in {}: nothing was done", names.join(", "));
     }
+
     Ok(documents)
 }
 
@@ -85,21 +90,23 @@ fn files(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
     if !metadata.is_dir() {
         return Ok(vec![source.to_owned()]);
     }
-    let mut found = Vec::new();
+
+    let mut paths = Vec::new();
     let entries = std::fs::read_dir(source).with_context(|| source.display().to_string())?;
     for entry in entries {
         let path = entry.with_context(|| source.display().to_string())?.path();
         if path.is_dir() {
             if recursive {
-                found.extend(files(&path, true)?);
+                paths.extend(files(&path, true)?);
             }
         } else if path
             .extension()
             .is_some_and(|extension| ["yaml", "yml", "json"].iter().any(|known| extension == *known))
         {
-            found.push(path);
+            paths.push(path);
         }
     }
-    found.sort();
-    Ok(found)
+
+    paths.sort();
+    Ok(paths)
 }

@@ -46,6 +46,7 @@ impl ClusterChoice {
             }
             (None, None) => return Ok(self.target.clone()),
         };
+
         let kubeconfig = dir.join("admin.kubeconfig");
         // Let an unreadable file pass, so that the later error names the cause.
         ensure!(
@@ -53,6 +54,7 @@ impl ClusterChoice {
             "there is no local cluster in {}; --name and --dir choose one that `raftsman up` made",
             dir.display()
         );
+
         // Its kubeconfig has a context of the cluster's name: using that rejects a --dir that holds another cluster.
         let context = self.target.context.clone().or_else(|| self.name.clone());
         Ok(Target { kubeconfig: Some(kubeconfig), context, bypass_proxy: true, ..self.target.clone() })
@@ -94,6 +96,7 @@ mod tests {
             "upgrade",
             "encryption status",
         ];
+
         for command in commands {
             let line =
                 TestArgs::try_parse_from(format!("raftsman {command} --name no-such-cluster").split(' ')).unwrap();

@@ -29,15 +29,18 @@ pub async fn probe_masters(api: &Cluster, indexes: impl IntoIterator<Item = usiz
         MasterStatus { ready: ready.map(|(code, _)| code), status }
     };
     let mut masters = futures::future::join_all(indexes.iter().copied().map(probe)).await;
+
     let Some(query) = leader_wait_query(&masters) else {
         return masters;
     };
-    let responsive = masters.iter_mut().zip(indexes).filter(|(masters, _)| !masters.status.is_null());
-    let retries = responsive.map(|(masters, index)| {
+
+    let responsive = masters.iter_mut().zip(indexes).filter(|(master, _)| !master.status.is_null());
+    let retries = responsive.map(|(master, index)| {
         let query = &query;
-        async move { masters.status = fetch_status(api, index, query).await }
+        async move { master.status = fetch_status(api, index, query).await }
     });
     futures::future::join_all(retries).await;
+
     masters
 }
 

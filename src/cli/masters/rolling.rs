@@ -52,9 +52,11 @@ impl<'a> RollingRestart<'a> {
         if let Some((MasterEndpoint { name, .. }, status)) = unready {
             return RestartStep::Wait(format!("master {name} is not ready: {}", status.readiness()));
         }
+
         let Some(leader) = status.iter().position(MasterStatus::is_leader) else {
             return RestartStep::Wait("there is no leader".to_owned());
         };
+
         let id = status[leader].member();
         if let Some((other, _)) = self.masters.iter().zip(status).find(|(_, status)| status.leader() != id) {
             return RestartStep::Wait(format!(
@@ -62,6 +64,7 @@ impl<'a> RollingRestart<'a> {
                 other.name, self.masters[leader].name
             ));
         }
+
         let behind = self.masters.iter().zip(status).find_map(|(MasterEndpoint { name, .. }, other)| {
             let lag = status[leader].lag_of(other.member()?).filter(|lag| *lag > MAX_LAG)?;
             Some(format!("master {name} is {lag} log entries behind"))
@@ -69,6 +72,7 @@ impl<'a> RollingRestart<'a> {
         if let Some(behind) = behind {
             return RestartStep::Wait(behind);
         }
+
         let follower = (0..status.len()).find(|index| *index != leader && !self.restarted[*index]);
         match follower {
             Some(index) => RestartStep::Restart(index),
@@ -89,6 +93,7 @@ impl<'a> RollingRestart<'a> {
     ) -> anyhow::Result<()> {
         let masters = self.masters;
         let mut last_progress = Instant::now();
+
         loop {
             match self.next(&probe_masters(api, masters.iter().map(|master| master.server_index)).await) {
                 RestartStep::Finished => return Ok(()),
@@ -134,15 +139,19 @@ mod tests {
         let masters = masters();
         let mut rolling = RollingRestart::new(&masters);
         let healthy = |leader: u64| (1..=3).map(|id| ready_master(id, 3, Some(leader))).collect::<Vec<_>>();
+
         assert_eq!(rolling.next(&healthy(1)), RestartStep::Restart(1));
         rolling.mark_restarted(1);
+
         let down = [ready_master(1, 3, Some(1)), down_master(), ready_master(3, 3, Some(1))];
         assert_eq!(rolling.next(&down), RestartStep::Wait("master m2 is not ready: refused".to_owned()));
+
         // Another leader was elected meanwhile; it now goes last.
         assert_eq!(rolling.next(&healthy(3)), RestartStep::Restart(0));
         rolling.mark_restarted(0);
         assert_eq!(rolling.next(&healthy(3)), RestartStep::Restart(2));
         rolling.mark_restarted(2);
+
         assert_eq!(rolling.next(&down), RestartStep::Wait("master m2 is not ready: refused".to_owned()));
         assert_eq!(rolling.next(&healthy(2)), RestartStep::Finished);
     }
@@ -163,12 +172,14 @@ mod tests {
         let mut all: Vec<MasterStatus> = (1..=3).map(|id| ready_master(id, 3, Some(1))).collect();
         let members =
             |matched: u64| serde_json::json!([{ "id": 2, "matched": 90_000 }, { "id": 3, "matched": matched }]);
+
         all[0].set("last_log", 90_000.into());
         all[0].set("members", members(1_000));
         assert_eq!(
             RollingRestart::new(&masters).next(&all),
             RestartStep::Wait("master m3 is 89000 log entries behind".to_owned())
         );
+
         all[0].set("members", members(89_500));
         assert_eq!(RollingRestart::new(&masters).next(&all), RestartStep::Restart(1));
     }

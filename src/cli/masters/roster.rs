@@ -33,10 +33,10 @@ impl Roster {
         let mut roster = Self::default();
         let mut missing = Vec::new();
         for row in members {
-            let is_member =
-                |index: &usize| statuses.get(*index).is_some_and(|statuses| statuses.member() == Some(row.id));
+            let is_member = |index: &usize| statuses.get(*index).is_some_and(|status| status.member() == Some(row.id));
             let index = direct_indexes.iter().copied().find(is_member).or_else(|| (0..statuses.len()).find(is_member));
             let label = || format!("{} ({})", row.name, row.address);
+
             match index {
                 Some(index) if row.voter || statuses[index].is_ready() => {
                     roster.masters.push(MasterEndpoint {
@@ -49,6 +49,7 @@ impl Roster {
                 _ => roster.skipped_learners.push(label()),
             }
         }
+
         if !missing.is_empty() {
             bail!(
                 "not reached: {}; every voting master must be healthy before any is restarted: check them with `raftsman status`, and remove a permanently lost one with `raftsman members remove`",
@@ -58,6 +59,7 @@ impl Roster {
         if roster.masters.is_empty() {
             bail!("no master reported its identity: check that a majority is running and can reach each other");
         }
+
         Ok(roster)
     }
 }
@@ -88,6 +90,7 @@ mod tests {
         ];
         let roster = Roster::build(&voters, &all, &[0, 1, 4]).unwrap();
         assert_eq!(endpoints(&roster), [(0, Some(1)), (1, Some(2)), (4, Some(4))]);
+
         let removed = [
             ready_master(1, 3, Some(2)),
             ready_master(2, 3, Some(2)),

@@ -33,15 +33,18 @@ impl Upgrade {
     pub async fn run(&self) -> anyhow::Result<ExitCode> {
         let api = self.choice.open().await?;
         let members = parse_members(&api.read(MEMBERS_PATH).await?);
+
         // The kubeconfig may predate the newest masters.
         let mut direct_indexes = api.discover_masters().await?;
         if let Some(discovered) = direct_indexes.first().map(|index| api.masters().name(*index)) {
             let servers = tiebreaker_servers(&members, &discovered);
             direct_indexes.extend(servers.into_iter().filter_map(|server| api.masters().add(server)));
         }
+
         let Roster { masters, skipped_learners } =
             Roster::build(&members, &probe_masters(&api, 0..api.masters().count()).await, &direct_indexes)?;
         restart_all(&api, &masters, &ApiRestart(&api), |line| raftsman_client::outln!("{line}")).await?;
+
         for learner in skipped_learners {
             raftsman_client::outln!("{learner} is a learner and not ready: it was not restarted");
         }
@@ -77,6 +80,7 @@ impl Restart for ApiRestart<'_> {
     async fn restart(&self, master: &MasterEndpoint) -> anyhow::Result<()> {
         let name = &master.name;
         let before = self.start_time(master).await.with_context(|| format!("{name} does not report its start time"))?;
+
         let request = Request::builder().method(Method::POST).uri("/raftsman/v1/restart").body(Body::empty())?;
         match self.0.masters().send_to(master.server_index, request).await {
             Ok((202, _)) => {}
@@ -86,6 +90,7 @@ impl Restart for ApiRestart<'_> {
             }
             Err(reason) => bail!("failed to request a restart of {name}: {reason}"),
         }
+
         let start = Instant::now();
         while self.start_time(master).await.is_none_or(|now| now == before) {
             if start.elapsed() > RESTART_TIMEOUT {
@@ -96,6 +101,7 @@ impl Restart for ApiRestart<'_> {
             }
             tokio::time::sleep(POLL_INTERVAL).await;
         }
+
         Ok(())
     }
 }

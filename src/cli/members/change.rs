@@ -106,6 +106,7 @@ pub async fn request_change(cluster: &Cluster, change: &Value) -> Result<Value, 
         if !should_retry {
             return response;
         }
+
         if let Err(error) = &response {
             eprintln!("{}", error.message());
         }
@@ -133,6 +134,7 @@ async fn change_and_report(
             raftsman_client::outln!("Note: {advice}.");
         }
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -144,6 +146,7 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
         "key": format!("cli-{:016x}", rand::random::<u64>()),
     });
     let changed = request_change(&cluster, &change).await?;
+
     if !options.common.print_if_json(&changed)? {
         let id = changed["member"].as_u64().unwrap_or_default();
         let name = &options.name;
@@ -153,6 +156,7 @@ pub(super) async fn add(options: &AddOptions) -> anyhow::Result<ExitCode> {
             options.address
         );
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -193,19 +197,23 @@ pub(super) async fn replace(options: &ReplaceOptions) -> anyhow::Result<ExitCode
     let cluster = common.choice.open().await?;
     let old = resolve_member_id(&cluster, master).await?;
     warn_about_keys(master);
+
     if let Some(with) = &options.with {
         let change = json!({ "change": "replace", "member": old, "with": resolve_member_id(&cluster, with).await? });
         return change_and_report(common, &cluster, change, &format!("master {with} has replaced {master}")).await;
     }
+
     if master.parse::<u64>().is_ok() {
         bail!("specify the master by name: the token replaces the master of that name");
     }
     let token = NewToken { purpose: TokenPurpose::Master, replaces: Some(master.clone()), ..NewToken::default() };
     let created = create_token(&cluster, &common.choice.target()?, &token).await?;
+
     if !common.print_if_json(&json!(created))? {
         raftsman_client::outln!("Run this on the new host, which replaces {master} once it has caught up:\n");
         raftsman_client::outln!("  {} --name {master}", join_command(&cluster, &created, TokenPurpose::Master));
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -226,6 +234,7 @@ pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCo
         Some(master) => Some(resolve_member_id(&cluster, master).await?),
         None => None,
     };
+
     let changed = request_change(&cluster, &json!({ "change": "transfer", "to": to })).await?;
     if !options.common.print_if_json(&changed)? {
         let leader = changed["member"].as_u64().unwrap_or_default();
@@ -236,5 +245,6 @@ pub(super) async fn transfer(options: &TransferOptions) -> anyhow::Result<ExitCo
             raftsman_client::outln!("Note: {advice}.");
         }
     }
+
     Ok(ExitCode::SUCCESS)
 }

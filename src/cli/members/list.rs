@@ -46,6 +46,7 @@ pub fn table(members: &[MemberRow]) -> String {
             format_ago(row.last_seen_millis)
         };
         let version = row.version.as_ref().map(|version| format!("v{version}"));
+
         lines.push([
             row.id.to_string(),
             row.name.clone(),
@@ -56,6 +57,7 @@ pub fn table(members: &[MemberRow]) -> String {
             cell(version),
         ]);
     }
+
     columns(&lines)
 }
 
@@ -66,6 +68,7 @@ pub(super) fn correct_leader(response: &mut Value) -> Option<String> {
     // A leader that is merely slow to report its status still serves the reads that make the others ready.
     let serving = masters.lost_quorum.is_none() && masters.lines.iter().any(|line| line.row.ready == Some(true));
     let reason = masters.why_no_leader().filter(|_| !serving)?;
+
     let fields = response.as_object_mut()?;
     fields.insert("leader".to_owned(), Value::Null);
     for row in fields.get_mut("members").and_then(Value::as_array_mut).into_iter().flatten() {
@@ -73,6 +76,7 @@ pub(super) fn correct_leader(response: &mut Value) -> Option<String> {
             row["role"] = line.row.role.as_str().into();
         }
     }
+
     Some(reason)
 }
 

@@ -100,10 +100,12 @@ pub async fn resolve_member_id(cluster: &Cluster, name_or_id: &str) -> anyhow::R
             bail!("several masters are named {name_or_id:?}: specify one by its ID ({})", ids.join(", "));
         }
     }
+
     if let Ok(id) = name_or_id.parse::<u64>() {
         // Not checked here: the server also knows removed members.
         return Ok(id);
     }
+
     let names: Vec<&str> = all.iter().map(|row| row.name.as_str()).collect();
     bail!("there is no master {name_or_id:?}; there are {}", names.join(", "))
 }

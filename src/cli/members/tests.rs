@@ -69,6 +69,7 @@ fn tokens_are_shown_without_secrets() {
         // A kubeadm bootstrap token.
         secret(&[("token-id", "kubead"), ("token-secret", "x")]),
     ]});
+
     let rows = token_rows(&list, "2026-01-01T00:00:00Z".parse().unwrap());
     assert_eq!(
         rows,

@@ -123,11 +123,13 @@ pub(super) async fn run(command: TokenCommand) -> anyhow::Result<ExitCode> {
 /// Fails if the server rejects it, or the kubeconfig has no CA to pin.
 pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) -> anyhow::Result<Token> {
     let pin = ca_pin(cluster, target).await?;
+
     let id = random_string(6);
     let secret = random_string(32);
     let hash: String = Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect();
     let end = Timestamp::now().checked_add(new.ttl).context("time to live is out of range")?;
     let expiration = format!("{:.0}", end);
+
     let mut data = json!({
         "token-id": id, "token-hash": hash, "expiration": expiration,
         "usage-raftsman-join": if new.purpose == TokenPurpose::Master { "master" } else { "node" },
@@ -137,12 +139,14 @@ pub async fn create_token(cluster: &Cluster, target: &Target, new: &NewToken) ->
         super::resolve_member_id(cluster, replaces).await?;
         data["replaces"] = replaces.as_str().into();
     }
+
     let secret_object = json!({
         "apiVersion": "v1", "kind": "Secret", "type": SECRET_TYPE, "stringData": data,
         "metadata": { "name": format!("{SECRET_NAME_PREFIX}{id}"), "namespace": "kube-system" },
     });
     let path = format!("{SECRETS_PATH}?fieldManager=raftsman-members");
     cluster.write(Method::POST, &path, "application/json", &secret_object).await?;
+
     Ok(Token { token: format!("{id}.{secret}.{pin}"), id, expiration })
 }
 
@@ -182,6 +186,7 @@ async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
         ttl: options.ttl,
         description: options.description.clone(),
     };
+
     let created = create_token(&cluster, &options.common.choice.target()?, &new).await?;
     if !options.common.print_if_json(&json!(created))? {
         raftsman_client::outln!("{}", created.token);
@@ -191,6 +196,7 @@ async fn create(options: &CreateOptions) -> anyhow::Result<ExitCode> {
             join_command(&cluster, &created, purpose)
         );
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -206,14 +212,17 @@ pub(super) fn token_rows(secrets: &Value, now: Timestamp) -> Vec<[String; 5]> {
         .map(|secret| {
             let end = field(secret, "expiration");
             let expired = end.parse::<Timestamp>().is_ok_and(|end| end <= now);
+
             let replaces = field(secret, "replaces");
             let mut purpose = field(secret, "usage-raftsman-join");
             if !replaces.is_empty() {
                 purpose = format!("{purpose} for {replaces}");
             }
+
             let used_by = field(secret, "used-by");
             let used = if used_by.is_empty() { "-".to_owned() } else { used_by };
             let end = if expired { format!("{end} (ended)") } else { end };
+
             [field(secret, "token-id"), purpose, end, used, field(secret, "description")]
         })
         .collect()
@@ -223,6 +232,7 @@ async fn list(common: &CommonFlags) -> anyhow::Result<ExitCode> {
     let cluster = common.choice.open().await?;
     let secrets = cluster.read(&format!("{SECRETS_PATH}?fieldSelector=type%3Dbootstrap.kubernetes.io%2Ftoken")).await?;
     let rows = token_rows(&secrets, Timestamp::now());
+
     let names = ["id", "purpose", "expiration", "usedBy", "description"];
     let as_json: Vec<Value> =
         rows.iter().map(|row| names.iter().zip(row).map(|(n, v)| ((*n).to_owned(), json!(v))).collect()).collect();
@@ -231,27 +241,31 @@ async fn list(common: &CommonFlags) -> anyhow::Result<ExitCode> {
         lines.extend(rows);
         raftsman_client::out!("{}", columns(&lines));
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
 async fn revoke(options: &RevokeOptions) -> anyhow::Result<ExitCode> {
     let cluster = options.common.choice.open().await?;
-    let mut finish = ErrorReporter::default();
+    let mut errors = ErrorReporter::default();
+
     for token in &options.tokens {
         let id = token.split('.').next().unwrap_or_default();
         let is_valid = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
         if !is_valid {
-            finish.report(&anyhow::anyhow!("{id:?} is not a valid token ID"));
+            errors.report(&anyhow::anyhow!("{id:?} is not a valid token ID"));
             continue;
         }
+
         match cluster
             .write(Method::DELETE, &format!("{SECRETS_PATH}/{SECRET_NAME_PREFIX}{id}"), "application/json", &json!({}))
             .await
         {
             Ok(_) => raftsman_client::outln!("token {id} revoked"),
-            Err(error) if error.code() == Some(404) => finish.report(&anyhow::anyhow!("there is no token {id}")),
-            Err(error) => finish.report(&error.into()),
+            Err(error) if error.code() == Some(404) => errors.report(&anyhow::anyhow!("there is no token {id}")),
+            Err(error) => errors.report(&error.into()),
         }
     }
-    Ok(finish.exit_code())
+
+    Ok(errors.exit_code())
 }

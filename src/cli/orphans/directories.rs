@@ -20,11 +20,11 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(60);
 async fn find(cluster: &Cluster, options: &DirectoryOptions) -> anyhow::Result<(Value, OrphanedDirectory)> {
     let DirectoryOptions { node: name, directory, .. } = options;
     let node = cluster.read(&format!("{NODES_PATH}/{name}")).await?;
-    let found = reported_by(&node).directories.into_iter().find(|orphan| orphan.name == *directory);
-    let found = found.with_context(|| {
+    let orphan_directory = reported_by(&node).directories.into_iter().find(|orphan| orphan.name == *directory);
+    let orphan_directory = orphan_directory.with_context(|| {
         format!("node {name} reports no orphaned directory {directory:?}; see `raftsman orphans list`")
     })?;
-    Ok((node, found))
+    Ok((node, orphan_directory))
 }
 
 async fn read_optional(cluster: &Cluster, path: &str) -> Result<Option<Value>, ClientError> {
@@ -39,6 +39,7 @@ fn volume(node: &Value, directory: &str, policy: &str, claim: &Value) -> Value {
     let name = node.text("metadata.name");
     let hostname = node["metadata"]["labels"][HOSTNAME].as_str().unwrap_or(name);
     let term = json!({ "matchExpressions": [{ "key": HOSTNAME, "operator": "In", "values": [hostname] }] });
+
     json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "spec": {
@@ -54,6 +55,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
     let AdoptOptions { source, claim: claim_name, size } = options;
     let cluster = Cluster::open(&source.target).await?;
     let (node, directory) = find(&cluster, source).await?;
+
     let namespace = cluster.namespace();
     let claims = format!("/api/v1/namespaces/{namespace}/persistentvolumeclaims");
     // The claim comes first: it fails more often, and leaves the directory an orphan for another attempt.
@@ -68,12 +70,14 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
             cluster.write(Method::POST, &claims, JSON, &claim).await?
         }
     };
+
     let name = Some(claim.text("spec.volumeName")).filter(|name| !name.is_empty()).unwrap_or(&directory.name);
     if read_optional(&cluster, &format!("{VOLUMES_PATH}/{name}")).await?.is_some() {
         bail!(
             "claim {namespace}/{claim_name} would use the existing volume {name}; name another claim, or delete this one first"
         );
     }
+
     let reference = json!({ "namespace": namespace, "name": claim_name, "uid": claim.text("metadata.uid") });
     let mut volume = volume(&node, &directory.name, "Retain", &reference);
     set(&mut volume, "metadata.name", name);
@@ -81,6 +85,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
     copy(&mut volume, &claim, "spec.accessModes");
     copy(&mut volume, &claim, "spec.storageClassName");
     cluster.write(Method::POST, VOLUMES_PATH, JSON, &volume).await?;
+
     raftsman_client::outln!(
         "Claim {namespace}/{claim_name} has directory {} as volume {name}, with reclaim policy Retain.",
         source.directory
@@ -90,6 +95,7 @@ pub(super) async fn adopt(options: &AdoptOptions) -> anyhow::Result<()> {
             "Warning: pod {pod:?} still uses the directory. Start no pod on the claim until `raftsman orphans list` no longer shows it."
         );
     }
+
     Ok(())
 }
 
@@ -100,17 +106,20 @@ pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
     if let Some(pod) = directory.used_by {
         bail!("{subject} is in use by pod {pod:?}; remove that pod first");
     }
+
     // No claim has this uid, so the volume is released at once.
     let reference = json!({ "namespace": "kube-system", "name": "removed-orphan", "uid": "removed-orphan" });
     let mut volume = volume(&node, &directory.name, "Delete", &reference);
     set(&mut volume, "metadata.generateName", "removed-orphan-");
     let created = cluster.write(Method::POST, VOLUMES_PATH, JSON, &volume).await?;
     let name = created.text("metadata.name");
+
     let Ok(outcome) = tokio::time::timeout(REMOVAL_TIMEOUT, await_outcome(&cluster, &created)).await else {
         bail!(
             "{subject} is not deleted yet; the deletion stays pending as long as `raftsman get pv {name}` shows its volume"
         );
     };
+
     if let Some(rejection) =
         outcome.with_context(|| format!("the deletion of {subject} stays pending as volume {name}"))?
     {
@@ -121,6 +130,7 @@ pub(super) async fn remove(options: &DirectoryOptions) -> anyhow::Result<()> {
         cluster.write(Method::DELETE, &path, JSON, &json!({})).await?;
         bail!("{subject} is not deleted: {}", rejection.escape_debug());
     }
+
     raftsman_client::outln!("Deleted {subject}.");
     Ok(())
 }
@@ -131,6 +141,7 @@ async fn await_outcome(cluster: &Cluster, volume: &Value) -> anyhow::Result<Opti
     let version = volume.text("metadata.resourceVersion");
     let path = format!("{VOLUMES_PATH}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}");
     let mut events = cluster.lines(&path, JSON).await?;
+
     while let Some(line) = events.next().await.map_err(anyhow::Error::msg)? {
         let event: Value = serde_json::from_slice(&line).context("invalid watch event")?;
         if event.text("type") == "DELETED" {
@@ -140,5 +151,6 @@ async fn await_outcome(cluster: &Cluster, volume: &Value) -> anyhow::Result<Opti
             return Ok(Some(event.text("object.status.message").to_owned()));
         }
     }
+
     bail!("the watch ended early")
 }

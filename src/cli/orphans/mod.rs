@@ -90,12 +90,14 @@ fn full_name(pod: &OrphanedPod) -> String {
 fn table(nodes: &[Value]) -> String {
     let mut rows = vec![["NODE", "KIND", "NAME", "USED BY"].map(str::to_owned)];
     let mut unlisted = String::new();
+
     for node in nodes {
         let orphans = reported_by(node);
         let node = node.text("metadata.name");
         // Nodes write these names, so control characters must not reach the terminal.
         let row =
             |kind: &str, name: &str, user: &str| [node, kind, name, user].map(|text| text.escape_debug().to_string());
+
         rows.extend(
             orphans
                 .directories
@@ -107,6 +109,7 @@ fn table(nodes: &[Value]) -> String {
             unlisted.push_str(&format!("{node} has {} more directories.\n", orphans.unlisted_directories));
         }
     }
+
     if rows.len() == 1 { "No orphans.\n".to_owned() } else { columns(&rows) + &unlisted }
 }
 
@@ -124,16 +127,19 @@ async fn remove_pod(options: &PodOptions) -> anyhow::Result<()> {
     let PodOptions { node: name, pod, target } = options;
     let cluster = Cluster::open(target).await?;
     let path = format!("{NODES_PATH}/{name}");
+
     let node: Node =
         decoded(cluster.read(&path).await?.to_string().as_bytes()).with_context(|| format!("node {name}"))?;
     let orphans = Orphans::from_node(&node);
     if !orphans.pods.iter().any(|orphan| full_name(orphan) == *pod) {
         bail!("node {name} reports no orphaned pod {pod:?}; `raftsman orphans list` shows them as NAMESPACE/NAME");
     }
+
     let order = orphans.removal_order(&ordered_removals(&node), |orphan| full_name(orphan) == *pod);
     // No resourceVersion: the node rewrites its object after every removal, which would fail commands run in a row.
     let patch = json!({ "metadata": { "annotations": { REMOVE_PODS_ANNOTATION: order } } });
     cluster.write(Method::PATCH, &path, MERGE_PATCH, &patch).await?;
+
     raftsman_client::outln!(
         "Node {name} was asked to terminate pod {pod}; `raftsman orphans list` shows it until it has terminated."
     );

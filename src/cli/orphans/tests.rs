@@ -81,7 +81,9 @@ async fn adoption_reserves_a_retained_volume_for_a_claim_that_has_none() {
         claim: claim.to_owned(),
         size: "2Gi".to_owned(),
     };
+
     assert!(directories::adopt(&options("taken")).await.unwrap_err().to_string().contains("existing volume other"));
+
     directories::adopt(&options("data")).await.unwrap();
     let sent = sent(&server);
     assert_eq!((sent[0].text("spec.volumeName"), sent[1].text("metadata.name")), ("busy", "busy"));

@@ -45,6 +45,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
     let files = KubeconfigFiles::find(target.kubeconfig.as_deref())?;
     let access = Access::find(target).await?;
     let user = &access.config.auth_info;
+
     let (Some(old_certificate), Some(old_key), Some(pem)) =
         (&user.client_certificate_data, &user.client_key_data, client_certificate(user))
     else {
@@ -53,6 +54,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
             files.names()
         );
     };
+
     let old = CertificateInfo::parse(&pem).with_context(|| format!("kubeconfig {}", files.names()))?;
     let name = &old.common_name;
     ensure!(
@@ -60,6 +62,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
         "{name:?} is not an administrator; other users renew with a CertificateSigningRequest"
     );
     ensure!(user.impersonate.is_none(), "a certificate cannot be renewed while impersonating another user");
+
     let old_values = [old_certificate.as_str(), old_key.expose_secret()];
     let (path, text) = find_file(&files, &old_values, "each of client-certificate-data and client-key-data")?;
 
@@ -69,6 +72,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
             let ca =
                 CertificateAuthority::load(dir).context("--ca-dir needs a directory with ca.crt, ca.key and sa.key")?;
             let bundle = ca.bundle().clone();
+
             // A retired CA's certificates can no longer be verified, and are recognized by its name.
             if bundle.has_retired(old.issuer_generation) && old.issuer_name == bundle.signer().info.common_name {
                 let copy = PathBuf::from(format!("{}.old", path.display()));
@@ -83,6 +87,7 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
                 let other = || format!("{} holds the CA of another cluster, or predates a rotation", dir.display());
                 ca.verify_issued(&pem).with_context(other)?;
             }
+
             (ca.signing_with_newest().sign_client(&new.request, name, &["system:masters"])?, Some(bundle))
         }
         None if old.not_after < jiff::Timestamp::now().as_second() => bail!(
@@ -92,19 +97,23 @@ pub(super) async fn renew(target: &Target, ca_dir: Option<&Path>) -> anyhow::Res
             let cluster = Cluster::from_access(&access)?;
             let body = json!({ "request": new.request });
             let response = post(&cluster, "/raftsman/v1/certificates/admin", &body).await?;
+
             let bundle = match cluster.read(BUNDLE_PATH).await {
                 // An older master, whose CA never changes.
                 Err(error) if error.code() == Some(404) => None,
                 bundle => Some(CaBundle::parse(&serde_json::from_value::<CaResponse>(bundle?)?.bundle)?),
             };
+
             (serde_json::from_value::<RenewalResponse>(response)?.certificate, bundle)
         }
     };
+
     let expiry = jiff::Timestamp::from_second(CertificateInfo::parse(&certificate)?.not_after)?;
     let text =
         text.replace(old_values[0], &STANDARD.encode(certificate)).replace(old_values[1], &STANDARD.encode(new.key));
     replace_file(&path, &text)?;
     raftsman_client::outln!("{}: certificate of {name:?} renewed until {}", path.display(), expiry.strftime("%F"));
+
     match bundle {
         Some(bundle) => update_trust(target, &bundle).await,
         None => Ok(()),

@@ -52,6 +52,7 @@ pub(super) async fn rotate(options: &RotateOptions) -> anyhow::Result<ExitCode> 
     let response = post(&options.choice.open().await?, "/raftsman/v1/ca/rotate", &body).await?;
     let CaResponse { bundle, skipped } = serde_json::from_value(response)?;
     let bundle = CaBundle::parse(&bundle)?;
+
     outln!(
         "CA {} is trusted, and signs client certificates. The previous CA stays valid.",
         bundle.position().generation
@@ -59,8 +60,10 @@ pub(super) async fn rotate(options: &RotateOptions) -> anyhow::Result<ExitCode> 
     if !skipped.is_empty() {
         outln!("These hosts get it when they return: {}.", skipped.join(", "));
     }
+
     let updated = update_kubeconfig(&options.choice.target()?, &bundle).await;
     updated.context("the CA was added, but the kubeconfig in use was not updated")?;
+
     outln!(
         "\nNext:\n  \
          1. Update every other kubeconfig; administrators run `raftsman pki renew-admin`.\n  \
@@ -74,14 +77,17 @@ pub(super) async fn retire(options: &RetireOptions) -> anyhow::Result<ExitCode> 
     let target = options.choice.target()?;
     let response = options.choice.open().await?.read(BUNDLE_PATH).await.map_err(explain_missing_route)?;
     let bundle = CaBundle::parse(&serde_json::from_value::<CaResponse>(response)?.bundle)?;
+
     if bundle.position().phase != Phase::Complete {
         let updated = update_kubeconfig(&target, &bundle).await;
         updated.context("nothing was retired, because the kubeconfig in use would stop working")?;
     }
+
     let body = json!({ "force": options.force, "ignoreClients": options.ignore_clients });
     let response = post(&options.choice.open().await?, "/raftsman/v1/ca/retire", &body).await?;
     let CaResponse { bundle, skipped } = serde_json::from_value(response)?;
     let bundle = CaBundle::parse(&bundle)?;
+
     outln!("Only certificates of CA {} are valid.", bundle.position().generation);
     outln!(
         "Take a new backup with --with-keys now. Update raftsman-pki/ca with `raftsman deploy`, or copy ca.crt and ca.key \
@@ -90,6 +96,7 @@ pub(super) async fn retire(options: &RetireOptions) -> anyhow::Result<ExitCode> 
     if !skipped.is_empty() {
         outln!("These hosts may be locked out: {}. See \"Skipped hosts\" in docs/security.md.", skipped.join(", "));
     }
+
     update_trust(&target, &bundle).await.context("the kubeconfig in use still trusts the retired CA")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -63,12 +63,14 @@ pub async fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
             if ca.join("ca.crt").exists() {
                 bail!("{} already contains a CA; use `raftsman pki issue` to issue bundles with it", ca.display());
             }
+
             let cluster = ClusterFile::read(&options.file)?;
             let problems = cluster.mistakes();
             ensure!(problems.is_empty(), "cluster file {}: {}", options.file.display(), problems.join("; "));
             if let Some(advice) = cluster.advice() {
                 eprintln!("Warning: {advice}");
             }
+
             write_bundles(&options, &cluster)
         }
         PkiCommand::Issue(options) => {
@@ -76,9 +78,11 @@ pub async fn run(command: PkiCommand) -> anyhow::Result<ExitCode> {
             if !ca.exists() {
                 bail!("{} does not exist; run `raftsman pki init` first", ca.display());
             }
+
             let cluster = ClusterFile::read(&options.file)?;
             // Only warn: the cluster may already run with this file, and needs its certificates.
             cluster.mistakes().iter().for_each(|problem| eprintln!("Warning: {problem}"));
+
             write_bundles(&options, &cluster)
         }
     }
@@ -90,9 +94,11 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
             bail!("{}: hosts: there is no host {host:?}", options.file.display());
         }
     }
+
     if let Some(advice) = cluster.manifests_advice() {
         eprintln!("Warning: {advice}");
     }
+
     let ca = options.out.join("ca");
     let signer = CertificateAuthority::load_or_generate(&ca, &cluster.cluster)?;
     let file = options.out.join("admin.kubeconfig");
@@ -101,6 +107,7 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         "{} predates a rotation of the CA; copy ca.crt and ca.key into it from a master's pki.dir",
         ca.display()
     );
+
     let id = cluster_id(&ca)?;
     let is_selected = |name: &String| options.hosts.is_empty() || options.hosts.contains(name);
     for host in cluster.hosts.iter().filter(|host| is_selected(&host.name)) {
@@ -111,6 +118,7 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         raftsman_pki::write_private(&dir.join("config.yaml"), &config)?;
         raftsman_client::outln!("{}: {}", host.name, dir.display());
     }
+
     let signer = signer.signing_with_newest();
     let admin = signer.issue_client("kubernetes-admin", &["system:masters"])?;
     let masters = cluster.master_servers();
@@ -121,8 +129,10 @@ fn write_bundles(options: &BundleOptions, cluster: &ClusterFile) -> anyhow::Resu
         signer.certificate(),
         &admin,
     ))?;
+
     raftsman_pki::write_private(&file, &text)?;
     raftsman_client::outln!("admin: {}", file.display());
+
     raftsman_client::outln!("\n{}", next_steps(&options.out, &cluster.config_dir));
     Ok(ExitCode::SUCCESS)
 }

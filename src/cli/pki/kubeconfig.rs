@@ -15,6 +15,7 @@ pub(super) async fn update_trust(target: &Target, bundle: &CaBundle) -> anyhow::
     let roots = Access::find(target).await?.config.root_cert.unwrap_or_default();
     let trusted: String = roots.iter().map(|der| pem::encode(&pem::Pem::new("CERTIFICATE", der.as_slice()))).collect();
     let Some(updated) = bundle.update_client(&trusted)? else { return Ok(()) };
+
     let files = KubeconfigFiles::find(target.kubeconfig.as_deref())?;
     let is_selected = |data: &String| {
         let all = STANDARD.decode(data).ok().and_then(|pem| parse_certificates(&pem).ok());
@@ -28,9 +29,11 @@ pub(super) async fn update_trust(target: &Target, bundle: &CaBundle) -> anyhow::
             files.names()
         );
     };
+
     let (path, text) = find_file(&files, &[&old], "certificate-authority-data")?;
     replace_file(&path, &text.replace(&old, &STANDARD.encode(updated)))?;
     raftsman_client::outln!("{}: CA certificates updated", path.display());
+
     Ok(())
 }
 

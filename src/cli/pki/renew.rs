@@ -54,6 +54,7 @@ pub(super) async fn renew(options: &RenewOptions) -> anyhow::Result<ExitCode> {
     let body = json!({ "hosts": options.hosts, "all": options.all, "addresses": options.addresses });
     let response = post(&options.choice.open().await?, "/raftsman/v1/certificates/renewals", &body).await?;
     let Outcome { renewed, pending, .. } = serde_json::from_value(response)?;
+
     for host in renewed {
         outln!("{host}: certificate renewed");
     }
@@ -64,6 +65,7 @@ pub(super) async fn renew(options: &RenewOptions) -> anyhow::Result<ExitCode> {
             pending.join(", ")
         );
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -75,12 +77,14 @@ pub(super) async fn names(options: &NamesOptions) -> anyhow::Result<ExitCode> {
         post(&cluster, NAMES_PATH, &json!({ "add": options.add, "remove": options.remove })).await?
     };
     let Outcome { names, pending, .. } = serde_json::from_value(response)?;
+
     for name in names {
         outln!("{name}");
     }
     if !pending.is_empty() {
         bail!("the change is stored, but these masters are down or too old to apply it now: {}", pending.join(", "));
     }
+
     Ok(ExitCode::SUCCESS)
 }
 

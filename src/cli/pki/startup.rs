@@ -13,10 +13,12 @@ pub fn check_host(config: &HostConfig) {
             "no interface of this host has the configured `address`; correct it and restart"
         );
     }
+
     let path = config.pki.dir.join("host.crt");
     let key = config.pki.dir.join("host.key");
     // Master and agent report unreadable files themselves.
     let (Ok(certificate), Ok(key)) = (std::fs::read_to_string(&path), std::fs::read_to_string(key)) else { return };
+
     for problem in raftsman_pki::diagnose(config, &certificate, &key, jiff::Timestamp::now().as_second()) {
         tracing::warn!(file = %path.display(), "{problem} (see \"Renewing certificates\" in docs/security.md)");
     }

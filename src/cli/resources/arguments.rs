@@ -34,27 +34,29 @@ pub fn select_from_manifests(
     catalog: &Catalog,
     cluster: &Cluster,
     target: &Target,
-    finish: &mut ErrorReporter,
+    errors: &mut ErrorReporter,
 ) -> anyhow::Result<Vec<Selection>> {
     let mut selections: Vec<Selection> = Vec::new();
     for document in manifest::read_selected(sources, selector)? {
-        let found = document.map_err(anyhow::Error::from).and_then(|document| {
+        let selected = document.map_err(anyhow::Error::from).and_then(|document| {
             let resource = catalog.find_by_kind(&document.api_version, &document.kind)?.clone();
             let namespace = Some(namespace_of(cluster, target, &document)?);
             check_name(&document.name)
                 .with_context(|| format!("{}, {}: metadata.name", document.location, document.kind))?;
             Ok(Selection { resource, names: vec![document.name], namespace })
         });
-        match found {
+
+        match selected {
             Ok(selection) => match selections.last_mut() {
                 Some(last) if last.resource == selection.resource && last.namespace == selection.namespace => {
                     last.names.extend(selection.names);
                 }
                 _ => selections.push(selection),
             },
-            Err(error) => finish.report(&error),
+            Err(error) => errors.report(&error),
         }
     }
+
     Ok(selections)
 }
 
@@ -77,8 +79,10 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
     let Some(first) = arguments.first() else {
         bail!("specify a resource type, for example `pods`, `deploy/web` or `rc,svc`");
     };
+
     let select_all = |resource: &Resource| Selection { resource: resource.clone(), names: Vec::new(), namespace: None };
     let mut selections: Vec<Selection> = Vec::new();
+
     if first.contains('/') {
         for argument in arguments {
             match argument.split_once('/') {
@@ -95,6 +99,7 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
         }
         return Ok(selections);
     }
+
     for type_name in first.split(',').filter(|type_name| !type_name.is_empty()) {
         let category = catalog.category(type_name);
         if category.is_empty() {
@@ -103,6 +108,7 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
             selections.extend(category.into_iter().map(select_all));
         }
     }
+
     if let Some(mixed) = arguments[1..].iter().find(|name| name.contains('/')) {
         bail!("{mixed:?}: use either `TYPE NAME...` or `TYPE/NAME...`");
     }
@@ -110,8 +116,10 @@ pub fn parse_arguments(catalog: &Catalog, arguments: &[String]) -> anyhow::Resul
     if arguments.len() > 1 && selections.len() > 1 {
         bail!("names can follow only one type; use TYPE/NAME for several types");
     }
+
     for entry in &mut selections {
         entry.names = arguments[1..].to_vec();
     }
+
     Ok(selections)
 }

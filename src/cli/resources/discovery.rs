@@ -17,6 +17,7 @@ impl Catalog {
     pub async fn fetch(cluster: &Cluster) -> Result<Self, ClientError> {
         let (core, groups) =
             futures::try_join!(cluster.get("/api", ACCEPT_AGGREGATED), cluster.get("/apis", ACCEPT_AGGREGATED))?;
+
         let mut resources = Vec::new();
         for response in [core, groups] {
             if response["kind"] == "APIGroupDiscoveryList" {
@@ -27,6 +28,7 @@ impl Catalog {
                 }
             }
         }
+
         Ok(Self { resources })
     }
 
@@ -47,6 +49,7 @@ impl Catalog {
                 || resource.short_names.iter().any(|short| short == name)
                 || resource.kind.to_lowercase() == name
         };
+
         // A plural name takes precedence over another resource's short name.
         let plural = self.resources.iter().filter(in_group).find(|resource| resource.plural == name);
         match plural.or_else(|| self.resources.iter().filter(in_group).find(|resource| matches(resource))) {
@@ -57,10 +60,11 @@ impl Catalog {
 
     /// Looks up a resource by a manifest's `apiVersion` and `kind`.
     pub fn find_by_kind(&self, api_version: &str, kind: &str) -> anyhow::Result<&Resource> {
-        let found = self.resources.iter().find(|r| r.kind == kind && r.api_version() == api_version);
-        if let Some(resource) = found {
+        let exact_match = self.resources.iter().find(|r| r.kind == kind && r.api_version() == api_version);
+        if let Some(resource) = exact_match {
             return Ok(resource);
         }
+
         let other_versions: Vec<String> =
             self.resources.iter().filter(|r| r.kind == kind).map(Resource::api_version).collect();
         if other_versions.is_empty() {
@@ -116,6 +120,7 @@ fn parse_aggregated(response: &Value) -> Vec<Resource> {
             }
         }
     }
+
     resources
 }
 
@@ -123,6 +128,7 @@ fn parse_aggregated(response: &Value) -> Vec<Resource> {
 fn legacy_paths(response: &Value) -> Vec<(String, String, String)> {
     let core = response["versions"].as_array().into_iter().flatten().map(text);
     let mut paths: Vec<_> = core.map(|version| (format!("/api/{version}"), String::new(), version)).collect();
+
     for group in response["groups"].as_array().into_iter().flatten() {
         for version in group["versions"].as_array().into_iter().flatten() {
             paths.push((
@@ -132,6 +138,7 @@ fn legacy_paths(response: &Value) -> Vec<(String, String, String)> {
             ));
         }
     }
+
     paths
 }
 
@@ -158,5 +165,6 @@ fn parse_resource_list(response: &Value, group: &str, version: &str) -> Vec<Reso
             plural,
         });
     }
+
     resources
 }

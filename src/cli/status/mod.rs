@@ -33,16 +33,19 @@ pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
     let api = Cluster::open(target).await?;
     let kubeconfig_days = kubeconfig_days(target);
     let mut report = Report { masters: Masters::fetch(&api).await?, kubeconfig_days, ..Report::default() };
+
     if report.masters.lost_quorum.is_some() {
         report.problem = Some(format!("Nodes and pods are unknown until quorum is restored. {START_HINT}"));
         report.print(json);
         return Ok(ExitCode::FAILURE);
     }
+
     let (nodes, federation, waiting) = futures::join!(
         api.get("/api/v1/nodes", ACCEPT_SUMMARY),
         crate::federation::Summary::fetch(&api),
         waiting_masters(&api)
     );
+
     match nodes {
         Ok(list) => report.nodes = Nodes::from_list(&list),
         Err(error) => report.problem = Some(format!("Failed to list nodes: {error}")),
@@ -50,6 +53,7 @@ pub async fn run(target: &Target, json: bool) -> anyhow::Result<ExitCode> {
     report.host_conflicts = host_conflicts(&api).await;
     report.waiting_masters = waiting;
     report.federation = federation;
+
     report.print(json);
     Ok(if report.masters.is_healthy() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

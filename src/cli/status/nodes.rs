@@ -80,6 +80,7 @@ impl Nodes {
         if self.lines.len() <= MAX_LINES || self.lines.iter().any(|line| line.process.is_some()) {
             return self.table();
         }
+
         let ready = self.lines.iter().filter(|line| line.ready == Some(true)).count();
         let mut versions = BTreeMap::<&str, usize>::new();
         for line in &self.lines {
@@ -90,6 +91,7 @@ impl Nodes {
             versions.iter().take(MAX_VERSIONS).map(|(version, count)| format!("{count} {version}")).collect();
         let versions = versions.join(", ").replace(char::is_control, " ");
         let mut text = format!("Nodes: {} ({versions}), {ready} ready\n", self.lines.len());
+
         let mut affected: Vec<&NodeLine> = self.lines.iter().filter(|line| line.has_problem()).collect();
         affected.sort_by_key(|line| line.ready == Some(true));
         let shown = Self { lines: affected.iter().take(MAX_LINES).map(|line| (*line).clone()).collect() };
@@ -101,6 +103,7 @@ impl Nodes {
                 shown.table()
             ));
         }
+
         text
     }
 
@@ -191,6 +194,7 @@ mod tests {
                 },
             })
         };
+
         let list = json!({ "items": [
             node("n1", "True", Some("1970-02-15T00:00:00Z")), node("n2", "Unknown", Some("1970-01-13T12:00:00Z")),
             node("n3", "True", Some("1970-01-01T00:00:00Z")), node("n4", "True", None),
@@ -222,6 +226,7 @@ mod tests {
         };
         let mut nodes = Nodes { lines: (0..5000).map(line).collect() };
         assert_eq!(nodes.text(), "Nodes: 5000 (5000 v0.1.0), 5000 ready\n");
+
         nodes.lines[..100].iter_mut().for_each(|line| line.certificate_days = Some(2));
         nodes.line("n4999").ready = Some(false);
         let text = nodes.text();
@@ -233,9 +238,11 @@ mod tests {
     fn local_nodes_show_process_and_pods() {
         let mut nodes = Nodes { lines: nodes().lines.drain(..1).collect() };
         assert!(nodes.all_ready());
+
         nodes.line("n1").process = Some("pid 7".to_owned());
         nodes.line("n1").pods = Some(3);
         nodes.line("n9").process = Some("down".to_owned());
+
         let golden = "\
 NODE   ADDRESS    PROCESS   READY            PODS   VERSION   CERTIFICATE
 n1     10.0.0.9   pid 7     yes              3      v0.1.0    35 days

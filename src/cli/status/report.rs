@@ -76,15 +76,18 @@ impl Report {
             output["controlPlane"] =
                 json!({ "url": url, "carriedBy": announcer.as_ref().ok(), "problem": announcer.as_ref().err() });
         }
+
         output["waitingMasters"] = json!(self.waiting_masters);
         output["nodes"] = json!(self.nodes.lines);
         output["pods"] = json!(self.pods);
         if let Some(federation) = &self.federation {
             output["federation"] = json!(federation);
         }
+
         output["hostConflicts"] = json!(self.host_conflicts);
         output["kubeconfigDays"] = json!(self.kubeconfig_days);
         output["problem"] = json!(self.problem);
+
         output
     }
 
@@ -112,16 +115,19 @@ impl PodCounts {
         if list["kind"] == "PodSummary" {
             return Self::from_summary(list);
         }
+
         let mut pods = Self::default();
         for pod in list["items"].as_array().into_iter().flatten() {
             let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
             let ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
             let phase = pod["status"]["phase"].as_str().unwrap_or("Unknown");
+
             *pods.phases.entry(phase.to_owned()).or_default() += 1;
             pods.ready += usize::from(ready);
             pods.total += 1;
             *pods.by_node.entry(pod["spec"]["nodeName"].as_str().unwrap_or_default().to_owned()).or_default() += 1;
         }
+
         pods
     }
 
@@ -198,12 +204,14 @@ mod tests {
         };
         report.masters.line("m1").row.ready = Some(true);
         report.nodes.line("n1").ready = Some(false);
+
         let text = report.text();
         for part in
             ["Leader: none", "Control plane: https://192.0.2.10:6443, announced by m1\n", "n1 ", "Pods: 1 (1 Running)"]
         {
             assert!(text.contains(part), "{part}: {text}");
         }
+
         let output = report.json();
         assert_eq!((&output["leader"], &output["masters"][0]["name"]), (&Value::Null, &json!("m1")));
         assert_eq!((&output["masters"][0]["ready"], &output["nodes"][0]["ready"]), (&json!(true), &json!(false)));
@@ -211,6 +219,7 @@ mod tests {
             (&output["controlPlane"]["carriedBy"], &output["pods"]["phases"]["Running"]),
             (&json!("m1"), &json!(1))
         );
+
         report.control_plane = Some(("https://192.0.2.10:6443".to_owned(), Err("refused".to_owned())));
         assert!(report.text().contains(", refused\n") && report.json()["controlPlane"]["problem"] == "refused");
     }

@@ -52,6 +52,7 @@ impl Bundle {
             self.note_problem(&format!("host {name:?} is left out: its name is invalid"));
             return Ok(());
         }
+
         let HostReport { config, system, log, raft, metrics, problems } = report;
         let files = [
             ("config.yaml", config),
@@ -63,6 +64,7 @@ impl Bundle {
         for (file, text) in files.into_iter().filter(|(_, text)| !text.is_empty()) {
             self.add(&format!("hosts/{name}/{file}"), text)?;
         }
+
         problems.iter().for_each(|problem| self.note_problem(&format!("host {name}: {problem}")));
         self.hosts += 1;
         Ok(())

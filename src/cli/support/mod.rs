@@ -54,13 +54,16 @@ pub async fn run(options: &SupportBundleOptions) -> anyhow::Result<ExitCode> {
     let name = format!("raftsman-support-{}", jiff::Timestamp::now().strftime("%Y%m%d-%H%M%S"));
     let path = options.file.clone().unwrap_or_else(|| format!("{name}.tar.gz").into());
     let mut bundle = Bundle::create(&path, name)?;
+
     if options.local {
         collect_local(options.config.as_deref().unwrap_or(Path::new(DEFAULT_CONFIG)), &mut bundle).await?;
     } else {
         remote::collect(options, &mut bundle).await?;
     }
+
     let (hosts, problems) = bundle.finish()?;
     problems.iter().for_each(|problem| warn(problem));
+
     let plural = if hosts == 1 { "" } else { "s" };
     raftsman_client::outln!("Wrote {} with {hosts} host{plural}. Review it before you share it.", path.display());
     Ok(ExitCode::SUCCESS)
@@ -78,6 +81,7 @@ async fn collect_local(path: &Path, bundle: &mut Bundle) -> anyhow::Result<()> {
             Value::Null
         }
     };
+
     let name = config["name"].as_str().unwrap_or("local").to_owned();
     let report = HostReport::collect(config, LogSource::of_host(path)).await;
     bundle.add_host(&name, &report).context("failed to write the bundle")

@@ -52,6 +52,7 @@ impl Master<'_> {
     async fn request(self, method: Method, path: &str) -> Result<Vec<u8>, RequestError> {
         let request = Request::builder().method(method).uri(path).body(Body::empty());
         let request = request.map_err(|error| RequestError::Invalid(error.to_string()))?;
+
         let exchange = async {
             let response = self.client.send(request).await?;
             Ok::<_, kube::Error>((response.status(), response.into_body().collect_bytes().await?))
@@ -59,9 +60,11 @@ impl Master<'_> {
         let response = timeout_at(self.deadline.min(Instant::now() + REQUEST_TIMEOUT), exchange).await;
         let response = response.map_err(|_| RequestError::TimedOut)?;
         let (code, body) = response.map_err(|error| RequestError::NoResponse(NoResponse::from_error(&error)))?;
+
         if code.is_success() {
             return Ok(body.to_vec());
         }
+
         let status: Value = serde_json::from_slice(&body).unwrap_or_default();
         let message = status["message"].as_str().map_or_else(|| code.to_string(), str::to_owned);
         Err(RequestError::Status { code: code.as_u16(), message })
@@ -139,6 +142,7 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(
             (index, list.map(|list| (master, list, ready.is_ok())))
         })
         .collect();
+
     let mut fallback = None;
     let mut tried = Vec::new();
     let mut wait_until = deadline + QUORUM_RESPONSE_TIMEOUT;
@@ -162,6 +166,7 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(
         };
         tried.push(format!("  {}: {reason}\n", masters.name(index)));
     }
+
     let remedy = if is_denied {
         "A support bundle needs the permissions of cluster-admin."
     } else {

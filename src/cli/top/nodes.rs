@@ -36,6 +36,7 @@ pub(super) fn table(options: &NodesOptions, mut metrics: Vec<Value>, nodes: &[Va
     let basis = if options.show_capacity { "capacity" } else { "allocatable" };
     let name = |object: &Value| text(&object["metadata"]["name"]);
     common.sort(&mut metrics, |item| Usage::from_resource_list(&item["usage"]));
+
     let head = ["NAME", "CPU(cores)", "CPU(%)", "MEMORY(bytes)", "MEMORY(%)"].map(str::to_owned);
     let mut rows: Vec<[String; 5]> = if common.no_headers { Vec::new() } else { vec![head] };
     for item in &metrics {
@@ -51,10 +52,12 @@ pub(super) fn table(options: &NodesOptions, mut metrics: Vec<Value>, nodes: &[Va
             used.percent_of(total, SortBy::Memory),
         ]);
     }
+
     let without_metrics = nodes.iter().map(name).filter(|node| !metrics.iter().any(|item| name(item) == *node));
     rows.extend(without_metrics.map(|node| {
         let unknown = || "<unknown>".to_owned();
         [node, unknown(), unknown(), unknown(), unknown()]
     }));
+
     columns(&rows)
 }

@@ -34,23 +34,27 @@ pub(super) async fn run(options: &PodsOptions) -> anyhow::Result<ExitCode> {
         Some(namespace) => format!("{METRICS_API}/namespaces/{}/pods", escape(namespace)),
         None => format!("{METRICS_API}/pods"),
     };
+
     let pods = options.common.items(&cluster, &path, options.field_selector.as_ref()).await?;
     match scope {
         _ if !pods.is_empty() => raftsman_client::out!("{}", table(options, pods)),
         Some(namespace) => eprintln!("No resources found in {namespace} namespace."),
         None => eprintln!("No resources found"),
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) fn table(options: &PodsOptions, mut pods: Vec<Value>) -> String {
     options.common.sort(&mut pods, pod_usage);
+
     let name_columns = [(options.all_namespaces, "NAMESPACE"), (options.containers, "POD"), (true, "NAME")];
     let name_columns: Vec<&str> = name_columns.iter().filter(|(shown, _)| *shown).map(|(_, head)| *head).collect();
     let mut rows: Vec<Vec<String>> = Vec::new();
     if !options.common.no_headers {
         rows.push(name_columns.iter().chain(&["CPU(cores)", "MEMORY(bytes)"]).map(|head| (*head).to_owned()).collect());
     }
+
     for pod in &pods {
         let namespace = text(&pod["metadata"]["namespace"]);
         let name = text(&pod["metadata"]["name"]);
@@ -58,16 +62,19 @@ pub(super) fn table(options: &PodsOptions, mut pods: Vec<Value>) -> String {
         let row = |names: Vec<String>, used: Usage| {
             namespace.iter().cloned().chain(names).chain([used.cpu(), used.memory()]).collect()
         };
+
         if !options.containers {
             rows.push(row(vec![name], pod_usage(pod)));
             continue;
         }
+
         let mut containers: Vec<&Value> = containers(pod).collect();
         options.common.sort(&mut containers, |container| Usage::from_resource_list(&container["usage"]));
         rows.extend(containers.iter().map(|container| {
             row(vec![name.clone(), text(&container["name"])], Usage::from_resource_list(&container["usage"]))
         }));
     }
+
     if options.sum {
         let sum: Usage = pods.iter().map(pod_usage).sum();
         let line = "_".repeat(8);
@@ -75,6 +82,7 @@ pub(super) fn table(options: &PodsOptions, mut pods: Vec<Value>) -> String {
             rows.push(name_columns.iter().map(|_| String::new()).chain(cells).collect());
         }
     }
+
     columns(&rows)
 }
 

@@ -37,6 +37,7 @@ idle   0m           700Mi
 web    252m         6Mi
 ";
     assert_eq!(pods_table("pods"), golden);
+
     let golden = "\
 NAMESPACE   POD    NAME   CPU(cores)   MEMORY(bytes)
 default     web    side   250m         1Mi
@@ -44,6 +45,7 @@ default     web    main   2m           5Mi
 default     idle   main   0m           700Mi
 ";
     assert_eq!(pods_table("pod -A --containers --sort-by cpu"), golden);
+
     let golden = "\
 idle   0m         700Mi
 web    252m       6Mi
@@ -63,6 +65,7 @@ fn nodes_with_percentages_and_missing_metrics() {
         let some = vec![measured("n1", usage("187621438n", "1Gi")), measured("n3", usage("1", "2Gi"))];
         nodes::table(&options, some, &["n1", "n2", "n3"].map(node))
     };
+
     let golden = "\
 NAME   CPU(cores)   CPU(%)      MEMORY(bytes)   MEMORY(%)
 n3     1000m        50%         2048Mi          25%
@@ -70,6 +73,7 @@ n1     188m         9%          1024Mi          12%
 n2     <unknown>    <unknown>   <unknown>       <unknown>
 ";
     assert_eq!(table("nodes --sort-by=memory"), golden);
+
     let golden = "\
 n1   188m        4%          1024Mi      6%
 n3   1000m       25%         2048Mi      12%
@@ -89,6 +93,7 @@ async fn flags_select_request_paths() {
             false => FakeResponse::Json(200, json!({ "items": [] }).to_string()),
         })
         .await;
+
     let mut requests = Vec::new();
     for line in ["nodes -l a=b", "pods web", "pods -A", "pods --field-selector metadata.name=x"] {
         let mut command = command(line);
@@ -96,11 +101,14 @@ async fn flags_select_request_paths() {
             TopCommand::Nodes(options) => options.common.target = fake.target(&[server.address]),
             TopCommand::Pods(options) => options.common.target = fake.target(&[server.address]),
         }
+
         let result = run(command).await;
         assert_eq!(result.is_err(), line.contains("field"), "{line}: {result:?}");
+
         let objects = |line: &String| line.contains("/nodes") || line.contains("/pods");
         requests.extend(server.requests.lock().unwrap().drain(..).filter(objects));
     }
+
     let expected = [
         "/apis/metrics.k8s.io/v1beta1/nodes?labelSelector=a%3Db",
         "/api/v1/nodes?labelSelector=a%3Db",

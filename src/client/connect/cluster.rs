@@ -74,12 +74,15 @@ impl Cluster {
         let operation = format!("{} {}", request.method(), request.uri().path());
         let response =
             self.client.send(request.map(Body::from)).await.map_err(|error| connect_failure(&operation, error))?;
+
         for header in response.headers().get_all(http::header::WARNING) {
             self.warn(header.to_str().unwrap_or_default());
         }
+
         if response.status().is_success() {
             return Ok(response);
         }
+
         let code = response.status();
         let bytes = response.into_body().collect_bytes().await.map_err(|error| connect_failure(&operation, error))?;
         match serde_json::from_slice::<Value>(&bytes) {
@@ -142,6 +145,7 @@ impl Cluster {
         let retry = (request.method() == Method::GET).then(|| request.clone());
         let method = request.method().to_string();
         let path = request.uri().path().to_owned();
+
         let response = self.send(request).await?;
         let served = response.extensions().get::<ServedBy>().map_or(0, |served| served.0);
         let bytes = match (response.into_body().collect_bytes().await, retry) {
@@ -156,6 +160,7 @@ impl Cluster {
                 return Err(ConnectError::OutcomeUnknown { server, method, path, reason }.into());
             }
         };
+
         serde_json::from_slice(&bytes).map_err(|error| invalid_response(operation, &error))
     }
 }

@@ -104,6 +104,7 @@ fn status_text(status: &Value) -> String {
         "Invalid" => message.to_owned(),
         _ => format!("Error from server ({reason}): {message}"),
     };
+
     for cause in status["details"]["causes"].as_array().into_iter().flatten() {
         let detail = cause["message"].as_str().unwrap_or_default();
         if !detail.is_empty() && !message.contains(detail) {
@@ -111,9 +112,11 @@ fn status_text(status: &Value) -> String {
             text.push_str(&format!("\n  {field}{}{detail}", if field.is_empty() { "" } else { ": " }));
         }
     }
+
     if let Some(hint) = hint(reason, message) {
         text.push_str(&format!("\n  {hint}"));
     }
+
     text
 }
 

@@ -80,6 +80,7 @@ impl FakeCluster {
     pub async fn server(&self, handler: impl Fn(&str) -> FakeResponse + Send + Sync + 'static) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+
         let profile = HostProfile {
             name: "m1".to_owned(),
             roles: vec![Role::Master],
@@ -91,14 +92,17 @@ impl FakeCluster {
         let issued = self.ca.issue_host(&profile).unwrap();
         let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).unwrap();
         let key = PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).unwrap();
+
         let config =
             rustls::ServerConfig::builder().with_no_client_auth().with_single_cert(vec![certificate], key).unwrap();
         let acceptor = TlsAcceptor::from(Arc::new(config));
+
         let requests: Arc<Mutex<Vec<String>>> = Arc::default();
         let bodies: Arc<Mutex<Vec<Value>>> = Arc::default();
         let recorded_bodies = Arc::clone(&bodies);
         let handler: Arc<Handler> = Arc::new(handler);
         let recorded_requests = Arc::clone(&requests);
+
         let task = tokio::spawn(async move {
             // Dropped with the task, which closes all connections.
             let mut connections = tokio::task::JoinSet::new();
@@ -121,6 +125,7 @@ impl FakeCluster {
                 });
             }
         });
+
         Server { address, requests, bodies, task }
     }
 
@@ -163,6 +168,7 @@ pub fn discovery_response(line: &str) -> Option<FakeResponse> {
         let group = json!({"metadata": {"name": group}, "versions": [{"version": "v1", "resources": resources}]});
         json!({"kind": "APIGroupDiscoveryList", "items": [group]}).to_string()
     };
+
     match line {
         "GET /api" => Some(FakeResponse::Json(
             200,
@@ -205,12 +211,14 @@ async fn write_response(stream: &mut (impl AsyncWriteExt + Unpin), response: Fak
         }
         response => (String::new(), response),
     };
+
     let open = format!(
         "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\n{master_header}transfer-encoding: chunked\r\n\r\n"
     );
     let chunk = |text: &str| {
         if text.is_empty() { String::new() } else { format!("{:x}\r\n{text}\r\n", text.len()) }
     };
+
     match response {
         FakeResponse::Json(code, body) => {
             let text = format!(

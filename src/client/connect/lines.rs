@@ -50,11 +50,13 @@ impl Lines {
                 return Ok(Some(line));
             }
             self.scanned = self.buffer.len();
+
             if self.ended {
                 self.scanned = 0;
                 let rest = self.buffer.copy_to_bytes(self.buffer.len());
                 return Ok((!rest.is_empty()).then_some(rest));
             }
+
             // Membership can change during a long stream.
             self.masters.discover_in_background(self.served_by.0);
             match tokio::time::timeout(IDLE_PROBE_INTERVAL, self.body.frame()).await {

@@ -23,11 +23,13 @@ impl Masters {
         if !self.discovery_enabled() {
             return;
         }
+
         let mut last = self.last_discovery.lock().unwrap_or_else(PoisonError::into_inner);
         if last.is_some_and(|last| last.elapsed() < DISCOVERY_INTERVAL) {
             return;
         }
         *last = Some(Instant::now());
+
         let masters = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(DISCOVERY_DELAY).await;
@@ -86,8 +88,9 @@ mod tests {
             "endpoints": [{"addresses": ["10.0.0.1"]}, {"addresses": ["10.0.0.2", "fd00::1", "odd"]}],
             "ports": [{"name": "other", "port": 1}, {"name": "https", "port": 6443}],
         });
-        let found: Vec<String> = servers(&slice).iter().map(ToString::to_string).collect();
-        assert_eq!(found, ["https://10.0.0.1:6443/", "https://10.0.0.2:6443/", "https://[fd00::1]:6443/"]);
+
+        let urls: Vec<String> = servers(&slice).iter().map(ToString::to_string).collect();
+        assert_eq!(urls, ["https://10.0.0.1:6443/", "https://10.0.0.2:6443/", "https://[fd00::1]:6443/"]);
         assert!(servers(&json!({})).is_empty() && servers(&Value::Null).is_empty());
     }
 
@@ -108,7 +111,9 @@ mod tests {
             })
             .await;
         let cluster = fake.cluster(&[known.address]).await;
+
         assert_eq!(cluster.read("/version").await.unwrap()["from"], "old");
+
         let discovered = async {
             while cluster.masters().count() < 2 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -116,6 +121,7 @@ mod tests {
         };
         tokio::time::timeout(Duration::from_secs(10), discovered).await.unwrap();
         assert_eq!(cluster.masters().servers().count(), 1, "servers() lists only the kubeconfig's");
+
         drop(known);
         assert_eq!(cluster.read("/version").await.unwrap()["from"], "new");
     }
@@ -146,6 +152,7 @@ mod tests {
         let target =
             crate::kubeconfig::Target { context: Some("fake-m0".to_owned()), ..fake.target(&[server.address]) };
         let cluster = crate::connect::Cluster::open(&target).await.unwrap();
+
         cluster.read("/version").await.unwrap();
         tokio::time::sleep(DISCOVERY_DELAY * 2).await;
         assert_eq!((cluster.masters().count(), server.requests.lock().unwrap().len()), (1, 1));

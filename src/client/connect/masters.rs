@@ -118,6 +118,7 @@ impl Masters {
         if let Some(index) = all.position(|(known, _)| known.authority() == server.authority()) {
             return Some(index);
         }
+
         match new_peer(&self.config, &self.proxies, &server) {
             Ok(peer) => {
                 discovered.push(peer);
@@ -223,6 +224,7 @@ impl Masters {
                 reason = masters.wait_for_outage(!is_read) => Err(reason.into()),
             };
         };
+
         let operation = format!("{} {}", request.method(), request.uri().path());
         let timed_out = || Err(Box::new(ConnectError::Timeout { what: operation, limit: request_timeout }).into());
         tokio::time::timeout(request_timeout, self.send_with_failover(request)).await.unwrap_or_else(|_| timed_out())
@@ -232,15 +234,18 @@ impl Masters {
         let (parts, body) = request.into_parts();
         let body = body.collect_bytes().await?;
         let idempotent = is_idempotent(&parts.method, &parts.headers);
+
         let mut tried: Vec<String> = Vec::new();
         let mut error_response = None;
         let mut node_attempts = 0;
         // Master and reason of the first attempt that got no response and may have been applied.
         let mut lost: Option<(usize, String)> = None;
+
         for round in 0..MAX_ROUNDS {
             if round > 0 {
                 tokio::time::sleep(RETRY_DELAY * round).await;
             }
+
             tried.clear();
             let count = self.count();
             let mut first = self.current.load(Ordering::Relaxed);
@@ -248,10 +253,12 @@ impl Masters {
             if count > 1 && !self.is_current_healthy.load(Ordering::Relaxed) && !self.uses_proxy() {
                 first = self.first_reachable(first).await;
             }
+
             for step in 0..count {
                 let index = (first + step) % count;
                 let outcome = self.try_one(index, &parts, &body, idempotent).await;
                 self.is_current_healthy.store(matches!(outcome, Attempt::Response(_)), Ordering::Relaxed);
+
                 match outcome {
                     Attempt::Response(mut response) => {
                         response.extensions_mut().insert(ServedBy(index));
@@ -266,6 +273,7 @@ impl Masters {
                             error_response = Some(response);
                             continue;
                         }
+
                         if self.current.swap(index, Ordering::Relaxed) != index {
                             self.expire_discovery();
                         }
@@ -287,6 +295,7 @@ impl Masters {
                 }
             }
         }
+
         let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
         match (lost.filter(|_| !is_read), error_response) {
             // The write may have been applied, whatever the other masters returned.
@@ -300,10 +309,12 @@ impl Masters {
         let Some((_, client)) = self.peer(index) else {
             return Attempt::NeverSent("unknown master".to_owned());
         };
+
         let mut request = Request::new(Body::from(body.clone()));
         *request.method_mut() = parts.method.clone();
         *request.uri_mut() = parts.uri.clone();
         *request.headers_mut() = parts.headers.clone();
+
         let timeout = if idempotent { IDEMPOTENT_TIMEOUT } else { NON_IDEMPOTENT_TIMEOUT };
         match tokio::time::timeout(timeout, client.send(request)).await {
             Ok(Ok(response)) => Attempt::Response(response),

@@ -27,10 +27,12 @@ impl NoResponse {
                 }
                 _ => {}
             }
+
             // `io::Error::source` skips the wrapped error and returns that error's source.
             let wrapped = io.and_then(io::Error::get_ref).map(|error| error as &(dyn Error + 'static));
             next = wrapped.or_else(|| inner.source());
         }
+
         Self::Other(error_chain_text(error))
     }
 }

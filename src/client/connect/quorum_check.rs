@@ -34,15 +34,18 @@ impl Masters {
         if self.last_health_round.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_none_or(is_finished) {
             sleep(SLOW_REQUEST_DELAY).await;
         }
+
         let mut silent = 0;
         loop {
             let replies = self.health_round().wait_for(Option::is_some).await.ok().and_then(|replies| replies.clone());
             let replies = replies.unwrap_or_default();
+
             // A 4xx response also shows that the master is serving.
             if replies.iter().any(|(quorum_read, _)| quorum_read.as_ref().is_ok_and(|(code, _)| *code < 500)) {
                 // The request is merely slow.
                 return std::future::pending().await;
             }
+
             let statuses = replies.iter().filter_map(|(_, status)| status.as_ref().ok());
             let statuses: Vec<Value> = statuses
                 .filter_map(|(code, body)| serde_json::from_slice(body).ok().filter(|_| *code == 200))
@@ -53,12 +56,14 @@ impl Masters {
                 Some(_) => silent = 0,
                 None => silent += 1,
             }
+
             if silent == MAX_SILENT_ROUNDS {
                 let reasons =
                     replies.iter().enumerate().filter_map(|(index, (_, status))| Some((index, status.as_ref().err()?)));
                 let tried = reasons.map(|(index, reason)| format!("{}: {reason}", self.name(index))).collect();
                 return ConnectError::Unreachable { tried };
             }
+
             sleep(SLOW_REQUEST_DELAY).await;
         }
     }
@@ -69,6 +74,7 @@ impl Masters {
         if let Some(running) = current.as_ref().filter(|round| !is_finished(round)) {
             return running.clone();
         }
+
         let (sender, round) = watch::channel(None);
         let masters = Arc::clone(self);
         tokio::spawn(async move {
@@ -81,6 +87,7 @@ impl Masters {
             };
             sender.send_replace(Some(futures::future::join_all((0..masters.count()).map(check)).await));
         });
+
         current.insert(round).clone()
     }
 
@@ -122,12 +129,14 @@ mod tests {
         let gone = [fake.server(|_| FakeResponse::Hang).await, fake.server(|_| FakeResponse::Hang).await];
         let cluster = fake.cluster(&[gone[0].address, survivor.address, gone[1].address]).await;
         let body = json!({});
+
         let start = Instant::now();
         let (read, written) = tokio::join!(
             cluster.read("/api/v1/pods"),
             cluster.write(Method::POST, "/api/v1/namespaces", "application/json", &body)
         );
         assert!(start.elapsed() < Duration::from_secs(4), "{:?}", start.elapsed());
+
         let expected = "reachable (m1), quorum requires 2: start m2 or m3";
         for (response, may_be_applied) in [(read, false), (written, true)] {
             let error = response.unwrap_err();

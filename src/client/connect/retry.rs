@@ -35,7 +35,8 @@ impl Masters {
         let content_type =
             parts.headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
         let served = response.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(index));
-        let found = match classify(&parts.method, content_type, response.status()) {
+
+        let response_body = match classify(&parts.method, content_type, response.status()) {
             RetryAction::PassThrough => return Ok(response),
             RetryAction::Succeed => success(),
             RetryAction::CompareObject => {
@@ -43,13 +44,13 @@ impl Masters {
                 let sent: Value = serde_json::from_slice(body).unwrap_or_default();
                 match self.get_from(served.0, path).await {
                     Ok((404, _)) if parts.method == Method::DELETE => success(),
-                    Ok((200, found)) => match serde_json::from_slice::<Value>(&found) {
-                        Ok(found) if parts.method == Method::DELETE && is_different_uid(&sent, &found) => success(),
-                        Ok(found)
+                    Ok((200, bytes)) => match serde_json::from_slice::<Value>(&bytes) {
+                        Ok(stored) if parts.method == Method::DELETE && is_different_uid(&sent, &stored) => success(),
+                        Ok(stored)
                             if parts.method != Method::DELETE
-                                && matches_sent(path, &sent, &found, content_type.contains("strategic")) =>
+                                && matches_sent(path, &sent, &stored, content_type.contains("strategic")) =>
                         {
-                            found
+                            stored
                         }
                         _ => return Err(self.outcome_unknown(parts, index, reason)),
                     },
@@ -57,7 +58,8 @@ impl Masters {
                 }
             }
         };
-        let mut done = Response::new(Body::from(found.to_string().into_bytes()));
+
+        let mut done = Response::new(Body::from(response_body.to_string().into_bytes()));
         done.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         done.extensions_mut().insert(served);
         Ok(done)
@@ -91,47 +93,48 @@ fn success() -> Value {
     json!({"kind": "Status", "apiVersion": "v1", "status": "Success", "code": 200})
 }
 
-/// Whether `found` is a different object than the UID precondition in the DeleteOptions names.
-fn is_different_uid(options: &Value, found: &Value) -> bool {
+/// Whether `stored` is a different object than the UID precondition in the DeleteOptions names.
+fn is_different_uid(options: &Value, stored: &Value) -> bool {
     let expected = options["preconditions"]["uid"].as_str();
-    let actual = found["metadata"]["uid"].as_str();
+    let actual = stored["metadata"]["uid"].as_str();
     expected.is_some() && actual.is_some() && expected != actual
 }
 
-/// Whether `found` reflects the write `sent`. With `strategic`, lists were merged and may have extra items.
-fn matches_sent(path: &str, sent: &Value, found: &Value, strategic: bool) -> bool {
+/// Whether `stored` reflects the write `sent`. With `strategic`, lists were merged and may have extra items.
+fn matches_sent(path: &str, sent: &Value, stored: &Value, strategic: bool) -> bool {
     // A write to the status subresource changes only the status; other writes leave it alone.
     let status = path.ends_with("/status");
-    let (Some(expected), true) = (sent.as_object(), found.is_object()) else { return false };
+    let (Some(expected), true) = (sent.as_object(), stored.is_object()) else { return false };
+
     expected.iter().all(|(field, value)| match field.as_str() {
         "metadata" => value.as_object().into_iter().flatten().all(|(name, value)| {
             matches!(
                 name.as_str(),
                 "resourceVersion" | "managedFields" | "generation" | "creationTimestamp" | "selfLink"
-            ) || is_subset(value, &found["metadata"][name], strategic)
+            ) || is_subset(value, &stored["metadata"][name], strategic)
         }),
         "status" if !status => true,
         "apiVersion" | "kind" => true,
         _ if status && field != "status" => true,
-        _ => is_subset(value, &found[field], strategic),
+        _ => is_subset(value, &stored[field], strategic),
     })
 }
 
-/// Whether `found` contains everything in `expected`. The server may have added fields.
-fn is_subset(expected: &Value, found: &Value, strategic: bool) -> bool {
-    match (expected, found) {
-        (Value::Object(expected), found) => expected.iter().all(|(field, value)| {
+/// Whether `actual` contains everything in `expected`. The server may have added fields.
+fn is_subset(expected: &Value, actual: &Value, strategic: bool) -> bool {
+    match (expected, actual) {
+        (Value::Object(expected), actual) => expected.iter().all(|(field, value)| {
             // Directives such as `$patch` describe removals, which cannot be verified.
-            !field.starts_with('$') && is_subset(value, found.get(field).unwrap_or(&Value::Null), strategic)
+            !field.starts_with('$') && is_subset(value, actual.get(field).unwrap_or(&Value::Null), strategic)
         }),
-        (Value::Array(expected), Value::Array(found)) if strategic => {
-            expected.iter().all(|item| found.iter().any(|other| is_subset(item, other, strategic)))
+        (Value::Array(expected), Value::Array(actual)) if strategic => {
+            expected.iter().all(|item| actual.iter().any(|other| is_subset(item, other, strategic)))
         }
-        (Value::Array(expected), Value::Array(found)) => {
-            expected.len() == found.len()
-                && expected.iter().zip(found).all(|(item, other)| is_subset(item, other, strategic))
+        (Value::Array(expected), Value::Array(actual)) => {
+            expected.len() == actual.len()
+                && expected.iter().zip(actual).all(|(item, other)| is_subset(item, other, strategic))
         }
-        (expected, found) => expected == found,
+        (expected, actual) => expected == actual,
     }
 }
 
@@ -145,6 +148,7 @@ mod tests {
             classify(&method, content_type, StatusCode::from_u16(code).unwrap_or_default())
         };
         let json = "application/json";
+
         assert_eq!(classify_code(Method::DELETE, json, 404), RetryAction::Succeed);
         assert_eq!(classify_code(Method::DELETE, json, 409), RetryAction::CompareObject);
         assert_eq!(classify_code(Method::DELETE, json, 403), RetryAction::PassThrough);
@@ -161,15 +165,18 @@ mod tests {
             "kind": "Pod", "metadata": {"name": "a", "resourceVersion": "5", "labels": {"x": "y"}},
             "spec": {"containers": [{"name": "c", "image": "i"}], "nodeName": null}, "status": {"phase": "Pending"},
         });
-        let mut found = json!({
+        let mut stored = json!({
             "metadata": {"name": "a", "resourceVersion": "9", "uid": "u", "labels": {"x": "y"}},
             "spec": {"containers": [{"name": "c", "image": "i", "imagePullPolicy": "Always"}], "restartPolicy": "Always"},
             "status": {"phase": "Running"},
         });
-        assert!(matches_sent("/pods/a", &sent, &found, false));
-        assert!(!matches_sent("/pods/a/status", &sent, &found, false), "the status differs");
-        found["spec"]["containers"][0]["image"] = json!("j");
-        assert!(!matches_sent("/pods/a", &sent, &found, false));
+
+        assert!(matches_sent("/pods/a", &sent, &stored, false));
+        assert!(!matches_sent("/pods/a/status", &sent, &stored, false), "the status differs");
+
+        stored["spec"]["containers"][0]["image"] = json!("j");
+        assert!(!matches_sent("/pods/a", &sent, &stored, false));
+
         let two = json!({"spec": {"list": [{"n": 1}, {"n": 2}]}});
         let single = json!({"spec": {"list": [{"n": 2}]}});
         assert!(matches_sent("/x", &single, &two, true) && !matches_sent("/x", &single, &two, false));

@@ -58,6 +58,7 @@ async fn fails_over_on_503_but_not_on_404() {
     let first = fake.server(move |_| FakeResponse::Json(503, unready.clone())).await;
     let second = fake.server(move |_| FakeResponse::Json(404, not_found.clone())).await;
     let cluster = fake.cluster(&[first.address, second.address]).await;
+
     let error = cluster.read("/api/v1/pods").await.unwrap_err();
     assert_eq!((error.code(), error.reason()), (Some(404), "NotFound"));
     assert_eq!(error.to_string(), "Error from server (NotFound): no");
@@ -108,6 +109,7 @@ async fn stream_fails_when_address_moves_to_another_master() {
         })
         .await;
     let cluster = fake.cluster(&[moved.address]).await;
+
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
     assert!(lines.next().await.unwrap_err().contains("stopped responding"));
@@ -127,8 +129,10 @@ async fn retried_delete_treats_not_found_as_success() {
     let delete = async |cluster: &Cluster| {
         cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &json!({})).await
     };
+
     let done = delete(&fake.cluster(&[first.address, second.address]).await).await.unwrap();
     assert_eq!(done["status"], "Success");
+
     // The first master never received the request, so the 404 is genuine.
     let never = delete(&fake.cluster(&[closed_address().await, second.address]).await).await.unwrap_err();
     assert_eq!(never.code(), Some(404));
@@ -155,7 +159,9 @@ async fn retried_delete_succeeds_if_name_has_new_uid() {
         cluster.masters().avoid(1);
         cluster.write(Method::DELETE, "/api/v1/namespaces/default/pods/a", "application/json", &body).await
     };
+
     assert_eq!(delete("old").await.unwrap()["status"], "Success");
+
     // The object still exists, so the conflict had another cause.
     let error = delete("new").await.unwrap_err();
     assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
@@ -176,15 +182,19 @@ async fn retried_update_succeeds_only_on_conflict_with_own_write() {
             }
         })
         .await;
+
     let put = async |servers: &[std::net::SocketAddr], value: &str| {
         let body = json!({"metadata": {"name": "a", "resourceVersion": "5"}, "data": {"k": value}});
         let cluster = fake.cluster(servers).await;
         cluster.write(Method::PUT, "/api/v1/namespaces/default/configmaps/a", "application/json", &body).await
     };
     let both = [first.address, second.address];
+
     assert_eq!(put(&both, "ours").await.unwrap()["metadata"]["resourceVersion"], "9");
+
     let error = put(&both, "another").await.unwrap_err();
     assert!(matches!(error, ClientError::Connect(ConnectError::OutcomeUnknown { .. })), "{error}");
+
     let error = put(&[second.address], "ours").await.unwrap_err();
     assert_eq!(error.code(), Some(409), "a conflict on the first attempt is returned as is");
 }

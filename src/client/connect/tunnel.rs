@@ -20,6 +20,7 @@ const SOCKS_PORT: u16 = 1080;
 pub(super) fn client(config: &Config, proxy: &Intercept) -> anyhow::Result<Client> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
+
     match proxy.uri().scheme_str() {
         Some("http") => client_over(http_tunnel(proxy, tcp), config, proxy),
         Some("https") => {
@@ -62,6 +63,7 @@ where
     let server = with_port(&config.cluster_url, server_port(&config.cluster_url))?;
     let proxy = proxy.uri().clone();
     let limit = config.connect_timeout.unwrap_or(Duration::MAX);
+
     let connector = tower::service_fn(move |_: Uri| {
         let connecting = tls.clone().oneshot(server.clone());
         let proxy = proxy.clone();
@@ -76,6 +78,7 @@ where
         }
         .boxed()
     });
+
     client_with(config, connector)
 }
 
@@ -96,10 +99,12 @@ mod tests {
         while !head.ends_with("\r\n\r\n") {
             head.push(client.read_u8().await.ok()?.into());
         }
+
         if !head.contains("Proxy-Authorization: Basic dXNlcjpwQHNz\r\n") {
             client.write_all(b"HTTP/1.1 407 No\r\n\r\n").await.ok()?;
             return None;
         }
+
         let server = TcpStream::connect(head.strip_prefix("CONNECT ")?.split(' ').next()?).await.ok();
         let status = if server.is_some() { 200 } else { 502 };
         client.write_all(format!("HTTP/1.1 {status} Status\r\n\r\n").as_bytes()).await.ok()?;
@@ -120,6 +125,7 @@ mod tests {
     async fn proxy(is_socks: bool) -> SocketAddr {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+
         tokio::spawn(async move {
             while let Ok((mut client, _)) = listener.accept().await {
                 tokio::spawn(async move {
@@ -129,6 +135,7 @@ mod tests {
                 });
             }
         });
+
         address
     }
 

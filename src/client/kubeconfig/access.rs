@@ -57,19 +57,22 @@ impl Access {
         if target.overrides.warnings_as_errors {
             crate::output::warnings::treat_as_errors();
         }
+
         let target = &target.without_empty();
         let server = target.overrides.server.as_deref();
         let files = match KubeconfigFiles::find(target.kubeconfig.as_deref()) {
             // With `--server`, no kubeconfig is required.
             Err(_) if server.is_some() => KubeconfigFiles::default(),
-            found => found?,
+            lookup => lookup?,
         };
+
         let mut merged = files.read()?;
         if let Some(server) = server
             && merged.current_context.is_none()
         {
             merged = merged.merge(kubeconfig_for_server(server)).unwrap_or_default();
         }
+
         Self::from_kubeconfig(merged, target, &files.names()).await
     }
 
@@ -77,24 +80,28 @@ impl Access {
     pub async fn from_kubeconfig(mut kubeconfig: Kubeconfig, target: &Target, file: &str) -> Result<Self, AccessError> {
         let target = &target.without_empty();
         let invalid = |reason: String| AccessError::Invalid { file: file.to_owned(), reason };
+
         if let Some(name) = &target.context
             && !kubeconfig.contexts.iter().any(|context| context.name == *name)
         {
             let known: Vec<&str> = kubeconfig.contexts.iter().map(|context| context.name.as_str()).collect();
             return Err(invalid(format!("there is no context {name:?}; it has: {}", known.join(", "))));
         }
+
         if let Some(name) = &target.overrides.cluster
             && !kubeconfig.clusters.iter().any(|entry| entry.name == *name)
         {
             let known: Vec<&str> = kubeconfig.clusters.iter().map(|entry| entry.name.as_str()).collect();
             return Err(invalid(format!("there is no cluster {name:?}; it has: {}", known.join(", "))));
         }
+
         if let Some(name) = &target.overrides.user
             && !kubeconfig.auth_infos.iter().any(|entry| entry.name == *name)
         {
             let known: Vec<&str> = kubeconfig.auth_infos.iter().map(|entry| entry.name.as_str()).collect();
             return Err(invalid(format!("there is no user {name:?}; it has: {}", known.join(", "))));
         }
+
         target.overrides.apply_to(&mut kubeconfig);
         let selected = SelectedCluster::from_kubeconfig(
             &kubeconfig,
@@ -104,6 +111,7 @@ impl Access {
         let cluster = selected.as_ref().map(|selected| selected.cluster.clone()).unwrap_or_default();
         let servers = selected.map(|selected| selected.masters).unwrap_or_default();
         let discovery_enabled = !servers.is_empty();
+
         let entry = kubeconfig.clusters.iter_mut().find(|entry| entry.name == cluster);
         // The placeholder keeps kube from parsing the proxy URL, and failing on one that is not needed.
         let proxy_url = entry.and_then(|entry| entry.cluster.as_mut()?.proxy_url.replace("http://unused".to_owned()));
@@ -112,6 +120,7 @@ impl Access {
         } else {
             Proxies::new(proxy_url.clone(), |name| std::env::var(name).ok())
         };
+
         let options = KubeConfigOptions {
             context: target.context.clone(),
             cluster: target.overrides.cluster.clone(),
@@ -120,6 +129,7 @@ impl Access {
         let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &options)
             .await
             .map_err(|error| invalid(error_chain(&error)))?;
+
         config.connect_timeout = Some(Duration::from_secs(2));
         config.read_timeout = None;
         // kube would use one proxy for all servers, whatever NO_PROXY says.
@@ -129,8 +139,10 @@ impl Access {
             cluster_info.proxy_url = proxy_url;
         }
         config.default_retry = false;
+
         let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         config.default_namespace.clone_from(&namespace);
+
         let mut all: Vec<http::Uri> = Vec::new();
         for server in servers {
             let url: http::Uri = server
@@ -140,10 +152,12 @@ impl Access {
                 all.push(url);
             }
         }
+
         // Try the virtual IP last: while it moves, a live master responds sooner.
         if !all.iter().any(|known| known.authority() == config.cluster_url.authority()) {
             all.push(config.cluster_url.clone());
         }
+
         let request_timeout = target.request_timeout.filter(|request_timeout| !request_timeout.is_zero());
         Ok(Self { cluster, config, servers: all, discovery_enabled, proxies, namespace, request_timeout })
     }

@@ -46,6 +46,7 @@ impl KubeconfigFiles {
             None => std::env::split_paths(environment).filter(|part| !part.as_os_str().is_empty()).collect(),
         };
         let existing = |files: &[PathBuf]| files.iter().filter(|file| file.exists()).cloned().collect::<Vec<_>>();
+
         if !listed.is_empty() {
             let paths = existing(&listed);
             if paths.is_empty() {
@@ -54,6 +55,7 @@ impl KubeconfigFiles {
             }
             return Ok(Self { paths, is_explicit: true });
         }
+
         let defaults: Vec<PathBuf> =
             home.map(|home| home.join(".kube/config")).into_iter().chain([LOCAL_KUBECONFIG.into()]).collect();
         match existing(&defaults).into_iter().next() {
@@ -86,6 +88,7 @@ impl KubeconfigFiles {
             next.current_context = next.current_context.filter(|name| !name.is_empty());
             merged = merged.merge(next).map_err(invalid)?;
         }
+
         Ok(merged)
     }
 }
@@ -113,6 +116,7 @@ mod tests {
         let home = dir.path().join("home");
         std::fs::create_dir_all(home.join(".kube")).unwrap();
         let default_file = write(&home.join(".kube"), "config", "home", "home");
+
         for (flag, environment, origin) in
             [(None, "/nosuch:/nor/this", "KUBECONFIG"), (Some("/nosuch"), "", "--kubeconfig")]
         {
@@ -121,10 +125,11 @@ mod tests {
                 .to_string();
             assert!(error.starts_with(&format!("{origin}: ")) && error.contains("/nosuch"), "{error}");
         }
+
         // An empty `KUBECONFIG` or flag counts as unset.
         for (flag, environment) in [(None, ""), (None, ":"), (Some(""), "")] {
-            let found = KubeconfigFiles::resolve(flag.map(Path::new), environment.as_ref(), Some(&home)).unwrap();
-            assert_eq!(found, KubeconfigFiles { paths: vec![default_file.clone()], is_explicit: false });
+            let files = KubeconfigFiles::resolve(flag.map(Path::new), environment.as_ref(), Some(&home)).unwrap();
+            assert_eq!(files, KubeconfigFiles { paths: vec![default_file.clone()], is_explicit: false });
         }
     }
 
@@ -134,12 +139,15 @@ mod tests {
         let a = write(dir.path(), "a", "''", "one");
         let b = write(dir.path(), "b", "two", "one");
         let listed = format!("/nosuch:{}:{}", a.display(), b.display());
+
         let files = KubeconfigFiles::resolve(None, listed.as_ref(), None).unwrap();
         assert_eq!(files, KubeconfigFiles { paths: vec![a, b], is_explicit: true });
+
         let merged = files.read().unwrap();
         assert_eq!(merged.current_context.as_deref(), Some("two"));
         let server = merged.clusters[0].cluster.as_ref().unwrap().server.as_deref();
         assert_eq!((merged.clusters.len(), server), (1, Some("https://a:1")));
+
         let none = KubeconfigFiles { paths: vec!["/dev/null".into()], is_explicit: true };
         assert!(none.read().unwrap().clusters.is_empty(), "an empty file is valid");
     }

@@ -31,10 +31,12 @@ mod tests {
             "apiVersion": "v1", "kind": "Config", "preferences": {"colors": true}, "current-context": "work",
             "clusters": [entry("local", "old"), entry("work", "w")], "contexts": [{"name": "work"}], "users": null,
         });
+
         let all = merged(file, &ours);
         assert_eq!(all["clusters"], json!([entry("work", "w"), entry("local", "new")]));
         assert_eq!(all["contexts"], json!([{"name": "work"}, {"name": "local"}]));
         assert_eq!((&all["current-context"], &all["preferences"]["colors"]), (&json!("local"), &json!(true)));
+
         let fresh = merged(Value::Null, &ours);
         assert_eq!((&fresh["kind"], &fresh["clusters"]), (&json!("Config"), &ours["clusters"]));
     }

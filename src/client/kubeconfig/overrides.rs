@@ -121,6 +121,7 @@ impl Overrides {
                 cluster.certificate_authority_data = None;
             }
         }
+
         for user in kubeconfig.auth_infos.iter_mut().filter_map(|entry| entry.auth_info.as_mut()) {
             if let Some(token) = &self.token {
                 // Drop the other credentials: a server would prefer a certificate to the token.
@@ -131,6 +132,7 @@ impl Overrides {
                 let password = Some(password.clone().into());
                 *user = AuthInfo { username, password, ..AuthInfo::default() };
             }
+
             if self.client_certificate.is_some() {
                 user.client_certificate.clone_from(&self.client_certificate);
                 user.client_certificate_data = None;
@@ -139,6 +141,7 @@ impl Overrides {
                 user.client_key.clone_from(&self.client_key);
                 user.client_key_data = None;
             }
+
             if self.impersonate.is_some() {
                 user.impersonate.clone_from(&self.impersonate);
             }

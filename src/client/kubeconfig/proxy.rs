@@ -95,11 +95,13 @@ fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
     if let Ok(range) = entry.parse::<IpNet>() {
         return ip.is_some_and(|ip| range.contains(&ip));
     }
+
     let name = match entry.rsplit_once(':').filter(|_| entry.parse::<IpAddr>().is_err()) {
         Some((name, entry_port)) if entry_port.parse() == Ok(port) => name.trim_matches(['[', ']']),
         Some(_) => return false,
         None => entry,
     };
+
     match (ip, name.strip_prefix("*.").or(name.strip_prefix('.'))) {
         _ if entry == "*" => true,
         (Some(ip), _) => name.parse() == Ok(ip),

@@ -30,10 +30,12 @@ impl SelectedCluster {
         };
         let name = cluster.or_else(context_cluster)?;
         let entry = kubeconfig.clusters.iter().find(|entry| entry.name == name)?.cluster.as_ref()?;
+
         let extensions = entry.extensions.iter().flatten().filter(|extension| extension.name == MASTERS_EXTENSION);
         let masters = extensions.filter_map(|extension| extension.extension.get("servers")?.as_array()).flatten();
         let inline = entry.certificate_authority_data.as_ref().and_then(|data| STANDARD.decode(data).ok());
         let ca_pem = inline.or_else(|| std::fs::read(entry.certificate_authority.as_ref()?).ok());
+
         Some(Self {
             cluster: name.to_owned(),
             server: entry.server.clone().unwrap_or_default(),
@@ -49,11 +51,12 @@ impl SelectedCluster {
     pub fn from_explicit_files(flag: Option<&Path>) -> Result<Option<(Self, KubeconfigFiles)>, AccessError> {
         let files = match KubeconfigFiles::find(flag) {
             Err(AccessError::NotFound { .. }) => return Ok(None),
-            found => found?,
+            lookup => lookup?,
         };
         if !files.is_explicit {
             return Ok(None);
         }
+
         match Self::from_kubeconfig(&files.read()?, None, None) {
             Some(selected) => Ok(Some((selected, files))),
             None => Err(AccessError::Invalid {

@@ -9,6 +9,7 @@ fn masters() -> Vec<(String, String)> {
 fn admin_kubeconfig_matches_documented_format() {
     let admin = Credentials { certificate: "CERT".to_owned(), key: "KEY".to_owned() };
     let text = serde_yaml::to_string(&admin_kubeconfig("local", None, &masters()[..1], "CA", &admin)).unwrap();
+
     let golden = "\
 apiVersion: v1
 clusters:
@@ -65,6 +66,7 @@ async fn flags_override_kubeconfig() {
         let kubeconfig: kube::config::Kubeconfig = serde_json::from_value(value.clone()).unwrap();
         Access::from_kubeconfig(kubeconfig, &flags(line), "test").await
     };
+
     let access =
         read("--token t --as jane --as-group a --as-group b --as-uid 7 -v 6 --request-timeout 5s").await.unwrap();
     let user = &access.config.auth_info;
@@ -74,25 +76,31 @@ async fn flags_override_kubeconfig() {
         (access.request_timeout, access.servers.len(), access.discovery_enabled),
         (Some(std::time::Duration::from_secs(5)), 3, true)
     );
+
     let access = read("--as jane --as-group a --as-group b --as-uid 7 --request-timeout 0").await.unwrap();
     let user = &access.config.auth_info;
     assert_eq!((user.impersonate.as_deref(), user.impersonate_uid.as_deref()), (Some("jane"), Some("7")));
     assert_eq!((user.impersonate_groups.as_ref().map(Vec::len), access.request_timeout), (Some(2), None));
+
     let empty = "--namespace= --context= --cluster= --token=";
     let access = read(empty).await.unwrap();
     assert_eq!((access.namespace.as_str(), access.servers.len()), ("default", 3), "an empty flag counts as unset");
     assert_eq!(flags(empty).namespace(), None);
+
     let access = read("--username u --password p").await.unwrap();
     let user = &access.config.auth_info;
     assert!(user.username.as_deref() == Some("u") && user.password.is_some() && user.client_certificate_data.is_none());
+
     let access = read("--server https://10.9.9.9:6443 --insecure-skip-tls-verify").await.unwrap();
     assert_eq!(
         (access.servers.len(), access.servers[0].host(), access.discovery_enabled),
         (1, Some("10.9.9.9"), false)
     );
     assert!(access.config.accept_invalid_certs && access.config.root_cert.is_none());
+
     let access = read("--cluster local-m2 --user local-admin").await.unwrap();
     assert_eq!((access.servers.len(), access.servers[0].host()), (1, Some("10.89.0.12")));
+
     for (line, expected) in [("--cluster x", "no cluster"), ("--user x", "no user")] {
         assert!(read(line).await.unwrap_err().to_string().contains(expected), "{line}");
     }
@@ -108,11 +116,13 @@ async fn cluster_context_has_all_masters_and_master_context_one() {
         let target = Target { context: context.map(str::to_owned), ..Target::default() };
         async move { Access::from_kubeconfig(kubeconfig, &target, "test").await }
     };
+
     let all = read(None).await.unwrap();
     let hosts: Vec<&str> = all.servers.iter().map(|url| url.host().unwrap()).collect();
     assert_eq!(hosts, ["10.89.0.11", "10.89.0.12", "10.89.0.13", "10.89.0.10"]);
     assert_eq!(all.config.cluster_url.host(), Some("10.89.0.10"), "kubectl uses the virtual address");
     assert_eq!(all.namespace, "default");
+
     assert_eq!(read(Some("local-m2")).await.unwrap().servers.len(), 1);
     let error = read(Some("nope")).await.unwrap_err().to_string();
     assert!(error.contains("\"nope\"") && error.contains("local-m3"), "{error}");
@@ -131,6 +141,7 @@ async fn credential_plugins_get_the_configured_proxy() {
             "users": [{"name": "c", "user": {"exec": exec}}],
         });
         let kubeconfig = serde_json::from_value(kubeconfig).unwrap();
+
         let access = Access::from_kubeconfig(kubeconfig, &Target::default(), "test").await.unwrap();
         assert_eq!(access.config.auth_info.exec.unwrap().cluster.unwrap().proxy_url.as_deref(), proxy);
     }

@@ -46,6 +46,7 @@ impl FromStr for Format {
         let file = |path: &str| std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
         let template = |text: &str| Template::parse(text).map_err(|error| error.to_string());
         let go = |text: &str| GoTemplate::parse(text).map(Self::GoTemplate).map_err(|error| error.to_string());
+
         match text.split_once('=') {
             None => match text {
                 "wide" => Ok(Self::Wide),
@@ -141,6 +142,7 @@ impl ObjectPrinter {
         if let (true, Format::JsonPath(template) | Format::JsonPathAsJson(template)) = (self.strict, &self.format) {
             template.require(value)?;
         }
+
         let shown = || if self.managed_fields { value.clone() } else { without_managed_fields(value.clone()) };
         Ok(match &self.format {
             Format::Json => format!("{}\n", serde_json::to_string_pretty(&shown())?),
@@ -182,6 +184,7 @@ mod tests {
             let single = objects.len() == 1;
             ObjectPrinter::new(format.parse().unwrap(), false, false).render_all(objects, single, json!({})).unwrap()
         };
+
         let list =
             "apiVersion: v1\nitems:\n- metadata:\n    name: a\n- metadata:\n    name: b\nkind: List\nmetadata: {}\n";
         assert_eq!(text("yaml", two()), list);
@@ -225,12 +228,15 @@ mod tests {
             !render_twice("json", false).contains("managedFields")
                 && render_twice("json", true).contains("managedFields")
         );
+
         // kubectl reads YAML 1.1, where these words are booleans unless quoted.
         let mut objects = ObjectPrinter::new(Format::Yaml, false, false);
         assert_eq!(objects.render(&json!({"n": "no"}), "").unwrap(), "\"n\": \"no\"\n");
+
         // As in kubectl, an explicit path can still select `managedFields`.
         assert_eq!(render_twice("jsonpath={.metadata.managedFields[0].manager}", false), "mm");
         assert_eq!(render_twice("jsonpath-as-json={.kind}", false), "[\n  \"Pod\"\n]\n[\n  \"Pod\"\n]\n");
+
         let list = without_managed_fields(json!({"items": [{"metadata": {"managedFields": []}}]}));
         assert_eq!(list, json!({"items": [{"metadata": {}}]}));
     }

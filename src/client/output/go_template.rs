@@ -56,8 +56,8 @@ fn to_datum(value: &Value) -> Datum {
 fn exists(arguments: &[Datum]) -> Result<Datum, TemplateError> {
     let mut arguments = arguments.iter();
     let first = arguments.next().cloned().unwrap_or(Datum::Nil);
-    let found = arguments.try_fold(first, |value, index| value.index(index));
-    Ok(Datum::Bool(found.is_ok_and(|value| !matches!(value, Datum::Nil))))
+    let lookup = arguments.try_fold(first, |value, index| value.index(index));
+    Ok(Datum::Bool(lookup.is_ok_and(|value| !matches!(value, Datum::Nil))))
 }
 
 /// `base64decode TEXT`, for the values of a Secret.

@@ -70,6 +70,7 @@ pub fn columns<R: AsRef<[String]>>(rows: &[R]) -> String {
             }
         }
     }
+
     let mut text = String::new();
     for row in rows {
         text.push_str(&padded(row.as_ref(), &widths));
@@ -88,6 +89,7 @@ pub fn padded(cells: &[String], widths: &[usize]) -> String {
             line.push_str(&" ".repeat(width.saturating_sub(cell.chars().count()) + 3));
         }
     }
+
     line.truncate(line.trim_end().len());
     line.push('\n');
     line

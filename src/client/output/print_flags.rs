@@ -52,6 +52,7 @@ impl PrintFlags {
         let template = self.template.as_deref().filter(|template| !template.is_empty());
         let output =
             self.output.as_ref().filter(|output| !matches!(output, Output::NeedsTemplate(kind) if kind.is_empty()));
+
         let text = match (output, template) {
             (None, None) => return Ok(None),
             (Some(Output::Complete(format)), _) => return Ok(Some(format.clone())),
@@ -61,6 +62,7 @@ impl PrintFlags {
             (Some(Output::NeedsTemplate(kind)), Some(template)) => format!("{kind}={template}"),
             (None, Some(template)) => format!("go-template={template}"),
         };
+
         text.parse().map(Some).map_err(anyhow::Error::msg).context("--template")
     }
 

@@ -12,6 +12,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
         return Cow::Borrowed(text);
     }
+
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
         match character {
@@ -21,6 +22,7 @@ pub fn escape(text: &str) -> Cow<'_, str> {
             _ => escaped.push(character),
         }
     }
+
     Cow::Owned(escaped)
 }
 

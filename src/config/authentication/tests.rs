@@ -58,6 +58,7 @@ fn validation_errors_name_their_field() {
         assert!(UPSTREAM_EXAMPLE.contains(from), "{from}");
         validate(&UPSTREAM_EXAMPLE.replace(from, to))
     };
+
     for (from, to, expected) in [
         ("apiserver.config.k8s.io/v1", "audit.k8s.io/v1", "apiVersion: \"audit.k8s.io/v1\""),
         (
@@ -94,13 +95,15 @@ fn validation_errors_name_their_field() {
         ("user.username.startsWith", "user.name.startsWith", "userValidationRules[0].expression: compilation failed"),
         ("  enabled: true", "  enabled: false", "anonymous.conditions: enabled should be set to true"),
     ] {
-        let found = changed(from, to);
-        assert!(found.iter().any(|problem| problem.contains(expected)), "{to}: {found:?}");
-        assert!(found.iter().all(|problem| problem.starts_with("authentication.")), "{found:?}");
+        let problems = changed(from, to);
+        assert!(problems.iter().any(|problem| problem.contains(expected)), "{to}: {problems:?}");
+        assert!(problems.iter().all(|problem| problem.starts_with("authentication.")), "{problems:?}");
     }
+
     let email = UPSTREAM_EXAMPLE.replace("'claims.username + \":external-user\"'", "claims.email");
     let verified = email.replace("'claims.hd == \"example.com\"'", "claims.?email_verified.orValue(true) == true");
     assert_eq!(validate(&verified), Vec::<String>::new());
+
     assert_eq!(validate("{tokenFile: tokens.csv}"), ["authentication.tokenFile: tokens.csv must be an absolute path"]);
     let unknown = serde_yaml::from_str::<AuthenticationConfig>("{jwts: []}").unwrap_err().to_string();
     assert!(unknown.contains("jwts"), "{unknown}");

@@ -39,22 +39,26 @@ impl AuthenticationConfig {
     /// Returns validation errors, each prefixed with its field.
     pub fn validate(&self, service_account_issuer: &str) -> Vec<String> {
         let mut errors = FieldErrors(Vec::new());
+
         if !VERSIONS.contains(&self.api_version.as_str()) {
             errors.add("apiVersion", format_args!("{:?} is not apiserver.config.k8s.io/v1", self.api_version));
         }
         if !matches!(self.kind.as_str(), "" | "AuthenticationConfiguration") {
             errors.add("kind", format_args!("{:?} is not AuthenticationConfiguration", self.kind));
         }
+
         if self.jwt.len() > MAX_ISSUERS {
             errors.add("jwt", format_args!("{} issuers exceed the maximum of {MAX_ISSUERS}", self.jwt.len()));
             return errors.0;
         }
+
         let mut urls = BTreeSet::new();
         let mut discovery_urls = BTreeSet::new();
         for (at, jwt) in self.jwt.iter().enumerate() {
             let field = format!("jwt[{at}]");
             validate_issuer(&mut errors, &format!("{field}.issuer"), &jwt.issuer, service_account_issuer);
             validate_rules(&mut errors, &field, jwt);
+
             if !urls.insert(&jwt.issuer.url) {
                 errors.add(&format!("{field}.issuer.url"), format_args!("duplicate value {:?}", jwt.issuer.url));
             }
@@ -62,12 +66,14 @@ impl AuthenticationConfig {
                 errors.add(&format!("{field}.issuer.discoveryURL"), format_args!("duplicate value {url:?}"));
             }
         }
+
         if self.anonymous.as_ref().is_some_and(|anonymous| !anonymous.enabled && !anonymous.conditions.is_empty()) {
             errors.add("anonymous.conditions", "enabled should be set to true when conditions are defined");
         }
         if let Some(file) = self.token_file.as_ref().filter(|file| !file.is_absolute()) {
             errors.add("tokenFile", format_args!("{} must be an absolute path", file.display()));
         }
+
         errors.0
     }
 }
@@ -91,6 +97,7 @@ fn validate_url(errors: &mut FieldErrors, field: &str, text: &str) {
 
 fn validate_issuer(errors: &mut FieldErrors, field: &str, issuer: &TokenIssuer, service_account_issuer: &str) {
     let at = |name: &str| format!("{field}.{name}");
+
     if issuer.url.is_empty() {
         errors.add(&at("url"), "is required");
     } else {
@@ -102,12 +109,14 @@ fn validate_issuer(errors: &mut FieldErrors, field: &str, issuer: &TokenIssuer, 
             format_args!("{service_account_issuer:?} is the issuer of this cluster's own service accounts"),
         );
     }
+
     if let Some(discovery_url) = issuer.discovery_url.as_deref().filter(|discovery_url| !discovery_url.is_empty()) {
         if discovery_url.trim_end_matches('/') == issuer.url.trim_end_matches('/') {
             errors.add(&at("discoveryURL"), "discoveryURL must be different from URL");
         }
         validate_url(errors, &at("discoveryURL"), discovery_url);
     }
+
     if issuer.audiences.is_empty() {
         errors.add(&at("audiences"), "at least one is required");
     }
@@ -118,12 +127,14 @@ fn validate_issuer(errors: &mut FieldErrors, field: &str, issuer: &TokenIssuer, 
             errors.add(&at(&format!("audiences[{index}]")), format_args!("duplicate value {audience:?}"));
         }
     }
+
     match issuer.audience_match_policy.as_str() {
         MATCH_ANY => {}
         "" if issuer.audiences.len() < 2 => {}
         "" => errors.add(&at("audienceMatchPolicy"), "must be MatchAny for multiple audiences"),
         other => errors.add(&at("audienceMatchPolicy"), format_args!("{other:?} is not {MATCH_ANY}")),
     }
+
     let ca_pem = issuer.certificate_authority.as_bytes();
     if !ca_pem.is_empty() {
         let is_certificate = |pem: Result<Pem, _>| pem.is_ok_and(|pem| pem.parse_x509().is_ok());
@@ -132,6 +143,7 @@ fn validate_issuer(errors: &mut FieldErrors, field: &str, issuer: &TokenIssuer, 
             errors.add(&at("certificateAuthority"), "does not contain valid PEM certificates");
         }
     }
+
     if !issuer.egress_selector_type.is_empty() {
         errors.add(&at("egressSelectorType"), "is not supported: masters connect to issuers directly");
     }
@@ -142,6 +154,7 @@ fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator)
     let mut checks_email_verified = false;
     let mut names = BTreeSet::new();
     let mut expressions = BTreeSet::new();
+
     for (at, rule) in jwt.claim_validation_rules.iter().enumerate() {
         let field = format!("{field}.claimValidationRules[{at}]");
         match (rule.claim.is_empty(), rule.expression.is_empty()) {
@@ -159,6 +172,7 @@ fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator)
                 if !rule.required_value.is_empty() {
                     errors.add(&format!("{field}.requiredValue"), "may not be specified when expression is set");
                 }
+
                 let field = format!("{field}.expression");
                 if !expressions.insert(&rule.expression) {
                     errors.add(&field, format_args!("duplicate value {:?}", rule.expression));
@@ -169,7 +183,9 @@ fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator)
             }
         }
     }
+
     validate_mappings(errors, &format!("{field}.claimMappings"), &jwt.claim_mappings, checks_email_verified);
+
     let user = Environment::for_user();
     let mut expressions = BTreeSet::new();
     for (at, rule) in jwt.user_validation_rules.iter().enumerate() {
@@ -187,6 +203,7 @@ fn validate_rules(errors: &mut FieldErrors, field: &str, jwt: &JwtAuthenticator)
 fn validate_mappings(errors: &mut FieldErrors, field: &str, mappings: &ClaimMappings, mut checks_email_verified: bool) {
     let claims = Environment::for_claims();
     let mut uses_email = false;
+
     for (name, mapping) in [("username", &mappings.username), ("groups", &mappings.groups)] {
         let field = format!("{field}.{name}");
         match (mapping.claim.is_empty(), mapping.expression.is_empty()) {
@@ -210,11 +227,13 @@ fn validate_mappings(errors: &mut FieldErrors, field: &str, mappings: &ClaimMapp
             }
         }
     }
+
     if !mappings.uid.claim.is_empty() && !mappings.uid.expression.is_empty() {
         errors.add(&format!("{field}.uid"), "claim and expression can't both be set");
     } else if !mappings.uid.expression.is_empty() {
         errors.compile(&claims, &format!("{field}.uid.expression"), &mappings.uid.expression);
     }
+
     let mut keys = BTreeSet::new();
     for (at, extra) in mappings.extra.iter().enumerate() {
         let field = format!("{field}.extra[{at}]");
@@ -224,6 +243,7 @@ fn validate_mappings(errors: &mut FieldErrors, field: &str, mappings: &ClaimMapp
         if !keys.insert(&extra.key) {
             errors.add(&format!("{field}.key"), format_args!("duplicate value {:?}", extra.key));
         }
+
         let field = format!("{field}.valueExpression");
         if extra.value_expression.is_empty() {
             errors.add(&field, "is required");
@@ -232,6 +252,7 @@ fn validate_mappings(errors: &mut FieldErrors, field: &str, mappings: &ClaimMapp
             checks_email_verified |= compiled.is_some_and(|expression| expression.selects("claims", "email_verified"));
         }
     }
+
     if uses_email && !checks_email_verified {
         errors.add(
             &format!("{field}.username.expression"),
@@ -246,6 +267,7 @@ fn validate_extra_key(key: &str) -> Option<&'static str> {
     else {
         return Some("must be a domain-prefixed path (such as \"acme.io/foo\")");
     };
+
     let reserved =
         |suffix: &str| domain == suffix || domain.strip_suffix(suffix).is_some_and(|before| before.ends_with('.'));
     if key.chars().any(char::is_uppercase) {

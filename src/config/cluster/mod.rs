@@ -131,6 +131,7 @@ impl ClusterFile {
     /// Returns validation errors, each prefixed with its field.
     pub fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
+
         if !is_dns_label(&self.cluster) {
             problems.push(format!("cluster: {:?} is not a DNS label (a-z, 0-9 and -)", self.cluster));
         }
@@ -141,14 +142,17 @@ impl ClusterFile {
                 "hosts: every master is a tiebreaker; remove `tiebreaker` from those that should lead".to_owned(),
             );
         }
+
         problems.extend(self.ssh.validate());
         let node_problems = [self.node_kubelet().validate(), self.registries.validate()].concat();
         problems.extend(node_problems.iter().cloned());
+
         for (index, host) in self.hosts.iter().enumerate() {
             problems.extend(host.ssh.validate().iter().map(|problem| format!("hosts[{index}].{problem}")));
             if let Err(rule) = validate_host_name(&host.name) {
                 problems.push(format!("hosts[{index}].name: {:?} {rule}", host.name));
             }
+
             if self.hosts[..index].iter().any(|other| other.name == host.name || other.address == host.address) {
                 problems
                     .push(format!("hosts[{index}]: name {:?} or address {} is used twice", host.name, host.address));
@@ -158,6 +162,7 @@ impl ClusterFile {
             {
                 problems.push(format!("hosts[{index}]: secondAddress {second} is used twice"));
             }
+
             let pool = self.network.load_balancer.range_containing(host.address);
             if let Some(range) = pool.filter(|_| !host.roles.contains(&Role::Master)) {
                 problems.push(format!(
@@ -165,6 +170,7 @@ impl ClusterFile {
                     host.address
                 ));
             }
+
             let host_problems = self.host_config(host, "-").validate();
             for problem in host_problems.iter().filter(|problem| !node_problems.contains(problem)) {
                 let problem = format!("hosts[{index}] ({}): {problem}", host.name);
@@ -175,6 +181,7 @@ impl ClusterFile {
                 }
             }
         }
+
         problems
     }
 
@@ -182,16 +189,19 @@ impl ClusterFile {
     /// already run with them.
     pub fn mistakes(&self) -> Vec<String> {
         let mut mistakes = self.cidr_conflicts();
+
         if self.timing.node_grace_seconds == Some(0) {
             mistakes.push("timing.nodeGraceSeconds: must be at least 1, or every node counts as lost".to_owned());
         }
         if self.timing.default_toleration_seconds < 0 {
             mistakes.push("timing.defaultTolerationSeconds: must not be negative".to_owned());
         }
+
         let Ports { api, peer, node } = self.ports;
         if [api, peer, node].contains(&0) || api == peer || api == node || peer == node {
             mistakes.push("ports: api, peer and node must be three different ports other than 0".to_owned());
         }
+
         for (index, host) in self.hosts.iter().enumerate() {
             for (key, value) in &host.labels {
                 let problems = format::qualified_name(key).into_iter().chain(format::label_value(value));
@@ -201,6 +211,7 @@ impl ClusterFile {
             if !host.labels.is_empty() && !host.roles.contains(&Role::Node) {
                 mistakes.push(format!("hosts[{index}].labels: only a host with the role node has labels"));
             }
+
             let is_valid = |name: &&String| {
                 let domain = name.strip_prefix("*.").unwrap_or(name).to_lowercase();
                 name.parse::<IpAddr>().is_ok() || format::dns_subdomain(&domain).is_empty()
@@ -209,6 +220,7 @@ impl ClusterFile {
                 mistakes.push(format!("hosts[{index}].names: {name:?} is neither a DNS name nor an IP address"));
             }
         }
+
         mistakes
     }
 
@@ -220,6 +232,7 @@ impl ClusterFile {
             let addresses = std::iter::once(host.address).chain(host.second_address);
             addresses.flat_map(move |address| ranges.map(|range| (host, address, range)))
         });
+
         all.filter_map(|(host, address, (what, field, ranges))| {
             let range = ranges.for_family_of(address).filter(|range| range.contains(&address))?;
             Some(format!(

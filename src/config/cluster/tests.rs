@@ -24,6 +24,7 @@ hosts:
 - { name: m_2, address: 192.0.2.1, roles: [node] }
 ";
     let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+
     let problems = cluster.problems().join("\n");
     assert!(problems.contains("cluster: \"Prod\""), "{problems}");
     assert!(problems.contains("hosts: none has the role master"), "{problems}");
@@ -111,6 +112,7 @@ hosts:
 - { name: c, address: 192.0.2.3, roles: [master, node] }
 ";
     let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
+
     let problems = cluster.problems();
     assert!(problems.iter().any(|problem| problem.starts_with("hosts[1]: ")), "{problems:?}");
     assert_eq!(problems.iter().filter(|problem| problem.contains("192.0.2.3")).count(), 1, "{problems:?}");
@@ -138,9 +140,11 @@ hosts:
 ";
     let cluster: ClusterFile = serde_yaml::from_str(text).unwrap();
     assert!(cluster.problems().iter().all(|problem| !problem.contains("].name")));
+
     let mistakes = cluster.mistakes();
     let fields: Vec<&str> = mistakes.iter().filter_map(|mistake| mistake.split(':').next()).collect();
     assert_eq!(fields, ["timing.nodeGraceSeconds", "ports", "hosts[0].names", "hosts[1].labels"], "{mistakes:?}");
+
     assert_eq!(cluster_with(3, "192.0.2.21").mistakes(), Vec::<String>::new());
 }
 

@@ -102,6 +102,7 @@ impl EventCorrelator {
             similar.messages.clear();
         }
         similar.last = now;
+
         let message = objects::hash(&[&event.message]);
         if similar.messages.contains(&message) {
             return CorrelatedEvent::unaggregated(event, source);
@@ -109,6 +110,7 @@ impl EventCorrelator {
         if similar.messages.len() + 1 >= AGGREGATE_MAX_EVENTS {
             return CorrelatedEvent { dedup_key: group, message: format!("{COMBINED_PREFIX}{}", event.message) };
         }
+
         similar.messages.push(message);
         CorrelatedEvent::unaggregated(event, source)
     }
@@ -139,12 +141,14 @@ mod tests {
         for message in 0..9 {
             assert_eq!(admit(message, SECOND), Some(CorrelatedEvent::unaggregated(&event("a", message), tests())));
         }
+
         let tenth = admit(9, SECOND);
         let eleventh = admit(10, SECOND * 2);
         let text =
             |correlated: &Option<CorrelatedEvent>| correlated.as_ref().map(|correlated| correlated.message.clone());
         assert_eq!(text(&tenth).as_deref(), Some("(combined from similar events): 9"));
         assert_eq!(tenth.map(|correlated| correlated.dedup_key), eleventh.map(|correlated| correlated.dedup_key));
+
         assert_eq!(text(&admit(3, SECOND * 3)).as_deref(), Some("3"), "a known message is counted on its own Event");
         assert_eq!(text(&admit(11, SECOND * 700)).as_deref(), Some("11"), "the aggregation interval has passed");
     }

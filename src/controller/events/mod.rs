@@ -65,21 +65,25 @@ fn record_occurrences(
     let name = format!("{}.{:016x}", regarding.key.name(), correlated.dedup_key);
     let key = Key::new(&objects::EVENTS, namespace, &name);
     let now = time::format_seconds(occurrences.last);
+
     if let Some(object) = view.get(&key) {
         let count = objects::decode::<Event>(object).and_then(|event| event.count).unwrap_or(1);
         let patch = json!({ "count": count.saturating_add(occurrences.count), "lastTimestamp": now, "message": correlated.message });
         return Action::patch(object, patch);
     }
+
     let mut involved = json!({
         "apiVersion": regarding.api_version, "kind": regarding.kind, "name": regarding.key.name(), "uid": &*regarding.uid,
     });
     if !regarding.key.namespace().is_empty() {
         involved["namespace"] = regarding.key.namespace().into();
     }
+
     let mut source = json!({ "component": component });
     if let Some(host) = host {
         source["host"] = host.into();
     }
+
     let object = json!({
         "apiVersion": "v1", "kind": "Event",
         "metadata": { "name": name, "namespace": namespace },
@@ -110,8 +114,10 @@ mod tests {
                 record(&cluster.view(), spec, source, &CorrelatedEvent::unaggregated(spec, source), cluster.time);
             cluster.execute(&action).unwrap();
         };
+
         (0..3).for_each(|_| emit(&spec));
         emit(&EventSpec { message: "n".into(), ..spec });
+
         let mut counts: Vec<_> = cluster
             .view()
             .list(&objects::EVENTS, Some("x"))

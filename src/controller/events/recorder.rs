@@ -70,11 +70,13 @@ impl EventRecorder {
         let Some(correlated) = self.correlator.lock().admit(event, source, self.clock.mono()) else {
             return;
         };
+
         let component = source.component.to_owned();
         let host = source.host.map(str::to_owned);
         let time = self.clock.time();
         let occurrences = Occurrences { first: time, last: time, count: 1 };
         let queued = QueuedEvent { event: event.clone(), component, host, correlated, occurrences };
+
         let mut queue = self.queue.lock();
         queue.push(queued);
         if !std::mem::replace(&mut queue.writing, true) {
@@ -88,6 +90,7 @@ impl EventRecorder {
             if !has_backlog {
                 tokio::time::sleep(BATCH_DELAY).await;
             }
+
             let events = {
                 let mut queue = self.queue.lock();
                 queue.writing = !queue.events.is_empty();
@@ -98,6 +101,7 @@ impl EventRecorder {
             if events.is_empty() {
                 return;
             }
+
             let write = async |queued: &QueuedEvent| {
                 panic_guard::catch_async("events", &queued.event.regarding.key, self.write_event(queued)).await;
             };
@@ -125,6 +129,7 @@ impl EventRecorder {
 fn merge_repeats(events: Vec<QueuedEvent>) -> Vec<QueuedEvent> {
     let mut indexes = HashMap::new();
     let mut merged = Vec::<QueuedEvent>::new();
+
     for queued in events {
         let identity = (queued.correlated.dedup_key, queued.event.regarding.key.clone());
         let index = *indexes.entry(identity).or_insert(merged.len());
@@ -137,6 +142,7 @@ fn merge_repeats(events: Vec<QueuedEvent>) -> Vec<QueuedEvent> {
             None => merged.push(queued),
         }
     }
+
     merged
 }
 
@@ -179,10 +185,12 @@ mod tests {
         let pod = api.0.lock().put(pod);
         let recorder = Arc::new(EventRecorder::new(api.clone(), api.clone(), Arc::new(SystemClock::new())));
         let Action::Event(event) = objects::event(&pod, ("v1", "Pod"), true, "Because", "m".to_owned()) else { return };
+
         for _ in 0..20 {
             recorder.emit(&event, EventSource::controller("tests"));
         }
         recorder.emit(&EventSpec { message: "other".to_owned(), ..event }, EventSource::controller("tests"));
+
         let counts = || {
             let cluster = api.0.lock();
             let keys = objects::keys(&cluster.view(), &objects::EVENTS);
@@ -190,6 +198,7 @@ mod tests {
             counts.sort_unstable();
             counts
         };
+
         assert!(counts().is_empty());
         tokio::time::sleep(BATCH_DELAY * 2).await;
         assert_eq!(counts(), [1, 20]);
@@ -207,9 +216,11 @@ mod tests {
             let occurrences = Occurrences { first: Timestamp::UNIX_EPOCH, last: Timestamp::UNIX_EPOCH, count: 1 };
             QueuedEvent { event, component: String::new(), host: None, correlated, occurrences }
         };
+
         let mut queue = EventQueue::default();
         (0..=MAX_QUEUED_EVENTS).for_each(|_| queue.push(event_in("busy")));
         queue.push(event_in("small"));
+
         assert_eq!(queue.events.len_of("busy"), MAX_QUEUED_EVENTS);
         assert_eq!(queue.take_batch()[1].event.regarding.key.namespace(), "small");
     }

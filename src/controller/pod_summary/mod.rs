@@ -81,8 +81,8 @@ impl PodNetwork {
 
     /// The number of a named container port.
     pub fn port(&self, name: &str, protocol: &str) -> Option<i32> {
-        let found = self.named_ports.iter().find(|port| &*port.name == name && &*port.protocol == protocol);
-        found.map(|port| port.number)
+        let named_port = self.named_ports.iter().find(|port| &*port.name == name && &*port.protocol == protocol);
+        named_port.map(|port| port.number)
     }
 }
 

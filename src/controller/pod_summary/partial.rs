@@ -166,11 +166,13 @@ pub(super) fn summarize(json: &[u8]) -> Result<PodSummary, serde_json::Error> {
     let spec = pod.spec.unwrap_or_default();
     let status = pod.status.unwrap_or_default();
     let annotations = metadata.annotations.unwrap_or_default();
+
     let ready = true_condition(&status, "Ready");
     let disrupted = true_condition(&status, DISRUPTION_TARGET)
         .filter(|condition| text(&condition.reason) != "TerminationByKubelet");
     let bound = !text(&spec.node_name).is_empty();
     let all_restarts = restarts(&status.container_statuses).chain(restarts(&status.init_container_statuses));
+
     let mut summary = PodSummary {
         phase: match text(&status.phase) {
             "Pending" => Phase::Pending,
@@ -193,15 +195,17 @@ pub(super) fn summarize(json: &[u8]) -> Result<PodSummary, serde_json::Error> {
         required_node: if bound { None } else { required_node(&spec) },
         network: None,
     };
+
     if !summary.is_terminal() {
         summary.network = network(&spec, &status).map(Box::new);
     }
+
     Ok(summary)
 }
 
 fn true_condition<'a, 'json>(status: &'a Status<'json>, kind: &str) -> Option<&'a Condition<'json>> {
-    let found = status.conditions.iter().flatten().find(|condition| text(&condition.kind) == kind);
-    found.filter(|condition| text(&condition.status) == "True")
+    let matching = status.conditions.iter().flatten().find(|condition| text(&condition.kind) == kind);
+    matching.filter(|condition| text(&condition.status) == "True")
 }
 
 fn restarts(containers: &Option<Vec<ContainerStatus>>) -> impl Iterator<Item = i32> {
@@ -224,6 +228,7 @@ fn network(spec: &Spec<'_>, status: &Status<'_>) -> Option<PodNetwork> {
     if ips.is_empty() {
         return None;
     }
+
     let sidecars =
         spec.init_containers.iter().flatten().filter(|container| text(&container.restart_policy) == "Always");
     let containers = spec.containers.iter().flatten().chain(sidecars);
@@ -234,9 +239,11 @@ fn network(spec: &Spec<'_>, status: &Status<'_>) -> Option<PodNetwork> {
             number: port.container_port.unwrap_or(0),
         })
     });
+
     let hostname = text(&spec.hostname);
     let subdomain = text(&spec.subdomain);
     let has_hostname = !hostname.is_empty() && !subdomain.is_empty();
+
     Some(PodNetwork {
         ips: ips.join(" ").into_boxed_str(),
         hostname: has_hostname.then(|| Box::new((hostname.to_owned(), subdomain.to_owned()))),

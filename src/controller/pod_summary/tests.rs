@@ -35,11 +35,13 @@ fn the_network_has_the_named_ports_of_containers_and_sidecars() {
         },
         "status": {"podIP": "10.0.0.1", "podIPs": [{"ip": "10.0.0.1"}, {"ip": "fd00::1"}]},
     });
+
     let network = summary(&pod).network.unwrap();
     assert_eq!(network.ips().collect::<Vec<_>>(), ["10.0.0.1", "fd00::1"]);
     assert_eq!(["http", "setup", "proxy"].map(|name| network.port(name, "TCP")), [Some(80), None, Some(2)]);
     assert_eq!(network.port("http", "UDP"), None);
     assert_eq!(network.hostname, Some(Box::new(("db-0".to_owned(), "db".to_owned()))));
+
     pod["status"]["phase"] = json!("Failed");
     assert_eq!(summary(&pod).network, None);
 }
@@ -59,6 +61,7 @@ fn job_and_daemon_fields_are_read() {
             "initContainerStatuses": [{"restartCount": 4}],
         },
     }));
+
     assert_eq!((pod.job_tracked, pod.completion_index, pod.required_node.as_deref()), (true, Some(7), Some("n1")));
     assert_eq!((pod.max_restarts, pod.total_restarts), (2, 7));
 }
@@ -80,6 +83,7 @@ proptest! {
             "apiVersion": "v1", "kind": "Pod", "metadata": {"deletionTimestamp": deleting.then_some(TIME)},
             "spec": {"containers": [], "nodeName": node}, "status": {"phase": phase, "conditions": conditions},
         });
+
         let pod = summary(&json);
         let typed = decoded::<Pod>(json.to_string().as_bytes()).unwrap();
         prop_assert_eq!((pod.ready, pod.ready_since), (pods::is_ready(&typed), pods::ready_since(&typed)));

@@ -160,6 +160,7 @@ impl WorkQueue {
         if item.ready || item.due.is_some_and(|earlier| earlier <= due) {
             return;
         }
+
         if let Some(later) = item.due.replace(due) {
             self.delayed.remove(&(later, key.clone()));
         }
@@ -227,6 +228,7 @@ impl WorkQueue {
         let Some(item) = self.items.get_mut(key) else {
             return;
         };
+
         match item.running.take() {
             Some(Origin::Trigger) => self.running.remove(key),
             Some(Origin::Resync) => self.resync.running -= 1,
@@ -235,6 +237,7 @@ impl WorkQueue {
         if let (Some(metrics), Some(started)) = (&self.metrics, item.since.take()) {
             metrics.on_done(started, matches!(outcome, Outcome::Failed(_)));
         }
+
         let delay = match outcome {
             Outcome::Succeeded(delay) => {
                 item.failures = 0;
@@ -251,6 +254,7 @@ impl WorkQueue {
                 Some(doubled.min(MAX_BACKOFF))
             }
         };
+
         if std::mem::take(&mut item.dirty) {
             self.push_ready(key.clone());
         } else if let Some(delay) = delay {

@@ -59,6 +59,7 @@ impl WorkQueue {
                 }
             }
         }
+
         None
     }
 }

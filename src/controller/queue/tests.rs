@@ -51,6 +51,7 @@ fn failures_back_off_and_a_success_forgets_them() {
     let mut queue = WorkQueue::default();
     let failure = Arc::new(Failure { verb: "create", message: "no".into() });
     queue.add(key("a"));
+
     let mut now = ms(0);
     for expected in [5, 10, 20, 40] {
         queue.promote(now);
@@ -59,10 +60,12 @@ fn failures_back_off_and_a_success_forgets_them() {
         assert_eq!(queue.next_due(), Some(now + ms(expected)));
         now += ms(expected);
     }
+
     queue.promote(now);
     assert_eq!(queue.pop().unwrap().1, Some(failure));
     queue.done(&key("a"), Outcome::Succeeded(None), now);
     assert!(queue.items.is_empty(), "an idle key leaves no state");
+
     for _ in 0..40 {
         queue.add(key("a"));
         queue.pop().unwrap();
@@ -90,11 +93,13 @@ fn a_backlog_does_not_delay_another_namespace() {
     (0..1000).for_each(|number| queue.add(key(&number.to_string())));
     assert_eq!(names(&mut queue), ["0", "1"]);
     assert!(!queue.has_ready());
+
     let small = |name| Key::new(&"pods".into(), "small", name);
     queue.add(small("a"));
     queue.add(small("b"));
     assert!(queue.has_ready());
     assert_eq!(names(&mut queue), ["a"], "one key beyond the limit");
+
     queue.done(&small("a"), Outcome::Succeeded(None), ms(0));
     queue.done(&key("0"), Outcome::Succeeded(None), ms(0));
     assert_eq!(names(&mut queue), ["2", "b"]);
@@ -137,6 +142,7 @@ fn a_key_that_is_repeatedly_expensive_takes_a_tenth_of_the_time() {
         let mut queue = WorkQueue::default();
         let mut now = ms(0);
         let mut plans = 0;
+
         while now < ms(2000) {
             queue.add(key("a"));
             queue.promote(now);
@@ -144,13 +150,16 @@ fn a_key_that_is_repeatedly_expensive_takes_a_tenth_of_the_time() {
                 now += ms(1);
                 continue;
             }
+
             now += ms(cost(plans));
             queue.record_cost(&key("a"), ms(cost(plans)), now);
             queue.done(&key("a"), Outcome::Succeeded(None), now);
             plans += 1;
         }
+
         plans
     };
+
     assert_eq!(plans_in_two_seconds(|_| 20), 11);
     assert_eq!(plans_in_two_seconds(|plan| if plan == 0 { 1000 } else { 1 }), 1001, "one slow plan causes no pause");
 }
@@ -180,6 +189,7 @@ proptest! {
         let mut now = ms(0);
         let mut running = Vec::<WorkKey>::new();
         let mut pending = BTreeSet::new();
+
         for step in steps {
             match step {
                 Step::Add(n) => {
@@ -202,6 +212,7 @@ proptest! {
                 }
             }
         }
+
         for key in running.drain(..) {
             queue.done(&key, Outcome::Succeeded(None), now);
         }
@@ -209,6 +220,7 @@ proptest! {
             pending.remove(&key);
             queue.done(&key, Outcome::Succeeded(None), now);
         }
+
         prop_assert!(pending.is_empty(), "{pending:?}");
     }
 }

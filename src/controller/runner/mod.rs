@@ -61,6 +61,7 @@ impl Runner {
     ) -> Self {
         let recorder = Arc::new(EventRecorder::new(views.clone(), executor.clone(), clock.clone()));
         let shared_gate = ResyncGate::closed();
+
         let worker = |controller: Arc<dyn Controller>| {
             let views = views.clone();
             let executor = executor.clone();
@@ -70,6 +71,7 @@ impl Runner {
             let gate = if controller.is_urgent() { ResyncGate::default() } else { shared_gate.clone() };
             Arc::new(Worker::new(controller, plan_executor, gate, limits.plans))
         };
+
         let workers = controllers.into_iter().map(worker).collect();
         Self { workers, views, shared_gate }
     }
@@ -79,9 +81,11 @@ impl Runner {
     pub async fn run(self, cancel: CancellationToken) {
         // Read before any controller lists its keys, so that no change is missed.
         let start_revision = self.views.view().revision();
+
         let is_separate = |worker: &Arc<Worker>| worker.controller().is_urgent() || worker.controller().may_block();
         let (separate, shared): (Vec<Arc<Worker>>, Vec<Arc<Worker>>) =
             self.workers.iter().cloned().partition(is_separate);
+
         let mut dispatchers = JoinSet::new();
         for worker in separate {
             let is_urgent = worker.controller().is_urgent();
@@ -93,6 +97,7 @@ impl Runner {
                 panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
             });
         }
+
         let dispatcher = Arc::new(Dispatcher::new(shared, self.views.clone(), start_revision));
         let replayer = dispatcher.clone();
         let gate = self.shared_gate;
@@ -100,6 +105,7 @@ impl Runner {
         dispatchers.spawn_boxed(async move {
             panic_guard::restart_on_panic("controllers", || dispatcher.run()).await;
         });
+
         // A separate task, so that new changes do not wait for the replay.
         let mut startup = JoinSet::new();
         startup.spawn_boxed(async move {
@@ -107,14 +113,17 @@ impl Runner {
             tokio::time::sleep(delay).await;
             gate.open();
         });
+
         let mut workers = JoinSet::new();
         for worker in self.workers {
             workers.spawn_boxed(async move { panic_guard::restart_on_panic(worker.name(), || worker.run()).await });
         }
+
         tokio::select! {
             () = cancel.cancelled() => {}
             _ = dispatchers.join_next() => {}
         }
+
         startup.shutdown().await;
         dispatchers.shutdown().await;
         workers.shutdown().await;

@@ -120,8 +120,10 @@ async fn changes_bypass_a_blocked_controller_and_only_watched_ones_are_delivered
     let (release, blocked) = std::sync::mpsc::channel();
     let (slow, _slow_planned) = recording(Some(blocked), true);
     let (controller, mut planned) = recording(None, false);
+
     let _running = api.run(vec![slow, controller]);
     assert_eq!(planned.recv().await.unwrap(), "first");
+
     api.put("Secret", "foreign");
     // No resync lists a Service.
     api.put("Service", "watched");
@@ -130,6 +132,7 @@ async fn changes_bypass_a_blocked_controller_and_only_watched_ones_are_delivered
         name = planned.recv().await.unwrap();
     }
     assert_eq!(name, "watched");
+
     drop(release);
 }
 

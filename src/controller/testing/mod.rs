@@ -54,6 +54,7 @@ fn resource(object: &Value) -> Resource {
         "ValidatingAdmissionPolicy" => "validatingadmissionpolicies".to_owned(),
         kind => format!("{}s", kind.to_lowercase()),
     };
+
     Resource::new(group, &plural)
 }
 
@@ -65,6 +66,7 @@ fn meta_of(object: &Value) -> Meta {
     let pair = |key: &str, value: &str| (Arc::from(key), Arc::from(value));
     let mut index = Vec::new();
     let mut fields = Vec::new();
+
     if object.text("kind") == "Pod" {
         if object.has("spec.nodeName") {
             index.push(pair("pod-node", object.text("spec.nodeName")));
@@ -72,6 +74,7 @@ fn meta_of(object: &Value) -> Meta {
         if meta::controller(object).is_none() {
             index.push(pair("pod-orphan", meta::namespace(object)));
         }
+
         for volume in object.list("spec.volumes") {
             let claim = match volume.has("ephemeral") {
                 true => format!("{}-{}", meta::name(object), volume.text("name")),
@@ -82,10 +85,12 @@ fn meta_of(object: &Value) -> Meta {
             };
             index.push(pair("pod-claim", &format!("{}/{claim}", meta::namespace(object))));
         }
+
         index.extend(raftsman_api::devices::index(object).iter().map(|(name, value)| pair(name, value)));
         fields.push(pair("spec.nodeName", object.text("spec.nodeName")));
         fields.push(pair("status.phase", object.text("status.phase")));
     }
+
     match object.text("kind") {
         "PersistentVolumeClaim" => index.push(pair("claim-class", object.text("spec.storageClassName"))),
         "CustomResourceDefinition" => {
@@ -109,6 +114,7 @@ fn meta_of(object: &Value) -> Meta {
         }
         _ => {}
     }
+
     Meta {
         uid: meta::uid(object).into(),
         labels: meta::labels(object).into_iter().map(|(key, value)| pair(key, value)).collect(),
@@ -162,6 +168,7 @@ impl Cluster {
     pub fn put(&mut self, mut object: Value) -> Arc<Object> {
         let key = key_of(&object);
         self.count += 1;
+
         let existing = self.view().get(&key).map(|existing| serde_json::from_slice::<Value>(&existing.json()).unwrap());
         match existing {
             Some(existing) => copy(&mut object, &existing, "metadata.uid"),
@@ -169,10 +176,12 @@ impl Cluster {
         }
         set_default(&mut object, "metadata.creationTimestamp", raftsman_apimachinery::time::format_seconds(self.time));
         set(&mut object, "metadata.resourceVersion", "");
+
         let meta = Arc::new(meta_of(&object));
         let text = object.to_string();
         let at = text.find("\"resourceVersion\":\"\"").unwrap() + "\"resourceVersion\":\"".len();
         let body = Body::spliced(text, at).unwrap();
+
         self.apply(Op::Put { key: key.clone(), meta, body });
         self.view().get(&key).unwrap().clone()
     }
@@ -216,11 +225,13 @@ impl Cluster {
             let generation = meta::generation(old) + 1;
             set(&mut new, "metadata.generation", generation);
         }
+
         let is_blocked = new.text("kind") == "Pod" && new.int("metadata.deletionGracePeriodSeconds").unwrap_or(0) > 0;
         let is_blocked = is_blocked || new.text("kind") == "Namespace" && !new.list("spec.finalizers").is_empty();
         if meta::is_deleting(&new) && meta::finalizers(&new).is_empty() && !is_blocked {
             return self.remove(&key_of(&new));
         }
+
         if new != *old {
             self.put(new);
         }
@@ -242,6 +253,7 @@ impl Cluster {
                     return Err(ExecuteError::AlreadyExists(key.to_string()));
                 }
                 assert_eq!(*key, key_of(object), "the key must match the created object");
+
                 let mut object = object.clone();
                 remove(&mut object, "status");
                 set(&mut object, "metadata.generation", 1);
@@ -277,6 +289,7 @@ impl Cluster {
                 if old.has("spec.nodeName") {
                     return Err(ExecuteError::Conflict(format!("{pod} is bound")));
                 }
+
                 let mut new = old;
                 set(&mut new, "spec.nodeName", &**node);
                 self.put(new);
@@ -288,6 +301,7 @@ impl Cluster {
                 self.put(new);
             }
         }
+
         Ok(())
     }
 
@@ -301,17 +315,20 @@ impl Cluster {
             Some(other) => panic!("unsupported subresource: {other:?}"),
             None => copy(&mut object, old, "status"),
         }
+
         if subresource == Some(Subresource::Status) && old.text("kind") == "Job" {
             let kind = raftsman_registry::registry::by_kind("batch", "v1", "Job").unwrap();
             let causes = kind.validate_update(&object, old, subresource);
             assert!(causes.is_empty(), "the API would reject this status: {causes:?} {object}");
         }
+
         self.replace(old, object);
     }
 
     /// Deletes like the API: an object with finalizers or a grace period is only marked as terminating.
     pub fn delete(&mut self, mut object: Value, grace: Option<i64>, propagation: Option<Propagation>) {
         let key = key_of(&object);
+
         let finalizer = match propagation {
             Some(Propagation::Foreground) => Some("foregroundDeletion"),
             Some(Propagation::Orphan) => Some("orphan"),
@@ -320,27 +337,32 @@ impl Cluster {
         let mut finalizers: Vec<Value> = object.list("metadata.finalizers").to_vec();
         finalizers.retain(|name| propagation.is_none() || *name != "foregroundDeletion" && *name != "orphan");
         finalizers.extend(finalizer.map(Value::from));
+
         let namespace = object.text("kind") == "Namespace" && !object.list("spec.finalizers").is_empty();
         let graceful = object.text("kind") == "Pod"
             && object.has("spec.nodeName")
             && grace != Some(0)
             && !crate::pods::is_terminal(&object);
+
         if finalizers.is_empty() && !graceful && !namespace {
             return self.remove(&key);
         }
         if meta::is_deleting(&object) && (graceful || namespace) && finalizer.is_none() {
             return;
         }
+
         if finalizers.is_empty() {
             remove(&mut object, "metadata.finalizers");
         } else {
             ensure(&mut object, "metadata").unwrap().insert("finalizers".into(), finalizers.into());
         }
+
         set_default(&mut object, "metadata.deletionTimestamp", raftsman_apimachinery::time::format_seconds(self.time));
         set(&mut object, "metadata.deletionGracePeriodSeconds", if graceful { 30 } else { 0 });
         if namespace {
             set(&mut object, "status.phase", "Terminating");
         }
+
         self.put(object);
     }
 
@@ -351,6 +373,7 @@ impl Cluster {
         for action in plan.actions() {
             assert!(action.is_allowed_for(controller.name()), "{} is not allowed to {action}", controller.name());
         }
+
         for chain in plan.all_chains() {
             for action in chain {
                 if self.execute(action).is_err() {
@@ -358,6 +381,7 @@ impl Cluster {
                 }
             }
         }
+
         plan
     }
 
@@ -374,6 +398,7 @@ impl Cluster {
                 return;
             }
         }
+
         panic!("the controllers did not converge");
     }
 

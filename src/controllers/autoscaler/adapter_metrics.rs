@@ -81,6 +81,7 @@ impl AdapterMetrics {
         {
             return Some(responses);
         }
+
         rounds.insert(
             hpa.clone(),
             Round { queries: queries.to_vec(), sent_at: now, responses: None, first_read_at: None },

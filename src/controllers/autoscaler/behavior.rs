@@ -87,25 +87,30 @@ impl ScaleHistory {
         let rules = spec.behavior.as_ref();
         let up = rules.and_then(|rules| rules.scale_up.as_ref());
         let down = rules.and_then(|rules| rules.scale_down.as_ref());
+
         let window =
             |rules: Option<&HPAScalingRules>| rules.and_then(|rules| seconds(rules.stabilization_window_seconds));
         let lowest = self.recent_recommendations(window(up).unwrap_or_default(), now).fold(desired, i32::min);
         let highest = self
             .recent_recommendations(window(down).unwrap_or(DEFAULT_DOWNSCALE_STABILIZATION_WINDOW), now)
             .fold(desired, i32::max);
+
         // Move the current count as little as both windows allow.
         let stabilized = if rules.is_some() { current.max(lowest).min(highest) } else { highest };
         self.recommendations.push((now, desired));
+
         let able_to_scale = match desired >= current {
             _ if stabilized == desired => (true, "ReadyForNewScale", "recommended size matches current size"),
             true if rules.is_some() => (true, "ScaleUpStabilized", SCALE_UP_STABILIZED),
             _ => (true, "ScaleDownStabilized", SCALE_DOWN_STABILIZED),
         };
+
         let (replicas, (reason, message)) = if rules.is_some() {
             self.limit_by_rules(spec, (up, down), current, stabilized, now)
         } else {
             limit_by_default(spec, current, stabilized)
         };
+
         Normalized { replicas, able_to_scale, scaling_limited: (replicas != stabilized, reason, message) }
     }
 
@@ -135,6 +140,7 @@ impl ScaleHistory {
                 return (min, reason);
             }
         }
+
         (desired, WITHIN_RANGE)
     }
 
@@ -144,6 +150,7 @@ impl ScaleHistory {
         if select == "Disabled" {
             return current;
         }
+
         let size = |policy: &HPAScalingPolicy| {
             let start = self.replicas_at_period_start(policy.period_seconds, current, now);
             let value = policy.value;
@@ -154,6 +161,7 @@ impl ScaleHistory {
                 (false, false) => (f64::from(start) * (1.0 - f64::from(value) / 100.0)) as i32,
             }
         };
+
         let sizes = rules.policies.iter().flatten().map(size);
         // The policy that changes most is the highest size on the way up, and the lowest on the way down.
         let limit = if (select == "Min") == up { sizes.min() } else { sizes.max() };
@@ -171,6 +179,7 @@ fn limit_by_default(
     let (max, reason) =
         if spec.max_replicas > rate_limit { (rate_limit, SCALE_UP_LIMIT) } else { (spec.max_replicas, TOO_MANY) };
     let min = spec.min_replicas.unwrap_or(1);
+
     if desired < min {
         (min, TOO_FEW)
     } else if desired > max {

@@ -22,6 +22,7 @@ type Values<'a> = Result<Vec<(&'a str, i64)>, String>;
 pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Option<Result<Proposal, MetricError>> {
     let read = |query: MetricQuery| query::values(inputs.responses, &query);
     let values = inputs.scope.query(spec)?.and_then(read);
+
     let (reason, metric_type, proposal) = match spec.type_.as_str() {
         "Pods" => ("FailedGetPodsMetric", "pods".to_owned(), propose_for_pods(inputs, spec.pods.as_ref()?, values)),
         "Object" => {
@@ -36,6 +37,7 @@ pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Option<Re
             )
         }
     };
+
     Some(proposal.map_err(|error| MetricError {
         reason,
         summary: format!("failed to get {metric_type} metric value: {error}"),
@@ -54,10 +56,12 @@ fn propose_for_pods(
     let value = |(object, _): &PodObject| {
         Some(Sample { usage: *values.get(object.key.name())?, time: inputs.now, window: Duration::ZERO })
     };
+
     let MetricInputs { pods, current, tolerance, now, .. } = *inputs;
     let request = ReplicaRequest { pods, value: &value, is_cpu: false, current, tolerance, now };
     let result =
         replicas::result(&request, &UsageTarget::Average(source.target.average_value.as_ref().map_or(0, milli)))?;
+
     let current = MetricValueStatus { average_value: to_quantity(result.average), ..MetricValueStatus::default() };
     let pods = Some(PodsMetricStatus { metric: source.metric.clone(), current });
     let status = MetricStatus { type_: "Pods".to_owned(), pods, ..MetricStatus::default() };
@@ -72,6 +76,7 @@ fn propose_for_object(
     let ObjectMetricSource { described_object: object, metric, target } = source;
     let name = &metric.name;
     let kind = &object.kind;
+
     let usage = values.and_then(|values| match values[..] {
         [(_, usage)] => Ok(usage),
         _ => Err(format!(
@@ -82,6 +87,7 @@ fn propose_for_object(
     let usage = usage.map_err(|error| {
         format!("unable to get metric {name}: {kind} on {} {}/{error}", inputs.scope.namespace, object.name)
     });
+
     let ((replicas, current), description) = match (target.type_.as_str(), &target.value, &target.average_value) {
         ("Value", Some(target_value), _) => {
             (replicas_for_value(inputs, usage?, target_value)?, format!("{kind} metric {name}"))
@@ -96,6 +102,7 @@ fn propose_for_object(
         }
         _ => return Err(no_target("object")),
     };
+
     let object = Some(ObjectMetricStatus { described_object: object.clone(), metric: metric.clone(), current });
     let status = MetricStatus { type_: "Object".to_owned(), object, ..MetricStatus::default() };
     Ok(Proposal { replicas, metric: description, status })
@@ -109,15 +116,18 @@ fn propose_for_external(
     let ExternalMetricSource { metric, target } = source;
     let name = &metric.name;
     let selector = format_selector(metric);
+
     let values = values.map_err(|error| {
         format!("unable to get external metric {}/{name}/{selector}: {error}", inputs.scope.namespace)
     })?;
     let usage = values.into_iter().map(|(_, usage)| usage).fold(0, i64::saturating_add);
+
     let (replicas, current) = match (&target.average_value, &target.value) {
         (Some(target_value), _) => replicas_for_average_value(inputs, usage, target_value),
         (None, Some(target_value)) => replicas_for_value(inputs, usage, target_value)?,
         (None, None) => return Err(no_target("external")),
     };
+
     let external = Some(ExternalMetricStatus { metric: metric.clone(), current });
     let status = MetricStatus { type_: "External".to_owned(), external, ..MetricStatus::default() };
     Ok(Proposal { replicas, metric: format!("external metric {name}({selector})"), status })
@@ -131,12 +141,14 @@ fn replicas_for_value(
 ) -> Result<(i32, MetricValueStatus), String> {
     let ratio = usage as f64 / milli(target_value).max(1) as f64;
     let status = MetricValueStatus { value: to_quantity(usage), ..MetricValueStatus::default() };
+
     if inputs.tolerance.contains(ratio) {
         return Ok((inputs.current, status));
     }
     if inputs.pods.is_empty() {
         return Err(format!("unable to calculate ready pods: {}", replicas::NO_PODS));
     }
+
     let ready = inputs.pods.iter().filter(|(_, pod)| pods::phase(pod) == "Running" && pods::is_ready(pod));
     Ok((replicas::count(ratio, ready.count()), status))
 }
@@ -169,6 +181,7 @@ fn to_quantity(milli: i64) -> Option<resource::Quantity> {
 /// Formats a metric's selector as in upstream's messages.
 fn format_selector(metric: &MetricIdentifier) -> String {
     let Some(selector) = &metric.selector else { return "nil".to_owned() };
+
     let labels: String =
         selector.match_labels.iter().flatten().map(|(key, value)| format!("{key}: {value},")).collect();
     let expressions = selector.match_expressions.iter().flatten().map(|requirement| {
@@ -179,6 +192,7 @@ fn format_selector(metric: &MetricIdentifier) -> String {
         )
     });
     let expressions: String = expressions.collect();
+
     format!(
         "&LabelSelector{{MatchLabels:map[string]string{{{labels}}},MatchExpressions:[]LabelSelectorRequirement{{{expressions}}},}}"
     )

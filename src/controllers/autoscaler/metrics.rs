@@ -55,6 +55,7 @@ pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Result<Pr
                     summary: format!("failed to get {} resource metric value: {message}", source.name),
                     message,
                 })?;
+
             let current = value_status(&source.name, result);
             let resource = Some(ResourceMetricStatus { name: source.name.clone(), current });
             let status = MetricStatus { type_: kind.to_owned(), resource, ..MetricStatus::default() };
@@ -70,6 +71,7 @@ pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Result<Pr
                         message,
                     }
                 })?;
+
             let name = source.name.clone();
             let container = source.container.clone();
             let current = value_status(&source.name, result);
@@ -102,16 +104,19 @@ fn propose_for_resource(
         tolerance: inputs.tolerance,
         now: inputs.now,
     };
+
     if let Some(average) = &target.average_value {
         let average = average.0.parse::<Quantity>().map_or(0, Quantity::milli_value);
         let result = replicas::result(&request, &UsageTarget::Average(average));
         let result = result.map_err(|message| format!("failed to get {name} usage: {message}"))?;
         return Ok((result, format!("{name} resource")));
     }
+
     let Some(percent) = target.average_utilization else {
         let message = "invalid resource metric source: neither an average utilization target nor an average value (usage) target was set";
         return Err(message.to_owned());
     };
+
     let requests = replicas::requests(inputs.pods, name, container);
     let result = requests.and_then(|requests| replicas::result(&request, &UsageTarget::Utilization(percent, requests)));
     let result = result.map_err(|message| format!("failed to get {name} utilization: {message}"))?;

@@ -122,15 +122,18 @@ impl Controller for HpaController {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         self.targets.update(view, key);
-        let found = objects::get::<HorizontalPodAutoscaler>(view, key).filter(|(object, _)| !object.meta.deleting);
-        let Some((object, hpa)) = found else {
+
+        let live_hpa = objects::get::<HorizontalPodAutoscaler>(view, key).filter(|(object, _)| !object.meta.deleting);
+        let Some((object, hpa)) = live_hpa else {
             self.histories.lock().remove(key);
             self.adapter_metrics.remove(key);
             return Plan::none();
         };
+
         if let Some(delay) = self.adapter_metrics.poll_delay(key, now.mono) {
             return Plan { requeue_after: Some(delay), ..Plan::none() };
         }
+
         let subject = Subject { object, type_meta: ("autoscaling/v2", "HorizontalPodAutoscaler") };
         let status = hpa.status.clone().unwrap_or_default();
         let plan = Plan { requeue_after: Some(SYNC_INTERVAL), ..Plan::none() };
@@ -150,9 +153,11 @@ impl Controller for HpaController {
             plan,
             pending_queries,
         };
+
         let mut history = self.histories.lock().get(key).cloned().unwrap_or_default();
         let actions = reconcile(&mut ctx, &mut history);
         self.histories.lock().insert(key.clone(), history);
+
         if !ctx.pending_queries.is_empty() {
             let query = Action::Query { about: key.clone(), request: serde_json::json!(ctx.pending_queries) };
             return Plan {
@@ -161,6 +166,7 @@ impl Controller for HpaController {
                 ..Plan::none()
             };
         }
+
         let patch = patch::status(&hpa.status, &ctx.status);
         let patch = patch.map(|patch| Action::merge_status(&ctx.subject.object, patch));
         ctx.plan.chain(actions.into_iter().chain(patch).collect());
@@ -180,12 +186,15 @@ fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Actio
             return Vec::new();
         }
     };
+
     let able = (true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
     ctx.set_condition("AbleToScale", able);
+
     let current = target.replicas;
     let min_replicas = spec.min_replicas.unwrap_or(1);
     history.observe(current, ctx.now.mono);
     ctx.status.current_replicas = Some(current);
+
     let (desired, reason) = if current == 0 {
         let message = (false, "ScalingDisabled", "scaling is disabled since the replica count of the target is zero");
         ctx.set_condition("ScalingActive", message);
@@ -200,6 +209,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Actio
         };
         let reason =
             if proposed > current { format!("{metric} above target") } else { "All metrics below target".to_owned() };
+
         let limited = history.normalize(spec, current, proposed, ctx.now.mono);
         let message: [(&str, ConditionState); 2] =
             [("AbleToScale", limited.able_to_scale), ("ScalingLimited", limited.scaling_limited)];
@@ -233,10 +243,12 @@ fn rescale(
         let patch = patch::status(&ctx.hpa.status, &ctx.status);
         ctx.plan.chain(patch.map(|patch| Action::merge_status(&ctx.subject.object, patch)).into_iter().collect());
     }
+
     history.start_scaling(target.replicas, desired);
     let message = format!("the HPA controller was able to update the target scale to {desired}");
     ctx.set_condition("AbleToScale", (true, "SucceededRescale", &message));
     ctx.status.last_scale_time = Some(Time(ctx.now.time));
+
     vec![
         target.resize(desired),
         ctx.subject.event(true, "SuccessfulRescale", format!("New size: {desired}; reason: {reason}")),
@@ -248,12 +260,14 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
     let all = target.pods(ctx.view, ctx.pods).into_iter();
     let pods: Vec<PodObject> =
         all.filter_map(|object| Some((object.clone(), objects::decode::<Pod>(object)?))).collect();
+
     if let Err((reason, cause)) = check_selector(ctx, target, &pods) {
         ctx.set_condition("ScalingActive", (false, reason, &cause));
         ctx.warn(reason, cause.clone());
         ctx.warn("FailedComputeMetricsReplicas", cause);
         return None;
     }
+
     let key = ctx.subject.object.key.clone();
     let specs = ctx.hpa.spec.metrics.as_deref().unwrap_or_default();
     let scope = QueryScope { view: ctx.view, namespace: key.namespace(), pod_selector: target.selector() };
@@ -264,6 +278,7 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         ctx.pending_queries = queries;
         return None;
     };
+
     let usage = ctx.usage;
     let current = target.replicas;
     let status_replicas = target.status_replicas;
@@ -279,6 +294,7 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         tolerance,
         now,
     };
+
     let mut statuses = Vec::new();
     let mut best = None::<(i32, String)>;
     let mut errors = Vec::<MetricError>::new();
@@ -297,6 +313,7 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         }
     }
     ctx.status.current_metrics = (!statuses.is_empty()).then_some(statuses);
+
     // A failed metric might have proposed more replicas, so never scale down without it.
     let best = best.filter(|(highest, _)| errors.is_empty() || *highest >= current);
     let count = errors.len();
@@ -305,6 +322,7 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
     for error in errors {
         ctx.warn(error.reason, error.message);
     }
+
     match (best, first) {
         (Some((replicas, metric)), _) => {
             let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
@@ -331,6 +349,7 @@ fn check_selector(
     if target.selector().is_empty() {
         return Err(("InvalidSelector", "the HPA target's scale is missing a selector".to_owned()));
     }
+
     let namespace = ctx.subject.namespace();
     let pods: Vec<&Object> = pods.iter().map(|(pod, _)| &**pod).collect();
     let hpas = ctx.targets.selecting(ctx.view, namespace, &pods);
@@ -338,6 +357,7 @@ fn check_selector(
     if controllers.len() < 2 {
         return Ok(());
     }
+
     let selector = target.selector();
     let controllers = controllers.join(" ");
     Err(("AmbiguousSelector", format!("pods by selector {selector} are controlled by multiple HPAs: [{controllers}]")))

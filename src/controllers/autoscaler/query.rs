@@ -43,10 +43,12 @@ impl QueryScope<'_> {
         let version = object.api_version.as_deref().unwrap_or("");
         let group = version.split_once('/').map_or("", |(group, _)| group);
         let kind = &object.kind;
+
         // The object's name is ignored: an HPA must not read metrics of another namespace.
         if group.is_empty() && kind == "Namespace" {
             return self.custom(&["metrics"], metric, "");
         }
+
         let scalable = ScalableKind::by_kind(self.view, group, kind).ok_or_else(|| {
             format!("unable to map kind {kind} to resource: no matches for kind {kind:?} in group {group:?}")
         })?;
@@ -91,12 +93,14 @@ fn selector(metric: &MetricIdentifier) -> Result<String, String> {
 pub(super) fn values<'a>(responses: &'a MetricResponses, query: &MetricQuery) -> Result<Vec<(&'a str, i64)>, String> {
     let api = if query.api == MetricsApi::Custom { "custom" } else { "external" };
     let failed = |error: &str| format!("unable to fetch metrics from {api} metrics API: {error}");
+
     let (_, response) =
         responses.iter().find(|(sent, _)| sent == query).ok_or_else(|| failed("the query was not sent"))?;
     let items = response.as_ref().map_err(|error| failed(error))?.list("items");
     if items.is_empty() {
         return Err(format!("no metrics returned from {api} metrics API"));
     }
+
     let value = |item: &'a Value| {
         let text = item.at("value").as_str().map_or_else(|| item.at("value").to_string(), str::to_owned);
         let value = text.parse::<Quantity>().map_err(|error| failed(&error.to_string()))?;

@@ -72,6 +72,7 @@ fn ratio(measured: &PodValues<'_>, usage_target: &UsageTarget) -> Result<(f64, i
     let total: i128 = measured.values().map(|usage| i128::from(*usage)).sum();
     let count = i128::try_from(measured.len()).unwrap_or(1).max(1);
     let average = i64::try_from(total / count).unwrap_or(i64::MAX);
+
     match usage_target {
         UsageTarget::Average(target) => Ok((average as f64 / (*target).max(1) as f64, average, None)),
         UsageTarget::Utilization(target, requests) => {
@@ -80,6 +81,7 @@ fn ratio(measured: &PodValues<'_>, usage_target: &UsageTarget) -> Result<(f64, i
             if requested <= 0 {
                 return Err("no metrics returned matched known pods".to_owned());
             }
+
             let utilization = i32::try_from(total.saturating_mul(100) / requested).unwrap_or(i32::MAX);
             Ok((f64::from(utilization) / f64::from((*target).max(1)), average, Some(utilization)))
         }
@@ -100,6 +102,7 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
     if request.pods.is_empty() {
         return Err(NO_PODS.to_owned());
     }
+
     let mut measured = PodValues::new();
     let mut unready = Vec::new();
     let mut missing = Vec::new();
@@ -108,6 +111,7 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
         if object.meta.deleting || pods::phase(pod) == "Failed" {
             continue;
         }
+
         let name = object.key.name();
         match (request.value)(entry) {
             _ if pods::phase(pod) == "Pending" => unready.push(name),
@@ -118,9 +122,11 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
             }
         }
     }
+
     if measured.is_empty() {
         return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
     }
+
     let (before, average, utilization) = ratio(&measured, usage_target)?;
     let result = |replicas: i32| ReplicaResult { replicas, average, utilization };
     let scaling_up = before > 1.0;
@@ -128,6 +134,7 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
         let unchanged = request.tolerance.contains(before);
         return Ok(result(if unchanged { request.current } else { count(before, measured.len()) }));
     }
+
     for pod in missing {
         let fallback = match usage_target {
             UsageTarget::Average(target) => *target,
@@ -142,9 +149,11 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
             measured.insert(pod, 0);
         }
     }
+
     if scaling_up {
         measured.extend(unready.into_iter().map(|pod| (pod, 0)));
     }
+
     let (after, _, _) = ratio(&measured, usage_target)?;
     let reversed = before < 1.0 && after > 1.0 || before > 1.0 && after < 1.0;
     let replicas = count(after, measured.len());
@@ -159,9 +168,11 @@ fn is_initializing(pod: &Pod, value: &Sample, now: Timestamp) -> bool {
     let (Some(ready), Some(started)) = (pods::condition(pod, "Ready"), started) else {
         return true;
     };
+
     let changed = ready.last_transition_time.as_ref().map_or(started, |time| time.0);
     let after = |then: Timestamp, by: Duration| then.checked_add(by).unwrap_or(Timestamp::MAX);
     let unready = ready.status == "False";
+
     if after(started, CPU_INITIALIZATION_PERIOD) > now {
         unready || value.time < after(changed, value.window)
     } else {
@@ -181,6 +192,7 @@ pub(super) fn requests(
 ) -> Result<BTreeMap<String, i64>, String> {
     let milli = |text: &str| text.parse::<Quantity>().map_or(0, Quantity::milli_value);
     let mut all = BTreeMap::new();
+
     for (object, pod) in pods {
         let Some(spec) = &pod.spec else { continue };
         let name = object.key.name();
@@ -192,6 +204,7 @@ pub(super) fn requests(
             all.insert(name.to_owned(), milli(&requested.0));
             continue;
         }
+
         let sidecars = spec.init_containers.iter().flatten();
         let sidecars = sidecars.filter(|container| container.restart_policy.as_deref() == Some("Always"));
         let mut containers = spec.containers.iter().chain(sidecars);
@@ -199,10 +212,11 @@ pub(super) fn requests(
         let selected: Vec<_> = match container {
             None => containers.collect(),
             Some(only) => {
-                let found = containers.find(|container| container.name == only);
-                vec![found.ok_or_else(|| format!("container {only} not found in Pod {name}"))?]
+                let named = containers.find(|container| container.name == only);
+                vec![named.ok_or_else(|| format!("container {only} not found in Pod {name}"))?]
             }
         };
+
         for container in selected {
             let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
             let request = requests.and_then(|requests| requests.get(resource)).ok_or_else(|| {
@@ -210,7 +224,9 @@ pub(super) fn requests(
             })?;
             requested = requested.saturating_add(milli(&request.0));
         }
+
         all.insert(name.to_owned(), requested);
     }
+
     Ok(all)
 }

@@ -38,12 +38,15 @@ pub(super) fn find(
 ) -> Result<ScaleTarget, String> {
     #[cfg(test)]
     LOOKUPS.set(LOOKUPS.get() + 1);
+
     let version = reference.api_version.as_deref().unwrap_or("");
     let group = version.split_once('/').map_or("", |(group, _)| group);
     let kind = ScalableKind::by_kind(view, group, &reference.kind);
     let kind = kind.ok_or_else(|| format!("no matches for kind {:?} in group {group:?}", reference.kind))?;
+
     let object = view.get(&Key::new(&kind.resource, namespace, &reference.name));
     let object = object.ok_or_else(|| format!("{} {:?} not found", kind.name, reference.name))?;
+
     let scale = kind.scale(object)?;
     let [replicas, status_replicas] =
         [scale.replicas, scale.status_replicas].map(|count| i32::try_from(count).unwrap_or(i32::MAX));

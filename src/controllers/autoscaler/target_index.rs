@@ -33,12 +33,14 @@ impl TargetIndex {
     pub fn update(&self, view: &View, key: &Key) {
         let namespace = key.namespace();
         let all = || view.list(&AUTOSCALERS, Some(namespace));
+
         let mut namespaces = self.0.lock();
         let selectors = namespaces.entry(namespace.to_owned()).or_insert_with(|| {
             let mut selectors = NamespaceSelectors::default();
             all().for_each(|hpa| update_entry(&mut selectors, view, &hpa.key));
             selectors
         });
+
         update_entry(selectors, view, key);
         if selectors.is_empty() && all().next().is_none() {
             namespaces.remove(namespace);

@@ -56,15 +56,18 @@ impl UsageSource for UsageTable {
 
 /// The running pods that an HPA targets. They need to be measured about every 15 seconds.
 pub fn autoscaled_pods(view: &View) -> Vec<Arc<Object>> {
-    let mut found: BTreeMap<&str, Arc<Object>> = BTreeMap::new();
+    let mut pods_by_uid: BTreeMap<&str, Arc<Object>> = BTreeMap::new();
     let index = LabelIndex::new(&PODS);
+
     for object in view.list(&AUTOSCALERS, None) {
         let Some(autoscaler) = objects::decode::<HorizontalPodAutoscaler>(object) else { continue };
         let target = super::target::find(view, object.key.namespace(), &autoscaler.spec.scale_target_ref);
         let Ok(target) = target else { continue };
+
         let pods = target.pods(view, &index).into_iter();
         let running = pods.filter(|pod| pod.meta.field("status.phase") == Some("Running"));
-        found.extend(running.map(|pod| (&*pod.meta.uid, pod.clone())));
+        pods_by_uid.extend(running.map(|pod| (&*pod.meta.uid, pod.clone())));
     }
-    found.into_values().collect()
+
+    pods_by_uid.into_values().collect()
 }

@@ -17,6 +17,7 @@ pub(super) fn clean_up(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
     let limits = [("Complete", ctx.spec.successful_jobs_history_limit), ("Failed", ctx.spec.failed_jobs_history_limit)];
     for (condition_type, limit) in limits {
         let Some(limit) = limit else { continue };
+
         let finished = |owned: &&OwnedJob| {
             finished_condition(&owned.job).is_some_and(|condition| condition.type_ == condition_type)
         };
@@ -25,6 +26,7 @@ pub(super) fn clean_up(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
             let started = owned.job.status.as_ref().and_then(|status| status.start_time.as_ref()).map(|time| time.0);
             (started.is_none(), started, owned.object.key.name().to_owned())
         });
+
         let excess = finished.len().saturating_sub(usize::try_from(limit).unwrap_or(0)).min(BURST);
         for owned in finished.into_iter().take(excess).filter(|owned| !owned.object.meta.deleting) {
             ctx.plan.chain(delete_actions(&ctx.subject, owned));

@@ -120,15 +120,18 @@ impl Controller for CronJobController {
 
 fn reconcile(ctx: &mut SyncContext<'_>) {
     ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+
     let jobs = ownership::controlled(ctx.view, &ctx.subject.object, &JOBS);
     let jobs = jobs.filter_map(|object| Some(OwnedJob { object: object.clone(), job: objects::decode(object)? }));
     let owned_jobs: Vec<OwnedJob> = jobs.collect();
     if !ctx.subject.is_deleting() {
         history::clean_up(ctx, &owned_jobs);
     }
+
     update_status(ctx, &owned_jobs);
     let due = if ctx.subject.is_deleting() || ctx.spec.suspend == Some(true) { None } else { schedule::due(ctx) };
     let actions = due.as_ref().and_then(|due| start_due_job(ctx, &owned_jobs, due));
+
     // Write the status after the Job that it records has been created.
     let Some(patch) = patch::status(&ctx.cron_job.status, &ctx.status) else {
         return ctx.plan.chain(actions.unwrap_or_default());
@@ -156,17 +159,20 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
         };
         ctx.plan.push(event);
     }
+
     for owned in owned_jobs {
         let is_new = !active.iter().any(|reference| reference.uid.as_deref() == Some(&*owned.object.meta.uid));
         if is_new && !owned.is_finished() && scheduled_time(&owned.job).is_some() {
             active.push(owned.reference());
         }
+
         let completed = owned.job.status.as_ref().and_then(|status| status.completion_time.clone());
         if completed.as_ref().map(|completed| completed.0) > ctx.status.last_successful_time.as_ref().map(|last| last.0)
         {
             ctx.status.last_successful_time = completed;
         }
     }
+
     ctx.status.active = (!active.is_empty()).then_some(active);
 }
 
@@ -184,6 +190,7 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
         ctx.status.last_schedule_time = Some(Time(time));
         return None;
     }
+
     let mut chain = Vec::new();
     let active = owned_jobs.iter().filter(|owned| !owned.is_finished() && scheduled_time(&owned.job).is_some());
     match ctx.spec.concurrency_policy.as_deref() {
@@ -199,9 +206,11 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
         }
         _ => {}
     }
+
     let event = ctx.subject.event(true, "SuccessfulCreate", format!("Created job {}", key.name()));
     chain.push(Action::Create { object: build::job(ctx, due, time, &key)?, key });
     chain.push(event);
+
     // The Job is added to `active` by the plan that its creation triggers.
     ctx.status.last_schedule_time = Some(Time(time));
     Some(chain)

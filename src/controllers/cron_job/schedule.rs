@@ -42,6 +42,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         ctx.plan.push(event);
         return None;
     };
+
     let schedule = match Schedule::parse(&ctx.spec.schedule, zone) {
         Ok(schedule) => schedule,
         Err(error) => {
@@ -51,6 +52,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
             return None;
         }
     };
+
     let now = ctx.now.time;
     let created = ctx.cron_job.metadata.creation_timestamp.as_ref().map_or(now, |created| created.0);
     let since = ctx.status.last_schedule_time.as_ref().map_or(created, |last| last.0);
@@ -62,10 +64,12 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         ctx.plan.push(raftsman_controller::Action::patch(&ctx.subject.object, patch));
         earliest = now;
     }
+
     if let Some(seconds) = ctx.spec.starting_deadline_seconds {
         let cutoff = now.checked_sub(SignedDuration::from_secs(seconds)).unwrap_or(Timestamp::MIN);
         earliest = earliest.max(cutoff);
     }
+
     let time = schedule.last(since, now).filter(|time| *time > earliest);
     if time.is_some() {
         let times = std::iter::successors(schedule.next(since, earliest), |last| schedule.next(since, *last));
@@ -78,6 +82,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
             ctx.plan.push(event);
         }
     }
+
     if let Some(next) = schedule.next(time.unwrap_or(since), now) {
         let wait = Duration::try_from(next.duration_since(now)).unwrap_or_default();
         ctx.plan.requeue(wait.min(MAX_REQUEUE_DELAY));
@@ -86,6 +91,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         let event = ctx.subject.event(false, "InvalidSchedule", message);
         ctx.plan.push(event);
     }
+
     Some(Due { schedule, time })
 }
 

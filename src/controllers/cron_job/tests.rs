@@ -27,6 +27,7 @@ impl Fixture {
             },
         });
         spec.as_object().unwrap().iter().for_each(|(field, value)| cron["spec"][field] = value.clone());
+
         let key = cluster.put(cron).key.clone();
         Self { cluster, key }
     }
@@ -91,8 +92,10 @@ fn name(minutes: i64) -> String {
 fn job_is_created_at_each_scheduled_time_and_named_after_it() {
     let mut fixture = Fixture::new(json!({"timeZone": "Europe/Berlin"}));
     assert_eq!(fixture.step().to_string(), "again in 60s\n", "the wall clock may jump");
+
     fixture.cluster.advance(5 * 60 + 54);
     assert_eq!(fixture.step().requeue_after, Some(Duration::from_secs(1)));
+
     fixture.advance(1);
     assert_eq!(fixture.jobs(), [name(0)]);
     let job = fixture.cluster.json(&fixture.job(&name(0)));
@@ -102,14 +105,17 @@ fn job_is_created_at_each_scheduled_time_and_named_after_it() {
     let owner = &job.list("metadata.ownerReferences")[0];
     assert_eq!((&owner["kind"], &owner["controller"]), (&json!("CronJob"), &json!(true)));
     assert_eq!((fixture.status().text("lastScheduleTime"), fixture.active()), ("2026-01-02T03:10:00Z", vec![name(0)]));
+
     fixture.advance(600);
     assert_eq!(fixture.active(), [name(0), name(10)]);
+
     fixture.cluster.advance(5);
     fixture.finish_job(&name(0), "Complete");
     fixture.advance(0);
     assert_eq!(fixture.active(), [name(10)]);
     assert_eq!(fixture.status().text("lastSuccessfulTime"), "2026-01-02T03:20:05Z");
     assert!(fixture.has_event("SawCompletedJob"));
+
     fixture.cluster.remove(&fixture.job(&name(10)));
     fixture.advance(0);
     assert_eq!((fixture.active().len(), fixture.jobs().len(), fixture.has_event("MissingJob")), (0, 1, true));
@@ -119,17 +125,21 @@ fn job_is_created_at_each_scheduled_time_and_named_after_it() {
 fn leader_change_neither_loses_nor_duplicates_a_run() {
     let mut fixture = Fixture::new(json!({}));
     fixture.cluster.advance(356);
+
     let now = fixture.cluster.now();
     let plan = CronJobController.plan(&fixture.cluster.view(), &fixture.key, &now);
     let create = plan.actions().find(|action| action.verb() == "create").unwrap();
     fixture.cluster.execute(create).unwrap();
+
     // The Job finishes and expires before the CronJob has recorded it.
     fixture.finish_job(&name(0), "Complete");
     let job = fixture.job(&name(0));
     fixture.cluster.edit(&job, |job| set(job, "spec.ttlSecondsAfterFinished", 0));
     assert!(fixture.cluster.step(&JobTtl, &job).is_empty());
+
     fixture.advance(1);
     assert_eq!((fixture.jobs(), fixture.status().text("lastScheduleTime")), (vec![name(0)], "2026-01-02T03:10:00Z"));
+
     fixture.cluster.settle(&[&JobTtl, &crate::garbage_collector::GarbageCollector]);
     fixture.advance(1);
     assert_eq!(fixture.jobs().len(), 0);
@@ -146,6 +156,7 @@ fn concurrency_policy_handles_overlapping_runs() {
         fixture.advance(356);
         fixture.advance(600);
         assert_eq!((fixture.jobs(), fixture.active()), (jobs, active), "{policy}");
+
         if policy == "Forbid" {
             assert!(fixture.has_event("JobAlreadyActive"));
             fixture.finish_job(&name(0), "Complete");
@@ -161,9 +172,11 @@ fn missed_times_yield_one_job_within_the_starting_deadline() {
     fixture.advance(356 + 3 * 600 + 30);
     assert_eq!(fixture.jobs(), [name(30)]);
     assert!(!fixture.has_event("TooManyMissedTimes"));
+
     fixture.advance(101 * 600);
     assert_eq!(fixture.jobs(), [name(30), name(1040)]);
     assert!(fixture.has_event("TooManyMissedTimes"));
+
     let mut fixture = Fixture::new(json!({"startingDeadlineSeconds": 20}));
     fixture.advance(356 + 30);
     assert_eq!(fixture.jobs().len(), 0);
@@ -218,6 +231,7 @@ fn manually_created_jobs_are_not_active() {
         },
         "spec": {"template": {"spec": {"containers": []}}},
     }));
+
     fixture.advance(356);
     assert_eq!((fixture.active(), fixture.jobs().len()), (vec![name(0)], 2));
     assert_eq!(fixture.key.resource, *CRON_JOBS);

@@ -41,6 +41,7 @@ pub(super) fn pod(ctx: &SyncContext<'_>, node: &str, failures: u32, salt: u64) -
     let Some(key) = pods::free_key(ctx.view, ctx.now, ctx.subject.namespace(), &prefix, salt) else {
         return Vec::new();
     };
+
     let mut pod = pods::from_template(&ctx.spec.template, &ctx.subject, key.name(), prefix);
     let labels = pod.metadata.labels.get_or_insert_default();
     labels.insert(REVISION_HASH.to_owned(), ctx.hash.clone());
@@ -50,8 +51,10 @@ pub(super) fn pod(ctx: &SyncContext<'_>, node: &str, failures: u32, salt: u64) -
     if failures > 0 {
         pod.metadata.annotations.get_or_insert_default().insert(FAILURES_ANNOTATION.to_owned(), failures.to_string());
     }
+
     let spec = pod.spec.get_or_insert_default();
     spec.tolerations = Some(fit::tolerations(ctx.spec.template.spec.as_ref()));
+
     let name = NodeSelectorRequirement {
         key: "metadata.name".to_owned(),
         operator: "In".to_owned(),
@@ -62,5 +65,6 @@ pub(super) fn pod(ctx: &SyncContext<'_>, node: &str, failures: u32, salt: u64) -
     let affinity = spec.affinity.get_or_insert_default().node_affinity.get_or_insert_default();
     affinity.required_during_scheduling_ignored_during_execution =
         Some(NodeSelector { node_selector_terms: vec![only] });
+
     pods::create_actions(&ctx.subject, key, &pod)
 }

@@ -39,6 +39,7 @@ pub(super) fn tolerations(spec: Option<&PodSpec>) -> Vec<Toleration> {
             effect: Some((*effect).to_owned()),
             ..Toleration::default()
         };
+
         let same = |existing: &&mut Toleration| {
             existing.key == automatic.key
                 && existing.effect == automatic.effect
@@ -50,6 +51,7 @@ pub(super) fn tolerations(spec: Option<&PodSpec>) -> Vec<Toleration> {
             None => all.push(automatic),
         }
     }
+
     all
 }
 
@@ -69,11 +71,13 @@ impl<'a> NodeMatcher<'a> {
         let (Some(spec), Some(taints)) = (self.spec, taints(node)) else {
             return Fit::default();
         };
+
         let name = node.key.name();
         let elsewhere = spec.node_name.as_deref().is_some_and(|only| !only.is_empty() && only != name);
         if elsewhere || !matches_labels(spec, node) {
             return Fit::default();
         }
+
         let is_tolerated = |taint: &Taint| self.tolerations.iter().any(|toleration| tolerates(toleration, taint));
         let has_untolerated = |effect: &str| taints.iter().any(|taint| taint.effect == effect && !is_tolerated(taint));
         let should_continue = !has_untolerated("NoExecute");

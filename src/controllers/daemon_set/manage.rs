@@ -10,6 +10,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
     let before = ctx.plan.all_chains().count();
     let surge_enabled = update::is_surge_enabled(ctx);
     let limit = pods::burst_limit(&ctx.subject);
+
     for (salt, (node, state)) in nodes.iter().enumerate() {
         if ctx.plan.all_chains().count() - before >= limit {
             // These writes trigger the next plan.
@@ -25,6 +26,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) -> bool 
             });
         }
     }
+
     ctx.plan.all_chains().count() > before
 }
 
@@ -34,12 +36,14 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
     let mut actions: Vec<Action> = Vec::new();
     let mut failures = 0;
     let mut backing_off = false;
+
     for entry in state.pods.iter().filter(|(object, _)| !object.meta.deleting) {
         let (object, pod) = entry;
         if !pod.is_terminal() {
             running.push(*entry);
             continue;
         }
+
         let failed = pod.phase == Phase::Failed;
         if failed {
             let (left, count) = create::backoff(ctx, entry);
@@ -50,6 +54,7 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
                 continue;
             }
         }
+
         let (is_normal, reason, outcome, verb) = if failed {
             (false, "FailedDaemonPod", "failed", "kill")
         } else {
@@ -60,12 +65,14 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
         actions.push(ctx.subject.event(is_normal, reason, message));
         actions.extend(pods::delete_actions(&ctx.subject, object));
     }
+
     // Without surge, the next pod is created only after the previous one is gone.
     let terminating = !surge_enabled && state.pods.iter().any(|(object, _)| object.meta.deleting);
     if running.is_empty() && state.fit.should_run && !backing_off && !terminating {
         actions.extend(create::pod(ctx, node, failures, salt));
         return ctx.plan.push_slow_start(actions);
     }
+
     ctx.plan.chain(actions);
     for (object, _) in excess(ctx, running, surge_enabled) {
         ctx.plan.chain(pods::delete_actions(&ctx.subject, object));

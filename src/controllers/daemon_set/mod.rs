@@ -53,10 +53,12 @@ fn affected_by_node(change: &Change, view: &View) -> Vec<WorkKey> {
     if view.list(&DAEMON_SETS, None).next().is_none() {
         return Vec::new();
     }
+
     let before = change.previous.as_ref().filter(|_| !change.deleted);
     if before.is_some_and(|before| fit::same_labels_and_taints(before, &change.object)) {
         return Vec::new();
     }
+
     let is_affected = |set: &&Arc<Object>| {
         let Some(typed) = objects::decode::<DaemonSet>(set) else { return false };
         let fits = NodeMatcher::new(&typed);
@@ -109,6 +111,7 @@ impl Controller for DaemonSetController {
 
 fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+
     let (pods, claims) = ownership::claim_pods(ctx.view, &ctx.subject, selector, |_| true, |_| true);
     let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
     if !claims.is_empty() || !adoptions.is_empty() {
@@ -116,6 +119,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
         claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));
         return;
     }
+
     let source = history::RevisionSource {
         owner: &ctx.subject,
         template: &ctx.spec.template,
@@ -128,15 +132,18 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     };
     let hash = |revision: &history::Revision| revision.object.meta.label(REVISION_HASH).unwrap_or("").to_owned();
     ctx.hash = hash(&revisions[newest]);
+
     let nodes = node_pods::group_by_node(ctx, &pods);
     if !manage::manage(ctx, &nodes) {
         update::rolling_update(ctx, &nodes);
     }
+
     let needed = |revision: &history::Revision| {
         let hash = hash(revision);
         hash == ctx.hash || pods.iter().any(|(pod, _)| pod.meta.label(REVISION_HASH) == Some(hash.as_str()))
     };
     let deletions = history::truncate(&revisions, ctx.spec.revision_history_limit, needed);
     deletions.into_iter().for_each(|deletion| ctx.plan.push(deletion));
+
     status::sync(ctx, &nodes);
 }

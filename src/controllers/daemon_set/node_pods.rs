@@ -30,14 +30,17 @@ pub(super) fn group_by_node<'a>(ctx: &SyncContext<'a>, all: &[SummarizedPod<'a>]
         let state = NodeState { exists: true, fit: matcher.fit(node), pods: Vec::new() };
         nodes.insert(node.key.name(), state);
     }
+
     for &(object, pod) in all.iter().filter(|(_, pod)| !(pod.deleting && pod.is_terminal())) {
         if let Some(node) = pods::bound_node(object).or(pod.required_node.as_deref()) {
             nodes.entry(node).or_default().pods.push((object, pod));
         }
     }
+
     for state in nodes.values_mut() {
         state.pods.sort_by_key(|&(object, pod)| (!pod.bound, pod.created, object.key.name()));
     }
+
     nodes
 }
 

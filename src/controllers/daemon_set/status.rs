@@ -15,6 +15,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
     let mut ready = 0;
     let mut updated = 0;
     let mut available = 0;
+
     for state in nodes.values().filter(|state| state.exists) {
         let Some((object, pod)) = state.pods.first() else {
             desired += i64::from(state.fit.should_run);
@@ -24,17 +25,20 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
             misscheduled += 1;
             continue;
         }
+
         desired += 1;
         scheduled += 1;
         ready += i64::from(pod.ready);
         available += i64::from(node_pods::is_available(ctx, pod));
         updated += i64::from(node_pods::is_updated(ctx, object));
     }
+
     for (_, pod) in nodes.values().flat_map(|state| &state.pods) {
         if let Err(left) = node_pods::available(ctx, pod) {
             ctx.plan.requeue(left);
         }
     }
+
     let non_zero = |count: i64| (count > 0).then(|| saturating_i32(count));
     let old = ctx.set.status.clone().unwrap_or_default();
     // A plan that writes pods also writes the status: a steady rollout would otherwise defer it until its end.
@@ -50,6 +54,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>) {
         number_unavailable: non_zero(desired - available),
         ..old
     };
+
     if let Some(patch) = patch::status(&ctx.set.status, &status) {
         match ctx.now.status_delay(is_urgent || (available == desired && updated == desired)) {
             Duration::ZERO => ctx.plan.push(Action::merge_status(&ctx.subject.object, patch)),

@@ -28,6 +28,7 @@ impl Fixture {
         for name in nodes {
             cluster.put(node(name));
         }
+
         let set = cluster.put(json!({
             "apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {
                 "name": "agent", "namespace": "x", "generation": 1,
@@ -41,6 +42,7 @@ impl Fixture {
                 },
             },
         }));
+
         Self { key: set.key.clone(), cluster }
     }
 
@@ -117,13 +119,16 @@ impl Fixture {
         let nodes = self.cluster.names(&NODES).len();
         let mut max_unavailable = 0;
         let mut max_surge = 0;
+
         for _ in 0..50 {
             self.settle();
             let before = self.cluster.view().revision();
+
             let ready = |pods: &&Vec<String>| pods.iter().any(|image| !image.starts_with('('));
             max_unavailable = max_unavailable.max(nodes - self.on_nodes().values().filter(ready).count());
             let live = self.on_nodes().into_values().flatten().filter(|image| !image.starts_with('(')).count();
             max_surge = max_surge.max(live.saturating_sub(nodes));
+
             self.remove_terminating_pods();
             self.settle();
             self.run_pods();
@@ -131,6 +136,7 @@ impl Fixture {
                 return (max_unavailable, max_surge);
             }
         }
+
         panic!("did not converge: {:?}", self.on_nodes());
     }
 
@@ -147,6 +153,7 @@ impl Fixture {
 fn every_node_that_fits_has_one_pod() {
     let mut fixture = Fixture::rolling(&["n1", "n2"], 1, 0);
     fixture.edit("spec.template.spec.nodeSelector", json!({"disk": "fast"}));
+
     let mut slow = node("n3");
     set(&mut slow, "metadata.labels.disk", "slow");
     fixture.cluster.put(slow);
@@ -156,8 +163,10 @@ fn every_node_that_fits_has_one_pod() {
     let mut reserved = node("n5");
     set(&mut reserved, "spec.taints", json!([{"key": "for", "value": "others", "effect": "NoSchedule"}]));
     fixture.cluster.put(reserved);
+
     fixture.run();
     assert_eq!(fixture.on_nodes().keys().collect::<Vec<_>>(), ["n1", "n2", "n4"]);
+
     let pod = fixture.cluster.json(&fixture.pods()[0]);
     let revision =
         fixture.cluster.json(&Key::new(&CONTROLLER_REVISIONS, "x", &fixture.cluster.names(&CONTROLLER_REVISIONS)[0]));
@@ -167,6 +176,7 @@ fn every_node_that_fits_has_one_pod() {
     let labels = json!({"app": "agent", "controller-revision-hash": hash, "pod-template-generation": "1"});
     assert_eq!(pod.at("metadata.labels"), &labels);
     assert_eq!(pod.list("spec.tolerations").len(), 6);
+
     assert_eq!(
         fixture.status(),
         json!({
@@ -180,17 +190,21 @@ fn every_node_that_fits_has_one_pod() {
 fn pods_follow_added_removed_and_changed_nodes() {
     let mut fixture = Fixture::rolling(&["n1", "n2"], 1, 0);
     fixture.run();
+
     let is_queued = |fixture: &Fixture| {
         let view = fixture.cluster.view();
         let change = view.changes_after(&NODES, 0).unwrap().last().unwrap().clone();
         !DaemonSetController.affected_keys(&change, &view).is_empty()
     };
+
     fixture.cluster.put(node("n3"));
     assert!(is_queued(&fixture));
+
     fixture.cluster.edit(&Key::new(&NODES, "", "n3"), |node| set(node, "status.phase", "x"));
     assert!(!is_queued(&fixture), "only a node's labels and taints matter");
     fixture.run();
     assert_eq!(fixture.on_nodes().len(), 3);
+
     let taint = |effect: &str| json!([{"key": "for", "value": "others", "effect": effect}]);
     fixture.cluster.edit(&Key::new(&NODES, "", "n1"), |node| set(node, "spec.taints", taint("NoSchedule")));
     assert!(is_queued(&fixture));
@@ -200,12 +214,15 @@ fn pods_follow_added_removed_and_changed_nodes() {
         (3, 1),
         "NoSchedule does not evict the existing pod"
     );
+
     fixture.cluster.edit(&Key::new(&NODES, "", "n1"), |node| set(node, "spec.taints", taint("NoExecute")));
     fixture.run();
     assert_eq!((fixture.on_nodes().len(), fixture.count("desiredNumberScheduled")), (2, 2));
+
     fixture.cluster.edit(&Key::new(&NODES, "", "n1"), |node| set(node, "spec.taints", Value::Null));
     fixture.settle();
     assert_eq!(fixture.on_nodes()["n1"], ["i:1"]);
+
     fixture.cluster.remove(&Key::new(&NODES, "", "n1"));
     assert!(is_queued(&fixture));
     fixture.settle();
@@ -218,20 +235,24 @@ fn rolling_update_respects_max_unavailable() {
     let nodes = ["n1", "n2", "n3", "n4", "n5"];
     let mut fixture = Fixture::rolling(&nodes, 2, 0);
     fixture.run();
+
     fixture.set_image("i:2");
     assert_eq!(fixture.run(), (2, 0));
     assert!(fixture.on_nodes().values().all(|images| *images == ["i:2"]));
     assert_eq!((fixture.count("updatedNumberScheduled"), fixture.count("observedGeneration")), (5, 2));
+
     // A stuck update stops after the first pods, and a rollback does not restart the others.
     let before = fixture.pods();
     fixture.set_image("broken");
     fixture.run();
     let broken = |fixture: &Fixture| fixture.on_nodes().values().filter(|images| *images == &["broken"]).count();
     assert_eq!((broken(&fixture), fixture.count("numberUnavailable")), (2, 2));
+
     fixture.set_image("i:2");
     fixture.run();
     assert_eq!(broken(&fixture), 0);
     assert_eq!(fixture.pods().iter().filter(|key| before.contains(key)).count(), 3);
+
     let revisions = fixture.cluster.names(&CONTROLLER_REVISIONS);
     let numbers = revisions.iter().map(|name| fixture.cluster.json(&Key::new(&CONTROLLER_REVISIONS, "x", name)));
     let mut numbers: Vec<i64> = numbers.map(|revision| revision.int("revision").unwrap()).collect();
@@ -256,6 +277,7 @@ fn surge_starts_new_pods_before_deleting_old_ones() {
 fn pod_is_available_after_min_ready_seconds() {
     let mut fixture = Fixture::rolling(&["n1", "n2"], 1, 0);
     fixture.edit("spec.minReadySeconds", 10);
+
     fixture.settle();
     fixture.run_pods();
     assert_eq!(
@@ -263,13 +285,16 @@ fn pod_is_available_after_min_ready_seconds() {
         Some(Duration::from_secs(10))
     );
     assert_eq!((fixture.count("numberReady"), fixture.count("numberAvailable")), (2, 0));
+
     fixture.cluster.advance(10);
     fixture.run();
     assert_eq!(fixture.count("numberAvailable"), 2);
+
     fixture.set_image("i:2");
     fixture.run();
     let new = |fixture: &Fixture| fixture.on_nodes().values().filter(|images| *images == &["i:2"]).count();
     assert_eq!(new(&fixture), 1);
+
     fixture.cluster.advance(10);
     fixture.run();
     assert_eq!(new(&fixture), 2);
@@ -279,12 +304,14 @@ fn pod_is_available_after_min_ready_seconds() {
 fn on_delete_replaces_only_deleted_pods() {
     let mut fixture = Fixture::new(&["n1", "n2"], json!({"type": "OnDelete"}));
     fixture.run();
+
     fixture.set_image("i:2");
     fixture.run();
     assert_eq!(
         (fixture.on_nodes()["n1"].clone(), fixture.count("updatedNumberScheduled")),
         (vec!["i:1".to_owned()], 0)
     );
+
     let first = fixture.pods()[0].clone();
     fixture.cluster.remove(&first);
     fixture.run();
@@ -295,6 +322,7 @@ fn on_delete_replaces_only_deleted_pods() {
 fn failed_pods_are_replaced_with_backoff() {
     let mut fixture = Fixture::rolling(&["n1"], 1, 0);
     fixture.run();
+
     let fail = |fixture: &mut Fixture| {
         let key = fixture.pods()[0].clone();
         fixture.cluster.edit(&key, |pod| set(pod, "status.phase", "Failed"));
@@ -302,6 +330,7 @@ fn failed_pods_are_replaced_with_backoff() {
         let left = fixture.cluster.step(&DaemonSetController, &fixture.key.clone()).requeue_after;
         (left.map(|left| left.as_secs()), fixture.pods()[0].name() != before)
     };
+
     assert_eq!(fail(&mut fixture), (None, true));
     assert_eq!(fail(&mut fixture), (Some(1), false));
     for wait in [1, 2, 4] {
@@ -309,9 +338,11 @@ fn failed_pods_are_replaced_with_backoff() {
         fixture.settle();
         assert_eq!(fail(&mut fixture), (Some(wait * 2), false), "after {wait}");
     }
+
     let events =
         fixture.cluster.view().list(&EVENTS, None).map(|event| fixture.cluster.json(&event.key)).collect::<Vec<_>>();
     assert!(events.iter().any(|event| event.text("reason") == "FailedDaemonPod"));
+
     // A new template resets the backoff.
     fixture.set_image("i:2");
     fixture.settle();
@@ -324,11 +355,13 @@ fn adopts_orphaned_pods_and_revisions() {
     let mut fixture = Fixture::rolling(&["n1", "n2"], 1, 0);
     fixture.run();
     let before = fixture.pods();
+
     fixture.cluster.remove(&fixture.key.clone());
     let revision = Key::new(&CONTROLLER_REVISIONS, "x", &fixture.cluster.names(&CONTROLLER_REVISIONS)[0]);
     for key in before.iter().chain([&revision]) {
         fixture.cluster.edit(key, |object| set(object, "metadata.ownerReferences", Value::Null));
     }
+
     let mut again = Fixture::rolling(&[], 1, 0);
     let set_ = again.cluster.json(&again.key);
     fixture.key = Key::new(&DAEMON_SETS, "x", "agent");
@@ -336,6 +369,7 @@ fn adopts_orphaned_pods_and_revisions() {
     set(&mut set_, "metadata.uid", "another");
     fixture.cluster.put(set_);
     again.settle();
+
     fixture.run();
     assert_eq!(fixture.pods(), before);
     assert_eq!(fixture.cluster.names(&CONTROLLER_REVISIONS).len(), 1);
@@ -361,12 +395,14 @@ fn status_is_deferred_only_while_pods_are_starting() {
 fn nodes_are_matched_without_decoding_them() {
     let mut fixture = Fixture::rolling(&[], 1, 0);
     fixture.edit("spec.template.spec.nodeSelector", json!({"disk": "fast"}));
+
     let object = fixture.cluster.put(node("a"));
     let now = fixture.cluster.now();
     let view = fixture.cluster.view();
     let change = view.changes_after(&NODES, 0).unwrap().last().unwrap();
     assert_eq!(DaemonSetController.affected_keys(change, &view), [fixture.key.clone()]);
     assert!(!DaemonSetController.plan(&view, &fixture.key, &now).is_empty());
+
     fixture.cluster.edit(&object.key, |node| set(node, "status.phase", "Running"));
     let view = fixture.cluster.view();
     let update = view.changes_after(&NODES, 0).unwrap().last().unwrap();

@@ -56,6 +56,7 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
     let mut unavailable = 0;
     let mut unhealthy = Vec::new();
     let mut healthy = Vec::new();
+
     for state in nodes.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
         match new_and_old_pod(ctx, state) {
             Some((None, Some(old))) if node_pods::is_available(ctx, old.1) => healthy.push(old),
@@ -68,6 +69,7 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
             _ => unavailable += 1,
         }
     }
+
     let budget = usize::try_from(max_unavailable - unavailable).unwrap_or(0);
     delete_pods(ctx, unhealthy.into_iter().chain(healthy.into_iter().take(budget)));
 }
@@ -80,11 +82,13 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
     let mut misscheduled = Vec::new();
     let mut unhealthy = Vec::new();
     let mut healthy = Vec::new();
+
     for (node, state) in nodes.iter().filter(|(_, state)| state.fit.should_run || !state.pods.is_empty()) {
         let Some((new, old)) = new_and_old_pod(ctx, state) else {
             surging += 1;
             continue;
         };
+
         let is_available =
             |entry: Option<SummarizedPod<'_>>| entry.is_some_and(|(_, pod)| node_pods::is_available(ctx, pod));
         available += i64::from(is_available(old.or(new)));
@@ -103,8 +107,10 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
             (_, None) => {}
         }
     }
+
     to_delete.extend(misscheduled.into_iter().take(usize::try_from(available - desired).unwrap_or(0)));
     delete_pods(ctx, to_delete.into_iter());
+
     let budget = usize::try_from(max_surge - surging).unwrap_or(0);
     let limit = pods::burst_limit(&ctx.subject);
     for (salt, node) in unhealthy.into_iter().chain(healthy.into_iter().take(budget)).take(limit).enumerate() {

@@ -55,6 +55,7 @@ pub(super) fn sync_paused(ctx: &mut SyncContext<'_>, paused: bool) -> bool {
     if !has_deadline(ctx) {
         return false;
     }
+
     let reason = ctx.deployment.status.as_ref().and_then(|status| get(status, PROGRESSING)?.reason.as_deref());
     let action = match reason {
         Some(TIMED_OUT) => None,
@@ -63,6 +64,7 @@ pub(super) fn sync_paused(ctx: &mut SyncContext<'_>, paused: bool) -> bool {
         _ if paused => progressing(ctx, "Unknown", PAUSED, "Deployment is paused".to_owned()),
         _ => None,
     };
+
     let changed = action.is_some();
     ctx.plan.chain(action.into_iter().collect());
     changed
@@ -91,6 +93,7 @@ pub(super) fn report_create_failure(ctx: &mut SyncContext<'_>) {
     let Some(failure) = ctx.now.failure.clone().filter(|failure| failure.verb == "create") else {
         return;
     };
+
     let mut chain = Vec::new();
     if has_deadline(ctx) {
         chain.extend(progressing(ctx, "False", "ReplicaSetCreateError", failure.message.clone()));

@@ -71,6 +71,7 @@ impl Controller for DeploymentController {
         if *resource != *PODS || !pods::affects_counts(change) {
             return Vec::new();
         }
+
         let owner = |object: &Object| ownership::controller_of(view, object.key.namespace(), &object.meta);
         let deployment = owner(&change.object).and_then(|set| owner(set));
         let deployment = deployment.filter(|owner| owner.key.resource == *DEPLOYMENTS);
@@ -92,6 +93,7 @@ impl Controller for DeploymentController {
         let Some(selector) = selector::for_workload(&spec.selector) else {
             return Plan::none();
         };
+
         let subject = Subject { object, type_meta: ("apps/v1", "Deployment") };
         let mut ctx = SyncContext { view, now, subject, deployment, spec, plan: Plan::none() };
         reconcile(&mut ctx, &selector, &self.replica_sets);
@@ -112,13 +114,16 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
         claims.into_iter().for_each(|claim| ctx.plan.push(claim));
         return;
     }
+
     if ctx.subject.is_deleting() {
         return status::sync(ctx, &sets, false);
     }
+
     let paused = ctx.spec.paused == Some(true);
     if conditions::sync_paused(ctx, paused) {
         return;
     }
+
     if paused || is_scaling(ctx, &sets) {
         if !revisions::sync(ctx, &mut sets, false) {
             return status::sync(ctx, &sets, false);
@@ -129,6 +134,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
         }
         return status::sync(ctx, &sets, false);
     }
+
     let recreate = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("Recreate");
     if recreate {
         rollout::recreate(ctx, &mut sets);

@@ -90,7 +90,8 @@ pub(super) fn claim(
     let view = ctx.view;
     let owner = ctx.subject.object.clone();
     let mut claims = Vec::new();
-    let mut found: Vec<OwnedReplicaSet> = Vec::new();
+    let mut owned_sets: Vec<OwnedReplicaSet> = Vec::new();
+
     for object in ownership::controlled(view, &owner, &REPLICA_SETS) {
         let Some(typed) = objects::decode::<ReplicaSet>(object) else {
             continue;
@@ -98,11 +99,12 @@ pub(super) fn claim(
         if selector::matches(selector, object) {
             let replicas = typed.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(1);
             let pods = count_pods(ctx, object, &typed);
-            found.push(OwnedReplicaSet { object: object.clone(), typed, replicas: replicas.into(), pods });
+            owned_sets.push(OwnedReplicaSet { object: object.clone(), typed, replicas: replicas.into(), pods });
         } else if !owner.meta.deleting {
             claims.extend(ownership::release(object, &typed.metadata, &owner.meta.uid));
         }
     }
+
     if !owner.meta.deleting {
         for object in index.select(view, owner.key.namespace(), selector) {
             let orphan = object.meta.controller().is_none() && !object.meta.deleting;
@@ -111,14 +113,17 @@ pub(super) fn claim(
             }
         }
     }
-    found.sort_by_key(|set| (set.typed.metadata.creation_timestamp.as_ref().map(|time| time.0), set.name().to_owned()));
+
+    owned_sets
+        .sort_by_key(|set| (set.typed.metadata.creation_timestamp.as_ref().map(|time| time.0), set.name().to_owned()));
     let template = without_hash(&ctx.spec.template);
-    let position = found.iter().position(|set| {
+    let position = owned_sets.iter().position(|set| {
         let spec = set.typed.spec.as_ref().and_then(|spec| spec.template.as_ref());
         spec.is_some_and(|spec| without_hash(spec) == template)
     });
-    let new = position.map(|position| found.remove(position));
-    (OwnedReplicaSets { new, old: found }, claims)
+    let new = position.map(|position| owned_sets.remove(position));
+
+    (OwnedReplicaSets { new, old: owned_sets }, claims)
 }
 
 /// Counts a ReplicaSet's pods by its own `minReadySeconds`, so available pods stay available when the Deployment raises
@@ -153,12 +158,14 @@ pub(super) fn scale(ctx: &mut SyncContext<'_>, set: &mut OwnedReplicaSet, to: i6
     if from == to && annotated {
         return false;
     }
+
     let annotations = json!({ DESIRED_REPLICAS: desired.to_string(), MAX_REPLICAS: max.to_string() });
     let mut chain = vec![set.patch(json!({ "metadata": { "annotations": annotations }, "spec": { "replicas": to } }))];
     if from != to {
         chain.push(scaled_event(ctx, set.name(), from, to));
         set.replicas = to;
     }
+
     ctx.plan.chain(chain);
     from != to
 }

@@ -40,6 +40,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets, create
         }
         return !create;
     };
+
     let mut changes = inherited(ctx, new.typed.metadata.annotations.as_ref());
     let before = new.annotation(REVISION).unwrap_or("");
     let current = revision(new.typed.metadata.annotations.as_ref());
@@ -50,6 +51,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets, create
             changes.push((HISTORY.to_owned(), history.into()));
         }
     }
+
     let min_ready = ctx.spec.min_ready_seconds;
     let current_min_ready = new.typed.spec.as_ref().and_then(|spec| spec.min_ready_seconds);
     if !changes.is_empty() || min_ready.unwrap_or(0) != current_min_ready.unwrap_or(0) {
@@ -62,6 +64,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets, create
         // The patch changes the ReplicaSet's store revision, so further writes wait for the next plan.
         return false;
     }
+
     set_deployment_revision(ctx, current.max(next_revision));
     conditions::record_found(ctx, new.name())
 }
@@ -99,6 +102,7 @@ fn create_replica_set(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, next_re
     let Ok(json) = serde_json::to_value(&ctx.spec.template) else {
         return;
     };
+
     let hash = names::template_hash(&json, collisions.map(i64::from));
     let name = ctx.subject.object.key.name();
     let namespace = ctx.subject.object.key.namespace();
@@ -109,16 +113,19 @@ fn create_replica_set(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, next_re
         let patch = ctx.patch_status(patch);
         return ctx.plan.push(patch);
     }
+
     let replicas = initial_replicas(ctx, all);
     let Some(object) = build_replica_set(ctx, &key, &hash, next_revision, replicas) else {
         return;
     };
+
     let mut chain = vec![Action::Create { key: key.clone(), object }];
     if replicas > 0 {
         chain.push(replica_sets::scaled_event(ctx, key.name(), 0, replicas));
     }
     chain.extend(conditions::created(ctx, key.name()));
     ctx.plan.chain(chain);
+
     conditions::report_create_failure(ctx);
     set_deployment_revision(ctx, next_revision);
 }
@@ -140,8 +147,10 @@ fn build_replica_set(ctx: &SyncContext<'_>, key: &Key, hash: &str, next_revision
     let labels = template.metadata.get_or_insert_default().labels.get_or_insert_default();
     labels.insert(replica_sets::HASH_LABEL.to_owned(), hash.to_owned());
     let labels = labels.clone();
+
     let mut selector = ctx.spec.selector.clone();
     selector.match_labels.get_or_insert_default().insert(replica_sets::HASH_LABEL.to_owned(), hash.to_owned());
+
     let desired = ctx.replicas();
     let max_replicas = limits::max_replicas(ctx.spec);
     let mut annotations: BTreeMap<String, String> =
@@ -149,6 +158,7 @@ fn build_replica_set(ctx: &SyncContext<'_>, key: &Key, hash: &str, next_revision
     annotations.insert(REVISION.to_owned(), next_revision.to_string());
     annotations.insert(replica_sets::DESIRED_REPLICAS.to_owned(), desired.to_string());
     annotations.insert(replica_sets::MAX_REPLICAS.to_owned(), max_replicas.to_string());
+
     let owner = ctx.subject.reference();
     let mut set = ReplicaSet::default();
     set.metadata.name = Some(key.name().to_owned());

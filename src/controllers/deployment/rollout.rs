@@ -20,6 +20,7 @@ pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     if has_new && !revisions::sync(ctx, all, false) {
         return status::sync(ctx, all, true);
     }
+
     let mut scaled_down = false;
     for old in &mut all.old {
         if old.replicas > 0 {
@@ -29,10 +30,12 @@ pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     if scaled_down || replica_sets::old_pods_running(all) {
         return status::sync(ctx, all, true);
     }
+
     if !has_new {
         revisions::sync(ctx, all, true);
         return status::sync(ctx, all, true);
     }
+
     let desired = ctx.replicas();
     if let Some(new) = &mut all.new
         && new.replicas != desired
@@ -41,6 +44,7 @@ pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     } else if status::is_complete(ctx, all) {
         clean_up(ctx, all);
     }
+
     status::sync(ctx, all, true);
 }
 
@@ -65,15 +69,18 @@ fn scale_down_old(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) -> bool
     if all.old.iter().all(|old| old.replicas == 0) || !all.all().all(settled) {
         return false;
     }
+
     let min_available = ctx.replicas() - limits::unavailable(ctx.spec);
     let new_unavailable = all.new.as_ref().map_or(0, |new| (new.replicas - new.pods.available).max(0));
     let mut max_scale_down = all.replicas() - min_available - new_unavailable;
     if max_scale_down <= 0 {
         return false;
     }
+
     // A ReplicaSet that is scaling down counts at its target size: its other pods are about to be deleted.
     let available = all.sum(|set| set.pods.available.min(set.replicas));
     let mut sizes: Vec<i64> = all.old.iter().map(|old| old.replicas).collect();
+
     // Remove unavailable pods first, since they may block the rollout. Ready but not yet available pods come last among
     // them, because their ReplicaSet deletes unready pods first.
     let healthy: [fn(&OwnedReplicaSet) -> i64; 2] = [|old| old.pods.ready, |old| old.pods.available];
@@ -84,12 +91,14 @@ fn scale_down_old(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) -> bool
             max_scale_down -= unhealthy;
         }
     }
+
     let mut healthy = (available - min_available).max(0);
     for size in &mut sizes {
         let fewer = (*size).min(healthy);
         *size -= fewer;
         healthy -= fewer;
     }
+
     let mut scaled = false;
     for (old, size) in all.old.iter_mut().zip(sizes) {
         if old.replicas != size {

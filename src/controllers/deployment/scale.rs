@@ -11,12 +11,14 @@ pub(super) fn scale(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
         replica_sets::scale(ctx, only, desired);
         return;
     }
+
     if all.new.as_ref().is_some_and(|new| is_saturated(new, desired)) {
         for old in all.old.iter_mut().filter(|old| old.replicas > 0) {
             replica_sets::scale(ctx, old, 0);
         }
         return;
     }
+
     let strategy = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref());
     if strategy != Some("Recreate") {
         scale_proportionally(ctx, all);
@@ -46,6 +48,7 @@ fn scale_proportionally(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     let size = if desired > 0 { limits::max_replicas(ctx.spec) } else { 0 };
     let to_add = size - all.replicas();
     let status_replicas: i32 = ctx.deployment.status.as_ref().and_then(|status| status.replicas).unwrap_or(0);
+
     // The largest first; among equals the newest when growing, the oldest when shrinking.
     let mut active: Vec<&mut OwnedReplicaSet> =
         all.new.iter_mut().chain(all.old.iter_mut().rev()).filter(|set| set.replicas > 0).collect();
@@ -53,6 +56,7 @@ fn scale_proportionally(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
         active.reverse();
     }
     active.sort_by_key(|set| std::cmp::Reverse(set.replicas));
+
     let mut sizes: Vec<i64> = Vec::new();
     let mut added = 0;
     for set in &active {
@@ -60,6 +64,7 @@ fn scale_proportionally(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
         added += share;
         sizes.push(set.replicas + share);
     }
+
     for (index, (set, mut size)) in active.into_iter().zip(sizes).enumerate() {
         if index == 0 {
             size = (size + to_add - added).max(0);
@@ -74,6 +79,7 @@ fn share(set: &OwnedReplicaSet, desired: i64, size: i64, status_replicas: i64, t
     if set.replicas == 0 || to_add == 0 || allowed == 0 {
         return 0;
     }
+
     let fraction = if desired == 0 {
         -set.replicas
     } else {
@@ -85,5 +91,6 @@ fn share(set: &OwnedReplicaSet, desired: i64, size: i64, status_replicas: i64, t
         // All three fit 32 bits: twice their product fits 64.
         (2 * set.replicas * size + annotated) / (2 * annotated) - set.replicas
     };
+
     if to_add > 0 { fraction.min(allowed) } else { fraction.max(allowed) }
 }

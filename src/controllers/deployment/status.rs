@@ -30,6 +30,7 @@ fn calculate(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> DeploymentStatus 
         collision_count: old.collision_count,
         conditions: old.conditions,
     };
+
     let (value, reason, message) = if available >= ctx.replicas() - limits::unavailable(ctx.spec) {
         ("True", "MinimumReplicasAvailable", "Deployment has minimum availability.")
     } else {
@@ -60,10 +61,12 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: 
     if ctx.plan.actions().any(|action| is_status_patch(action) && *action.key() == ctx.subject.object.key) {
         return;
     }
+
     let mut status = calculate(ctx, all);
     if progress {
         update_progress(ctx, all, &mut status);
     }
+
     if let Some(patch) = patch::status(&ctx.deployment.status, &status) {
         // Clients wait for these fields, so their changes are written immediately.
         let old = ctx.deployment.status.clone().unwrap_or_default();
@@ -73,6 +76,7 @@ pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: 
             });
             (status.observed_generation, all)
         };
+
         match ctx.now.status_delay(complete(ctx, &status) || summary(&old) != summary(&status)) {
             Duration::ZERO => {
                 let patch = ctx.patch_status(patch);
@@ -127,6 +131,7 @@ fn update_progress(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, status: &m
             }
         }
     }
+
     copy_replica_failure(all, status);
     if status.conditions.as_ref().is_some_and(Vec::is_empty) {
         status.conditions = None;
@@ -163,6 +168,7 @@ fn copy_replica_failure(all: &OwnedReplicaSets, status: &mut DeploymentStatus) {
         let status = set.typed.status.as_ref()?;
         status.conditions.iter().flatten().find(|condition| condition.type_ == "ReplicaFailure").cloned()
     });
+
     match failed {
         None => conditions::remove(status, "ReplicaFailure"),
         Some(failed) => {

@@ -45,10 +45,12 @@ impl Fixture {
                 self.cluster.run_pod(&Key::new(&PODS, "x", &name), true);
             }
             self.settle();
+
             if self.cluster.state.revision() == before {
                 return;
             }
         }
+
         panic!("the rollout did not finish");
     }
 
@@ -74,15 +76,16 @@ impl Fixture {
                 (revision, image, set.int("spec.replicas").unwrap())
             })
             .collect();
+
         sets.sort();
         sets
     }
 
     fn condition(&self, kind: &str) -> (String, String) {
         let json = self.json();
-        let found =
+        let condition =
             raftsman_apimachinery::meta::condition(&json, kind).unwrap_or_else(|| panic!("no {kind} in {json}"));
-        (found.text("status").to_owned(), found.text("reason").to_owned())
+        (condition.text("status").to_owned(), condition.text("reason").to_owned())
     }
 
     fn events(&self, reason: &str) -> Vec<String> {
@@ -109,16 +112,19 @@ fn a_new_deployment_becomes_available() {
     fixture.settle();
     assert_eq!(fixture.condition("Available"), pair("False", "MinimumReplicasUnavailable"));
     assert_eq!(fixture.condition("Progressing").0, "True");
+
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3)]));
     assert_eq!(fixture.condition("Available"), pair("True", "MinimumReplicasAvailable"));
     assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
+
     let json = fixture.json();
     assert_eq!(json["metadata"]["annotations"][revisions::REVISION], "1");
     for count in ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"] {
         assert_eq!(json["status"][count], 3, "{count}");
     }
     assert_eq!(json["status"].get("unavailableReplicas"), None);
+
     let name = fixture.cluster.names(&REPLICA_SETS)[0].clone();
     assert_eq!(fixture.events("ScalingReplicaSet"), [format!("Scaled up replica set {name} from 0 to 3")]);
     let set = fixture.cluster.json(&Key::new(&REPLICA_SETS, "x", &name));
@@ -143,18 +149,22 @@ fn pods_pending_deletion_count_against_the_surge() {
 fn rollouts_get_revisions_and_can_be_undone() {
     let mut fixture = Fixture::new(deployment(2, "v1", json!(1), json!(0)));
     fixture.roll_out();
+
     fixture.set_image("v2");
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 2)]));
+
     // What `kubectl rollout undo` does: the old template again.
     fixture.set_image("v1");
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("2", "v2", 0), ("3", "v1", 2)]));
     assert_eq!(fixture.json()["metadata"]["annotations"][revisions::REVISION], "3");
+
     let view = fixture.cluster.view();
     let set = view.list(&REPLICA_SETS, None).map(|set| fixture.cluster.json(&set.key));
     let restored = set.into_iter().find(|set| set["metadata"]["annotations"][revisions::REVISION] == "3").unwrap();
     assert_eq!(restored["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
+
     // Old ReplicaSets beyond `revisionHistoryLimit` are deleted.
     for image in ["v3", "v4", "v5"] {
         fixture.set_image(image);
@@ -172,9 +182,11 @@ fn recreate_waits_for_old_pods_to_terminate() {
     for name in fixture.cluster.names(&PODS) {
         fixture.cluster.edit(&Key::new(&PODS, "x", &name), |pod| set(pod, "spec.nodeName", "n1"));
     }
+
     fixture.set_image("v2");
     fixture.settle();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0)]), "pods of the old template are still terminating");
+
     for name in fixture.cluster.names(&PODS) {
         fixture.cluster.remove(&Key::new(&PODS, "x", &name));
     }
@@ -186,14 +198,17 @@ fn recreate_waits_for_old_pods_to_terminate() {
 fn paused_scales_but_does_not_roll_and_resumes() {
     let mut fixture = Fixture::new(deployment(2, "v1", json!(1), json!(0)));
     fixture.roll_out();
+
     fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.paused", true));
     fixture.set_image("v2");
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 2)]));
     assert_eq!(fixture.condition("Progressing"), pair("Unknown", "DeploymentPaused"));
+
     fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.replicas", 4));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 4)]));
+
     fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.paused", false));
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 4)]));
@@ -216,14 +231,17 @@ fn scaling_during_a_rollout_is_proportional() {
 fn a_rollout_without_progress_times_out() {
     let mut fixture = Fixture::new(deployment(1, "v1", json!(1), json!(0)));
     fixture.roll_out();
+
     fixture.set_image("broken");
     fixture.settle();
     let plan = fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(600)));
+
     fixture.cluster.advance(600);
     fixture.settle();
     assert_eq!(fixture.condition("Progressing"), pair("False", "ProgressDeadlineExceeded"));
     assert_eq!(fixture.condition("Available"), pair("True", "MinimumReplicasAvailable"));
+
     fixture.set_image("v1");
     fixture.roll_out();
     assert_eq!(fixture.condition("Progressing"), pair("True", "NewReplicaSetAvailable"));
@@ -258,6 +276,7 @@ fn taken_name_increments_the_collision_count() {
         "apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name, "namespace": "x"},
         "spec": {"replicas": 0, "selector": {"matchLabels": {"app": "other"}}, "template": {"metadata": {"labels": {"app": "other"}}}},
     });
+
     let mut fixture = Fixture::new(deployment(1, "v1", json!(1), json!(0)));
     fixture.cluster.put(other);
     fixture.roll_out();
@@ -333,9 +352,11 @@ fn unobserved_scale_down_frees_no_surge() {
 fn stale_replica_set_status_causes_no_scale_down() {
     let mut fixture = Fixture::new(deployment(3, "v1", json!(1), json!(0)));
     fixture.roll_out();
+
     fixture.set_image("v2");
     fixture.settle();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
+
     // Every ReplicaSet's status claims that all its pods are available.
     for name in fixture.cluster.names(&REPLICA_SETS) {
         let key = Key::new(&REPLICA_SETS, "x", &name);
@@ -344,8 +365,10 @@ fn stale_replica_set_status_causes_no_scale_down() {
             set(replica_set, "status.availableReplicas", size);
         });
     }
+
     fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone());
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 3), ("2", "v2", 1)]));
+
     fixture.roll_out();
     assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "v2", 3)]));
 }
@@ -360,17 +383,20 @@ proptest! {
     ) {
         let mut fixture = Fixture::new(deployment(replicas, "v0", json!(surge), json!(unavailable)));
         fixture.roll_out();
+
         let unavailable = if surge == 0 && unavailable == 0 { 1 } else { unavailable };
         let mut scaled = false;
         for step in steps {
             let pods = fixture.cluster.names(&PODS);
             let sets = fixture.cluster.names(&REPLICA_SETS);
+
             let ready = |fixture: &Fixture| {
                 let pods = fixture.cluster.view();
                 let pods = pods.list(&PODS, None).filter(|pod| raftsman_controller::pods::is_ready(&pod.typed(raftsman_decode::decoded::<k8s_openapi::api::core::v1::Pod>).unwrap())).count();
                 i64::try_from(pods).unwrap()
             };
             let before = ready(&fixture);
+
             match step {
                 Step::Deployment => { fixture.cluster.step(&DeploymentController::default(), &fixture.key.clone()); }
                 Step::Set(index) => {
@@ -395,12 +421,14 @@ proptest! {
                 }
                 _ => {}
             }
+
             let total: i64 = fixture.sets().iter().map(|(_, _, size)| size).sum();
             let desired = fixture.json().int("spec.replicas").unwrap();
             prop_assert!(scaled || total <= desired + surge, "{total} replicas requested, {desired} + {surge} allowed");
             let active = fixture.cluster.view().list(&PODS, None).filter(|pod| !pod.meta.deleting).count();
             prop_assert!(scaled || i64::try_from(active).unwrap() <= desired + surge, "{active} pods, {desired} + {surge} allowed");
         }
+
         fixture.roll_out();
         let desired = fixture.json().int("spec.replicas").unwrap();
         let image = fixture.json()["spec"]["template"]["spec"]["containers"][0]["image"].clone();
@@ -430,13 +458,16 @@ fn broken_then_fixed_rollout(min_ready: i64, age: u64) -> Fixture {
     let mut object = deployment(1, "v1", json!(1), json!(0));
     set(&mut object, "spec.minReadySeconds", min_ready);
     let mut fixture = Fixture::new(object);
+
     fixture.settle();
     fixture.cluster.run_pod(&Key::new(&PODS, "x", &fixture.cluster.names(&PODS)[0]), true);
     fixture.cluster.advance(age);
     fixture.settle();
+
     fixture.cluster.edit(&fixture.key.clone(), |web| set(web, "spec.minReadySeconds", 60));
     fixture.set_image("nowhere");
     fixture.settle();
+
     fixture.cluster.advance(2);
     fixture.set_image("v2");
     fixture.settle();
@@ -449,12 +480,14 @@ fn only_ready_pod_stays_until_the_new_one_is_available() {
     for (min_ready, age) in [(0, 5), (60, 30)] {
         let mut fixture = broken_then_fixed_rollout(min_ready, age);
         assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 1), ("2", "nowhere", 0), ("3", "v2", 1)]));
+
         for name in fixture.cluster.names(&PODS) {
             fixture.cluster.run_pod(&Key::new(&PODS, "x", &name), true);
         }
         fixture.cluster.advance(59);
         fixture.settle();
         assert_eq!(fixture.sets()[0], expected_sets(&[("1", "v1", 1)])[0], "the new one is not available yet");
+
         fixture.cluster.advance(1);
         fixture.settle();
         assert_eq!(fixture.sets(), expected_sets(&[("1", "v1", 0), ("2", "nowhere", 0), ("3", "v2", 1)]));

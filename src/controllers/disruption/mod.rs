@@ -45,13 +45,16 @@ fn affected_budgets(change: &Change, view: &View, index: &SelectorIndex) -> Vec<
     if view.list(&BUDGETS, Some(change.key().namespace())).next().is_none() {
         return Vec::new();
     }
+
     if change.key().resource == *PODS {
         let versions = change.previous.iter().chain([&change.object]);
         return if pods::affects_counts(change) { index.selecting(view, versions) } else { Vec::new() };
     }
+
     let Some(previous) = &change.previous else {
         return Vec::new();
     };
+
     // An object of any kind matters if it controls pods, or ReplicaSets that do.
     let owners = ownership::controlled(view, &change.object, &REPLICA_SETS).chain([&change.object]);
     let mut controlled = owners.flat_map(|owner| ownership::controlled(view, owner, &PODS)).peekable();
@@ -97,18 +100,22 @@ impl Controller for DisruptionController {
         if key.resource == *PODS {
             return stale::reset(view, key, now);
         }
+
         let Some((object, budget)) = objects::get::<PodDisruptionBudget>(view, key) else {
             return Plan::none();
         };
         let Some(spec) = &budget.spec else {
             return Plan::none();
         };
+
         let covered = disruption::selector(&budget).map(|selector| self.pods.select(view, key.namespace(), &selector));
         let covered = covered.unwrap_or_default();
+
         let subject = Subject { object, type_meta: ("policy/v1", "PodDisruptionBudget") };
         let old = budget.status.clone().unwrap_or_default();
         let observed = PodDisruptionBudgetStatus { observed_generation: budget.metadata.generation, ..old };
         let (status, mut plan) = compute_status(view, &subject, spec, observed, &covered, now);
+
         match patch::status(&budget.status, &status) {
             // Require the revision, so that a concurrent eviction's decrement is not undone.
             Some(patch) => plan.push(Action::patch_status(&subject.object, patch)),
@@ -132,6 +139,7 @@ fn compute_status(
     if covered.is_empty() {
         plan.push(subject.event(true, "NoPods", "No matching pods found".to_owned()));
     }
+
     let (expected, desired) = match expected_counts(view, spec, covered) {
         Ok(ExpectedCounts { pods, healthy, unmanaged }) => {
             if unmanaged {
@@ -148,21 +156,25 @@ fn compute_status(
             return (status, plan);
         }
     };
+
     let disrupted = disrupted_pods(&status, covered, now.time);
     if let Some(next) = disrupted.values().map(|time| time.0).min() {
         let left = DELETION_TIMEOUT.saturating_sub(now.time.duration_since(next));
         plan.requeue(Duration::try_from(left).unwrap_or_default());
     }
+
     let healthy = covered
         .iter()
         .filter(|pod| !pod.meta.deleting && PodSummary::of(pod).ready && !disrupted.contains_key(pod.key.name()));
     let healthy = i64::try_from(healthy.count()).unwrap_or(i64::MAX);
+
     status.expected_pods = Some(saturating_i32(expected));
     status.desired_healthy = Some(saturating_i32(desired));
     status.current_healthy = Some(saturating_i32(healthy));
     status.disruptions_allowed = Some(if expected > 0 { saturating_i32((healthy - desired).max(0)) } else { 0 });
     status.disrupted_pods = (!disrupted.is_empty()).then_some(disrupted);
     disruption::update_allowed_condition(&mut status, now.time);
+
     (status, plan)
 }
 
@@ -176,8 +188,9 @@ fn disrupted_pods(
     now: Timestamp,
 ) -> BTreeMap<String, Time> {
     let exists = |name: &str| {
-        covered.binary_search_by(|pod| pod.key.name().cmp(name)).is_ok_and(|found| !covered[found].meta.deleting)
+        covered.binary_search_by(|pod| pod.key.name().cmp(name)).is_ok_and(|index| !covered[index].meta.deleting)
     };
+
     // A timestamp far in the future came from a wrong clock.
     let entries = status.disrupted_pods.iter().flatten();
     let entries = entries.filter(|(name, since)| now.duration_since(since.0).abs() < DELETION_TIMEOUT && exists(name));

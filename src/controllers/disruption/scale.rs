@@ -29,6 +29,7 @@ pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64,
         if scales.contains_key(&*reference.uid) {
             continue;
         }
+
         let namespace = pod.key.namespace();
         let direct = controller_of(view, namespace, &pod.meta)
             .ok_or_else(|| format!("found no controllers for pod {:?}", pod.key.name()))?;
@@ -36,10 +37,12 @@ pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64,
         let deployment = controller_of(view, namespace, &direct.meta)
             .filter(|parent| direct.key.resource == *REPLICA_SETS && parent.key.resource == *DEPLOYMENTS);
         let owner = deployment.unwrap_or(direct);
+
         let kind = ScalableKind::by_resource(view, &owner.key.resource);
         let kind = kind.ok_or_else(|| format!("found no kind for {}", owner.key.resource))?;
         scales.insert(&*reference.uid, (owner.meta.uid.clone(), kind.scale(owner)?.replicas));
     }
+
     let owners: BTreeMap<_, _> = scales.into_values().collect();
     Ok((owners.values().sum(), unmanaged))
 }

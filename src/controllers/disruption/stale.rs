@@ -27,11 +27,13 @@ pub(super) fn reset(view: &View, key: &WorkKey, now: &Now) -> Plan {
     let Some(since) = disrupted_since(&object) else {
         return plan;
     };
+
     let left = STALE_DISRUPTION_TIMEOUT.saturating_sub(now.since(since));
     if !left.is_zero() {
         plan.requeue(left);
         return plan;
     }
+
     let mut all = pod.status.as_ref().and_then(|status| status.conditions.clone());
     let cleared = PodCondition {
         type_: pods::DISRUPTION_TARGET.to_owned(),
@@ -40,6 +42,7 @@ pub(super) fn reset(view: &View, key: &WorkKey, now: &Now) -> Plan {
         ..PodCondition::default()
     };
     conditions::set(&mut all, cleared);
+
     plan.push(Action::patch_status(&object, json!({ "status": { "conditions": all } })));
     plan
 }

@@ -27,6 +27,7 @@ impl Fixture {
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "x"},
             "spec": {"replicas": 4, "selector": selector, "template": template},
         }));
+
         let uid = json!(&*deployment.meta.uid);
         for (name, replicas) in [("web-a", 3), ("web-b", 1)] {
             let selector = json!({"matchLabels": {"app": "web", "set": name}});
@@ -38,12 +39,14 @@ impl Fixture {
             }));
         }
         cluster.settle(&[&ReplicasController::replica_sets()]);
+
         let mut budget = json!({
             "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
             "metadata": {"name": "web", "namespace": "x", "generation": 1}, "spec": {"selector": selector},
         });
         spec.as_object().unwrap().iter().for_each(|(field, value)| budget["spec"][field] = value.clone());
         let key = cluster.put(budget).key.clone();
+
         let mut fixture = Self { cluster, key };
         fixture.pods().iter().for_each(|pod| fixture.cluster.run_pod(pod, true));
         fixture.cluster.settle(&[&DisruptionController::default()]);
@@ -78,6 +81,7 @@ fn budget_uses_the_owners_desired_replicas() {
     ] {
         let fixture = Fixture::new(spec.clone());
         assert_eq!(fixture.counts(), counts, "{spec}");
+
         let (value, reason) = if counts[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
         let condition = fixture.condition();
         assert_eq!((condition.text("status"), condition.text("reason")), (value, reason));
@@ -88,12 +92,14 @@ fn budget_uses_the_owners_desired_replicas() {
 fn unready_and_evicted_pods_are_not_healthy() {
     let mut fixture = Fixture::new(json!({"maxUnavailable": 2}));
     let pods = fixture.pods();
+
     let view = fixture.cluster.view();
     let before = view.revision();
     fixture.cluster.run_pod(&pods[0], false);
     let view = fixture.cluster.view();
     let change = view.changes_after(&PODS, before).unwrap().next().unwrap();
     assert_eq!(DisruptionController::default().affected_keys(change, &view), std::slice::from_ref(&fixture.key));
+
     // As the eviction subresource leaves it.
     let time = raftsman_apimachinery::time::format_seconds(fixture.cluster.time);
     let name = pods[1].name().to_owned();
@@ -103,6 +109,7 @@ fn unready_and_evicted_pods_are_not_healthy() {
     let plan = fixture.cluster.step(&DisruptionController::default(), &fixture.key.clone());
     assert_eq!((fixture.counts(), plan.requeue_after.unwrap().as_secs()), ([4, 2, 2, 0], 120));
     assert_eq!(fixture.cluster.json(&fixture.key).map("status.disruptedPods").unwrap().len(), 1);
+
     // It was not evicted after all.
     fixture.cluster.advance(120);
     fixture.cluster.settle(&[&DisruptionController::default()]);
@@ -127,6 +134,7 @@ fn owner_without_scale_needs_an_integer_min_available() {
             },
             "spec": {"containers": []}, "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
         }));
+
         fixture.cluster.settle(&[&DisruptionController::default()]);
         assert_eq!(fixture.counts()[3], allowed);
         let message = "daemonsets.apps does not implement the scale subresource";
@@ -144,8 +152,10 @@ fn stale_disruption_condition_is_reset() {
         let target = json!({"type": "DisruptionTarget", "status": "True", "reason": "x", "lastTransitionTime": time});
         set(pod, "status.conditions", json!([ready, target]));
     });
+
     assert!(DisruptionController::default().all_keys(&fixture.cluster.view()).contains(&pod));
     assert_eq!(fixture.cluster.step(&DisruptionController::default(), &pod).requeue_after.unwrap().as_secs(), 120);
+
     fixture.cluster.advance(120);
     fixture.cluster.settle(&[&DisruptionController::default()]);
     assert_eq!(fixture.cluster.json(&pod).list("status.conditions")[1].text("status"), "False");
@@ -186,6 +196,7 @@ fn only_changes_of_the_expected_scale_queue_the_budget() {
         "apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "unrelated", "namespace": "x"},
         "spec": {"selector": {"matchLabels": {"app": "db"}}},
     }));
+
     let queued = |cluster: &Cluster, key: &Key| {
         let view = cluster.view();
         let change = view.changes_after(&key.resource, 0).unwrap().last().unwrap().clone();
@@ -193,12 +204,16 @@ fn only_changes_of_the_expected_scale_queue_the_budget() {
     };
     let deployment = Key::new(&DEPLOYMENTS, "x", "web");
     let replica_set = Key::new(&REPLICA_SETS, "x", "web-b");
+
     cluster.edit(&deployment, |web| set(web, "status.replicas", 4));
     assert_eq!(queued(&cluster, &deployment), 0);
+
     cluster.edit(&deployment, |web| set(web, "spec.replicas", 9));
     assert_eq!(queued(&cluster, &deployment), 1);
+
     cluster.edit(&replica_set, |released| set(released, "metadata.ownerReferences", json!([])));
     assert_eq!(queued(&cluster, &replica_set), 1);
+
     cluster.remove(&deployment);
     assert_eq!(queued(&cluster, &deployment), 1);
 }
@@ -232,15 +247,18 @@ proptest! {
             "apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": "x"},
             "spec": {"clusterIP": "10.96.0.7", "selector": {"app": "web"}, "ports": [{"port": 80, "protocol": "TCP"}]},
         }));
+
         let (endpoints, slices) = crate::endpoints::controllers();
         let replicas = ReplicasController::replica_sets();
         let budgets = DisruptionController::default();
         let controllers: [&dyn Controller; 4] = [&replicas, &budgets, &endpoints, &slices];
+
         for (operation, number) in steps {
             cluster.settle(&controllers);
             let before = cluster.view();
             let live: Vec<_> = before.list(&PODS, None).filter(|pod| !pods::is_terminated(pod)).collect();
             change_pod(&mut cluster, &live[number % live.len()].key, operation, number);
+
             let view = cluster.view();
             let now = cluster.now();
             for controller in controllers {

@@ -31,10 +31,12 @@ pub(super) fn delay<'a, 'b>(
     if delay.is_zero() || !pods.iter().any(|pod| is_starting(PodSummary::of(pod))) {
         return None;
     }
+
     let mut desired: HashMap<&str, bool> = HashMap::new();
     for member in members.filter(|member| ignores_readiness || member.serving) {
         desired.extend(member.network.ips().map(|ip| (ip, ignores_readiness || !member.terminating)));
     }
+
     let mut any_ready = false;
     for (address, is_ready) in published {
         if desired.get(address) != Some(&is_ready) {
@@ -42,5 +44,6 @@ pub(super) fn delay<'a, 'b>(
         }
         any_ready |= is_ready;
     }
+
     any_ready.then_some(delay)
 }

@@ -13,6 +13,7 @@ pub(super) fn truncate(subsets: &mut Vec<EndpointSubset>) -> bool {
     if ready + not_ready <= MAX_ADDRESSES {
         return false;
     }
+
     let only_ready = ready > MAX_ADDRESSES;
     let (total, capacity) = if only_ready { (ready, MAX_ADDRESSES) } else { (not_ready, MAX_ADDRESSES - ready) };
     let mut remaining = capacity;
@@ -23,12 +24,14 @@ pub(super) fn truncate(subsets: &mut Vec<EndpointSubset>) -> bool {
         } else {
             &mut subset.not_ready_addresses
         };
+
         let count = addresses.iter().flatten().count();
         let share = (count * capacity).div_ceil(total).min(remaining);
         remaining -= share;
         addresses.iter_mut().for_each(|addresses| addresses.truncate(share));
         *addresses = addresses.take().filter(|addresses| !addresses.is_empty());
     }
+
     subsets.retain(|subset| subset.addresses.is_some() || subset.not_ready_addresses.is_some());
     true
 }

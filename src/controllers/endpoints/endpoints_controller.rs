@@ -73,6 +73,7 @@ impl Controller for EndpointsController {
         let Some(selector) = selected_labels(&service).filter(|_| service.metadata.deletion_timestamp.is_none()) else {
             return plan;
         };
+
         let pods = self.index.pods(view, key, selector);
         let existing = objects::get::<v1::Endpoints>(view, &endpoints_key);
         let published = existing.iter().flat_map(|(_, endpoints)| endpoints.subsets.iter().flatten());
@@ -82,17 +83,20 @@ impl Controller for EndpointsController {
             plan.requeue(delay);
             return plan;
         }
+
         let mut labels = service.metadata.labels.clone().unwrap_or_default();
         labels.remove(HEADLESS);
         if is_headless(&service) {
             labels.insert(HEADLESS.to_owned(), String::new());
         }
         labels.insert(MANAGED_BY.to_owned(), CONTROLLER.to_owned());
+
         let mut subsets = subsets(&service, members(&pods));
         let truncated = truncate(&mut subsets).then_some(OVER_CAPACITY.1);
         let mut desired = v1::Endpoints::default();
         desired.metadata.labels = Some(labels);
         desired.subsets = (!subsets.is_empty()).then_some(subsets);
+
         match existing {
             None if view.get(&endpoints_key).is_some() => {}
             None => {
@@ -108,6 +112,7 @@ impl Controller for EndpointsController {
                 let labels = patch::between(&old.metadata.labels, &desired.metadata.labels);
                 let subsets =
                     (old.subsets != desired.subsets).then(|| patch::between(&old.subsets, &desired.subsets)).flatten();
+
                 let mut body = json!({});
                 if let Some(labels) = labels {
                     body["metadata"]["labels"] = labels;
@@ -120,6 +125,7 @@ impl Controller for EndpointsController {
                 if let Some(subsets) = subsets {
                     body["subsets"] = subsets;
                 }
+
                 if body != json!({}) {
                     let uid = object.meta.uid.clone();
                     let revision = Some(object.revision);
@@ -127,6 +133,7 @@ impl Controller for EndpointsController {
                 }
             }
         }
+
         plan
     }
 }
@@ -136,10 +143,12 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
     let Some(spec) = &service.spec else {
         return Vec::new();
     };
+
     let primary_family = match spec.ip_families.as_ref().and_then(|families| families.first()) {
         Some(first) => first.as_str(),
         None => family(spec.cluster_ip.as_deref().unwrap_or("")),
     };
+
     // Ports as a sort key: (name, number, protocol, application protocol).
     type Ports = Vec<(Option<String>, i32, Option<String>, Option<String>)>;
     let mut groups: BTreeMap<Ports, (Vec<EndpointAddress>, Vec<EndpointAddress>)> = BTreeMap::new();
@@ -150,12 +159,14 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
         let Some(ip) = member.ip(primary_family) else {
             continue;
         };
+
         let address = EndpointAddress {
             ip: ip.to_owned(),
             hostname: member.hostname(service),
             node_name: member.node.map(str::to_owned),
             target_ref: Some(member.reference()),
         };
+
         let ports: Ports = spec
             .ports
             .iter()
@@ -168,9 +179,11 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
         if ports.is_empty() && !(is_headless(service) && spec.ports.as_ref().is_none_or(Vec::is_empty)) {
             continue;
         }
+
         let (ready, not_ready) = groups.entry(ports).or_default();
         if member.serving || publishes_not_ready(service) { ready.push(address) } else { not_ready.push(address) }
     }
+
     let sorted = |mut addresses: Vec<EndpointAddress>| {
         addresses.sort_by(|a, b| a.ip.cmp(&b.ip));
         (!addresses.is_empty()).then_some(addresses)
@@ -185,5 +198,6 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
                 .collect()
         }),
     };
+
     groups.into_iter().map(subset).collect()
 }

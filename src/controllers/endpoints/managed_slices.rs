@@ -88,11 +88,13 @@ pub(super) fn create(
         Key::new(&ENDPOINT_SLICES, source.key.namespace(), &name)
     });
     let key = candidates.find(|key| view.get(key).is_none())?;
+
     slice.metadata.name = Some(key.name().to_owned());
     slice.metadata.generate_name = Some(prefix);
     slice.metadata.namespace = Some(key.namespace().to_owned());
     slice.metadata.owner_references =
         Some(vec![objects::controller_reference("v1", kind, source.key.name(), &source.meta.uid)]);
+
     Some(Action::Create { key, object: serde_json::to_value(&slice).ok()? })
 }
 

@@ -60,6 +60,7 @@ impl Controller for EndpointSliceMirroring {
                 let type_meta = ("v1", "Endpoints");
                 plan.push(objects::event(&object, type_meta, false, "TooManyAddressesToMirror", message));
             }
+
             for (salt, (group, addresses)) in groups.into_iter().enumerate() {
                 let current = existing.get_mut(&group).and_then(Vec::pop);
                 let desired = slice(&endpoints, group, addresses);
@@ -70,6 +71,7 @@ impl Controller for EndpointSliceMirroring {
                 change.into_iter().for_each(|change| plan.push(change));
             }
         }
+
         existing.values().flatten().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
         plan
     }
@@ -98,12 +100,14 @@ fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<GroupKey, BTreeMap<IpAddr, En
         let ports: Vec<Port> = subset.ports.iter().flatten().map(port).collect();
         let ready = subset.addresses.iter().flatten().map(|address| (address, true));
         let not_ready = subset.not_ready_addresses.iter().flatten().map(|address| (address, false));
+
         let mut families: BTreeMap<&str, Vec<(IpAddr, &EndpointAddress, bool)>> = BTreeMap::new();
         for (address, ready) in ready.chain(not_ready) {
             if let Ok(ip) = address.ip.parse::<IpAddr>().map(|ip| ip.to_canonical()) {
                 families.entry(family(&ip.to_string())).or_default().push((ip, address, ready));
             }
         }
+
         for (family, addresses) in families {
             let endpoints = groups.entry((family.to_owned(), ports.clone())).or_default();
             for (ip, address, ready) in addresses {
@@ -115,6 +119,7 @@ fn groups(subsets: &[EndpointSubset]) -> (BTreeMap<GroupKey, BTreeMap<IpAddr, En
             }
         }
     }
+
     (groups, skipped)
 }
 
@@ -201,6 +206,7 @@ mod tests {
         let mut cluster = Cluster::default();
         cluster.put(endpoints(&["192.0.2.2", "192.0.2.1"]));
         assert!(settle(&mut cluster).is_empty(), "no service yet");
+
         cluster.put(service(Value::Null));
         let slices = settle(&mut cluster);
         assert_eq!(slices.len(), 2);
@@ -213,11 +219,13 @@ mod tests {
         );
         assert_eq!(slices[0]["metadata"]["annotations"], json!({"a": "b"}));
         assert_eq!(slices[0].list("metadata.ownerReferences")[0]["kind"], "Endpoints");
+
         let name = slices[0]["metadata"]["name"].clone();
         cluster.put(endpoints(&["192.0.2.3"]));
         let slices = settle(&mut cluster);
         assert_eq!(readiness(&slices[0]), [("192.0.2.3", true), ("192.0.2.99", false)]);
         assert_eq!(slices[0]["metadata"]["name"], name, "the slice is changed, not replaced");
+
         cluster.remove(&Key::new(&SERVICES, "x", "db"));
         assert!(settle(&mut cluster).is_empty());
     }
@@ -236,6 +244,7 @@ mod tests {
                 source["metadata"][name] = value.clone();
             }
             cluster.put(source);
+
             let mirrored =
                 settle(&mut cluster).into_iter().filter(|slice| slice["metadata"]["labels"][MANAGED_BY] == CONTROLLER);
             assert_eq!(mirrored.count(), 0, "{selector} {change}");

@@ -46,10 +46,12 @@ impl Controller for EndpointSliceController {
         if key.resource == *SERVICES {
             return vec![key.clone()];
         }
+
         if key.resource == *ENDPOINT_SLICES {
             let slices = change.previous.iter().chain([&change.object]);
             return slices.filter_map(|slice| service_of(slice)).collect();
         }
+
         if key.resource == *NODES {
             let mut keys = Vec::new();
             if changes_endpoints(change) {
@@ -58,10 +60,12 @@ impl Controller for EndpointSliceController {
             if !topology::affects_shares(change) {
                 return keys;
             }
+
             let auto = view.list(&SERVICES, None).filter(|service| topology::is_auto_object(service));
             keys.extend(auto.map(|service| service.key.clone()));
             return keys;
         }
+
         affected_services(change, view, &self.index)
     }
 
@@ -76,8 +80,9 @@ impl Controller for EndpointSliceController {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let existing = managed_slices::list(view, key, CONTROLLER);
-        let found = objects::get::<Service>(view, key);
-        let Some((object, service)) = found.filter(|(object, _)| !object.meta.deleting) else {
+
+        let stored_service = objects::get::<Service>(view, key);
+        let Some((object, service)) = stored_service.filter(|(object, _)| !object.meta.deleting) else {
             if view.get(key).is_none_or(|object| object.meta.deleting) {
                 existing.iter().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
             }
@@ -86,6 +91,7 @@ impl Controller for EndpointSliceController {
         let Some(selector) = selected_labels(&service) else {
             return plan;
         };
+
         let pods = self.index.pods(view, key, selector);
         let members: Vec<Member<'_>> =
             members(&pods).filter(|member| publishes_not_ready(&service) || !node_is_deleted(view, member)).collect();
@@ -93,6 +99,7 @@ impl Controller for EndpointSliceController {
             plan.requeue(delay);
             return plan;
         }
+
         let labels = labels(&service);
         let mut groups = groups(view, &service, &members);
         let events = match topology::is_auto(&service) {
@@ -100,6 +107,7 @@ impl Controller for EndpointSliceController {
             false => Vec::new(),
         };
         let triggered = trigger_time(view, &service, &groups, &existing);
+
         let mut unused = managed_slices::by_group(existing);
         let mut salt = 0;
         for (group, endpoints) in groups {
@@ -116,7 +124,9 @@ impl Controller for EndpointSliceController {
                 managed_slices::create(view, now, ("Service", &object), slice, salt)
             });
         }
+
         unused.values().flatten().for_each(|(slice, _)| plan.push(managed_slices::delete(slice)));
+
         // Record Events only together with the change that they explain.
         if !plan.chains.is_empty() {
             for (enabled, message) in events {
@@ -124,6 +134,7 @@ impl Controller for EndpointSliceController {
                 plan.push(objects::event(&object, ("v1", "Service"), enabled, reason, message));
             }
         }
+
         plan
     }
 }
@@ -159,6 +170,7 @@ fn trigger_time(
     fn is_serving(endpoint: &Endpoint) -> bool {
         endpoint.conditions.as_ref().is_some_and(|conditions| conditions.serving == Some(true))
     }
+
     let listed = existing.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
     let serving: HashSet<_> = listed.filter(|endpoint| is_serving(endpoint)).map(identity).collect();
     let added =
@@ -168,6 +180,7 @@ fn trigger_time(
         let key = Key::new(&objects::PODS, pod.namespace.as_deref()?, pod.name.as_deref()?);
         PodSummary::of(view.get(&key)?).ready_since
     });
+
     let first = ready_times.min()?;
     Some(service.metadata.creation_timestamp.as_ref().map_or(first, |created| first.max(created.0)))
 }
@@ -200,10 +213,12 @@ fn groups(view: &View, service: &Service, members: &[Member<'_>]) -> BTreeMap<Gr
     let Some(spec) = &service.spec else {
         return BTreeMap::new();
     };
+
     let families = match &spec.ip_families {
         Some(families) if !families.is_empty() => families.clone(),
         _ => vec![family(spec.cluster_ip.as_deref().unwrap_or("")).to_owned()],
     };
+
     let mut groups: BTreeMap<GroupKey, Vec<Endpoint>> = BTreeMap::new();
     let mut served: BTreeSet<&str> = BTreeSet::new();
     for member in members {
@@ -216,25 +231,29 @@ fn groups(view: &View, service: &Service, members: &[Member<'_>]) -> BTreeMap<Gr
             })
         });
         let ports: Vec<Port> = ports.collect();
-        for family_ in &families {
-            if let Some(ip) = member.ip(family_) {
+
+        for address_type in &families {
+            if let Some(ip) = member.ip(address_type) {
                 // A pod's status may spell an IPv6 address in any form, but a slice only in the canonical one.
                 let address = ip.parse::<std::net::Ipv6Addr>().map_or_else(|_| ip.to_owned(), |ip| ip.to_string());
                 let endpoint = endpoint(view, service, member, vec![address]);
-                groups.entry((family_.clone(), ports.clone())).or_default().push(endpoint);
-                served.insert(family_);
+                groups.entry((address_type.clone(), ports.clone())).or_default().push(endpoint);
+                served.insert(address_type);
             }
         }
     }
+
     for family in families.iter().filter(|family| !served.contains(family.as_str())) {
         groups.insert((family.clone(), Vec::new()), Vec::new());
     }
+
     groups
 }
 
 fn endpoint(view: &View, service: &Service, member: &Member<'_>, addresses: Vec<String>) -> Endpoint {
     let ready = publishes_not_ready(service) || member.serving && !member.terminating;
     let zone = member.node.and_then(|node| zone(view, node));
+
     Endpoint {
         addresses,
         hints: ready.then(|| hints(service, member.node, zone.as_deref())).flatten(),
@@ -298,6 +317,7 @@ fn reconcile(
             endpoints.map(move |(position, endpoint)| (identity(endpoint), (slice_index, position)))
         })
         .collect();
+
     let mut kept: Vec<BTreeMap<usize, Endpoint>> = vec![BTreeMap::new(); existing.len()];
     let mut new = Vec::new();
     for endpoint in desired {
@@ -308,12 +328,14 @@ fn reconcile(
     }
     drop(positions);
     let mut desired = new;
+
     let mut slices: Vec<SliceUpdate> = Vec::new();
     for (slice, kept) in existing.into_iter().zip(kept) {
         let endpoints: Vec<Endpoint> = kept.into_values().collect();
         let changed = endpoints != slice.1.endpoints.as_deref().unwrap_or_default();
         slices.push(SliceUpdate { slice, endpoints, changed });
     }
+
     for changing in [true, false] {
         for existing in slices.iter_mut().filter(|existing| existing.changed == changing) {
             let added = MAX_ENDPOINTS_PER_SLICE.saturating_sub(existing.endpoints.len()).min(desired.len());
@@ -321,6 +343,7 @@ fn reconcile(
             existing.changed |= added > 0;
         }
     }
+
     // Keep one empty placeholder slice if there are no endpoints.
     let mut empty_kept = slices.iter().any(|existing| !existing.endpoints.is_empty()) || !desired.is_empty();
     let needs_placeholder = slices.is_empty() && desired.is_empty();
@@ -329,17 +352,20 @@ fn reconcile(
             plan.push(managed_slices::delete(&slice.0));
             continue;
         }
+
         // An empty list is stored as null.
         let stored_endpoints = slice.1.endpoints.as_deref().unwrap_or_default();
         if slice.1.metadata.labels.as_ref() == Some(labels) && endpoints == stored_endpoints {
             continue;
         }
+
         let mut desired = (*slice.1).clone();
         desired.metadata.labels = Some(labels.clone());
         desired.endpoints = Some(endpoints);
         set_trigger_time(&mut desired, triggered);
         managed_slices::update(&slice, &desired).into_iter().for_each(|change| plan.push(change));
     }
+
     if needs_placeholder {
         create(Vec::new()).into_iter().for_each(|action| plan.push(action));
     }

@@ -66,6 +66,7 @@ fn ready_pods_serve_and_others_are_listed() {
     cluster.put(service(|_| {}));
     cluster.put(pod(1, true));
     cluster.put(pod(2, false));
+
     let mut terminating = pod(3, true);
     set(&mut terminating, "metadata.deletionTimestamp", "2026-01-01T00:00:00Z");
     cluster.put(terminating);
@@ -75,12 +76,14 @@ fn ready_pods_serve_and_others_are_listed() {
     let mut other = pod(5, true);
     set(&mut other, "metadata.labels.app", "other");
     cluster.put(other);
+
     settle(&mut cluster);
     let address = |n: usize| format!("10.244.0.{n}");
     assert_eq!(
         conditions(&cluster),
         [(address(1), true, true, false), (address(2), false, false, false), (address(3), false, true, true)]
     );
+
     let object = endpoints(&cluster);
     let subset = &object.list("subsets")[0];
     assert_eq!(subset["addresses"].as_array().unwrap().len(), 1);
@@ -89,6 +92,7 @@ fn ready_pods_serve_and_others_are_listed() {
     assert_eq!(subset["notReadyAddresses"][0]["ip"], address(2));
     assert_eq!(subset["ports"], json!([{"name": "http", "port": 8080, "protocol": "TCP"}]));
     assert_eq!(object["metadata"]["labels"]["team"], "a");
+
     let slice = &slices(&cluster)[0];
     assert_eq!(slice["addressType"], "IPv4");
     assert_eq!(slice["ports"], json!([{"name": "http", "port": 8080, "protocol": "TCP"}]));
@@ -114,6 +118,7 @@ fn trigger_time_is_when_the_added_pod_became_ready() {
         settle(&mut cluster);
         slices(&cluster)[0]["metadata"]["annotations"]["endpoints.kubernetes.io/last-change-trigger-time"].clone()
     };
+
     assert_eq!(add(1, true, "2100-01-01T00:00:01Z"), "2100-01-01T00:00:01Z");
     assert_eq!(add(2, true, "2100-01-01T00:00:02Z"), "2100-01-01T00:00:02Z");
     assert_eq!(add(1, false, "2100-01-01T00:00:03Z"), Value::Null);
@@ -130,6 +135,7 @@ fn publish_not_ready_addresses_includes_unready_pods() {
     set(&mut named, "spec.hostname", "db-0");
     set(&mut named, "spec.subdomain", "web");
     cluster.put(named);
+
     settle(&mut cluster);
     assert_eq!(conditions(&cluster), [("10.244.0.1".to_owned(), true, false, false)]);
     let object = endpoints(&cluster);
@@ -146,16 +152,20 @@ fn slices_are_filled_first_and_updated_minimally() {
     for number in 1..=230 {
         cluster.put(pod(number, true));
     }
+
     settle(&mut cluster);
     let mut sizes: Vec<usize> = slices(&cluster).iter().map(|slice| slice.list("endpoints").len()).collect();
     sizes.sort_unstable();
     assert_eq!(sizes, [30, 100, 100]);
+
     cluster.put(pod(7, false));
     let plan = cluster.step(&controllers().1, &key);
     assert_eq!(plan.actions().count(), 1, "one endpoint changes one slice: {plan}");
+
     cluster.put(pod(240, true));
     let plan = cluster.step(&controllers().1, &key);
     assert_eq!(plan.actions().count(), 1, "a new endpoint goes into a slice with capacity: {plan}");
+
     for number in 1..=240 {
         cluster.remove(&Key::new(&PODS, "x", &format!("p{number:03}")));
     }
@@ -171,6 +181,7 @@ fn excess_endpoints_are_truncated_and_annotated() {
         cluster.put(pod(number, number != 5));
     }
     settle(&mut cluster);
+
     let counts = |cluster: &Cluster| {
         let object = endpoints(cluster);
         let subset = &object.list("subsets")[0];
@@ -178,11 +189,13 @@ fn excess_endpoints_are_truncated_and_annotated() {
         (subset.list("addresses").len(), subset.list("notReadyAddresses").len(), annotation)
     };
     assert_eq!(counts(&cluster), (1000, 0, json!("truncated")));
+
     cluster.edit(&Key::new(&ENDPOINTS, "x", "web"), |object| set(object, "metadata.annotations.own", "stays"));
     cluster.remove(&Key::new(&PODS, "x", "p007"));
     settle(&mut cluster);
     assert_eq!(counts(&cluster), (999, 1, Value::Null));
     assert_eq!(endpoints(&cluster)["metadata"]["annotations"]["own"], "stays");
+
     cluster.put(pod(7, true));
     settle(&mut cluster);
     assert_eq!(counts(&cluster), (1000, 0, json!("truncated")));
@@ -199,6 +212,7 @@ fn deleting_a_service_deletes_only_managed_endpoints() {
         set(service, "spec.selector", Value::Null);
     }));
     settle(&mut cluster);
+
     cluster.remove(&key);
     cluster.remove(&Key::new(&raftsman_controller::objects::SERVICES, "x", "by-hand"));
     settle(&mut cluster);
@@ -211,12 +225,14 @@ fn a_pod_without_an_ip_queues_no_service() {
     use raftsman_controller::Controller;
     let mut cluster = Cluster::default();
     cluster.put(service(|_| {}));
+
     let mut pending = pod(1, false);
     pending["status"] = json!({"phase": "Pending"});
     let key = cluster.put(pending).key.clone();
     cluster.remove(&key);
     cluster.put(pod(1, false));
     cluster.remove(&key);
+
     let view = cluster.view();
     let controller = controllers().1;
     let changes = view.changes_after(&PODS, 0).unwrap();
@@ -233,6 +249,7 @@ fn only_additions_during_a_scale_up_are_batched() {
     let key = cluster.put(service(|_| {})).key.clone();
     (1..=3).for_each(|number| drop(cluster.put(pod(number, false))));
     settle(&mut cluster);
+
     let mut set_ready = |number: usize, ready: bool| {
         cluster.put(pod(number, ready));
         let mut now = cluster.now();
@@ -243,6 +260,7 @@ fn only_additions_during_a_scale_up_are_batched() {
         settle(&mut cluster);
         plans.map(|plan| (plan.actions().count(), plan.requeue_after))
     };
+
     let written = [(1, None); 2];
     let deferred = [(0, Some(Duration::from_millis(400))); 2];
     assert_eq!(set_ready(1, true), written, "the first ready endpoint");
@@ -263,6 +281,7 @@ fn is_deferred(service: Value, before: Value, after: Value) -> bool {
         cluster.put(pod);
     }
     settle(&mut cluster);
+
     cluster.put(after);
     let mut now = cluster.now();
     now.since_last_write = Some(std::time::Duration::ZERO);
@@ -289,17 +308,22 @@ fn only_relevant_pod_changes_queue_the_service() {
     let key = cluster.put(service(|_| {})).key.clone();
     let pod_key = cluster.put(pod(1, false)).key.clone();
     let controller = controllers().1;
+
     let affected = |cluster: &Cluster| {
         let view = cluster.view();
         let last = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
         controller.affected_keys(&last, &view)
     };
     use raftsman_controller::Controller;
+
     assert_eq!(affected(&cluster), std::slice::from_ref(&key));
+
     cluster.edit(&pod_key, |pod| set(pod, "status.startTime", "2026-01-01T00:00:00Z"));
     assert!(affected(&cluster).is_empty());
+
     cluster.put(pod(1, true));
     assert_eq!(affected(&cluster), std::slice::from_ref(&key));
+
     cluster.edit(&pod_key, |pod| set(pod, "metadata.labels.app", "other"));
     assert_eq!(affected(&cluster), [key], "it was selected before");
 }
@@ -340,6 +364,7 @@ fn hints(cluster: &Cluster) -> Vec<String> {
         let names = endpoint.list(field).iter().map(|item| item.text("name").to_owned());
         names.collect::<Vec<_>>().join(",")
     };
+
     let mut all: Vec<String> = slices(cluster)
         .iter()
         .flat_map(|slice| slice.list("endpoints").to_vec())
@@ -366,6 +391,7 @@ fn hints_follow_traffic_distribution_and_topology_mode() {
     cluster.put(node("n1", "a", "2"));
     cluster.put(node("n2", "b", "2"));
     (1..=4).for_each(|number| drop(cluster.put(pod(number, true))));
+
     let hints_for = |cluster: &mut Cluster, distribution: Value, mode: Value| {
         cluster.put(service(|service| {
             set(service, "spec.trafficDistribution", distribution);
@@ -374,20 +400,24 @@ fn hints_follow_traffic_distribution_and_topology_mode() {
         settle(cluster);
         hints(cluster).iter().map(|hint| hint.split(' ').nth(1).unwrap().to_owned()).collect::<Vec<_>>().join(" ")
     };
+
     for distribution in ["PreferClose", "PreferSameZone"] {
         assert_eq!(hints_for(&mut cluster, json!(distribution), json!("")), "a/ a/ a/ a/", "{distribution}");
     }
     assert_eq!(hints_for(&mut cluster, json!("PreferSameNode"), json!("Disabled")), "a/n1 a/n1 a/n1 a/n1");
     assert_eq!(hints_for(&mut cluster, Value::Null, json!("")), "/ / / /");
+
     // Half of the CPUs are in the other zone.
     assert_eq!(
         hints_for(&mut cluster, json!("PreferClose"), json!("Auto")),
         "b/ b/ a/ a/",
         "the annotation overrides the field"
     );
+
     cluster.put(node("n2", "b", "6"));
     settle(&mut cluster);
     assert_eq!(hints(&cluster).iter().filter(|hint| hint.ends_with(" b/")).count(), 3);
+
     cluster.put(node("n2", "a", "6"));
     settle(&mut cluster);
     assert!(hints(&cluster).iter().all(|hint| hint.ends_with(" /")), "one zone is left");

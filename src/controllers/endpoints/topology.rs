@@ -56,6 +56,7 @@ fn zone_and_cpu(node: &Node) -> Option<(Option<String>, i64)> {
     let labels = node.metadata.labels.as_ref();
     let label = |key: &str| labels.and_then(|labels| labels.get(key));
     let status = node.status.as_ref()?;
+
     let ready =
         status.conditions.iter().flatten().any(|condition| condition.type_ == "Ready" && condition.status == "True");
     let is_tainted =
@@ -63,6 +64,7 @@ fn zone_and_cpu(node: &Node) -> Option<(Option<String>, i64)> {
     if !ready || CONTROL_PLANE_LABELS.iter().any(|role| label(role).is_some() && is_tainted(role)) {
         return None;
     }
+
     let cpu = status.allocatable.as_ref().and_then(|all| all.get("cpu")).and_then(|cpu| cpu.0.parse::<Quantity>().ok());
     Some((label(ZONE).filter(|zone| !zone.is_empty()).cloned(), cpu.map_or(0, Quantity::milli_value)))
 }
@@ -81,9 +83,11 @@ fn shares(view: &View) -> Result<Shares, &'static str> {
             None => {}
         }
     }
+
     if by_zone.len() < 2 {
         return Err("Nodes only ready in one zone");
     }
+
     let total: f64 = by_zone.values().sum();
     by_zone.values_mut().for_each(|share| *share /= total);
     Ok(by_zone)
@@ -110,6 +114,7 @@ pub(super) fn add_hints(
         if endpoints.is_empty() {
             continue;
         }
+
         let slices = existing.iter().filter(|(_, slice)| slice.address_type == family);
         let hinted = slices.flat_map(|(_, slice)| slice.endpoints.iter().flatten());
         let old_hints: HashMap<_, &str> =
@@ -117,10 +122,12 @@ pub(super) fn add_hints(
         let zones: Vec<Option<&str>> = endpoints.iter().map(|endpoint| endpoint.zone.as_deref()).collect();
         let before: Vec<Option<&str>> =
             endpoints.iter().map(|endpoint| old_hints.get(&identity(endpoint)).copied()).collect();
+
         let allocation = match &shares {
             Ok(shares) => allocate(shares, &zones, &before),
             Err(error) => Err((*error).to_owned()),
         };
+
         let message = |text: &str| format!("{text}, addressType: {family}");
         match allocation {
             Ok(zones) => {
@@ -135,6 +142,7 @@ pub(super) fn add_hints(
             Err(error) => events.push((false, message(&error))),
         }
     }
+
     events
 }
 
@@ -152,6 +160,7 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
     if shares.len() > zones.len() {
         return Err(format!("Insufficient number of endpoints {counts}"));
     }
+
     let minimum: BTreeMap<&str, f64> = shares
         .iter()
         .map(|(zone, share)| (zone.as_str(), (share * total / (1.0 + OVERLOAD_THRESHOLD)).ceil()))
@@ -161,8 +170,10 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
             "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold {counts}"
         ));
     }
+
     let own: Option<Vec<&str>> = zones.iter().map(|zone| zone.filter(|zone| !zone.is_empty())).collect();
     let own = own.ok_or("One or more endpoints do not have a zone specified")?;
+
     if let Some(before) = before.iter().copied().collect::<Option<Vec<&str>>>() {
         let assigned = count_by_zone(&before);
         let enough = minimum.iter().all(|(zone, minimum)| assigned.get(zone).is_some_and(|count| count >= minimum));
@@ -170,6 +181,7 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
             return Ok(before.into_iter().map(str::to_owned).collect());
         }
     }
+
     let assigned = count_by_zone(&own);
     let mut surplus = BTreeMap::new();
     let mut deficit = BTreeMap::new();
@@ -183,6 +195,7 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
             deficit.insert(zone, desired - assigned);
         }
     }
+
     let mut moves: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     while let (Some((from, more)), Some((to, less))) = (max(&surplus), max(&deficit)) {
         if (more < 1.0 && less < 1.0) || more < 0.5 || less < 0.5 {
@@ -192,6 +205,7 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
         surplus.insert(from, more - 1.0);
         deficit.insert(to, less - 1.0);
     }
+
     let assign = |zone: &str| moves.get_mut(zone).and_then(Vec::pop).unwrap_or(zone).to_owned();
     Ok(own.into_iter().map(assign).collect())
 }

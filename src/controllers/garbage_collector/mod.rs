@@ -24,6 +24,7 @@ impl Controller for GarbageCollector {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let object = &change.object;
         let mut keys = Vec::new();
+
         if change.deleted {
             // Its dependents, and the owners that were waiting for it.
             if !object.meta.uid.is_empty() {
@@ -33,23 +34,27 @@ impl Controller for GarbageCollector {
             keys.extend(owners.filter(|owner| owner.meta.deleting).map(|owner| owner.key.clone()));
             return keys;
         }
+
         let before = change.previous.as_ref();
         let owners_changed = before.is_none_or(|before| before.meta.owners != object.meta.owners);
         if object.meta.deleting || (owners_changed && !has_only_live_owners(view, object)) {
             keys.push(object.key.clone());
         }
+
         if object.meta.deleting && !object.meta.uid.is_empty() {
             let mut owned = view.by_owner(&object.meta.uid).peekable();
             if owned.peek().is_some() && begins_deletion(change) {
                 keys.extend(owned.map(|dependent| dependent.key.clone()));
             }
         }
+
         if owners_changed {
             // Terminating owners that this dependent may have been blocking.
             let left = before.into_iter().flat_map(|before| &before.meta.owners);
             let left = left.filter_map(|owner| view.by_uid(&owner.uid)).filter(|owner| owner.meta.deleting);
             keys.extend(left.map(|owner| owner.key.clone()));
         }
+
         keys
     }
 
@@ -67,6 +72,7 @@ impl Controller for GarbageCollector {
                 keys.push(object.key.clone());
             }
         }
+
         keys
     }
 
@@ -74,6 +80,7 @@ impl Controller for GarbageCollector {
         let Some(object) = view.get(key).filter(|object| !object.meta.uid.is_empty()) else {
             return Plan::none();
         };
+
         if object.meta.deleting {
             let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
             let finalizers = meta::finalizers(&json);
@@ -85,6 +92,7 @@ impl Controller for GarbageCollector {
             }
             return Plan::none();
         }
+
         if has_only_live_owners(view, object) { Plan::none() } else { collect_dependent(view, object) }
     }
 }
@@ -151,6 +159,7 @@ fn collect_dependent(view: &View, object: &Object) -> Plan {
     let json: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
     let owners = meta::owners(&json);
     let mut plan = Plan::none();
+
     // A cluster-scoped object cannot have a namespaced owner. Record an Event and delete nothing.
     if object.key.namespace().is_empty()
         && let Some(owner) = owners.iter().find(|owner| is_namespaced(view, owner))
@@ -158,6 +167,7 @@ fn collect_dependent(view: &View, object: &Object) -> Plan {
         plan.push(invalid_owner_event(object, owner));
         return plan;
     }
+
     let mut solid = 0;
     let mut waiting = 0;
     let mut lost = Vec::new();
@@ -173,6 +183,7 @@ fn collect_dependent(view: &View, object: &Object) -> Plan {
         }
         lost.push(owner.uid);
     }
+
     if lost.is_empty() {
         return plan;
     }
@@ -180,17 +191,17 @@ fn collect_dependent(view: &View, object: &Object) -> Plan {
         plan.push(without_owners(object, |uid| lost.contains(&uid)));
         return plan;
     }
+
     let mut children = dependents(view, object).peekable();
     if waiting == 0 || children.peek().is_none() {
         plan.push(delete(object, propagation_policy(&json)));
-    } else if children.any(|children| is_deleting_dependents(children))
-        && owners.iter().any(|owner| owner.block_deletion)
-    {
+    } else if children.any(|child| is_deleting_dependents(child)) && owners.iter().any(|owner| owner.block_deletion) {
         // Possibly an ownership cycle, which would deadlock: stop blocking the owners.
         plan.push(unblock_owners(object, &json));
     } else {
         plan.push(delete(object, Propagation::Foreground));
     }
+
     plan
 }
 

@@ -46,9 +46,9 @@ pub(super) enum OwnerState {
 pub(super) fn classify(view: &View, dependent: &Object, owner: &OwnerRef<'_>) -> OwnerState {
     match view.by_uid(owner.uid) {
         // Such a reference is invalid, which is no proof that an owner is gone.
-        Some(found) if dependent.key.namespace().is_empty() && !can_own(found, "") => OwnerState::Solid,
-        Some(found) if !can_own(found, dependent.key.namespace()) => OwnerState::OtherNamespace,
-        Some(found) if is_deleting_dependents(found) => OwnerState::WaitingForDependents,
+        Some(owner_object) if dependent.key.namespace().is_empty() && !can_own(owner_object, "") => OwnerState::Solid,
+        Some(owner_object) if !can_own(owner_object, dependent.key.namespace()) => OwnerState::OtherNamespace,
+        Some(owner_object) if is_deleting_dependents(owner_object) => OwnerState::WaitingForDependents,
         Some(_) => OwnerState::Solid,
         // An owner whose kind is not stored here cannot be checked, so it is assumed to exist.
         None if namespaced(view, owner).is_none() || is_aggregated(view, owner) => OwnerState::Solid,

@@ -50,6 +50,7 @@ pub(super) fn pod(ctx: &SyncContext<'_>, name: &str, index: Option<u32>, replace
     if !finalizers.iter().any(|finalizer| finalizer == TRACKING_FINALIZER) {
         finalizers.push(TRACKING_FINALIZER.to_owned());
     }
+
     if let Some(index) = index {
         let annotations = pod.metadata.annotations.get_or_insert_default();
         annotations.insert(COMPLETION_INDEX.to_owned(), index.to_string());
@@ -65,12 +66,14 @@ pub(super) fn pod(ctx: &SyncContext<'_>, name: &str, index: Option<u32>, replace
                 annotations.insert(IGNORED_FAILURE_COUNT_ANNOTATION.to_owned(), count.ignored.to_string());
             }
         }
+
         pod.metadata.labels.get_or_insert_default().insert(COMPLETION_INDEX.to_owned(), index.to_string());
         let spec = pod.spec.get_or_insert_default();
         spec.hostname = Some(format!("{}-{index}", ctx.subject.name()));
         let containers = spec.containers.iter_mut().chain(spec.init_containers.iter_mut().flatten());
         containers.for_each(add_index_env);
     }
+
     pod
 }
 

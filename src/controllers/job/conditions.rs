@@ -80,6 +80,7 @@ pub(super) fn is_complete(ctx: &SyncContext<'_>, summary: &PodResults, active: u
 pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Option<JobCondition> {
     let now = ctx.now;
     let failed = |reason: &str, message: &str| Some(new_condition("FailureTarget", "True", reason, message, now));
+
     let failed_pods =
         summary.members.iter().filter(|member| ctx.spec.pod_failure_policy.is_some() && member.has_failed(ctx));
     for member in failed_pods {
@@ -87,10 +88,12 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
             return failed(REASONS[0], &message);
         }
     }
+
     let limit = usize::try_from(ctx.spec.backoff_limit.unwrap_or(6)).unwrap_or(0);
     if summary.failed > limit || too_many_restarts(ctx, summary, limit) {
         return failed(REASONS[1], "Job has reached the specified backoff limit");
     }
+
     if let (Some(deadline), Some(start), false) =
         (ctx.spec.active_deadline_seconds, &ctx.status.start_time, ctx.is_suspended())
     {
@@ -100,6 +103,7 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
         }
         ctx.plan.requeue(left);
     }
+
     if let Some(failed_indexes) = &summary.failed_indexes {
         let max = ctx.spec.max_failed_indexes.and_then(|max| usize::try_from(max).ok());
         if max.is_some_and(|max| failed_indexes.len() > max) {
@@ -110,6 +114,7 @@ pub(super) fn evaluate(ctx: &mut SyncContext<'_>, summary: &PodResults) -> Optio
             return failed(REASONS[4], "Job has failed indexes");
         }
     }
+
     let met = success_policy::matching_rule(ctx.spec, &summary.completed_indexes).filter(|_| ctx.is_indexed())?;
     Some(new_condition("SuccessCriteriaMet", "True", "SuccessPolicy", &met, now))
 }
@@ -132,10 +137,12 @@ pub(super) fn sync_suspended(ctx: &mut SyncContext<'_>) {
     if before.unwrap_or(false) == suspended {
         return;
     }
+
     let (value, reason, message) =
         if suspended { ("True", "JobSuspended", "Job suspended") } else { ("False", "JobResumed", "Job resumed") };
     let condition = new_condition("Suspended", value, reason, message, ctx.now);
     add(&mut ctx.status, condition);
+
     let event = ctx.subject.event(true, if suspended { "Suspended" } else { "Resumed" }, message.to_owned());
     ctx.plan.push(event);
     ctx.status.start_time = (!suspended).then_some(Time(ctx.now.time));

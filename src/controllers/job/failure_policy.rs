@@ -20,10 +20,12 @@ pub(super) fn evaluate(spec: &JobSpec, pod: &Pod) -> PolicyAction {
     let Some(status) = &pod.status else {
         return PolicyAction::Count;
     };
+
     let name = || {
         let text = |text: &Option<String>| text.clone().unwrap_or_default();
         format!("{}/{}", text(&pod.metadata.namespace), text(&pod.metadata.name))
     };
+
     for (index, rule) in rules.iter().enumerate() {
         let message = if let Some(codes) = &rule.on_exit_codes {
             exit_code(status, codes).map(|(container, code)| {
@@ -40,6 +42,7 @@ pub(super) fn evaluate(spec: &JobSpec, pod: &Pod) -> PolicyAction {
             });
             matching.map(|condition| format!("Pod {} has condition {}", name(), condition.type_))
         };
+
         if let Some(message) = message {
             return match rule.action.as_str() {
                 "Ignore" => PolicyAction::Ignore,
@@ -49,6 +52,7 @@ pub(super) fn evaluate(spec: &JobSpec, pod: &Pod) -> PolicyAction {
             };
         }
     }
+
     PolicyAction::Count
 }
 

@@ -22,9 +22,11 @@ pub(super) fn job(spec: Value) -> Value {
             },
         },
     });
+
     for (field, value) in spec.as_object().unwrap() {
         object["spec"][field] = value.clone();
     }
+
     object
 }
 

@@ -92,6 +92,7 @@ fn finished_at(pod: &Pod) -> Option<Timestamp> {
     let finish_times: Option<Vec<Timestamp>> = containers
         .map(|container| Some(container.state.as_ref()?.terminated.as_ref()?.finished_at.as_ref()?.0))
         .collect();
+
     let unready = || {
         let unready = pods::condition(pod, "Ready").filter(|ready| ready.status == "False")?;
         unready.last_transition_time.as_ref().map(|time| time.0)
@@ -102,6 +103,7 @@ fn finished_at(pod: &Pod) -> Option<Timestamp> {
         at.checked_sub(jiff::SignedDuration::from_secs(grace)).ok()
     };
     let created = || pod.metadata.creation_timestamp.as_ref().map(|time| time.0);
+
     finish_times.and_then(|all| all.into_iter().max()).or_else(unready).or_else(deleted).or_else(created)
 }
 
@@ -121,11 +123,13 @@ pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<JobPod>,
     let mut members = Vec::new();
     let mut changes = Vec::new();
     let uid = ctx.subject.uid();
+
     for object in ownership::controlled(ctx.view, &ctx.subject.object, &PODS) {
         if selector::matches(selector, object) || ctx.subject.is_deleting() {
             members.push(JobPod::new(object));
             continue;
         }
+
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
@@ -135,9 +139,11 @@ pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<JobPod>,
             changes.push(untrack(object, &pod, json!({ "ownerReferences": rest })));
         }
     }
+
     if ctx.subject.is_deleting() || super::conditions::is_finished(&ctx.status) {
         return (members, changes);
     }
+
     for object in ctx.view.by_index(POD_ORPHAN, ctx.subject.namespace()) {
         if object.meta.deleting || !selector::matches(selector, object) {
             continue;
@@ -145,15 +151,18 @@ pub(super) fn claim(ctx: &SyncContext<'_>, selector: &Selector) -> (Vec<JobPod>,
         let Some(pod) = objects::decode::<Pod>(object) else {
             continue;
         };
+
         let mut owners = pod.metadata.owner_references.clone().unwrap_or_default();
         owners.push(ctx.subject.reference());
         let mut finalizers = pod.metadata.finalizers.clone().unwrap_or_default();
         if !is_tracked(&pod) {
             finalizers.push(TRACKING_FINALIZER.to_owned());
         }
+
         let patch = json!({ "metadata": { "ownerReferences": owners, "finalizers": finalizers } });
         changes.push(Action::patch(object, patch));
     }
+
     (members, changes)
 }
 
@@ -163,6 +172,7 @@ pub(super) fn sync_orphan(view: &View, key: &WorkKey) -> Plan {
     let Some((object, pod)) = objects::get::<Pod>(view, key).filter(|(_, pod)| is_tracked(pod)) else {
         return plan;
     };
+
     let owner = objects::controller(&pod.metadata);
     let counted = match owner {
         // A Job handles its pods under its own key; other controllers manage theirs.
@@ -177,8 +187,10 @@ pub(super) fn sync_orphan(view: &View, key: &WorkKey) -> Plan {
             !object.meta.deleting && jobs.any(|job| super::selects(job, &object))
         }
     };
+
     if !counted {
         plan.push(untrack(&object, &pod, json!({})));
     }
+
     plan
 }

@@ -39,6 +39,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodResults, active: us
         }
         return active;
     }
+
     let parallelism = usize::try_from(ctx.spec.parallelism.unwrap_or(1)).unwrap_or(0);
     let desired = match ctx.completions() {
         None if summary.succeeded > 0 => active,
@@ -53,6 +54,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodResults, active: us
         }
         return active;
     }
+
     let terminating = if ctx.replaces_only_failed() {
         summary.members.iter().filter(|member| member.is_terminating()).count()
     } else {
@@ -64,6 +66,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodResults, active: us
         let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         ctx.plan.push(event);
     }
+
     let missing = allowed;
     active + if missing > 0 { create_missing(ctx, summary, missing) } else { 0 }
 }
@@ -78,10 +81,12 @@ fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodResults, missing: usiz
             return 0;
         }
     }
+
     if !ctx.is_indexed() {
         (0..missing).for_each(|salt| create(ctx, None, None, salt as u64));
         return missing;
     }
+
     let replaced = tracking::pending_replacements(ctx, summary);
     let mut created = 0;
     let occupied = occupied_indexes(ctx, summary);
@@ -97,9 +102,11 @@ fn create_missing(ctx: &mut SyncContext<'_>, summary: &PodResults, missing: usiz
                 continue;
             }
         }
+
         create(ctx, Some(index), replaced, salt as u64);
         created += 1;
     }
+
     created
 }
 
@@ -126,8 +133,10 @@ fn excess<'a>(ctx: &SyncContext<'_>, running: &[&'a JobPod], min_count: usize) -
     if min_count == 0 && !ctx.is_indexed() {
         return Vec::new();
     }
+
     let mut ranked: Vec<&JobPod> = running.to_vec();
     ranked.sort_by_cached_key(|member| keep_priority(member));
+
     let mut to_delete = Vec::new();
     if ctx.is_indexed() {
         let mut best: BTreeMap<u32, &JobPod> = BTreeMap::new();
@@ -141,6 +150,7 @@ fn excess<'a>(ctx: &SyncContext<'_>, running: &[&'a JobPod], min_count: usize) -
         let uids: BTreeSet<&str> = to_delete.iter().map(|member| member.uid()).collect();
         ranked.retain(|member| !uids.contains(member.uid()));
     }
+
     let more = min_count.saturating_sub(to_delete.len());
     to_delete.extend(ranked.into_iter().take(more));
     to_delete

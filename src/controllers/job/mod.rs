@@ -95,6 +95,7 @@ impl Controller for JobController {
             if !change.deleted {
                 return vec![change.key().clone()];
             }
+
             // The Job is gone: remove the finalizers of its pods, and of orphans that it was about to adopt.
             let pods = view.by_owner(&change.object.meta.uid).filter(|object| object.key.resource == *PODS);
             let selector = objects::decode::<Job>(&change.object).and_then(|job| selector(&job));
@@ -103,9 +104,11 @@ impl Controller for JobController {
                 orphans.filter(|pod| selector.as_ref().is_some_and(|selector| selector::matches(selector, pod)));
             return pods.chain(orphans).map(|pod| pod.key.clone()).collect();
         }
+
         if *resource != *PODS {
             return Vec::new();
         }
+
         let mut keys = ownership::affected_owners(change, view, &JOBS, selects);
         if !change.deleted && PodSummary::of(&change.object).job_tracked && is_orphan(view, &change.object) {
             // An orphan may need its finalizer removed.
@@ -116,6 +119,7 @@ impl Controller for JobController {
 
     fn all_keys(&self, view: &View) -> Vec<WorkKey> {
         let mut keys = objects::keys(view, &JOBS);
+
         // Siblings are adjacent, so their controller is looked up once.
         let mut last_owned = None;
         for pod in view.list(&PODS, None) {
@@ -129,6 +133,7 @@ impl Controller for JobController {
                 keys.push(pod.key.clone());
             }
         }
+
         keys
     }
 
@@ -136,6 +141,7 @@ impl Controller for JobController {
         if key.resource == *PODS {
             return job_pods::sync_orphan(view, key);
         }
+
         let Some((object, job)) = objects::get::<Job>(view, key) else {
             return Plan::none();
         };
@@ -143,6 +149,7 @@ impl Controller for JobController {
         let (Some(spec), Some(selector)) = (&typed.spec, selector(&typed)) else {
             return Plan::none();
         };
+
         let status = job.status.clone().unwrap_or_default();
         let subject = Subject { object, type_meta: ("batch/v1", "Job") };
         let mut ctx = SyncContext { view, now, subject, job, spec, status, plan: Plan::none() };
@@ -181,19 +188,23 @@ fn selects(job: &Arc<Object>, pod: &Object) -> bool {
 
 fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     ctx.plan.chain(ctx.subject.failure_event(ctx.now).into_iter().collect());
+
     let (members, claims) = job_pods::claim(ctx, selector);
     if !claims.is_empty() {
         // The next plan sees the result of these adoptions and releases.
         return claims.into_iter().for_each(|claim| ctx.plan.push(claim));
     }
+
     if conditions::is_finished(&ctx.status) {
         let tracked = members.iter().filter(|member| member.tracked).take(BURST);
         return tracked.filter_map(JobPod::untrack).for_each(|untrack| ctx.plan.push(untrack));
     }
+
     let summary = tracking::summarize(ctx, members);
     if ctx.status.start_time.is_none() && !ctx.is_suspended() {
         ctx.status.start_time = Some(Time(ctx.now.time));
     }
+
     let target = conditions::target(&ctx.status).cloned();
     let decided = target.clone().or_else(|| conditions::evaluate(ctx, &summary));
     let mut active = summary.members.iter().filter(|member| member.is_active()).count();
@@ -210,15 +221,18 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
             conditions::sync_suspended(ctx);
         }
     }
+
     if let (Some(decided), None) = (&decided, &target) {
         conditions::add(&mut ctx.status, decided.clone());
     }
+
     tracking::update_status(ctx, &summary, decided.as_ref());
     ctx.status.active = nonzero(active);
     ctx.status.ready =
         Some(saturating_i32(summary.members.iter().filter(|member| member.is_active() && member.is_ready()).count()));
     let terminating = summary.members.iter().filter(|member| member.is_terminating()).count();
     ctx.status.terminating = Some(saturating_i32(terminating));
+
     // The outcome is persisted first; only then are the last finalizers removed and the Job finished.
     if let Some(target) = &target
         && active == 0
@@ -228,6 +242,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     {
         finish(ctx, target);
     }
+
     write_status(ctx);
 }
 
@@ -235,6 +250,7 @@ fn finish(ctx: &mut SyncContext<'_>, target: &JobCondition) {
     let terminal = conditions::terminal_for(target, ctx.now);
     // A Job whose last pod is counted while suspended has no start time, but a finished Job needs one.
     let started = ctx.status.start_time.get_or_insert(Time(ctx.now.time)).0;
+
     let event = if terminal.type_ == "Complete" {
         // An earlier leader's clock may have been ahead, and the completion time must not precede the start.
         ctx.status.completion_time = Some(Time(ctx.now.time.max(started)));
@@ -249,6 +265,7 @@ fn finish(ctx: &mut SyncContext<'_>, target: &JobCondition) {
         let reason = conditions::known_reason(terminal.reason.as_deref());
         ctx.subject.event(false, reason, terminal.message.clone().unwrap_or_default())
     };
+
     ctx.plan.push(event);
     conditions::add(&mut ctx.status, terminal);
 }

@@ -7,6 +7,7 @@ use raftsman_api::indexes::IndexSet;
 pub(super) fn matching_rule(spec: &JobSpec, completed: &IndexSet) -> Option<String> {
     let completions = u32::try_from(spec.completions.unwrap_or(0)).unwrap_or(0);
     let policy = spec.success_policy.as_ref().filter(|_| !completed.is_empty())?;
+
     let met = policy.rules.iter().position(|rule| {
         let required = rule.succeeded_count.map(|count| usize::try_from(count).unwrap_or(usize::MAX));
         match &rule.succeeded_indexes {
@@ -19,5 +20,6 @@ pub(super) fn matching_rule(spec: &JobSpec, completed: &IndexSet) -> Option<Stri
             }
         }
     });
+
     met.map(|index| format!("Matched rules at index {index}"))
 }

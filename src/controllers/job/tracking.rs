@@ -30,15 +30,18 @@ pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodResul
     let fresh = |listed: &BTreeSet<String>, member: &&JobPod| {
         member.tracked && !listed.contains(member.uid()) && member.is_valid(ctx)
     };
+
     // A pod that was recorded as failed stays failed, whatever its final phase.
     let new_succeeded = members.iter().filter(|member| fresh(&uncounted_succeeded, member) && member.has_succeeded());
     let new_succeeded = new_succeeded.filter(|member| !uncounted_failed.contains(member.uid())).count();
     let new_failed = members.iter().filter(|member| fresh(&uncounted_failed, member) && member.has_failed(ctx));
     let new_failed = new_failed.filter(|member| failure_policy::counts(ctx.spec, &member.decoded())).count();
+
     let counted = |count: Option<i32>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
     let mut completed = IndexSet::default();
     let mut failed_indexes = None;
     let mut succeeded = counted(ctx.status.succeeded) + uncounted_succeeded.len() + new_succeeded;
+
     if ctx.is_indexed() {
         let before = IndexSet::parse_lenient(ctx.status.completed_indexes.as_deref().unwrap_or(""), completions);
         let fresh = members.iter().filter(|member| member.tracked && member.is_valid(ctx) && member.has_succeeded());
@@ -53,6 +56,7 @@ pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodResul
             failed_indexes = Some(before.union(&IndexSet::from_indexes(fresh)));
         }
     }
+
     let failed = counted(ctx.status.failed) + uncounted_failed.len() + new_failed;
     PodResults { members, succeeded, failed, completed_indexes: completed, failed_indexes }
 }
@@ -64,10 +68,12 @@ pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodRe
     let Some(failed_indexes) = &summary.failed_indexes else {
         return last;
     };
+
     let active: BTreeSet<u32> =
         summary.members.iter().filter(|member| member.is_active()).filter_map(|member| member.index).collect();
     let failed =
         summary.members.iter().filter(|member| member.tracked && member.is_valid(ctx) && member.has_failed(ctx));
+
     for member in failed {
         let Some(index) = member.index.filter(|index| !active.contains(index)) else {
             continue;
@@ -80,6 +86,7 @@ pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodRe
             last.insert(index, member);
         }
     }
+
     last
 }
 
@@ -91,23 +98,27 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
     let settled = |listed: &BTreeSet<String>| listed.iter().filter(|uid| !tracked.contains(uid.as_str())).count();
     let newly_succeeded = settled(&listed_succeeded);
     let newly_failed = settled(&listed_failed);
+
     let kept = |listed: &BTreeSet<String>| -> Vec<String> {
         listed.iter().filter(|uid| tracked.contains(uid.as_str())).cloned().collect()
     };
     let mut uncounted_succeeded = kept(&listed_succeeded);
     let mut uncounted_failed = kept(&listed_failed);
+
     let counted =
         IndexSet::parse_lenient(ctx.status.completed_indexes.as_deref().unwrap_or(""), ctx.completions().unwrap_or(0));
     let pending = pending_replacements(ctx, summary);
     let fails = outcome.is_some_and(|outcome| matches!(outcome.type_.as_str(), "FailureTarget" | "Failed"));
     // The outcome must be persisted before a pod that it terminates loses its finalizer.
     let is_persisted = super::conditions::target(ctx.job.status.as_ref().unwrap_or(&JobStatus::default())).is_some();
+
     let mut new_completed = Vec::new();
     let mut to_untrack = Vec::new();
     for member in summary.members.iter().filter(|member| member.tracked) {
         if uncounted_succeeded.len() + uncounted_failed.len() + new_completed.len() >= MAX_UNCOUNTED_PODS {
             break;
         }
+
         let uid = member.uid();
         let deleting = ctx.subject.is_deleting();
         if listed_succeeded.contains(uid) || listed_failed.contains(uid) {
@@ -119,13 +130,12 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
                 _ => to_untrack.push(member),
             }
         } else if member.has_failed(ctx) || fails {
-            let awaits_replacement = member
-                .index
-                .and_then(|index| pending.get(&index))
-                .is_some_and(|awaits_replacement| awaits_replacement.uid() == uid);
+            let awaits_replacement =
+                member.index.and_then(|index| pending.get(&index)).is_some_and(|replaced| replaced.uid() == uid);
             if awaits_replacement && outcome.is_none() && !deleting {
                 continue;
             }
+
             let killed = outcome.is_some() && !fails && !member.summary().is_terminal();
             let counts = !killed && member.is_valid(ctx) && failure_policy::counts(ctx.spec, &member.decoded());
             if counts {
@@ -138,6 +148,7 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
         }
     }
     to_untrack.into_iter().filter_map(JobPod::untrack).for_each(|untrack| ctx.plan.push(untrack));
+
     let status = &mut ctx.status;
     let add = |count: Option<i32>, more: usize| count.unwrap_or(0).saturating_add(saturating_i32(more));
     if ctx.spec.completion_mode.as_deref() == Some("Indexed") {
@@ -148,6 +159,7 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
     } else {
         status.succeeded = Some(add(status.succeeded, newly_succeeded)).filter(|count| *count > 0);
     }
+
     status.failed = Some(add(status.failed, newly_failed)).filter(|count| *count > 0);
     let list = |uids: Vec<String>| (!uids.is_empty()).then_some(uids);
     status.uncounted_terminated_pods =

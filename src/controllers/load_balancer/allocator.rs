@@ -70,12 +70,14 @@ impl Allocator<'_> {
             .map_or_else(|| vec![true], |all| all.iter().map(|family| family != "IPv6").collect());
         let both_needed = spec.and_then(|spec| spec.ip_family_policy.as_deref()) != Some("PreferDualStack");
         let current_ips: Vec<IpAddr> = current_ips.iter().filter_map(|ip| ip.parse().ok()).collect();
+
         let mut assigned = Vec::new();
         let mut reasons = Vec::new();
         let request = match IpRequest::from_service(service) {
             Ok(request) => request,
             Err(error) => return Allocation { assigned: self.retained(service, &current_ips), missing: Some(error) },
         };
+
         for ipv4 in families {
             let current = current_ips.iter().copied().find(|ip| ip.is_ipv4() == ipv4 && self.may_keep(service, *ip));
             match self.allocate_family(service, ipv4, &request, current) {
@@ -87,6 +89,7 @@ impl Allocator<'_> {
                 }
             }
         }
+
         let missing = (!reasons.is_empty() && (both_needed || assigned.is_empty())).then(|| reasons.join("; "));
         Allocation { assigned, missing }
     }
@@ -110,6 +113,7 @@ impl Allocator<'_> {
         let ranges: Vec<&AddressRange> =
             pools.iter().flat_map(|pool| &pool.addresses).filter(|range| range.is_ipv4() == ipv4).collect();
         let in_pool = |ip: IpAddr| ranges.iter().any(|range| range.contains(ip));
+
         if let Some(ip) = request.addresses.iter().copied().find(|ip| ip.is_ipv4() == ipv4) {
             self.check(service, ip)?;
             return match in_pool(ip) {
@@ -117,11 +121,13 @@ impl Allocator<'_> {
                 false => Err(format!("address {ip} is not in any pool (network.loadBalancer.pools)")),
             };
         }
+
         if let Some(current) =
             current.filter(|current| in_pool(*current) || ranges.is_empty() && request.pool.is_none())
         {
             return Ok(current);
         }
+
         if ranges.is_empty() {
             return Err(match request.pool {
                 Some(name) => format!("there is no pool {name:?} with {family} addresses (network.loadBalancer.pools)"),
@@ -130,6 +136,7 @@ impl Allocator<'_> {
                 ),
             });
         }
+
         let shared = sharing::addresses(self.view, service)
             .into_iter()
             .find(|ip| in_pool(*ip) && self.check(service, *ip).is_ok());
@@ -146,6 +153,7 @@ impl Allocator<'_> {
         let reserved = self.view.table(&Resource::from(RESERVATIONS)).map_or(0, Table::len);
         let attempts =
             u128::try_from(nodes.len().saturating_add(reserved)).ok()?.saturating_add(HANDOVER_ALLOWANCE + 1);
+
         // Services with one sharing key that are planned at the same time choose the same address.
         let start =
             u128::from(objects::hash(&[self.key.namespace(), sharing::key(service).unwrap_or(self.key.name())]));
@@ -173,12 +181,14 @@ struct IpRequest<'a> {
 impl<'a> IpRequest<'a> {
     fn from_service(service: &'a Service) -> Result<Self, String> {
         let annotation = |name: &str| {
-            let found = service.metadata.annotations.as_ref().and_then(|all| all.get(name));
-            found.map(|text| text.trim()).filter(|text| !text.is_empty())
+            let annotated = service.metadata.annotations.as_ref().and_then(|all| all.get(name));
+            annotated.map(|text| text.trim()).filter(|text| !text.is_empty())
         };
+
         let field = service.spec.as_ref().and_then(|spec| spec.load_balancer_ip.as_deref());
         let field = field.filter(|text| !text.is_empty());
         let texts = annotation(ADDRESSES_ANNOTATION).or(field).into_iter().flat_map(|texts| texts.split(','));
+
         let parse = |text: &str| {
             text.trim().parse::<IpAddr>().map_err(|_| format!("{:?} is not a valid IP address", text.trim()))
         };

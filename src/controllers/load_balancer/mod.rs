@@ -112,6 +112,7 @@ impl Controller for LoadBalancerController {
             let message = format!("Error syncing load balancer: failed to ensure load balancer: {error}");
             plan.push(subject.event(false, "SyncLoadBalancerFailed", message));
         }
+
         let texts: Vec<String> = assigned.iter().map(IpAddr::to_string).collect();
         let status = |ingress: Value| json!({ "status": { "loadBalancer": { "ingress": ingress } } });
         let withdraw = Action::patch_status(&object, status(Value::Null));
@@ -121,6 +122,7 @@ impl Controller for LoadBalancerController {
             }
             return plan;
         }
+
         // A Service on a shared IP lists only its own ports. When the holder is gone, dropping that list is the status
         // change that reserves the IP, so it is never withdrawn in between.
         let shared: Vec<bool> = assigned.iter().map(|ip| allocator.is_foreign(*ip)).collect();
@@ -129,12 +131,14 @@ impl Controller for LoadBalancerController {
             false => json!({ "ip": ip, "ipMode": "VIP" }),
         });
         let ingresses: Vec<Value> = ingresses.collect();
+
         let current = service
             .status
             .iter()
             .flat_map(|status| &status.load_balancer)
             .flat_map(|balancer| balancer.ingress.iter().flatten());
         let same_ports = current.zip(&ingresses).all(|(current, desired)| json!(current.ports) == desired["ports"]);
+
         if texts != current_ips {
             let message = format!("Ensured load balancer: {}", texts.join(", "));
             let event = subject.event(true, "EnsuredLoadBalancer", message);
@@ -145,6 +149,7 @@ impl Controller for LoadBalancerController {
             // The IP was set before it belonged to a pool, and only a status change reserves it.
             plan.chain(vec![withdraw]);
         }
+
         plan
     }
 }

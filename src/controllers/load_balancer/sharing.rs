@@ -27,16 +27,19 @@ pub(super) fn addresses(view: &View, service: &Service) -> Vec<IpAddr> {
 /// Checks that `service` may use an IP that is reserved by `holder`, another Service, or is unreserved.
 pub(super) fn check(view: &View, service: &Service, ip: IpAddr, holder: Option<&Reservation>) -> Result<(), String> {
     let holder_service = |reservation: &Reservation| {
-        let found = objects::get::<Service>(view, &Key::new(&SERVICES, &reservation.namespace, &reservation.service));
-        found.map(|(_, holder)| holder).ok_or_else(|| {
+        let stored_holder =
+            objects::get::<Service>(view, &Key::new(&SERVICES, &reservation.namespace, &reservation.service));
+        stored_holder.map(|(_, holder)| holder).ok_or_else(|| {
             format!("address {ip} is in use by Service {}/{}", reservation.namespace, reservation.service)
         })
     };
     let holder_service = holder.map(holder_service).transpose()?;
+
     // Between two reservations, the address still belongs to those that shared it, in whichever namespace they are.
     let sharers =
         view.list(&SERVICES, holder.map(|reservation| reservation.namespace.as_str())).filter_map(managed_service);
     let sharers = sharers.filter(|other| key(other).is_some() && parsed_status_ips(other).contains(&ip));
+
     // Of two that conflict on an address that both use, the older one stays.
     let uses_it = parsed_status_ips(service).contains(&ip);
     let has_priority = |other: &Arc<Service>| !uses_it || seniority(other) < seniority(service);
@@ -46,6 +49,7 @@ pub(super) fn check(view: &View, service: &Service, ip: IpAddr, holder: Option<&
             return Err(format!("address {ip} is in use by Service {namespace}/{name}, and {conflict}"));
         }
     }
+
     Ok(())
 }
 
@@ -62,9 +66,11 @@ fn conflict(candidate: &Service, other: &Service) -> Option<String> {
         let annotation = SHARING_ANNOTATIONS[0];
         return Some(format!("only Services of one namespace with the same annotation {annotation} share an address"));
     }
+
     if let Some((protocol, port)) = ports(candidate).find(|port| ports(other).any(|taken| taken == *port)) {
         return Some(format!("both Services use {protocol} port {port}"));
     }
+
     // One node announces the address, and with `Local` it needs an endpoint of each Service.
     let is_local = |service: &Service| {
         service.spec.as_ref().is_some_and(|spec| spec.external_traffic_policy.as_deref() == Some("Local"))

@@ -32,14 +32,17 @@ fn step(cluster: &mut Cluster, controller: &LoadBalancerController, key: &Key) -
     for action in plan.actions().filter(|action| !matches!(action, Action::Event(_))) {
         cluster.execute(action).unwrap();
     }
+
     let stored = cluster.json(key);
     let ingresses = stored["status"]["loadBalancer"]["ingress"].as_array().cloned().unwrap_or_default();
     let ips: Vec<String> = ingresses.iter().map(|entry| entry["ip"].as_str().unwrap().to_owned()).collect();
+
     for ip in &ips {
         if cluster.view().get(&Key::new(&Resource::from(RESERVATIONS), "", ip)).is_none() {
             reserve(cluster, ip, key.name());
         }
     }
+
     (ips, plan.to_string())
 }
 
@@ -98,17 +101,20 @@ fn each_service_has_its_own_address_and_keeps_it() {
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n"},
         "status": {"addresses": [{"type": "InternalIP", "address": "192.0.2.2"}]}}));
     let keys = ["a", "b", "c"].map(|name| service(&mut cluster, name, json!({}), json!({})));
+
     let assigned: Vec<String> = keys[..2].iter().flat_map(|key| step(&mut cluster, &pool, key).0).collect();
     assert!(
         assigned.len() == 2 && assigned[0] != assigned[1] && !assigned.contains(&"192.0.2.2".to_owned()),
         "{assigned:?}"
     );
     assert!(pool.plan(&cluster.view(), &keys[0], &cluster.now()).is_empty());
+
     let (none, plan_text) = step(&mut cluster, &pool, &keys[2]);
     assert!(
         none.is_empty() && plan_text.contains("all IPv4 addresses of 192.0.2.1-192.0.2.3 are taken"),
         "{plan_text}"
     );
+
     // A freed IP goes to the waiting Service.
     let freed = Key::new(&Resource::from(RESERVATIONS), "", &assigned[0]);
     let before = cluster.view().revision();
@@ -124,6 +130,7 @@ fn requested_ips_and_pools_are_honoured_or_rejected() {
     let pool = controller(r#"["192.0.2.1-192.0.2.9", {"name": "inner", "addresses": ["10.0.0.1-10.0.0.9"]}]"#);
     let mut cluster = Cluster::default();
     reserve(&mut cluster, "192.0.2.5", "other");
+
     for (annotations, spec, expected) in [
         (json!({}), json!({"loadBalancerIP": "192.0.2.7"}), "Ensured load balancer: 192.0.2.7"),
         (json!({"raftsman.io/load-balancer-ips": "10.0.0.3"}), json!({}), "Ensured load balancer: 10.0.0.3"),
@@ -158,12 +165,14 @@ fn missing_pools_are_reported_and_other_classes_are_ignored() {
     let mut cluster = Cluster::default();
     let none = controller("[]");
     let key = service(&mut cluster, "a", json!({}), json!({}));
+
     let (ips, plan_text) = step(&mut cluster, &none, &key);
     assert!(
         ips.is_empty()
             && plan_text.contains("Warning SyncLoadBalancerFailed")
             && plan_text.contains("network.loadBalancer.pools")
     );
+
     let foreign = service(&mut cluster, "b", json!({}), json!({"loadBalancerClass": "example.com/x"}));
     assert_eq!(none.all_keys(&cluster.view()), [key]);
     assert!(none.plan(&cluster.view(), &foreign, &cluster.now()).is_empty());
@@ -184,12 +193,14 @@ fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
     let tcp = service(&mut cluster, "tcp", sharing("dns"), port("TCP", 53));
     let udp = service(&mut cluster, "udp", json!({ "metallb.io/allow-shared-ip": "dns" }), port("UDP", 53));
     let waiting = service(&mut cluster, "waiting", json!({}), json!({}));
+
     for key in [&tcp, &udp] {
         assert_eq!(step(&mut cluster, &pool, key).0, ["192.0.2.1"]);
     }
     for key in [&tcp, &udp] {
         assert!(pool.plan(&cluster.view(), key, &cluster.now()).is_empty());
     }
+
     let reservation = Key::new(&Resource::from(RESERVATIONS), "", "192.0.2.1");
     let before = cluster.view().revision();
     cluster.remove(&tcp);
@@ -197,6 +208,7 @@ fn tcp_and_udp_services_share_an_address_that_outlives_its_first_holder() {
     let view = cluster.view();
     let change = view.changes_after(&reservation.resource, before).unwrap().next().unwrap().clone();
     assert!(pool.affected_keys(&change, &view).contains(&udp));
+
     assert!(step(&mut cluster, &pool, &waiting).0.is_empty(), "the address is still in use");
     let status = cluster.json(&udp)["status"].clone();
     assert_eq!(step(&mut cluster, &pool, &udp).0, ["192.0.2.1"]);
@@ -213,6 +225,7 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
     for key in [&tcp, &udp] {
         step(&mut cluster, &pool, key);
     }
+
     let local = json!({ "externalTrafficPolicy": "Local" });
     for (namespace, annotations, mut spec, expected) in [
         ("x", json!({}), port("TCP", 80), "with the same annotation"),
@@ -229,10 +242,12 @@ fn an_address_is_shared_only_by_consent_and_without_conflicts() {
             .put(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }))
             .key
             .clone();
+
         let (ips, plan_text) = step(&mut cluster, &pool, &key);
         assert!(ips.is_empty() && plan_text.contains(expected), "{expected}: {plan_text}");
         cluster.remove(&key);
     }
+
     // The holder withdraws its consent.
     let before = cluster.view().revision();
     cluster.edit(&tcp, |service| service["metadata"]["annotations"] = json!({}));

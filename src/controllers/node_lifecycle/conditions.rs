@@ -47,6 +47,7 @@ pub(super) fn mark_unknown(object: &Object, node: &Node, now: &Now) -> Vec<Actio
             }),
         }
     }
+
     let name = object.key.name();
     vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),

@@ -143,20 +143,24 @@ impl Controller for NodeLifecycle {
         if *key == eviction_key() {
             return zones::evict(self, view, now).limit_burst();
         }
+
         let mut plan = Plan::none();
         let Some(object) = view.get(key) else { return plan };
+
         let left = self.remaining(view, object, now);
         // Its first heartbeat ends the startup grace, and changes no object.
         let recheck_in = (!left.is_zero() && !self.is_simulated(object)).then_some(left.min(self.grace_period()));
         if !left.is_zero() && NodeSummary::of(object).is_settled {
             return Plan { requeue_after: recheck_in, ..plan };
         }
+
         let Some(node) = objects::decode::<Node>(object) else { return plan };
         if left.is_zero() && conditions::ready_status(&node) != Some("Unknown") {
             // Set the conditions first; that write triggers the plan for taints and pods.
             plan.chain(conditions::mark_unknown(object, &node, now));
             return plan;
         }
+
         let alive = conditions::ready_status(&node) == Some("True");
         if let Some(desired) = taints::desired(&node, false, now) {
             plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
@@ -166,6 +170,7 @@ impl Controller for NodeLifecycle {
                 plan.chain(mark_not_ready(pod, now));
             }
         }
+
         plan.requeue_after = recheck_in;
         plan.limit_burst()
     }
@@ -176,12 +181,14 @@ fn mark_not_ready(object: &Object, now: &Now) -> Vec<Action> {
     let Some(pod) = objects::decode::<Pod>(object).filter(pods::is_ready) else {
         return Vec::new();
     };
+
     let mut conditions = pod.status.as_ref().and_then(|status| status.conditions.clone()).unwrap_or_default();
     for ready in conditions.iter_mut().filter(|condition| condition.type_ == "Ready") {
         ready.status = "False".to_owned();
         ready.reason = Some("NodeNotReady".to_owned());
         ready.last_transition_time = Some(Time(now.time));
     }
+
     vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
         objects::event(object, ("v1", "Pod"), false, "NodeNotReady", "Node is not ready".to_owned()),

@@ -52,6 +52,7 @@ pub(super) fn desired(node: &Node, evict: bool, now: &Now) -> Option<Vec<Taint>>
         Some("Unknown") => Some(UNREACHABLE),
         _ => Some(NOT_READY),
     };
+
     let mut managed: Vec<(&str, &str)> = state.iter().map(|key| (*key, "NoSchedule")).collect();
     managed.extend(state.map(|key| (key, "NoExecute")));
     let active = PRESSURES.iter().filter(|(kind, _)| conditions::condition(node, kind) == Some("True"));
@@ -59,6 +60,7 @@ pub(super) fn desired(node: &Node, evict: bool, now: &Now) -> Option<Vec<Taint>>
     if node.spec.as_ref().and_then(|spec| spec.unschedulable) == Some(true) {
         managed.push((UNSCHEDULABLE, "NoSchedule"));
     }
+
     let is_desired = |taint: &Taint| managed.contains(&(taint.key.as_str(), taint.effect.as_str()));
     let mut taints: Vec<Taint> =
         current.iter().filter(|taint| !is_managed(taint) || is_desired(taint)).cloned().collect();
@@ -69,5 +71,6 @@ pub(super) fn desired(node: &Node, evict: bool, now: &Now) -> Option<Vec<Taint>>
             taints.push(Taint { key: key.to_owned(), effect: effect.to_owned(), value: None, time_added });
         }
     }
+
     (taints != current).then_some(taints)
 }

@@ -20,6 +20,7 @@ impl Fixture {
     fn new(nodes: &[&str]) -> Self {
         let heartbeats = Arc::new(HeartbeatTable::default());
         let lifecycle = NodeLifecycle { heartbeats: heartbeats.clone(), configured_grace_period: None };
+
         let mut cluster = Cluster::default();
         for name in nodes {
             cluster.put(json!({
@@ -33,6 +34,7 @@ impl Fixture {
                 "status": {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]},
             }));
         }
+
         Self { cluster, heartbeats, lifecycle }
     }
 
@@ -62,11 +64,13 @@ const LOST: [&str; 3] =
 #[test]
 fn silent_node_is_lost_after_the_grace_period_and_recovers_with_a_status_report() {
     let mut fixture = Fixture::new(&["n1", "n2"]);
+
     fixture.advance(4, &["n2"]);
     assert_eq!(fixture.ready(&node("n1")), "True");
     let now = fixture.cluster.now();
     let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &node("n1"), &now);
     assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "requeued for the end of the grace period");
+
     fixture.advance(1, &["n2"]);
     assert_eq!(fixture.ready(&node("n1")), "Unknown");
     assert_eq!(fixture.taints("n1"), LOST);
@@ -76,6 +80,7 @@ fn silent_node_is_lost_after_the_grace_period_and_recovers_with_a_status_report(
         ("True".into(), "True".into())
     );
     assert_eq!(fixture.taints("n2"), ["own:NoExecute"]);
+
     let reasons: Vec<_> = fixture
         .cluster
         .view()
@@ -83,6 +88,7 @@ fn silent_node_is_lost_after_the_grace_period_and_recovers_with_a_status_report(
         .map(|event| fixture.cluster.json(&event.key).text("reason").to_owned())
         .collect();
     assert_eq!(reasons, ["NodeNotReady", "NodeNotReady"]);
+
     // A heartbeat alone does not make the node ready; its status report does.
     fixture.advance(1, &["n1", "n2"]);
     assert_eq!(fixture.ready(&node("n1")), "Unknown");
@@ -126,9 +132,11 @@ fn no_eviction_when_all_nodes_are_lost() {
     for name in ["n1", "n2"] {
         assert_eq!(fixture.taints(name), ["own:NoExecute", "node.kubernetes.io/unreachable:NoSchedule"]);
     }
+
     let now = fixture.cluster.now();
     let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &eviction_key(), &now);
     assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)), "the decision is rechecked");
+
     // The leader itself was cut off: the other nodes' heartbeats may resume a moment later.
     fixture.advance(4, &["n2"]);
     for name in ["n1", "n2"] {
@@ -136,6 +144,7 @@ fn no_eviction_when_all_nodes_are_lost() {
     }
     let plan = fixture.lifecycle.plan(&fixture.cluster.view(), &eviction_key(), &fixture.cluster.now());
     assert_eq!(plan.requeue_after, Some(Duration::from_secs(2)), "requeued for the end of n1's new grace period");
+
     fixture.advance(2, &["n2"]);
     assert_eq!(fixture.taints("n1"), LOST);
 }
@@ -156,6 +165,7 @@ fn disrupted_small_zone_is_not_evicted_until_nodes_recover() {
     let all: Vec<&str> = all.iter().map(String::as_str).collect();
     let mut fixture = Fixture::new(&all);
     fixture.advance(10, &all);
+
     // The network fails between the first node's heartbeat and those of the others.
     fixture.advance(1, &all[1..]);
     for _ in 0..30 {
@@ -163,6 +173,7 @@ fn disrupted_small_zone_is_not_evicted_until_nodes_recover() {
         assert_eq!(evicted(&fixture), [""; 0], "{:?}", fixture.cluster.mono);
     }
     assert_eq!(all.iter().filter(|name| fixture.ready(&node(name)) == "Unknown").count(), 4);
+
     for name in &all[2..4] {
         fixture.cluster.edit(&node(name), |node| node["status"]["conditions"][0]["status"] = "True".into());
     }
@@ -177,12 +188,15 @@ fn restarted_grace_period_does_not_end_a_disruption() {
     let mut fixture = Fixture::new(&all);
     fixture.cluster.edit(&node("n02"), |node| node["status"]["conditions"][0]["status"] = "False".into());
     let is_evicted = |fixture: &Fixture| fixture.taints("n02").iter().any(|taint| taint.ends_with("ready:NoExecute"));
+
     fixture.advance(5, &all[2..]);
     assert!(!is_evicted(&fixture), "three of five nodes are unhealthy");
+
     // The last confirmation by a quorum.
     fixture.heartbeats.record_quorum(fixture.cluster.mono);
     fixture.advance(3, &all[2..]);
     assert!(!is_evicted(&fixture), "n00 and n01 are still silent");
+
     fixture.advance(1, &all);
     assert!(is_evicted(&fixture));
 }
@@ -211,8 +225,10 @@ fn fully_lost_zone_is_evicted_immediately() {
             .cluster
             .edit(&node(name), |node| node["metadata"]["labels"] = json!({"topology.kubernetes.io/zone": zone}));
     }
+
     fixture.advance(5, &all[3..]);
     assert_eq!(evicted(&fixture), all[..3]);
+
     // When the remaining nodes are lost too, the pods have nowhere to go.
     fixture.advance(5, &[]);
     assert_eq!(evicted(&fixture), [""; 0]);
@@ -241,6 +257,7 @@ fn taints_follow_conditions_and_cordons() {
         ]
     );
     assert_eq!(fixture.ready(&Key::new(&PODS, "x", "on-n1")), "False");
+
     fixture.cluster.edit(&node("n1"), |node| {
         set(node, "status.conditions", json!([{"type": "Ready", "status": "True"}]));
         set(node, "spec.unschedulable", Value::Null);
@@ -253,6 +270,7 @@ fn taints_follow_conditions_and_cordons() {
 fn new_node_gets_the_full_grace_period() {
     let mut fixture = Fixture::new(&["n1"]);
     fixture.advance(60, &["n1"]);
+
     // Its agent has sent no heartbeat yet; an earlier node of that name may have.
     for (name, sent_heartbeat) in [("n2", false), ("n3", true)] {
         if sent_heartbeat {
@@ -262,12 +280,15 @@ fn new_node_gets_the_full_grace_period() {
             .cluster
             .put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {}, "status": {}}));
     }
+
     let ready = |fixture: &Fixture, name: &str| {
         let json = fixture.cluster.json(&node(name));
         raftsman_apimachinery::meta::condition(&json, "Ready").map(|ready| ready.text("status").to_owned())
     };
+
     fixture.advance(4, &["n1"]);
     assert_eq!((ready(&fixture, "n2"), ready(&fixture, "n3")), (None, None));
+
     fixture.advance(1, &["n1"]);
     let unknown = || Some("Unknown".to_owned());
     assert_eq!((ready(&fixture, "n2"), ready(&fixture, "n3")), (unknown(), unknown()));
@@ -289,8 +310,10 @@ fn a_cluster_that_has_just_started_waits_for_booting_nodes_and_a_new_leader_does
             "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
             "metadata": {"name": "n1", "namespace": "kube-node-lease"}, "spec": {"renewTime": renewed},
         }));
+
         fixture.advance(lost_after - 1, &["n2"]);
         assert_eq!(fixture.ready(&node("n1")), "True", "{case}");
+
         fixture.advance(1, &["n2"]);
         assert_eq!(fixture.taints("n1"), LOST, "{case}");
     }
@@ -327,14 +350,17 @@ fn a_reboot_of_all_nodes_evicts_none_that_returns_within_the_startup_grace_perio
         announce_shutdown(&mut fixture, name);
         assert!(!is_evicted(&fixture, "n1"));
     }
+
     fixture.cluster.advance(100);
     fixture.cluster.mono = Duration::ZERO;
     fixture.heartbeats = Arc::new(HeartbeatTable::after_uptime(Duration::from_secs(2)));
     fixture.lifecycle.heartbeats = fixture.heartbeats.clone();
     fixture.cluster.edit(&node("n2"), |node| node["status"]["conditions"][0]["status"] = "True".into());
+
     // n1 sends heartbeats, but no status until its network is configured.
     fixture.advance(59, &["n1", "n2"]);
     assert!(!is_evicted(&fixture, "n1"));
+
     fixture.advance(1, &["n1", "n2"]);
     assert!(is_evicted(&fixture, "n1"));
 }

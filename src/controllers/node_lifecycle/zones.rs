@@ -49,6 +49,7 @@ impl ZoneNode {
         // Nodes that are partitioned together go silent at slightly different times. Use half the grace period, so that
         // the first lost node is not mistaken for the only one.
         let threshold = lifecycle.grace_period() / 2;
+
         if NodeSummary::of(object).is_settled {
             let object = object.clone();
             let healthy = left > threshold;
@@ -61,6 +62,7 @@ impl ZoneNode {
                 recheck_in: None,
             });
         }
+
         let node = objects::decode::<Node>(object)?;
         let ready = conditions::ready_status(&node);
         let has_recent_heartbeat = if ready == Some("Unknown") {
@@ -70,11 +72,13 @@ impl ZoneNode {
         } else {
             left > threshold
         };
+
         // A node whose heartbeats have resumed will report its status itself.
         let lost_in = if ready == Some("False") { lifecycle.shutdown_delay(&node, now) } else { left };
         let lost = ready != Some("True") && lost_in.is_zero();
         let evicted_since = taints::evicted_since(&node);
         let is_evicted = evicted_since.is_some();
+
         Some(Self {
             object: object.clone(),
             healthy: has_recent_heartbeat && ready != Some("False"),
@@ -98,17 +102,20 @@ impl ZoneNode {
 /// Adds eviction taints to lost nodes, and removes them all when no healthy node is left.
 pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
     let mut plan = Plan::none();
+
     let mut zones: BTreeMap<(&str, &str), Vec<ZoneNode>> = BTreeMap::new();
     for object in view.list(&NODES, None) {
         let label = |name| object.meta.label(name).unwrap_or("");
         let member = ZoneNode::new(lifecycle, view, object, now);
         zones.entry((label(REGION), label(ZONE))).or_default().extend(member);
     }
+
     let members = || zones.values().flatten();
     // The end of a restarted grace period changes no object: the node is already marked.
     if let Some(delay) = members().filter_map(|member| member.recheck_in).min() {
         plan.requeue(delay);
     }
+
     if !members().any(|member| member.healthy) {
         // Nodes that are still `Ready` may be silent only briefly, so wait until none is.
         let none_ready = members().all(|member| !member.is_ready);
@@ -118,11 +125,13 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
                 plan.push(member.patch(kept));
             }
         }
+
         if members().any(|member| member.needs_eviction) {
             plan.requeue(RECHECK_INTERVAL);
         }
         return plan;
     }
+
     for zone in zones.values() {
         let candidates = zone.iter().filter(|member| member.needs_eviction);
         let chosen: Vec<&ZoneNode> = match eviction_rate(zone, now.time) {
@@ -136,15 +145,18 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
                 .collect(),
             EvictionRate::None => Vec::new(),
         };
+
         for member in &chosen {
             if let Some(desired) = member.node().and_then(|node| taints::desired(&node, true, now)) {
                 plan.push(member.patch(desired));
             }
         }
+
         if zone.iter().filter(|member| member.needs_eviction).count() > chosen.len() {
             plan.requeue(RECHECK_INTERVAL);
         }
     }
+
     plan
 }
 

@@ -67,14 +67,17 @@ impl Controller for PodGc {
         if key.resource == *NODES && change.deleted {
             return view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone()).collect();
         }
+
         if key.resource == *NODES && has_out_of_service_taint(&change.object) {
             let pods = view.by_index(POD_NODE, key.name()).filter(|pod| pod.meta.deleting);
             return pods.map(|pod| pod.key.clone()).collect();
         }
-        let pod = key.resource == *PODS && !change.deleted;
-        if pod && (change.object.meta.deleting || node_is_gone(view, &change.object)) {
+
+        let is_existing_pod = key.resource == *PODS && !change.deleted;
+        if is_existing_pod && (change.object.meta.deleting || node_is_gone(view, &change.object)) {
             return vec![key.clone()];
         }
+
         Vec::new()
     }
 
@@ -95,15 +98,18 @@ impl Controller for PodGc {
             plan.requeue(if terminated.len() > BURST { Duration::ZERO } else { TERMINATED_CHECK_INTERVAL });
             return plan;
         }
+
         let Some((object, pod)) = objects::get::<Pod>(view, key) else {
             return plan;
         };
+
         let node = pods::node_name(&pod).map(|node| Key::new(&NODES, "", node));
         let node = node.and_then(|node| objects::get::<Node>(view, &node)).map(|(_, node)| node);
         let lost = pods::node_name(&pod).is_some() && node.is_none();
         if !lost && !object.meta.deleting {
             return plan;
         }
+
         // Read after the View: a grant issued to the node in between has changed the pod's revision.
         let last_seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
         // The out-of-service taint applies whether or not the node has sent a heartbeat since a restore.
@@ -111,10 +117,12 @@ impl Controller for PodGc {
         let stale = !out_of_service
             && last_seen.is_none()
             && pods::node_name(&pod).is_some_and(|node| is_unseen_since_restore(view, node));
+
         let mobility = fencing::mobility(&pod, view);
         let storage = PodStorage { pod: &pod, view };
         let unrevocable = unrevocable_volume(&pod, self.fencing_mode, &storage).filter(|_| has_identity(&pod));
         let movable = lost || (mobility == Mobility::Movable && unrevocable.is_none());
+
         if stale && !lost && (!movable || has_unfenced_identity(&pod, node.as_deref(), self.fencing_deadline)) {
             let node = pods::node_name(&pod).unwrap_or_default();
             let message = format!(
@@ -123,6 +131,7 @@ impl Controller for PodGc {
             plan.push(objects::event(&object, ("v1", "Pod"), false, "NodeNotReady", message));
             return plan;
         }
+
         let registered = node.clone();
         let (lost, node) = if stale { (true, None) } else { (lost, node) };
         let left = if lost { remaining_quarantine(&pod, last_seen, now) } else { Duration::ZERO };
@@ -130,14 +139,17 @@ impl Controller for PodGc {
             plan.requeue(left);
             return plan;
         }
+
         let confirmed = pods::node_name(&pod).and_then(|node| self.heartbeats.silence_confirmed(node));
         let lease = fencing::lease(&pod, node.as_deref(), last_seen, self.fencing_deadline)
             .filter(|_| movable)
             .map(|lease| lease.with_witnesses(&pod, registered.as_deref(), confirmed));
+
         match fencing::release_decision(&pod, node.as_deref(), now, lease.as_ref()) {
             ReleaseDecision::Now => {
                 let mut chain = force_delete(&object, &pod, lost, lease.is_some(), now);
                 let released = lease.is_some() && matches!(chain.last(), Some(Action::Delete { .. }));
+
                 if let Some(name) = pods::node_name(&pod).filter(|_| released) {
                     let silent = now.mono.saturating_sub(last_seen.unwrap_or_default()).as_secs();
                     let message = format!(
@@ -145,6 +157,7 @@ impl Controller for PodGc {
                     );
                     chain.push(objects::event(&object, ("v1", "Pod"), true, "GivenAway", message));
                 }
+
                 plan.chain(chain);
             }
             ReleaseDecision::After(left) => plan.requeue(left),
@@ -170,6 +183,7 @@ impl Controller for PodGc {
                 }
             }
         }
+
         plan
     }
 }
@@ -197,6 +211,7 @@ fn force_delete(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now)
     let has_finalizers = pod.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
     let already_forced = object.meta.deleting && pod.metadata.deletion_grace_period_seconds == Some(0);
     let mut chain = Vec::new();
+
     // A fenced pod without finalizers is deleted in one write: until then its node may still get a grant to run it.
     let failed = !pods::is_terminal(pod) && (has_finalizers || !fenced);
     if failed {
@@ -207,14 +222,17 @@ fn force_delete(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now)
         }
         chain.push(Action::patch_status(object, json!({ "status": status })));
     }
+
     if failed && fenced {
         // The next plan rechecks the pod before deleting it.
         return chain;
     }
+
     if !(has_finalizers && already_forced) {
         // Require the observed revision, so that a later grant to the node keeps the pod.
         chain.push(delete(object, (!failed).then_some(object.revision)));
     }
+
     chain
 }
 
@@ -225,6 +243,7 @@ impl PodGc {
         if view.table(&PODS).is_none_or(|pods| pods.len() <= self.terminated_threshold) {
             return Vec::new();
         }
+
         #[cfg(test)]
         SCANS.set(SCANS.get() + 1);
         let is_terminated = |pod: &&Arc<Object>| pods::is_terminated(pod);
@@ -233,6 +252,7 @@ impl PodGc {
         if self.terminated_threshold == 0 || excess == 0 {
             return Vec::new();
         }
+
         pods.sort_by_cached_key(|pod| {
             let decoded = objects::decode::<Pod>(pod);
             let status = decoded.as_ref().and_then(|pod| pod.status.as_ref());
@@ -240,6 +260,7 @@ impl PodGc {
             let created = decoded.as_ref().and_then(|pod| pod.metadata.creation_timestamp.as_ref());
             (!evicted, created.map(|time| time.0), pod.key.clone())
         });
+
         pods.truncate(excess);
         pods
     }

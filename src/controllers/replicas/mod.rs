@@ -67,18 +67,21 @@ impl<T: Replicated> Controller for ReplicasController<T> {
         let Some(owner) = typed.owner(&object) else {
             return Plan::none();
         };
+
         let mut plan = Plan::none();
         let (owned, changes) =
             ownership::claim_pods(view, &owner.subject, &owner.selector, |_| true, PodSummary::is_active);
         let (mut active, others): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
             owned.into_iter().partition(|(_, pod)| pod.is_active());
         let terminating = others.iter().filter(|(_, pod)| !pod.is_terminal()).count();
+
         // Adoptions and releases first; the next plan sees their result.
         let claiming = !changes.is_empty();
         changes.into_iter().for_each(|change| plan.push(change));
         if !owner.subject.is_deleting() && !claiming {
             manage(&mut plan, view, &owner, &mut active, now);
         }
+
         let (patch, delay) = status::patch(typed.as_ref(), &owner, &active, terminating, now);
         if let Some(patch) = patch {
             match status::write_delay(&patch, &owner, &active, now) {
@@ -86,10 +89,12 @@ impl<T: Replicated> Controller for ReplicasController<T> {
                 wait => plan.requeue(wait),
             }
         }
+
         plan.chain(owner.subject.failure_event(now).into_iter().collect());
         if let Some(delay) = delay {
             plan.requeue(delay);
         }
+
         plan
     }
 }

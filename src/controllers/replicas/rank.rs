@@ -35,6 +35,7 @@ fn related_per_node<'a>(view: &'a View, owner: &Owner, active: &[SummarizedPod<'
     let mut nodes = HashMap::new();
     let mut count = |node: &'a str| *nodes.entry(node).or_insert(0) += 1;
     active.iter().filter_map(|&(pod, _)| pods::bound_node(pod)).for_each(&mut count);
+
     let namespace = owner.subject.namespace();
     if let Some(controller) = owner.subject.object.meta.controller() {
         let siblings = view.by_owner(&controller.uid).filter(|sibling| sibling.key.namespace() == namespace);
@@ -43,6 +44,7 @@ fn related_per_node<'a>(view: &'a View, owner: &Owner, active: &[SummarizedPod<'
             related.filter_map(|pod| pods::bound_node(pod)).for_each(&mut count);
         }
     }
+
     nodes
 }
 

@@ -102,6 +102,7 @@ pub(super) fn patch<T: Replicated>(
         "delete" => Some(("FailedDelete", failure.message.clone())),
         _ => None,
     });
+
     let counts = Counts {
         replicas: saturating_i32(pod_counts.active),
         fully_labeled: active.iter().map(|(object, _)| i32::from(labelled(object))).sum(),
@@ -112,6 +113,7 @@ pub(super) fn patch<T: Replicated>(
         failure,
         time: Time(now.time),
     };
+
     let new = T::new_status(typed.status().clone().unwrap_or_default(), &counts);
     (patch::status(typed.status(), &new), pod_counts.next_available)
 }

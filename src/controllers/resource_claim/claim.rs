@@ -30,12 +30,14 @@ fn next_action(view: &View, object: &Object, claim: &ResourceClaim) -> Option<Ac
         let is_pod = consumer.resource == "pods" && consumer.api_group.as_deref().unwrap_or("").is_empty();
         !is_pod || pod(&consumer.name, &consumer.uid).is_some_and(|pod| is_live(pod))
     };
+
     let consumers = devices::consumers(claim);
     let remaining: Vec<_> = consumers.iter().filter(is_retained).collect();
     if !remaining.is_empty() {
         return (remaining.len() < consumers.len())
             .then(|| Action::patch_status(object, json!({ "status": { "reservedFor": remaining } })));
     }
+
     // Without the finalizer, another component allocated the devices and is responsible for freeing them.
     let protected = devices::is_protected(claim);
     if protected && devices::is_allocated(claim) {
@@ -44,6 +46,7 @@ fn next_action(view: &View, object: &Object, claim: &ResourceClaim) -> Option<Ac
     if !consumers.is_empty() {
         return Some(Action::patch_status(object, json!({ "status": { "reservedFor": null } })));
     }
+
     // The scheduler adds the finalizer before it allocates, so keep it while a pod is pending.
     if protected
         && (object.meta.deleting || !referencing_pods(view, POD_CLAIM_INDEX, &object.key).any(|pod| is_live(pod)))
@@ -52,6 +55,7 @@ fn next_action(view: &View, object: &Object, claim: &ResourceClaim) -> Option<Ac
         let others = if others.is_empty() { Value::Null } else { json!(others) };
         return Some(Action::patch(object, json!({ "metadata": { "finalizers": others } })));
     }
+
     // The claim of a deleted pod is left to the garbage collector.
     let owner =
         objects::controller(&claim.metadata).filter(|owner| owner.api_version == "v1" && owner.kind == "Pod")?;

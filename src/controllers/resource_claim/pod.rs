@@ -17,10 +17,12 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
     if object.meta.deleting || pods::is_terminal(&pod) {
         return plan;
     }
+
     let old_statuses =
         pod.status.as_ref().and_then(|status| status.resource_claim_statuses.clone()).unwrap_or_default();
     let mut statuses = old_statuses.clone();
     let mut chain = Vec::new();
+
     for (salt, (entry, source)) in (0..).zip(devices::pod_claims(&pod)) {
         let claim = source.claim().and_then(|name| view.get(&Key::new(&DEVICE_CLAIMS, key.namespace(), name)));
         let is_own =
@@ -29,11 +31,13 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
             plan.chain(reserve(&object, &pod, claim).into_iter().collect());
             continue;
         }
+
         let mut entries = pod.spec.iter().flat_map(|spec| spec.resource_claims.iter().flatten());
         let template = entries
             .find(|reference| reference.name == entry)
             .and_then(|reference| reference.resource_claim_template_name.as_ref());
         let Some(template) = template else { continue };
+
         let failed = |error: &str| {
             let message = format!("PodResourceClaim {entry}: {error}");
             objects::event(&object, ("v1", "Pod"), false, "FailedResourceClaimCreation", message)
@@ -55,9 +59,11 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
                 }
             },
         };
+
         statuses.retain(|status| status.name != entry);
         statuses.push(PodResourceClaimStatus { name: entry.to_owned(), resource_claim_name: Some(name) });
     }
+
     if statuses != old_statuses {
         chain.push(Action::merge_status(&object, json!({ "status": { "resourceClaimStatuses": statuses } })));
     }
@@ -72,9 +78,10 @@ fn find_existing_claim(view: &View, pod: &Object, entry: &str) -> Option<String>
         annotation.is_some_and(|annotation| annotation == entry)
             && objects::controller(&claim.metadata).is_some_and(|owner| *owner.uid == *pod.meta.uid)
     };
-    let found = owned_claims(view, pod)
+
+    let existing_claim = owned_claims(view, pod)
         .find(|claim| objects::decode::<ResourceClaim>(claim).is_some_and(|claim| is_for(&claim)));
-    found.map(|claim| claim.key.name().to_owned())
+    existing_claim.map(|claim| claim.key.name().to_owned())
 }
 
 fn create_claim(
@@ -84,15 +91,17 @@ fn create_claim(
     generate: impl Fn(&str) -> String,
 ) -> Result<Action, String> {
     let namespace = pod.key.namespace();
-    let found = objects::get::<ResourceClaimTemplate>(view, &Key::new(&DEVICE_TEMPLATES, namespace, template));
-    let (_, found) = found.ok_or_else(|| {
+    let stored = objects::get::<ResourceClaimTemplate>(view, &Key::new(&DEVICE_TEMPLATES, namespace, template));
+    let (_, claim_template) = stored.ok_or_else(|| {
         format!("resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found")
     })?;
-    let template_meta = found.spec.metadata.clone().unwrap_or_default();
+    let template_meta = claim_template.spec.metadata.clone().unwrap_or_default();
+
     let prefix = prefix(pod.key.name(), entry);
     let key = Key::new(&DEVICE_CLAIMS, namespace, &generate(&prefix));
     let owner = objects::controller_reference("v1", "Pod", pod.key.name(), &pod.meta.uid);
-    let mut claim = ResourceClaim { spec: found.spec.spec.clone(), ..ResourceClaim::default() };
+
+    let mut claim = ResourceClaim { spec: claim_template.spec.spec.clone(), ..ResourceClaim::default() };
     let metadata = &mut claim.metadata;
     metadata.name = Some(key.name().to_owned());
     metadata.generate_name = Some(prefix);
@@ -101,6 +110,7 @@ fn create_claim(
     metadata.annotations = template_meta.annotations;
     metadata.annotations.get_or_insert_default().insert(POD_CLAIM_NAME_ANNOTATION.to_owned(), entry.to_owned());
     metadata.owner_references = Some(vec![OwnerReference { block_owner_deletion: None, ..owner }]);
+
     Ok(Action::Create { key, object: serde_json::to_value(&claim).map_err(|error| error.to_string())? })
 }
 

@@ -47,23 +47,28 @@ fn claim_is_generated_once_and_deleted_when_the_pod_finishes() {
         plan_text.contains("FailedResourceClaimCreation: PodResourceClaim gpu: resource claim template \"t\""),
         "{plan_text}"
     );
+
     let template = template(&mut cluster);
     assert_eq!(affected_names(&cluster, &template.key), ["p"]);
+
     // The leader dies between its two writes.
     let now = cluster.now();
     let plan = ResourceClaimController.plan(&cluster.view(), &pod.key, &now);
     cluster.execute(plan.actions().next().unwrap()).unwrap();
     cluster.settle(&[&ResourceClaimController]);
+
     let [name] = &cluster.names(&DEVICE_CLAIMS)[..] else { unreachable!("{:?}", cluster.names(&DEVICE_CLAIMS)) };
     assert!(name.starts_with("p-gpu-"), "{name}");
     assert_eq!(
         cluster.json(&pod.key)["status"]["resourceClaimStatuses"],
         json!([{"name": "gpu", "resourceClaimName": name}])
     );
+
     let claim = cluster.json(&Key::new(&DEVICE_CLAIMS, "x", name));
     assert_eq!(claim["metadata"]["labels"], json!({"of": "t"}));
     assert_eq!(claim["metadata"]["ownerReferences"][0]["uid"], *pod.meta.uid);
     assert_eq!(claim["spec"], cluster.json(&template.key)["spec"]["spec"]);
+
     cluster.edit(&pod.key, |pod| set(pod, "status.phase", "Succeeded"));
     assert!(affected_names(&cluster, &pod.key).contains(name));
     cluster.settle(&[&ResourceClaimController]);
@@ -76,24 +81,29 @@ fn shared_claim_stays_allocated_until_its_last_pod_finishes() {
     let claim = allocated(&mut cluster, &[FINALIZER]);
     let [a, b] =
         ["a", "b"].map(|name| pod(&mut cluster, name, Some("n1"), json!({"name": "gpu", "resourceClaimName": "c"})));
+
     cluster.settle(&[&ResourceClaimController]);
     assert_eq!(consumers(&cluster, &claim), ["a", "b"], "manually bound pods get a reservation");
+
     cluster.remove(&a.key);
     assert!(affected_names(&cluster, &a.key).contains(&"c".to_owned()));
     cluster.delete(cluster.json(&b.key), None, None);
     cluster.settle(&[&ResourceClaimController]);
     assert_eq!(consumers(&cluster, &claim), ["b"], "the pod is still terminating");
     assert!(cluster.json(&claim).has("status.allocation"));
+
     let sidecar =
         json!({"name": "s", "image": "", "imageID": "", "ready": false, "restartCount": 0, "state": {"running": {}}});
     cluster.edit(&b.key, |pod| set(pod, "status", json!({"phase": "Failed", "initContainerStatuses": [sidecar]})));
     cluster.settle(&[&ResourceClaimController]);
     assert_eq!(consumers(&cluster, &claim), ["b"], "its sidecar has yet to stop");
+
     cluster.edit(&b.key, |pod| set(pod, "status", json!({"phase": "Failed"})));
     let waiting = pod(&mut cluster, "w", None, json!({"name": "gpu", "resourceClaimName": "c"}));
     cluster.settle(&[&ResourceClaimController]);
     assert_eq!(cluster.json(&claim)["status"], json!({}));
     assert!(cluster.json(&claim).has("metadata.finalizers"), "the scheduler is about to allocate it");
+
     cluster.remove(&waiting.key);
     cluster.settle(&[&ResourceClaimController]);
     assert!(!cluster.json(&claim).has("metadata.finalizers"));

@@ -46,6 +46,7 @@ impl UsageCache {
         if self.usages.is_empty() || view.revision() == since {
             return;
         }
+
         for (resource, _) in view.tables_after(since) {
             let Some(evaluator) = Evaluator::for_resource(resource.group(), resource.plural()) else { continue };
             let Ok(changes) = view.changes_after(resource, since) else {
@@ -55,6 +56,7 @@ impl UsageCache {
                 }
                 continue;
             };
+
             for change in changes {
                 let usages = self.usages.get_mut(change.key().namespace());
                 usages.into_iter().flat_map(HashMap::values_mut).for_each(|usage| usage.apply(&evaluator, change));

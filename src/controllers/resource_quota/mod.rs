@@ -28,14 +28,17 @@ impl Controller for ResourceQuotaController {
         let key = change.key();
         let created_or_deleted = change.deleted || change.previous.is_none();
         let changed_quota = (key.resource == *QUOTAS).then(|| key.clone());
+
         let mut quotas = view.list(&QUOTAS, Some(key.namespace())).peekable();
         if key.namespace().is_empty() || quotas.peek().is_none() {
             return changed_quota.into_iter().collect();
         }
+
         let evaluator = Evaluator::for_resource(key.resource.group(), key.resource.plural());
         if !evaluator.is_some_and(|evaluator| evaluator.depends_on_content() || created_or_deleted) {
             return changed_quota.into_iter().collect();
         }
+
         quotas.map(|quota| quota.key.clone()).chain(changed_quota).collect()
     }
 
@@ -52,22 +55,26 @@ impl Controller for ResourceQuotaController {
         let Some(spec) = &typed.spec else {
             return plan;
         };
+
         let (used, next) = self.0.lock().count(view, key, &Rules::from_spec(spec), now.time);
         if let Some(next) = next {
             let left = Duration::try_from(next.duration_since(now.time)).unwrap_or_default();
             plan.requeue(left + Duration::from_secs(1));
         }
+
         let old_status = typed.status.clone().unwrap_or_default();
         if quota::parse_resources(&old_status.hard) == quota::parse_resources(&spec.hard)
             && quota::parse_resources(&old_status.used) == used
         {
             return plan;
         }
+
         let status = ResourceQuotaStatus { hard: spec.hard.clone(), used: Some(quota::to_resource_list(&used)) };
         if let Some(patch) = patch::status(&typed.status, &status) {
             // Require the revision, so that usage added by admission since is not lost.
             plan.push(Action::patch_status(&object, patch));
         }
+
         plan
     }
 }

@@ -37,20 +37,25 @@ fn status_tracks_usage() {
     cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "other"}}));
     let hard = json!({"pods": "3", "cpu": "2", "configmaps": "1", "count/deployments.apps": "1", "x.io/other": "1"});
     let key = cluster.put(quota("q", hard.clone())).key.clone();
+
     let used = settle(&mut cluster, &quotas, &key);
     assert_eq!(used, json!({"pods": "2", "cpu": "1500m", "configmaps": "0", "count/deployments.apps": "0"}));
     assert_eq!(cluster.json(&key)["status"]["hard"], hard);
+
     cluster.edit(&a, |pod| set(pod, "status.phase", "Succeeded"));
     let map =
         cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "x"}}));
     let used = settle(&mut cluster, &quotas, &key);
     assert_eq!(used, json!({"pods": "1", "cpu": "500m", "configmaps": "1", "count/deployments.apps": "0"}));
+
     cluster.remove(&b);
     cluster.remove(&map.key);
     let used = settle(&mut cluster, &quotas, &key);
     assert_eq!(used, json!({"pods": "0", "cpu": "0", "configmaps": "0", "count/deployments.apps": "0"}));
+
     cluster.edit(&key, |quota| quota["spec"]["hard"] = json!({"count/pods": "5"}));
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"count/pods": "1"}));
+
     cluster.remove(&key);
     assert!(cluster.step(&quotas, &key).is_empty());
 }
@@ -64,11 +69,14 @@ fn pod_past_its_deletion_grace_period_no_longer_counts() {
     let mut object = cluster.json(&lost);
     set(&mut object, "spec.nodeName", "n");
     cluster.delete(object, None, None);
+
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "1"}));
     let delay = cluster.step(&quotas, &key).requeue_after.unwrap();
     assert_eq!(delay.as_secs(), 31);
+
     cluster.advance(delay.as_secs());
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "0"}));
+
     cluster.remove(&lost);
     assert_eq!(settle(&mut cluster, &quotas, &key), json!({"pods": "0"}));
 }
@@ -100,17 +108,23 @@ fn only_changes_that_affect_usage_queue_quotas() {
             .map(|key| key.name().to_owned())
             .collect::<Vec<_>>()
     };
+
     let pod = cluster.put(pod("p", "1")).key.clone();
     assert_eq!(affected(&cluster), [""; 0]);
+
     cluster.put(quota("q", json!({"pods": "1"})));
     assert!(affected(&cluster).contains(&"q".to_owned()));
+
     cluster.edit(&pod, |pod| set(pod, "status.phase", "Failed"));
     assert_eq!(affected(&cluster), ["q"]);
+
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "namespace": "x"}});
     let map = cluster.put(map).key.clone();
     assert_eq!(affected(&cluster), ["q"]);
+
     cluster.edit(&map, |map| set(map, "data.a", "b"));
     assert_eq!(affected(&cluster), [""; 0]);
+
     cluster.remove(&map);
     assert_eq!(affected(&cluster), ["q"]);
     assert!(!cluster.json(&pod).text("status.phase").is_empty());

@@ -59,6 +59,7 @@ impl Controller for SimulationController {
         if change.deleted {
             return Vec::new();
         }
+
         if key.resource == *PODS {
             // Pods on an idle node stay pending, so only their deletion needs handling.
             let needs_update = |node: &Arc<Object>| change.object.meta.deleting || node.meta.label(LABEL) != Some(IDLE);
@@ -68,9 +69,11 @@ impl Controller for SimulationController {
                 Vec::new()
             };
         }
+
         if key.resource != *NODES || !is_simulated(&change.object) {
             return Vec::new();
         }
+
         // Its pods may have been bound before the node existed.
         let new = change.previous.as_ref().is_none_or(|old| old.meta.labels != change.object.meta.labels);
         let pods = new.then(|| view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone()));
@@ -96,6 +99,7 @@ impl Controller for SimulationController {
         let node =
             if key.resource == *NODES { Some(object).filter(|node| is_simulated(node)) } else { node_of(view, object) };
         let Some(node) = node.filter(|node| self.heartbeats.last_seen(node.key.name()).is_none()) else { return plan };
+
         if key.resource == *NODES {
             plan.chain(
                 objects::decode::<Node>(object).and_then(|node| mark_ready(object, &node, now)).into_iter().collect(),
@@ -105,6 +109,7 @@ impl Controller for SimulationController {
         {
             pod::plan(object, &typed, node.meta.label(LABEL) != Some(IDLE), now, &mut plan);
         }
+
         plan
     }
 }

@@ -90,6 +90,7 @@ pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut
     if pods::is_terminal(pod) || !starts_pods {
         return;
     }
+
     let stamp = time::format_seconds(now.time);
     let conditions = |ready: &str, reason: Value| -> Vec<Value> {
         let new_condition = |kind: &str, status: &str, reason: &Value| json!({ "type": kind, "status": status, "reason": reason, "lastTransitionTime": stamp });
@@ -98,6 +99,7 @@ pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut
             [("Initialized", "True", &Value::Null), ("ContainersReady", ready, &reason), ("Ready", ready, &reason)];
         scheduled.into_iter().chain(own.map(|(kind, status, reason)| new_condition(kind, status, reason))).collect()
     };
+
     let Some(since) = pods::ready_since(pod) else {
         let running = json!({ "running": { "startedAt": stamp } });
         let status = json!({
@@ -106,6 +108,7 @@ pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut
         });
         return plan.push(Action::patch_status(object, json!({ "status": status })));
     };
+
     let Some(lifetime) = run_duration(pod) else { return };
     match lifetime.checked_sub(now.since(since)) {
         Some(left) if !left.is_zero() => plan.requeue(left),

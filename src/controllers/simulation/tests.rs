@@ -28,6 +28,7 @@ fn pods_run_until_they_are_deleted_and_those_of_jobs_for_a_second() {
     cluster.put(simulation::node("s", 0, "true", false));
     cluster.put(simulation::node("i", 1, IDLE, false));
     cluster.put(json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "real" } }));
+
     let [web, idle, real] =
         [("web", "s"), ("idle", "i"), ("real", "real")].map(|(name, node)| cluster.put(pod(name, node)).key.clone());
     let mut job = pod("job", "s");
@@ -40,15 +41,18 @@ fn pods_run_until_they_are_deleted_and_those_of_jobs_for_a_second() {
     let mut short = pod("short", "s");
     short["metadata"]["annotations"] = json!({ RUN_DURATION_ANNOTATION: "3s" });
     let short = cluster.put(short).key.clone();
+
     cluster.settle(&[&controller]);
     assert_eq!(
         [&web, &idle, &real, &job, &short].map(|key| phase(&cluster, key)),
         ["Running", "Pending", "Pending", "Running", "Running"]
     );
     assert!(!cluster.json(&web).has("status.podIP"), "simulated pods get no IP");
+
     cluster.advance(2);
     cluster.settle(&[&controller]);
     assert_eq!([&web, &job, &short].map(|key| phase(&cluster, key)), ["Running", "Succeeded", "Running"]);
+
     cluster.advance(2);
     let json = cluster.json(&web);
     cluster.delete(json, None, None);
@@ -65,8 +69,10 @@ fn node_with_heartbeats_is_never_simulated() {
     let node = cluster.put(node).key.clone();
     heartbeats.record("n", cluster.mono);
     let pod = cluster.put(pod("p", "n")).key.clone();
+
     cluster.settle(&[&controller]);
     assert_eq!((phase(&cluster, &pod), cluster.json(&node).list("status.conditions").len()), ("Pending".to_owned(), 0));
+
     let (controller, _) = simulation();
     cluster.settle(&[&controller]);
     assert_eq!((phase(&cluster, &pod), cluster.json(&node).list("status.conditions").len()), ("Running".to_owned(), 1));

@@ -47,6 +47,7 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
         if ctx.view.get(&key).is_some() {
             continue;
         }
+
         let mut claim = template.clone();
         claim.status = None;
         claim.metadata.name = Some(key.name().to_owned());
@@ -57,12 +58,14 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
         let Ok(object) = serde_json::to_value(&claim) else {
             continue;
         };
+
         let claim = key.name().to_owned();
         let pod = identity::pod_name(ctx, ordinal);
         let message = format!("create Claim {claim} Pod {pod} in StatefulSet {} success", ctx.subject.name());
         actions.push(Action::Create { key, object });
         actions.push(ctx.subject.event(true, "SuccessfulCreate", message));
     }
+
     actions
 }
 
@@ -74,22 +77,26 @@ pub(super) fn update_owners(ctx: &SyncContext<'_>, ordinal: i64, pod: &Object) -
         is_stale_owner(owner, "Pod", name, &pod.meta.uid)
             || is_stale_owner(owner, "StatefulSet", ctx.subject.name(), set)
     };
+
     let mut changes = Vec::new();
     for (object, claim) in existing(ctx, ordinal) {
         let present = claim.metadata.owner_references.as_deref().unwrap_or_default();
         if object.meta.deleting || present.iter().any(is_stale) {
             continue;
         }
+
         let others = present.iter().filter(|owner| *owner.uid != **set && *owner.uid != *pod.meta.uid);
         let mut desired: Vec<OwnerReference> = others.cloned().collect();
         // A claim with another controller is left for that controller to delete.
         if desired.iter().all(|owner| owner.controller != Some(true)) {
             desired.extend(desired_owner(ctx, ordinal, Some(pod)));
         }
+
         if desired.len() != present.len() || desired.iter().any(|owner| !present.contains(owner)) {
             changes.extend(ownership::set_owners(&object, &desired));
         }
     }
+
     changes
 }
 
@@ -105,6 +112,7 @@ pub(super) fn release_unused(ctx: &SyncContext<'_>) -> Vec<Action> {
     if is_deleted_with_set(ctx) {
         return Vec::new();
     }
+
     let is_unused = |claim: &&Arc<Object>| {
         identity::split(claim.key.name()).is_some_and(|(_, ordinal)| {
             let mut templates = ctx.spec.volume_claim_templates.iter().flatten();
@@ -116,6 +124,7 @@ pub(super) fn release_unused(ctx: &SyncContext<'_>) -> Vec<Action> {
         let typed = objects::decode::<PersistentVolumeClaim>(claim)?;
         ownership::release(claim, &typed.metadata, ctx.subject.uid())
     };
+
     let owned = ownership::controlled(ctx.view, &ctx.subject.object, &CLAIMS);
     owned.filter(is_unused).filter_map(release).collect()
 }

@@ -30,6 +30,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas:
         }
     }
     claims::release_unused(ctx).into_iter().for_each(|change| ctx.plan.push(change));
+
     let ordered = ctx.is_ordered();
     let before = ctx.plan.all_chains().count();
     let is_full = |ctx: &SyncContext<'_>| ctx.plan.all_chains().count() - before >= BURST;
@@ -50,11 +51,13 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas:
                 return;
             }
         }
+
         create_missing(ctx, revisions, replicas);
         if is_full(ctx) {
             return;
         }
     }
+
     for member in condemned {
         if claims::is_deleted_with_pod(ctx, member.ordinal) {
             claims::update_owners(ctx, member.ordinal, &member.object)
@@ -62,6 +65,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas:
                 .for_each(|change| ctx.plan.push(change));
         }
     }
+
     let unhealthy = first_unhealthy(ctx, replicas, condemned);
     for member in condemned {
         let step = sync_condemned(ctx, member, unhealthy);
@@ -69,6 +73,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas:
             return;
         }
     }
+
     rolling_update(ctx, revisions, replicas);
 }
 
@@ -81,6 +86,7 @@ fn create_missing(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
         let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         return ctx.plan.push(event);
     }
+
     let before = ctx.plan.slow_start.len();
     // The loop is bounded: an ordinal is skipped only because of an existing object.
     for ordinal in ordinals.filter(|ordinal| !replicas.contains_key(ordinal)) {
@@ -109,11 +115,13 @@ fn create_pod(ctx: &mut SyncContext<'_>, revisions: &Revisions, ordinal: i64) ->
     let Some(object) = revisions::new_pod(ctx, revisions, ordinal) else {
         return Step::Abort;
     };
+
     let mut chain = claims::create_missing(ctx, ordinal);
     chain.push(Action::Create { key, object });
     let message = format!("create Pod {name} in StatefulSet {} successful", ctx.subject.name());
     chain.push(ctx.subject.event(true, "SuccessfulCreate", message));
     ctx.plan.push_slow_start(chain);
+
     Step::Wait
 }
 
@@ -124,6 +132,7 @@ fn sync_replica(ctx: &mut SyncContext<'_>, member: &Member) -> Step {
         }
         return Step::Wait;
     }
+
     if member.pod().phase == Phase::Pending && !member.is_terminating() {
         let missing = claims::create_missing(ctx, member.ordinal);
         ctx.plan.chain(missing);
@@ -131,9 +140,11 @@ fn sync_replica(ctx: &mut SyncContext<'_>, member: &Member) -> Step {
     if member.is_terminating() {
         return Step::Wait;
     }
+
     if let Some(patch) = identity::missing_labels(ctx, &member.object, member.ordinal) {
         ctx.plan.push(Action::patch(&member.object, patch));
     }
+
     if !claims::are_mounted(ctx, &member.object, member.ordinal) {
         let event = format!(
             "update Pod {} in StatefulSet {} failed error: the pod does not mount the StatefulSet's claims; delete it to have it recreated",
@@ -143,6 +154,7 @@ fn sync_replica(ctx: &mut SyncContext<'_>, member: &Member) -> Step {
         let event = ctx.subject.event(false, "FailedUpdate", event);
         ctx.plan.push(event);
     }
+
     if member.is_available(ctx) { Step::Continue } else { Step::Wait }
 }
 
@@ -177,12 +189,14 @@ fn rolling_update(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
     if strategy.is_some_and(|strategy| strategy.type_.as_deref() == Some("OnDelete")) {
         return;
     }
+
     let rolling = strategy.and_then(|strategy| strategy.rolling_update.as_ref());
     let partition = i64::from(rolling.and_then(|rolling| rolling.partition).unwrap_or(0));
     let desired = ctx.ordinals().end - ctx.start();
     let limit = max_unavailable(rolling.and_then(|rolling| rolling.max_unavailable.as_ref()), desired);
     let healthy = replicas.values().filter(|member| member.is_healthy(ctx)).count();
     let mut budget = limit - (desired - i64::try_from(healthy).unwrap_or(i64::MAX));
+
     let update_revision = revisions.update().name();
     let above = replicas.range(ctx.start() + partition..).rev().map(|(_, member)| member);
     // Ordinals above the current one whose update is complete or has not begun; all others above it are in progress.
@@ -192,6 +206,7 @@ fn rolling_update(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
             at_rest += i64::from(member.is_healthy(ctx));
             continue;
         }
+
         let in_progress = ctx.ordinals().end - 1 - member.ordinal - at_rest;
         let replace = if member.is_ready() {
             budget > 0
@@ -200,6 +215,7 @@ fn rolling_update(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
             // quorum also turn unready while a peer restarts: those that have started are replaced in turn.
             in_progress < limit || member.pod().phase == Phase::Pending
         };
+
         if replace {
             budget -= i64::from(member.is_ready());
             delete_pod(ctx, member);

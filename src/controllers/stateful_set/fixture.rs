@@ -72,12 +72,14 @@ impl Fixture {
             self.settle();
             seen.push(self.pods());
             seen.dedup();
+
             let before = self.cluster.view().revision();
             self.run_nodes();
             if self.cluster.view().revision() == before {
                 return seen;
             }
         }
+
         panic!("did not converge: {seen:?}");
     }
 

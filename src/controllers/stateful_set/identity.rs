@@ -36,13 +36,16 @@ pub(super) fn claim_name(ctx: &SyncContext<'_>, template: &PersistentVolumeClaim
 pub(super) fn pod(ctx: &SyncContext<'_>, template: &PodTemplateSpec, revision: &str, ordinal: i64) -> Option<Value> {
     let name = pod_name(ctx, ordinal);
     let mut pod = pods::from_template(template, &ctx.subject, &name, format!("{}-", ctx.subject.name()));
+
     let labels = pod.metadata.labels.get_or_insert_default();
     labels.insert(POD_NAME.to_owned(), name.clone());
     labels.insert(POD_INDEX.to_owned(), ordinal.to_string());
     labels.insert(REVISION_HASH.to_owned(), revision.to_owned());
+
     let spec = pod.spec.get_or_insert_default();
     spec.hostname = Some(name);
     spec.subdomain = ctx.spec.service_name.clone().filter(|service| !service.is_empty());
+
     let claims: Vec<Volume> =
         ctx.spec.volume_claim_templates.iter().flatten().map(|template| volume(ctx, template, ordinal)).collect();
     if !claims.is_empty() {
@@ -50,6 +53,7 @@ pub(super) fn pod(ctx: &SyncContext<'_>, template: &PodTemplateSpec, revision: &
         let others = template_volumes.into_iter().filter(|volume| claims.iter().all(|claim| claim.name != volume.name));
         spec.volumes = Some(claims.iter().cloned().chain(others).collect());
     }
+
     serde_json::to_value(&pod).ok()
 }
 

@@ -84,6 +84,7 @@ impl Controller for StatefulSetController {
         if *resource == *STATEFUL_SETS {
             return if change.deleted { Vec::new() } else { vec![change.key().clone()] };
         }
+
         let mut keys: Vec<WorkKey> = Vec::new();
         if *resource == *PODS || *resource == *CONTROLLER_REVISIONS {
             keys = ownership::affected_owners(change, view, &STATEFUL_SETS, selects);
@@ -102,6 +103,7 @@ impl Controller for StatefulSetController {
             let sets = view.list(&STATEFUL_SETS, Some(change.key().namespace()));
             keys.extend(sets.filter(|set| selects(set, &change.object)).map(|set| set.key.clone()));
         }
+
         keys.sort_unstable();
         keys.dedup();
         keys
@@ -132,6 +134,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
         let event = ctx.subject.event(false, reason, format!("{} failed error: {}", failure.verb, failure.message));
         ctx.plan.push(event);
     }
+
     let (members, pod_claims) = members::claim(ctx, selector);
     let (revisions, adoptions) = history::claim(ctx.view, &ctx.subject, selector);
     if !pod_claims.is_empty() || !adoptions.is_empty() {
@@ -139,14 +142,17 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
         pod_claims.into_iter().chain(adoptions).for_each(|change| ctx.plan.push(change));
         return;
     }
+
     let Some(revisions) = revisions::resolve(ctx, revisions) else {
         return;
     };
+
     let (replicas, condemned) = members::partition(ctx, members);
     if !ctx.subject.is_deleting() {
         control::manage(ctx, &revisions, &replicas, &condemned);
         revisions::truncate(ctx, &revisions, replicas.values().chain(&condemned));
     }
+
     status::sync(ctx, &revisions, replicas.values().chain(&condemned));
     for member in replicas.values().chain(&condemned) {
         if let Err(left) = member.available(ctx) {

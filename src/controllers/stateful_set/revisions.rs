@@ -39,6 +39,7 @@ pub(super) fn resolve(ctx: &mut SyncContext<'_>, all: Vec<Revision>) -> Option<R
         label: HASH_LABEL,
     };
     let update = history::ensure_latest(ctx.view, &source, &all, &mut ctx.plan)?;
+
     let recorded = status.and_then(|status| status.current_revision.as_deref());
     let current = all.iter().position(|revision| Some(revision.name()) == recorded).unwrap_or(update);
     Some(Revisions { all, current, update })

@@ -19,6 +19,7 @@ pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members
         conditions: old.conditions,
         ..StatefulSetStatus::default()
     };
+
     let mut ready = 0;
     let mut available = 0;
     let mut current_replicas = 0;
@@ -32,6 +33,7 @@ pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members
             updated_replicas += i32::from(member.revision() == update);
         }
     }
+
     let desired = ctx.spec.replicas.unwrap_or(1);
     let on_delete =
         ctx.spec.update_strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("OnDelete");
@@ -39,11 +41,13 @@ pub(super) fn sync<'a>(ctx: &mut SyncContext<'_>, revisions: &Revisions, members
         current_replicas = updated_replicas;
         status.current_revision = Some(update.to_owned());
     }
+
     let non_zero = |count: i32| (count > 0).then_some(count);
     status.ready_replicas = non_zero(ready);
     status.available_replicas = Some(available);
     status.current_replicas = non_zero(current_replicas);
     status.updated_replicas = non_zero(updated_replicas);
+
     if let Some(patch) = patch::status(&ctx.set.status, &status) {
         ctx.plan.push(Action::patch_status(&ctx.subject.object, patch));
     }

@@ -125,6 +125,7 @@ impl Controller for TaintEviction {
         if change.deleted {
             return Vec::new();
         }
+
         let taints_of =
             |node: &Object| objects::decode::<Node>(node).map(|node| no_execute_taints(&node)).unwrap_or_default();
         if key.resource == *NODES {
@@ -135,6 +136,7 @@ impl Controller for TaintEviction {
             let pods = view.by_index(POD_NODE, key.name()).map(|pod| pod.key.clone());
             return pods.chain([key.clone()]).collect();
         }
+
         // Pods change often and few nodes have such taints. When a node is tainted, its pods are queued above.
         let node = change.object.meta.field("spec.nodeName").filter(|node| !node.is_empty());
         let node = node.filter(|_| key.resource == *PODS && !change.object.meta.deleting);

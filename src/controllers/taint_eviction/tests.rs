@@ -46,6 +46,7 @@ fn pods_are_evicted_when_their_toleration_expires() {
         (json!([{"key": "k", "operator": "Exists", "effect": "NoSchedule"}]), Some(0)),
         (json!([{"key": "other", "operator": "Exists"}]), Some(0)),
     ];
+
     for has_time_added in [true, false] {
         for (tolerations, after) in &cases {
             let (mut cluster, pod) = cluster(tolerations.clone(), has_time_added);
@@ -53,6 +54,7 @@ fn pods_are_evicted_when_their_toleration_expires() {
                 cluster.settle(&[&new_controller()]);
                 cluster.view().get(&pod).unwrap().meta.deleting
             };
+
             match after {
                 Some(0) => assert!(settle(&mut cluster), "{tolerations}"),
                 Some(after) => {
@@ -110,6 +112,7 @@ fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) ->
         "apiVersion": "v1", "kind": "Node", "metadata": {"name": "n2", "labels": {"kubernetes.io/hostname": "n2"}},
         "spec": {}, "status": {"conditions": [{"type": "Ready", "status": "True"}]},
     }));
+
     cluster.edit(&pod, |pod| {
         pod["metadata"]["ownerReferences"] = controlled_by("apps/v1", "ReplicaSet", "web");
         pod["spec"]["volumes"] = json!([{"name": "data", "persistentVolumeClaim": {"claimName": "data"}}]);
@@ -118,6 +121,7 @@ fn cluster_with_claim(taints: &[&str], toleration: Value, mobility: Mobility) ->
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "x"},
         "spec": {"volumeName": "v"},
     }));
+
     let hosts = match mobility {
         Mobility::Pinned => json!(["n1"]),
         Mobility::Movable => json!(["n1", "n2"]),
@@ -158,10 +162,12 @@ fn only_the_default_toleration_of_a_pinned_pod_is_extended() {
         (0, UNREACHABLE, toleration(NOT_READY, 0), Mobility::Pinned, 0),
         (0, "k", toleration("k", 0), Mobility::Pinned, 0),
     ];
+
     for (default_toleration_seconds, taint, toleration, mobility, after) in cases {
         let case = format!("default {default_toleration_seconds}, {taint}, {toleration}, {mobility:?}");
         let controller = with_default_toleration(default_toleration_seconds);
         let (mut cluster, pod) = cluster_with_claim(&[taint], toleration, mobility);
+
         if after > 0 {
             assert!(!is_evicted(&mut cluster, &controller, &pod), "{case}");
             assert_eq!(cluster.step(&controller, &pod).requeue_after, Some(Duration::from_secs(after)), "{case}");

@@ -101,9 +101,11 @@ fn mount_state(view: &View, node: &str, unique_name: &str, now: &Now) -> MountSt
     if taints.into_iter().any(|taint| taint.key == OUT_OF_SERVICE) {
         return MountState::Released;
     }
+
     if !is_in_use(&node, unique_name) {
         return MountState::Unmounted;
     }
+
     let ready = status.and_then(|status| status.conditions.as_ref()?.iter().find(|item| item.type_ == "Ready"));
     match ready {
         Some(ready) if ready.status == "True" => MountState::Mounted,
@@ -195,6 +197,7 @@ impl AttachDetachController {
         let node = attachment.spec.node_name.as_str();
         let driver = attachment.spec.attacher.as_str();
         let heartbeats = self.heartbeats.as_ref();
+
         match fenced_detach::decide(view, (node, driver, unique_name), heartbeats, self.fencing_deadline, now) {
             FencedDetach::Now => plan.push(Action::delete_if_unchanged(object)),
             FencedDetach::After(left) => plan.requeue(left),
@@ -223,16 +226,20 @@ impl Controller for AttachDetachController {
         if key.resource == *PODS {
             return volumes_of(view, &change.object);
         }
+
         if key.resource == *VOLUMES {
             return vec![key.clone()];
         }
+
         if key.resource == *CLAIMS {
             let claim = objects::decode::<PersistentVolumeClaim>(&change.object);
             return claim.and_then(|claim| volume_of(&claim)).into_iter().collect();
         }
+
         if key.resource == *ATTACHMENTS {
             return volume_of_attachment(&change.object).into_iter().collect();
         }
+
         if key.resource == *NODES {
             let attached =
                 view.by_index(VOLUME_NODE_INDEX, key.name()).filter(|item| item.key.resource == *ATTACHMENTS);
@@ -242,6 +249,7 @@ impl Controller for AttachDetachController {
             }
             return keys;
         }
+
         if key.resource == *CSI_DRIVERS {
             let of_driver = |volume: &PersistentVolume| {
                 volume.spec.as_ref().and_then(|spec| spec.csi.as_ref()).is_some_and(|csi| csi.driver == key.name())
@@ -251,6 +259,7 @@ impl Controller for AttachDetachController {
                 volumes.filter(|item| objects::decode::<PersistentVolume>(item).is_some_and(|item| of_driver(&item)));
             return of_driver.map(|volume| volume.key.clone()).collect();
         }
+
         Vec::new()
     }
 
@@ -278,18 +287,22 @@ impl Controller for AttachDetachController {
             }
             return plan;
         };
+
         let Some((driver, handle)) = driver(view, &volume) else { return plan };
         let unique_name = format!("kubernetes.io/csi/{driver}^{handle}");
+
         let claim = super::claim_of(&volume).and_then(|claim| objects::get::<PersistentVolumeClaim>(view, &claim));
         let claim = claim.filter(|(object, claim)| {
             volume_of(claim).as_ref() == Some(key) && select::references_claim(&volume, object)
         });
         let claimed = claim.is_some();
         let desired = claim.map(|(object, claim)| pods_by_node(view, &object.key, &claim)).unwrap_or_default();
+
         let attached =
             view.by_index(VOLUME_ATTACHMENT_INDEX, key.name()).filter(|item| item.key.resource == *ATTACHMENTS);
         let attached: Vec<_> =
             attached.filter_map(|item| Some((item, objects::decode::<VolumeAttachment>(item)?))).collect();
+
         for (object, attachment) in &attached {
             let node = &attachment.spec.node_name;
             if let Some(pods) = desired.get(node) {
@@ -297,16 +310,19 @@ impl Controller for AttachDetachController {
                 if let Some(error) = error {
                     warn(&mut plan, pods, &format!("AttachVolume.Attach failed for volume {:?} : {error}", key.name()));
                 }
+
                 if idle_since(attachment).is_some() && !object.meta.deleting {
                     let annotations = json!({ IDLE_SINCE_ANNOTATION: null });
                     plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
                 }
                 continue;
             }
+
             // Attachments of another attacher are left alone.
             if object.meta.deleting || attachment.spec.attacher != driver {
                 continue;
             }
+
             match mount_state(view, node, &unique_name, now) {
                 MountState::Unmounted if claimed && desired.is_empty() => {
                     detach_after_delay(&mut plan, object, attachment, now)
@@ -319,6 +335,7 @@ impl Controller for AttachDetachController {
                 }
             }
         }
+
         let modes = volume.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
         let multi_attach = modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
         let mut attached_node = attached.iter().map(|(_, attachment)| attachment.spec.node_name.clone()).next();
@@ -326,6 +343,7 @@ impl Controller for AttachDetachController {
             if attached.iter().any(|(_, attachment)| attachment.spec.node_name == *node) {
                 continue;
             }
+
             if let Some(other) = attached_node.as_ref().filter(|_| !multi_attach) {
                 let message = format!(
                     "Multi-Attach error for volume {:?} Volume is already attached to node {other} and can't be attached to another",
@@ -337,6 +355,7 @@ impl Controller for AttachDetachController {
                 }
                 continue;
             }
+
             // Attaching would let the writes through that are still queued for the earlier mount.
             if has_stale_mount(view, node, &unique_name) {
                 let volume = key.name();
@@ -346,6 +365,7 @@ impl Controller for AttachDetachController {
                 warn(&mut plan, pods, &message);
                 continue;
             }
+
             attached_node.get_or_insert_with(|| node.clone());
             let name = attachment_name(&driver, &handle, node);
             let object = json!({
@@ -354,6 +374,7 @@ impl Controller for AttachDetachController {
             });
             plan.push(Action::Create { key: Key::new(&ATTACHMENTS, "", &name), object });
         }
+
         plan
     }
 }

@@ -27,6 +27,7 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, claim: &Persis
     if object.meta.deleting {
         return plan.chain(unprotect(view, object, claim).into_iter().collect());
     }
+
     if let Some(failure) = now.failure.as_ref().filter(|failure| failure.verb == "create") {
         plan.push(event(
             object,
@@ -35,6 +36,7 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, claim: &Persis
             format!("failed to provision volume: {}", failure.message),
         ));
     }
+
     match volume_of(claim) {
         Some(key) => match objects::get::<PersistentVolume>(view, &key) {
             Some((volume_object, volume)) => sync_bound(plan, view, object, claim, &volume_object, &volume),
@@ -50,12 +52,14 @@ fn unprotect(view: &View, object: &Object, claim: &PersistentVolumeClaim) -> Opt
     if !finalizers.iter().any(|name| name == CLAIM_PROTECTION) {
         return None;
     }
+
     // An unscheduled pod is never scheduled with a terminating claim, so waiting for it would block both for ever.
     let protects = |pod: &Pod| pods::node_name(pod).is_some() && !pods::is_terminal(pod) && uses_claim(pod, claim);
     let uses = |pod: &std::sync::Arc<Object>| objects::decode::<Pod>(pod).is_none_or(|pod| protects(&pod));
     if view.by_index(POD_CLAIM_INDEX, &full_name(&object.key)).any(uses) {
         return None;
     }
+
     let rest: Vec<&String> = finalizers.iter().filter(|name| *name != CLAIM_PROTECTION).collect();
     let rest = if rest.is_empty() { Value::Null } else { json!(rest) };
     Some(Action::patch(object, json!({ "metadata": { "finalizers": rest } })))
@@ -80,6 +84,7 @@ fn sync_bound(
     let reference = spec.claim_ref.as_ref();
     let old = claim.status.clone().unwrap_or_default();
     let was_bound = old.phase.as_deref() == Some("Bound");
+
     if reference.is_some() && !select::references_claim(volume, object) {
         if was_bound {
             set_status(plan, object, claim, &PersistentVolumeClaimStatus { phase: Some("Lost".to_owned()), ..old });
@@ -87,18 +92,22 @@ fn sync_bound(
         let text = format!("volume {:?} is bound to another claim", volume_object.key.name());
         return plan.push(event(object, false, if was_bound { "ClaimMisbound" } else { "FailedBinding" }, text));
     }
+
     // An established binding is restored as it was: the claim may have grown since.
     let is_new = reference.is_none() && !was_bound && !has_completed_binding(view, object, claim);
     if let Some(cause) = select::mismatch(volume, claim).filter(|_| is_new) {
         let message = format!("Cannot bind to requested volume {:?}: {cause}", volume_object.key.name());
         return plan.push(event(object, false, "VolumeMismatch", message));
     }
+
     if reference.and_then(|reference| reference.uid.as_deref()).unwrap_or("").is_empty() {
         return plan.push(select::bind_volume(volume_object, object));
     }
+
     if let Some(capacity) = provision::expanded_capacity(claim, volume) {
         return plan.push(Action::patch(volume_object, json!({ "spec": { "capacity": { "storage": capacity } } })));
     }
+
     // During expansion, the node reports the new capacity. A local directory has it at once.
     let settled = was_bound && !provision::is_directory(volume);
     let new = PersistentVolumeClaimStatus {
@@ -163,6 +172,7 @@ fn find_or_provision(
     let node = annotations.and_then(|all| all.get(SELECTED_NODE)).filter(|node| !node.is_empty());
     let prebound = select::prebound(view, object, claim);
     let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
+
     if let Some(cause) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
         return plan.push(event(
             object,
@@ -171,8 +181,9 @@ fn find_or_provision(
             format!("failed to provision volume with StorageClass {name:?}: {cause}"),
         ));
     }
+
     let delays_binding = class.is_some_and(|(_, class)| waits_for_consumer(class));
-    let found = match prebound {
+    let matching_volume = match prebound {
         Some(candidate) => Some(candidate),
         None if delays_binding && node.is_none() => {
             let message = "waiting for first consumer to be created before binding".to_owned();
@@ -180,7 +191,8 @@ fn find_or_provision(
         }
         None => select::available(view, name, claim, node.map(String::as_str)),
     };
-    if let Some(candidate) = found {
+
+    if let Some(candidate) = matching_volume {
         let mut chain = Vec::new();
         let complete = objects::decode::<PersistentVolume>(&candidate)
             .and_then(|volume| volume.spec.as_ref()?.claim_ref.as_ref()?.uid.clone())
@@ -188,11 +200,13 @@ fn find_or_provision(
         if !complete {
             chain.push(select::bind_volume(&candidate, object));
         }
+
         let bound = json!({ BIND_COMPLETED: "yes", BOUND_BY_CONTROLLER: "yes" });
         let patch = json!({ "metadata": { "annotations": bound }, "spec": { "volumeName": candidate.key.name() } });
         chain.push(Action::patch(object, patch));
         return plan.chain(chain);
     }
+
     let Some((_, class)) = class else {
         let (reason, message) = if name.is_empty() {
             ("FailedBinding", "no persistent volumes available for this claim and no storage class is set".to_owned())
@@ -201,6 +215,7 @@ fn find_or_provision(
         };
         return plan.push(event(object, name.is_empty(), reason, message));
     };
+
     // Clear a selected node that cannot work, so that the scheduler picks another.
     let gone = |node: &str| view.get(&Key::new(&NODES, "", node)).is_none();
     let no_provisioner = class.provisioner == NO_PROVISIONER;
@@ -211,6 +226,7 @@ fn find_or_provision(
             event(object, false, PROVISIONING_FAILED, message),
         ]);
     }
+
     match (class.provisioner.as_str(), node) {
         (LOCAL_PATH, Some(node)) => match provision::local_path(view, object, claim, name, class, node) {
             Ok(provisioned) => plan.chain(vec![

@@ -26,6 +26,7 @@ pub(super) fn reclaim(view: &View, volume: &PersistentVolume) -> Reclaim {
         let directory = directory_name(volume).unwrap_or_default();
         Reclaim::Abandon(format!("directory {directory:?} on node {name:?} is not deleted: {cause}"))
     };
+
     let node = objects::get::<Node>(view, &Key::new(&NODES, "", name));
     match (DeleteOrder::from_volume(volume), node) {
         (Some(DeleteOrder::Done), _) => Reclaim::Finish,

@@ -48,11 +48,13 @@ impl Controller for EphemeralVolumeController {
         if object.meta.deleting || pods::is_terminal(&pod) {
             return plan;
         }
+
         for volume in pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten()) {
             let Some(template) = volume.ephemeral.as_ref().and_then(|source| source.volume_claim_template.as_ref())
             else {
                 continue;
             };
+
             let name = format!("{}-{}", key.name(), volume.name);
             let claim = Key::new(&CLAIMS, key.namespace(), &name);
             if let Some(existing) = view.get(&claim) {
@@ -65,6 +67,7 @@ impl Controller for EphemeralVolumeController {
                 }
                 continue;
             }
+
             let mut new_claim =
                 PersistentVolumeClaim { spec: Some(template.spec.clone()), ..PersistentVolumeClaim::default() };
             if let Some(metadata) = &template.metadata {
@@ -75,10 +78,12 @@ impl Controller for EphemeralVolumeController {
             new_claim.metadata.namespace = Some(key.namespace().to_owned());
             new_claim.metadata.owner_references =
                 Some(vec![objects::controller_reference("v1", "Pod", key.name(), &object.meta.uid)]);
+
             if let Ok(object) = serde_json::to_value(&new_claim) {
                 plan.push(Action::Create { key: claim, object });
             }
         }
+
         plan
     }
 }

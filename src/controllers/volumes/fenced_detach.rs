@@ -39,15 +39,18 @@ pub(super) fn decide(
             "CSIDriver {driver} is not annotated {VOLUME_FENCING_ANNOTATION}=true"
         ));
     }
+
     let node = objects::get::<Node>(view, &Key::new(&NODES, "", node_name)).map(|(_, node)| node);
     let mut report = node.as_deref().map(VolumeFencingReport::of).unwrap_or_default();
     let Some(node) = node.filter(|_| report.fenced.contains(unique_name)) else {
         let reason = report.unfenced.remove(unique_name);
         return FencedDetach::NotFenced(reason.unwrap_or_else(|| "the node has not reported it as fenced".to_owned()));
     };
+
     if fencing::is_unseen_since_restore(view, node_name) {
         return FencedDetach::NotFenced("the node's report predates the restore of the cluster".to_owned());
     }
+
     // Read after the View, so that the report in the View is no newer than the lease.
     let last_seen = heartbeats.last_seen(node_name);
     let confirmed = heartbeats.silence_confirmed(node_name);

@@ -105,6 +105,7 @@ impl Controller for PersistentVolumeController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         let mut keys: Vec<WorkKey> = Vec::new();
+
         if key.resource == *CLAIMS {
             keys.push(key.clone());
             keys.extend(view.by_index(VOLUME_CLAIM_INDEX, &full_name(key)).map(|volume| volume.key.clone()));
@@ -153,6 +154,7 @@ impl Controller for PersistentVolumeController {
                 }
             }
         }
+
         keys.sort_unstable();
         keys.dedup();
         keys

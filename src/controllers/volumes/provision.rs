@@ -68,14 +68,17 @@ pub(super) fn local_path(
     if spec.volume_attributes_class_name.as_deref().is_some_and(|name| !name.is_empty()) {
         return Err("volumeAttributesClassName is not supported: a directory has no attributes".to_owned());
     }
+
     let (_, typed) = objects::get::<Node>(view, &Key::new(&NODES, "", node))
         .ok_or_else(|| format!("node {node:?} is not in the cluster"))?;
     let hostname = typed.metadata.labels.as_ref().and_then(|labels| labels.get(HOSTNAME)).cloned();
     let hostname = hostname.unwrap_or_else(|| node.to_owned());
+
     let name = name(object);
     let mut volume = PersistentVolume::default();
     volume.metadata.name = Some(name.clone());
     volume.metadata.annotations = Some(BTreeMap::from([(PROVISIONED_BY.to_owned(), LOCAL_PATH.to_owned())]));
+
     let requirement =
         NodeSelectorRequirement { key: HOSTNAME.to_owned(), operator: "In".to_owned(), values: Some(vec![hostname]) };
     let term = NodeSelectorTerm { match_expressions: Some(vec![requirement]), match_fields: None };
@@ -95,6 +98,7 @@ pub(super) fn local_path(
         volume_mode: spec.volume_mode,
         ..PersistentVolumeSpec::default()
     });
+
     let object = serde_json::to_value(&volume).map_err(|error| error.to_string())?;
     Ok(Action::Create { key: super::claim::volume_key(&name), object })
 }

@@ -37,6 +37,7 @@ fn binding_of(view: &View, object: &Object, volume: &PersistentVolume) -> Bindin
     let (Some(key), Some(uid)) = (claim_of(volume), uid) else {
         return Binding::Available;
     };
+
     match objects::get::<PersistentVolumeClaim>(view, &key) {
         Some((claim, typed)) if *claim.meta.uid == *uid => match super::volume_of(&typed) {
             Some(other) if other != object.key => Binding::Superseded,
@@ -101,6 +102,7 @@ fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &Per
             Some(objects::event(object, ("v1", "PersistentVolume"), false, "DirectoryKept", warning_text))
         }
     };
+
     if object.meta.deleting {
         plan.chain(unprotect(object, volume).into_iter().collect());
     } else {
@@ -113,25 +115,30 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
     let spec = volume.spec.as_ref();
     let status = volume.status.clone().unwrap_or_default();
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()).unwrap_or("Retain");
+
     let binding = match binding_of(view, object, volume) {
         // Provisioned but never used, so it holds no data.
         Binding::Superseded if policy == "Delete" && is_dynamically_provisioned(volume) => Binding::Released,
         binding => binding,
     };
+
     let deletes_directory = binding == Binding::Released && policy == "Delete" && is_directory(volume);
     if !deletes_directory {
         if volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETE_ORDER)) {
             return plan.push(annotate(object, DELETE_ORDER, None));
         }
+
         // An order to recycle must not outlive the release that it was issued for.
         if recycle_epoch(volume).is_some() && binding != Binding::Released {
             let annotations = json!({ SCRUBBED_BY: null, RECYCLE_EPOCH: null });
             return plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
         }
+
         if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && binding != Binding::Bound) {
             return plan.push(action);
         }
     }
+
     // A terminating volume changes phase too: an external provisioner deletes its storage only once it is Released.
     let mut failure: Option<(&str, String)> = None;
     let phase = match binding {
@@ -175,6 +182,7 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
             "Failed"
         }
     };
+
     if status.phase.as_deref() != Some(phase) {
         let new = PersistentVolumeStatus {
             phase: Some(phase.to_owned()),

@@ -101,6 +101,7 @@ impl<'a> Executor<'a> {
     async fn apply(&self, change: &HostChange, revoked_until: i64) -> Result<()> {
         let name = change.name();
         let file = &self.session.input.file;
+
         let mut keys = if change.is_new || change.gains_node_role {
             self.admin.authority.host_files(&HostProfile::for_host(file, self.entry(name)?), revoked_until)?
         } else {
@@ -113,15 +114,18 @@ impl<'a> Executor<'a> {
             // As after a join, a master fetches these from the others. This run's sa.key may predate a rotation.
             keys.retain(|file, _| file != "ca.key" && file != "sa.key");
         }
+
         let script = scripts::apply(change, &file.config_dir, &keys)?;
         let output = match self.session.remote(name)?.run(&script).await {
             Ok(output) => output,
             Err(error) => return Err(self.with_log(name, error.into()).await),
         };
+
         if !change.restart {
             self.report(name, "updated");
             return Ok(());
         }
+
         let at = output.trim().parse().with_context(|| format!("{name}: unexpected output {output:?}"))?;
         let restarted = Restarted { at, removed_labels: change.removed_labels.clone() };
         self.restarted.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned(), restarted);
@@ -149,13 +153,16 @@ impl<'a> Executor<'a> {
         let host = self.entry(name)?;
         let restarted = self.restarted.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned();
         let Restarted { at, removed_labels } = restarted.unwrap_or_default();
+
         if let Err(error) = self.retry(name, || self.check_ready(host, at)).await {
             return Err(self.with_log(name, error.context("not ready")).await);
         }
+
         if !removed_labels.is_empty() {
             let labels: Map<String, Value> = removed_labels.into_iter().map(|key| (key, Value::Null)).collect();
             pods::patch_node(self.api, name, &json!({ "metadata": { "labels": labels } })).await?;
         }
+
         self.report(name, "ready");
         Ok(())
     }
@@ -168,11 +175,13 @@ impl<'a> Executor<'a> {
                 bail!("master: {}", member.error.or(member.reason).unwrap_or_default());
             }
         }
+
         if host.roles.contains(&Role::Node) {
             let node = node_state(&self.api.read(&format!("/api/v1/nodes/{}", host.name)).await?);
             ensure!(node.reported_at >= restarted_at, "the new agent has not reported to the masters");
             ensure!(node.is_ready, "node: {}", node.message);
         }
+
         Ok(())
     }
 
@@ -194,27 +203,32 @@ impl<'a> Executor<'a> {
 
     async fn roll_masters(&self, changes: &[HostChange]) -> Result<()> {
         self.await_budgets(changes).await?;
+
         let servers: Vec<usize> = (0..self.api.masters().count()).collect();
         let find_masters = || async {
             let members = read_members(self.api).await?;
             Roster::build(&members, &probe_masters(self.api, servers.iter().copied()).await, &servers)
         };
         let roster = self.retry("rollout", find_masters).await?;
+
         let is_listed = |change: &&HostChange| roster.masters.iter().any(|master| master.name == change.name());
         if let Some(learner) = changes.iter().find(|change| !is_listed(change)) {
             bail!("{} is a learner and not ready", learner.name());
         }
+
         let mut rolling = RollingRestart::new(&roster.masters);
         for (index, master) in roster.masters.iter().enumerate() {
             if changes.iter().all(|change| change.name() != master.name) {
                 rolling.mark_restarted(index);
             }
         }
+
         rolling.run(self.api, &MasterRestart { executor: self, changes }, |_| {}).await
     }
 
     async fn add_master(&self, change: &HostChange) -> Result<()> {
         let name = change.name();
+
         let mut members = read_members(self.api).await?;
         let is_new_member = members.iter().all(|member| member.name != name);
         if is_new_member {
@@ -226,11 +240,13 @@ impl<'a> Executor<'a> {
             self.report(name, &format!("added as member {}", added["member"]));
             members = read_members(self.api).await?;
         }
+
         let mut change = change.clone();
         change.config.masters = master_addresses(&members);
         ensure!(change.config.own_master().is_some(), "{name}: the new member is not listed yet");
         self.add(&change).await?;
         self.await_ready(name).await?;
+
         let check_joined = || async {
             let response = self.api.read(MEMBERS_PATH).await?;
             let mut members = response["members"].as_array().into_iter().flatten();

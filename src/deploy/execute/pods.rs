@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 /// Cordons the node and requests the eviction of its pods. Succeeds once none is left.
 pub async fn try_drain(api: &Cluster, node: &str) -> anyhow::Result<()> {
     patch_node(api, node, &json!({ "spec": { "unschedulable": true } })).await?;
+
     let pods = pods_on(api, node).await?;
     let mut terminating = Vec::new();
     let mut refused = Vec::new();
@@ -21,6 +22,7 @@ pub async fn try_drain(api: &Cluster, node: &str) -> anyhow::Result<()> {
         if !pod["metadata"]["deletionTimestamp"].is_null() {
             continue;
         }
+
         let eviction = json!({
             "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "namespace": namespace, "name": name },
             // A pod that has taken the name since may run elsewhere.
@@ -31,6 +33,7 @@ pub async fn try_drain(api: &Cluster, node: &str) -> anyhow::Result<()> {
             refused.push(format!("pod {namespace}/{name}: {}", error.message()));
         }
     }
+
     ensure!(refused.is_empty(), refused.join("; "));
     ensure!(terminating.is_empty(), "pods are terminating: {}", terminating.join(", "));
     Ok(())
@@ -43,6 +46,7 @@ pub async fn check_budgets(api: &Cluster, nodes: &[&str]) -> anyhow::Result<()> 
     if used_up.is_empty() {
         return Ok(());
     }
+
     for node in nodes {
         let pods = pods_on(api, node).await?;
         if let Some(budget) = used_up.iter().find(|budget| pods.iter().any(|pod| covers(budget, pod))) {
@@ -56,6 +60,7 @@ pub async fn check_budgets(api: &Cluster, nodes: &[&str]) -> anyhow::Result<()> 
             );
         }
     }
+
     Ok(())
 }
 

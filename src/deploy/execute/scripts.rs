@@ -21,6 +21,7 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
         script.set("staged", paths::STAGED_BINARY).set("binary", paths::BINARY);
         script.code(r#"sync "$staged"; mv -f "$staged" "$binary"; sync "${binary%/*}""#);
     }
+
     if let Some(unit) = &change.unit {
         // First, because only the main unit is compared when an interrupted deployment is repeated.
         if let Some(routes) = routes_unit(unit) {
@@ -28,6 +29,7 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
         }
         script.put(Path::new(paths::UNIT), 0o644, unit).put(&config_dir.join(paths::DEPLOYED_UNIT), 0o644, unit);
     }
+
     for (name, file) in keys {
         script.put(&change.config.pki.dir.join(name), file.mode, &file.content);
     }
@@ -39,6 +41,7 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
     for path in &change.obsolete_files {
         script.set_path("file", path).code(r#"rm -f "$file""#);
     }
+
     if change.write_config {
         let path = config_dir.join(paths::CONFIG);
         script.set_path("config", &path).code(r#"[ ! -f "$config" ] || cp -p "$config" "$config.previous""#);
@@ -47,6 +50,7 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
     if let Some(record) = &change.settings_record {
         script.put(&config_dir.join(paths::DEPLOYED_SETTINGS), 0o600, record);
     }
+
     if change.restart {
         script.code("systemctl daemon-reload");
     }
@@ -57,6 +61,7 @@ pub fn apply(change: &HostChange, config_dir: &Path, keys: &BTreeMap<String, Key
     if change.restart {
         script.code(r#"date +%s; systemctl restart raftsman; rm -f "$pending""#);
     }
+
     Ok(script)
 }
 
@@ -102,6 +107,7 @@ pub fn reset(file: &ClusterFile, binary: &str) -> Script {
             systemctl daemon-reload
             systemctl reset-failed raftsman 2>/dev/null || true"#,
         );
+
     script
 }
 

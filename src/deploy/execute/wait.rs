@@ -32,12 +32,14 @@ impl<'a> Wait<'a> {
         if elapsed > self.timeout {
             return Err(reason.context(format!("timed out after {} s", self.timeout.as_secs())));
         }
+
         let text = format_error(&reason);
         let (reported_at, reported) = &self.last_report;
         if text != *reported && reported_at.elapsed() > REPORT_INTERVAL {
             self.progress.report(self.subject, &format!("waiting: {text}"));
             self.last_report = (Instant::now(), text);
         }
+
         tokio::time::sleep((elapsed / 10).clamp(POLL_INTERVAL, 10 * POLL_INTERVAL)).await;
         Ok(())
     }

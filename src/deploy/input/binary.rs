@@ -24,6 +24,7 @@ impl Binary {
             let own = std::env::current_exe().context("failed to find this executable; name one with --binary")?;
             return Ok(vec![Self::read(&own, false)?]);
         }
+
         let mut all: Vec<Self> = Vec::new();
         for path in paths {
             let binary = Self::read(path, true).with_context(|| format!("--binary {}", path.display()))?;
@@ -31,6 +32,7 @@ impl Binary {
             ensure!(is_first, "--binary: more than one is for {}", binary.architecture);
             all.push(binary);
         }
+
         Ok(all)
     }
 

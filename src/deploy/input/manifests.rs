@@ -61,9 +61,11 @@ fn add(path: &Path, name: &Path, manifests: &mut Manifests) -> anyhow::Result<()
         }
         return Ok(());
     }
+
     // `sha256sum` would escape these on the master.
     let name = name.to_str().filter(|name| !name.contains(|it: char| it.is_control() || it == '\\'));
     let name = name.with_context(|| format!("{path:?} has an unsupported character in its name"))?;
+
     let content = read_valid(path)?;
     ensure!(manifests.insert(name.to_owned(), content).is_none(), "another entry also has the name {name}");
     Ok(())
@@ -74,14 +76,17 @@ fn read_valid(path: &Path) -> anyhow::Result<String> {
     let metadata = std::fs::metadata(path).with_context(|| source.clone())?;
     ensure!(metadata.is_file(), "{source} is not a regular file");
     ensure!(metadata.len() <= MAX_FILE_SIZE, "{source} is larger than {} MiB; split it", MAX_FILE_SIZE >> 20);
+
     let bytes = std::fs::read(path).with_context(|| source.clone())?;
     let text = yaml::decode_text(&bytes).map_err(|reason| anyhow!("{source}: {reason}"))?;
+
     let documents = raftsman_cli::manifest::parse(&source, &text);
     ensure!(!documents.is_empty(), "{source} has no objects");
     for document in documents {
         let document = document?;
         ensure!(!document.name.is_empty(), "{}: metadata.name is required", document.location);
     }
+
     Ok(text)
 }
 
@@ -98,9 +103,11 @@ mod tests {
         {
             let mut manifests = Manifests::new();
             add_gateway(classes, &mut manifests).unwrap();
+
             let objects = raftsman_cli::manifest::parse(GATEWAY_FILE, &manifests[GATEWAY_FILE]);
-            let found = objects.into_iter().map(Result::unwrap).filter(|object| object.kind == "IngressClass");
-            assert_eq!(found.map(|class| class.name).collect::<Vec<_>>(), expected);
+            let ingress_classes =
+                objects.into_iter().map(Result::unwrap).filter(|object| object.kind == "IngressClass");
+            assert_eq!(ingress_classes.map(|class| class.name).collect::<Vec<_>>(), expected);
             assert!(add_gateway(classes, &mut manifests).is_err(), "the user's file would be replaced");
         }
     }

@@ -53,6 +53,7 @@ pub async fn stage_binary(
 ) -> Result<HostBinary, Problem> {
     let installed = facts.installed.as_ref().filter(|installed| installed.sha256 == binary.sha256);
     let path = installed.map_or(paths::STAGED_BINARY, |installed| &installed.path);
+
     let mut script = super::script_with_checksum();
     script.set("binary", path).set("sha256", &binary.sha256);
     if installed.is_none() {
@@ -65,6 +66,7 @@ pub async fn stage_binary(
         if "$binary" reset --help >/dev/null 2>&1; then echo yes; else echo no; fi
         "$binary" systemd-unit 2>/dev/null || true"#,
     );
+
     let unusable = |reason: &str| {
         let cause = format!("{} does not run there: {reason}", binary.path.display());
         Problem::new(host, cause, "Pass a static raftsman binary, as scripts/package.sh builds it, with --binary.")
@@ -73,6 +75,7 @@ pub async fn stage_binary(
         RemoteError::Failed(reason) => unusable(&reason),
         other => other.into_problem(host),
     })?;
+
     let mut lines = output.splitn(3, '\n');
     let version = lines.next().filter(|version| version.starts_with("raftsman "));
     Ok(HostBinary {
@@ -92,6 +95,7 @@ pub async fn check_config(remote: &dyn Remote, binary: &HostBinary, config: &Hos
     let host = &config.name;
     let text = serde_yaml::to_string(&HostConfig { roles: Vec::new(), ..config.clone() })
         .map_err(|error| RemoteError::Failed(error.to_string()).into_problem(host))?;
+
     let mut script = Script::default();
     script.set("binary", &binary.path).set("config", &text);
     script.code(r#"printf %s "$config" | "$binary" serve --config /dev/stdin 2>&1 || true"#);
@@ -99,6 +103,7 @@ pub async fn check_config(remote: &dyn Remote, binary: &HostBinary, config: &Hos
     if output.contains("/dev/stdin: roles: ") {
         return Ok(());
     }
+
     let reason = output.split_once("/dev/stdin: ").map_or(output.as_str(), |(_, reason)| reason);
     let reason = reason.split(", expected one of").next().unwrap_or_default().trim();
     Err(Problem::new(

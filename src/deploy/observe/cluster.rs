@@ -89,6 +89,7 @@ pub fn node_state(node: &Value) -> NodeState {
         let mut items = node["status"][list].as_array().into_iter().flatten();
         items.find(|item| item["type"] == kind).unwrap_or(&Value::Null)
     };
+
     let ready = find("conditions", "Ready");
     let reported_at = ready["lastHeartbeatTime"].as_str().and_then(|time| time.parse::<jiff::Timestamp>().ok());
     NodeState {

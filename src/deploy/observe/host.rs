@@ -114,11 +114,13 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
     let file = |key| bytes(key).map(|content| String::from_utf8_lossy(&content).into_owned());
     let free = |key| text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024);
     let ports = |key| all(key).filter_map(|port| u16::from_str_radix(port, 16).ok()).collect::<Vec<_>>();
+
     let config = match bytes("config") {
         Some(content) => Some(HostConfig::parse(&content).map_err(|error| error.to_string())?),
         None => None,
     };
     let time: i64 = text("time").parse().unwrap_or(0);
+
     Ok(HostFacts {
         machine: text("machine"),
         architecture: text("architecture"),

@@ -30,6 +30,7 @@ pub fn check_hosts(input: &Input, local: &LocalState, all: &Facts) -> Vec<Proble
     let own = all.values().filter(|facts| facts.config.as_ref().is_some_and(|it| Some(&it.cluster_id) == id.as_ref()));
     let known_cas: Vec<&String> =
         own.filter_map(|facts| facts.ca_certificate.as_ref()).chain(&local.ca_certificate).collect();
+
     let mut problems = Vec::new();
     // The old cluster's hosts, credentials and retired token keys would all be valid in the new one.
     if local.is_used && id.is_none() && all.len() == input.file.hosts.len() {
@@ -38,12 +39,14 @@ pub fn check_hosts(input: &Input, local: &LocalState, all: &Facts) -> Vec<Proble
             "If its masters are lost, restore a backup. For a new cluster, choose another directory with --out.";
         problems.push(Problem::new(&input.file.cluster, cause, remedy));
     }
+
     for host in &input.file.hosts {
         let Some(facts) = all.get(&host.name) else { continue };
         let mut check = HostCheck { input, host, facts, problems: &mut problems };
         if let Some((other, _)) = all.iter().find(|(name, it)| **name != host.name && it.machine == facts.machine) {
             check.fail(format!("is the same machine as {other}"), "Correct its address or ssh.host.");
         }
+
         check.system();
         check.network();
         check.disk_and_binary();
@@ -53,6 +56,7 @@ pub fn check_hosts(input: &Input, local: &LocalState, all: &Facts) -> Vec<Proble
             None => check.unconfigured(&known_cas),
         }
     }
+
     problems
 }
 
@@ -75,13 +79,16 @@ impl HostCheck<'_> {
             let (major, minor) = MIN_KERNEL;
             self.fail(format!("runs Linux {}", facts.kernel), format!("Upgrade to Linux {major}.{minor} or newer."));
         }
+
         if self.host.roles.contains(&Role::Node) && !facts.missing_features.is_empty() {
             let cause = format!("the kernel lacks {}", facts.missing_features.join(", "));
             self.fail(cause, "Install the kernel's modules, or enable the controllers on its command line.");
         }
+
         if !facts.has_systemd {
             self.fail("does not run systemd", "Use `raftsman pki init` with your own service manager instead.");
         }
+
         if facts.clock_skew.saturating_abs() > MAX_CLOCK_SKEW_SECONDS {
             let direction = if facts.clock_skew > 0 { "ahead of" } else { "behind" };
             let cause = format!("its clock is {} s {direction} this machine's", facts.clock_skew.saturating_abs());
@@ -110,16 +117,19 @@ impl HostCheck<'_> {
             let cause = format!("{} has {} MiB free", input.file.data_dir.display(), facts.data_free >> 20);
             self.fail(cause, format!("Free {} MiB, or choose another dataDir.", MIN_DATA_FREE >> 20));
         }
+
         let Some(binary) = input.binary_for(&facts.architecture) else {
             let built: Vec<&str> = input.binaries.iter().map(|binary| binary.architecture).collect();
             let cause = format!("its CPU is {}, but the binary is for {}", facts.architecture, built.join(" and "));
             return self.fail(cause, "Pass one --binary for each architecture.");
         };
+
         let installed = facts.installed.as_ref();
         if installed.is_none_or(|installed| installed.sha256 != binary.sha256) && facts.binary_free < binary.size {
             let cause = format!("/usr/local/bin has {} MiB free", facts.binary_free >> 20);
             self.fail(cause, format!("Free {} MiB for the binary.", binary.size.div_ceil(1 << 20)));
         }
+
         if let Some(installed) = installed.filter(|installed| !binary.is_explicit && is_newer(&installed.version)) {
             let cause = format!("has {}, which is newer than this one", installed.version);
             self.fail(cause, "Deploy with that version. To roll back, name the older binary with --binary.");
@@ -127,19 +137,23 @@ impl HostCheck<'_> {
     }
 
     fn configured(&mut self, config: &HostConfig, id: Option<&str>, local: &LocalState) {
-        let found = format!("cluster {} ({})", config.cluster, config.cluster_id);
+        let host_cluster = format!("cluster {} ({})", config.cluster, config.cluster_id);
         if Some(config.cluster_id.as_str()) != id {
-            return self.fail(format!("belongs to another {found}"), format!("Check its address; {RESET_ADVICE}."));
+            return self
+                .fail(format!("belongs to another {host_cluster}"), format!("Check its address; {RESET_ADVICE}."));
         }
+
         if let Some(other) = local.cluster_id.as_ref().filter(|local| **local != config.cluster_id) {
             let remedy = "Check its address, or choose another directory with --out.";
-            return self.fail(format!("belongs to {found}, but the local CA is that of {other}"), remedy);
+            return self.fail(format!("belongs to {host_cluster}, but the local CA is that of {other}"), remedy);
         }
+
         let merged = match settings::merge(&self.input.file, self.host, config, self.facts.deployed_settings.as_deref())
         {
             Ok(merged) => merged,
             Err(error) => return self.fail(error.to_string(), "Correct the cluster file or the host's config.yaml."),
         };
+
         for change in &merged.forbidden {
             let remedy = if change.is_cluster_wide {
                 "Restore the value in the cluster file. Only a new cluster can have another."
@@ -148,6 +162,7 @@ impl HostCheck<'_> {
             };
             self.fail(format!("{} cannot change from {} to {}", change.field, change.from, change.to), remedy);
         }
+
         if !merged.edited.is_empty() && !self.input.overwrite {
             let cause = format!("config.yaml was edited and differs from the file in {}", merged.edited.join(", "));
             self.fail(cause, "Copy the host's values into the cluster file, or replace them with --overwrite.");

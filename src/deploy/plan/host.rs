@@ -129,6 +129,7 @@ impl Planner<'_> {
         if is_packaged || facts.unit.as_ref() == Some(&wanted) {
             return None;
         }
+
         let is_edited = |installed: &String| unit::is_edited(installed, facts.deployed_unit.as_deref(), &wanted);
         if facts.unit.as_ref().is_some_and(is_edited) && !self.input.overwrite {
             self.problems.push(Problem::new(
@@ -137,6 +138,7 @@ impl Planner<'_> {
                 "Move the changes to a drop-in with `systemctl edit raftsman`, then replace the unit with --overwrite.",
             ));
         }
+
         Some(if binary.is_staged() { wanted } else { wanted.replace(paths::BINARY, &binary.path) })
     }
 
@@ -149,6 +151,7 @@ impl Planner<'_> {
         if merged.changed.iter().any(|field| field == "network.dns") {
             warnings.push(format!("{name}: network.dns only seeds a new cluster; edit the ConfigMap cluster-dns"));
         }
+
         let certified = facts.certificate.as_deref().and_then(alternative_names).unwrap_or_default();
         let canonical =
             |name: &String| name.parse::<IpAddr>().map_or_else(|_| name.to_lowercase(), |ip| ip.to_string());
@@ -166,6 +169,7 @@ impl Planner<'_> {
 fn alternative_names(certificate: &str) -> Option<Vec<String>> {
     let (_, pem) = x509_parser::pem::parse_x509_pem(certificate.as_bytes()).ok()?;
     let certificate = pem.parse_x509().ok()?;
+
     let names =
         certificate.subject_alternative_name().ok()??.value.general_names.iter().filter_map(|name| match name {
             GeneralName::DNSName(name) => Some(name.to_lowercase()),

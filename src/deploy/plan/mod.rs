@@ -126,6 +126,7 @@ impl<'a> Planner<'a> {
             }
             return;
         };
+
         // Founders wait for each other, so an interrupted first run must be completed with the same list.
         let is_forming = !master.joined && !facts.values().any(|facts| facts.has_formed);
         let mut start = Vec::new();
@@ -135,12 +136,14 @@ impl<'a> Planner<'a> {
             // A master that fails at every start has a process for much of the time.
             let is_serving = matches!(facts.service, Service::Running(_))
                 && facts.listening_ports.contains(&self.input.file.ports.peer);
+
             if facts.config.is_none() && is_forming && is_founder {
                 start.extend(self.host_change(host, Some(&master.masters)));
             } else if facts.config.is_some() && !is_serving {
                 start.extend(self.host_change(host, None).filter(|change| change.restart));
             }
         }
+
         self.push_all(Step::Apply, start);
         self.push(Step::AwaitQuorum);
         self.plan.is_partial = true;
@@ -150,6 +153,7 @@ impl<'a> Planner<'a> {
     fn running_cluster(&mut self, view: &ClusterView) {
         self.check_membership(view);
         self.check_level(view);
+
         let mut changes = self.changes(Some(&master_addresses(&view.members)));
         let mut new_nodes = take(&mut changes, |change| change.is_new);
         new_nodes.iter_mut().for_each(|change| change.config.joined = true);
@@ -158,6 +162,7 @@ impl<'a> Planner<'a> {
         let empty_members = take(&mut new_masters, |change| view.member(change.name()).is_some());
         let mut masters = take(&mut changes, |change| change.restart && is_master(change));
         let mut nodes = take(&mut changes, |change| change.restart);
+
         let is_ready = |change: &HostChange| {
             (!is_master(change) || view.is_master_ready(change.name()))
                 && (!change.config.has_role(Role::Node) || view.is_node_ready(change.name()))
@@ -167,6 +172,7 @@ impl<'a> Planner<'a> {
             changes.iter().filter(|change| !is_ready(change)).partition(|change| is_master(change));
         let unready_masters = names(unready_masters);
         let unready_nodes = names(unready_nodes);
+
         let voters = || view.members.iter().filter(|member| member.voter);
         let has_ready_majority = 2 * voters().filter(|member| member.ready == Some(true)).count() > voters().count();
         let down_masters = take(&mut masters, |change| {
@@ -175,10 +181,12 @@ impl<'a> Planner<'a> {
         self.check_upgrade(view, masters.iter().chain(&nodes));
         let down_nodes = take(&mut nodes, |change| !self.is_running(change) || !is_ready(change));
         self.postpone_masters(view, &mut masters);
+
         let mut removals = self.removals(view);
         // A dead voter would block the rolling restart, and its address may be needed for its replacement.
         let dead = take(&mut removals, |removal| !removal.drain && !view.is_master_ready(&removal.name));
         self.postpone_removals(view, &mut removals);
+
         if !masters.is_empty() && voters().count() < 3 {
             self.plan.warnings.push("with fewer than three masters, the API is down while one restarts".to_owned());
         }
@@ -193,23 +201,28 @@ impl<'a> Planner<'a> {
         self.record(&view.inventory);
         changes.retain(|change| !change.reasons.is_empty());
         self.push_all(Step::Apply, changes);
+
         self.start(down_masters);
         self.plan.steps.extend(empty_members.into_iter().map(|change| Step::AddMaster(Box::new(change))));
         self.plan.steps.extend(dead.into_iter().map(Step::Remove));
         self.push_all(Step::AwaitReady, unready_masters);
         self.push_all(Step::RollMasters, masters);
         self.plan.steps.extend(new_masters.into_iter().map(|change| Step::AddMaster(Box::new(change))));
+
         // A master of a release without add-ons would store them unencrypted, so none may be left.
         let removes_master = removals.iter().any(|removal| removal.member.is_some());
         if !removes_master {
             self.copy_manifests();
         }
+
         self.start(down_nodes);
         self.push_all(Step::AwaitReady, unready_nodes);
         self.plan.steps.extend(nodes.into_iter().map(|change| Step::RollNode(Box::new(change))));
+
         let added = names(&new_nodes);
         self.push_all(Step::AddNodes, new_nodes);
         self.push_all(Step::AwaitReady, added);
+
         self.plan.steps.extend(removals.into_iter().map(Step::Remove));
         if removes_master {
             self.copy_manifests();
@@ -287,6 +300,7 @@ impl<'a> Planner<'a> {
         let file = &self.input.file;
         let facts = &self.observed.facts;
         let masters = master_addresses(&view.members);
+
         for host in &file.hosts {
             let name = &host.name;
             let is_master = host.roles.contains(&Role::Master);
@@ -295,6 +309,7 @@ impl<'a> Planner<'a> {
             let own_id = config.and_then(|config| config.own_master()).filter(|_| is_master).map(|own| own.id);
             let node = view.nodes.get(name).filter(|_| config.is_none());
             let known_address = member.map(|member| member.address).or(node.and_then(|node| node.address));
+
             let replace = "Remove the host from the file in one run and add it in the next, or choose another name.";
             if own_id.is_some_and(|id| masters.iter().all(|master| master.id != id || master.name != *name)) {
                 let remedy = "Remove it from the file, or run `raftsman reset` there to add it as a new master.";
@@ -307,15 +322,18 @@ impl<'a> Planner<'a> {
                 self.fail(name, "`id` is not its member ID", "Omit `id`: a running cluster assigns member IDs.");
             }
         }
+
         let is_unmanaged =
             |name: &&String| !view.inventory.contains_key(*name) && file.hosts.iter().all(|host| host.name != **name);
         for name in masters.iter().map(|master| &master.name).filter(is_unmanaged) {
             let remedy = "Add it to the file, or remove it with `raftsman members remove`.";
             self.fail(name, "is a master of the cluster, but has never been in the file", remedy);
         }
+
         for name in view.nodes.keys().filter(is_unmanaged) {
             self.plan.warnings.push(format!("node {name} has never been in the cluster file, and is left alone"));
         }
+
         for name in view.unsigned.iter().filter(is_unmanaged) {
             let warning = format!("ignoring {name} in the ConfigMap kube-system/raftsman-deploy: invalid signature");
             self.plan.warnings.push(warning);
@@ -351,11 +369,13 @@ impl<'a> Planner<'a> {
     fn copy_manifests(&mut self) {
         let wanted: BTreeMap<&String, String> =
             self.input.manifests.iter().map(|(path, content)| (path, sha256(content.as_bytes()))).collect();
+
         let mut changes = Vec::new();
         for HostEntry { name, .. } in self.hosts(Role::Master) {
             if !wanted.is_empty() && self.observed.binaries.get(name).is_some_and(HostBinary::predates_deploy) {
                 self.fail(name, "the binary to install ignores `manifests`", "Use a newer one, or omit `manifests`.");
             }
+
             let Some(HostFacts { manifests: present, .. }) = self.observed.facts.get(name) else { continue };
             let outdated = wanted.iter().filter(|(path, sha256)| present.get(**path) != Some(*sha256));
             let write: Vec<String> = outdated.map(|(path, _)| (*path).clone()).collect();
@@ -364,6 +384,7 @@ impl<'a> Planner<'a> {
                 changes.push(ManifestChange { master: name.clone(), write, delete });
             }
         }
+
         self.push_all(Step::CopyManifests, changes);
     }
 

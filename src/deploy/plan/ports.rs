@@ -14,6 +14,7 @@ pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) 
             problems.push(Problem::new(&host.name, format!("TCP port {port} is in use"), remedy));
         }
     }
+
     let (port, field) = match file.network.backend {
         Some(BackendName::Wireguard) => (file.network.overlay.wireguard_port, "wireguardPort"),
         Some(BackendName::Tunnel) => (file.network.overlay.tunnel_port, "tunnelPort"),
@@ -23,6 +24,7 @@ pub(super) fn problems(file: &ClusterFile, host: &HostEntry, facts: &HostFacts) 
         let remedy = format!("Stop what `ss -lunp` or `wg` shows, or choose another network.overlay.{field}.");
         problems.push(Problem::new(&host.name, format!("UDP port {port} is in use"), remedy));
     }
+
     problems
 }
 
@@ -38,6 +40,7 @@ pub(super) fn warnings(
     if !host.roles.contains(&Role::Node) {
         return warnings;
     }
+
     // A release without `reset` does not listen on these ports either.
     let is_listening = facts.service != Service::Stopped && facts.installed.as_ref().is_none_or(|it| it.has_reset);
     let current = facts.config.as_ref().filter(|_| is_listening).map(|config| optional_ports(&config.kubelet));
@@ -50,6 +53,7 @@ pub(super) fn warnings(
             ));
         }
     }
+
     let port = file.network.overlay.vxlan_port;
     if file.network.backend == Some(BackendName::Vxlan) && is_udp_port_taken(host, facts, port) {
         warnings.push(format!(
@@ -57,6 +61,7 @@ pub(super) fn warnings(
              `ss -lunp` or `ip -d link show type vxlan` shows, or change network.overlay.vxlanPort"
         ));
     }
+
     warnings
 }
 

@@ -116,6 +116,7 @@ impl Step {
     /// One line for each action.
     pub fn describe(&self) -> Vec<String> {
         let each = |action: &str| self.changes().iter().map(|change| change.describe(action)).collect();
+
         match self {
             Self::CopyManifests(changes) => changes.iter().map(ManifestChange::describe).collect(),
             Self::Apply(changes) => {
@@ -160,6 +161,7 @@ impl Removal {
             Cleanup::Skip(reason) => format!("leave the machine alone: {reason}"),
         });
         actions.extend(self.master_files.iter().map(|file| format!("delete {}", file.path.display())));
+
         format!("{}: remove ({})", self.name, actions.join(", "))
     }
 }

@@ -50,6 +50,7 @@ impl Fixture {
             sets_raft_profile: false,
         };
         let observed = Observed { cluster_id: "c-1".to_owned(), ..Observed::default() };
+
         let mut fixture = Self { input, local: LocalState::default(), observed };
         fixture.edit(hosts, "");
         fixture
@@ -60,6 +61,7 @@ impl Fixture {
         let mut fixture = Self::empty(hosts);
         fixture.edit(hosts, settings);
         let file = fixture.input.file.clone();
+
         let mut view = ClusterView::default();
         for host in &file.hosts {
             *fixture.facts(&host.name) = HostFacts {
@@ -78,21 +80,25 @@ impl Fixture {
                 view.nodes.insert(host.name.clone(), node);
             }
         }
+
         view.members.extend(file.masters().into_iter().map(|MasterAddress { name, id, address }| {
             let address = format!("{address}:6444");
             MemberRow { id, name, address, voter: true, ready: Some(true), ..MemberRow::default() }
         }));
+
         fixture.observed.view = Some(view);
         fixture
     }
 
     fn edit(&mut self, hosts: &str, settings: &str) {
         self.input.file = file(hosts, settings);
+
         let Observed { facts, binaries, leaving, .. } = &mut self.observed;
         for name in facts.keys().filter(|name| !hosts.contains(name.as_str())) {
             leaving.insert(name.clone(), LeavingHost::Configured(Some(paths::BINARY.to_owned())));
         }
         facts.retain(|name, _| !leaving.contains_key(name));
+
         for host in &self.input.file.hosts {
             facts.entry(host.name.clone()).or_insert_with(|| empty_machine(host));
             binaries.entry(host.name.clone()).or_insert_with(|| HostBinary {
@@ -158,6 +164,7 @@ fn new_cluster_gets_manifests_then_masters_then_nodes() {
     let mut fixture = Fixture::empty("n1 m1");
     fixture.input.manifests.insert("a.yaml".to_owned(), String::new());
     assert_eq!(fixture.try_plan().unwrap().new_cluster.as_deref(), Some("c-1"));
+
     let expected = [
         "m1: update manifests (write a.yaml)",
         "m1: start (master, v1)",
@@ -183,16 +190,19 @@ fn every_unsuitable_host_is_reported() {
     m1.kernel = "5.4.0".to_owned();
     m1.has_systemd = false;
     m1.missing_features = vec!["veth".to_owned()];
+
     let m2 = fixture.facts("m2");
     m2.clock_skew = -31;
     m2.listening_ports = vec![6444, 6445];
     m2.data_free = 5 << 20;
+
     fixture.facts("m3").architecture = "aarch64".to_owned();
     fixture.facts("m3").has_data = true;
     fixture.facts("n1").missing_features = vec!["veth".to_owned()];
     fixture.facts("n1").ca_certificate = Some("other".to_owned());
     fixture.facts("n1").installed = Some(InstalledBinary { version: "raftsman 99.0.0".into(), ..Default::default() });
     *fixture.facts("n3") = fixture.facts("n2").clone();
+
     let expected = [
         "m1: runs Linux 5.4.0",
         "m1: does not run systemd",
@@ -267,6 +277,7 @@ fn udp_port_of_the_backend_is_checked_on_new_nodes() {
         }
         fixture
     };
+
     assert!(with_backend("host-gw").port_warnings().is_empty());
     assert_eq!(with_backend("vxlan").port_warnings(), ["n2: UDP port 8472"]);
     assert_eq!(with_backend("wireguard").problems(), ["n2: UDP port 51820 is in use"]);
@@ -322,6 +333,7 @@ fn upgrades_masters_first_and_adds_before_it_removes() {
     let mut fixture = Fixture::running("n1 n2 m1 m2 m3", "");
     fixture.edit("n1 n3 m2 m3 m4", "");
     fixture.upgrade("n1 m2 m3");
+
     let expected = [
         "m4, n3: record as managed",
         "m2: restart (binary: v1)",
@@ -333,6 +345,7 @@ fn upgrades_masters_first_and_adds_before_it_removes() {
         "m1: remove (remove member 1, reset the machine)",
         "n2: remove (drain, revoke and delete the Node, reset the machine)",
     ];
+
     fixture.config("m2").masters.reverse();
     assert_eq!(fixture.lines(), expected);
     assert_eq!(fixture.change("m2").config.own_master().unwrap().id, 2);

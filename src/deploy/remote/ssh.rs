@@ -63,15 +63,18 @@ impl Ssh {
             server: None,
             sessions: Mutex::default(),
         };
+
         let script = format!("echo; echo {READY_MARKER}$(id -u) $SSH_CONNECTION; exec cat >/dev/null");
         let mut master = ssh.command(&["-o", "ControlMaster=yes"]);
         master.arg(format!("sh -c {}", quote(&script)));
         let greeting = ssh.start_session(master).await?;
+
         let words: Vec<&str> = greeting.split_whitespace().collect();
         ssh.needs_sudo = words.first() != Some(&"0");
         if let [_, _, _, address, port] = words[..] {
             ssh.server = address.parse().ok().zip(port.parse().ok()).map(|(ip, port)| SocketAddr::new(ip, port));
         }
+
         match ssh.run(&Script::default()).await {
             Err(RemoteError::Failed(output)) if ssh.needs_sudo => Err(RemoteError::Sudo(output)),
             result => result.map(|_| ssh),
@@ -104,6 +107,7 @@ impl Ssh {
         let (Some(stdout), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
             return Err(RemoteError::NoClient("its output is not captured".to_owned()));
         };
+
         let mut lines = BufReader::new(stdout.take(MAX_OUTPUT_BYTES)).split(b'\n');
         let greeting = async {
             while let Ok(Some(line)) = lines.next_segment().await {
@@ -113,6 +117,7 @@ impl Ssh {
             }
             None
         };
+
         match timeout(SESSION_START_TIMEOUT, greeting).await {
             Ok(Some(greeting)) => {
                 // ssh would block once the pipe is full.
@@ -175,9 +180,11 @@ impl Remote for Ssh {
                 let _ = stdin.write_all(text.as_bytes()).await;
             }
         };
+
         let finished = timeout(SCRIPT_TIMEOUT, async { tokio::join!(write, wait_with_limited_output(child)).1 }).await;
         let timed_out = |_| RemoteError::Failed(format!("a command hung for {} s", SCRIPT_TIMEOUT.as_secs()));
         let stdout = self.stdout(&finished.map_err(timed_out)??)?;
+
         let output = Script::own_output(&stdout).map(str::to_owned);
         output.ok_or_else(|| RemoteError::Failed(format!("the login does not run commands: {}", stdout.trim())))
     }

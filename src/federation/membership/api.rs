@@ -155,6 +155,7 @@ mod tests {
             ca: "2".into(),
             bearer: Some("y".into()),
         };
+
         let new = old.updated(&response);
         assert_eq!((new.servers[0].as_str(), new.ca.as_str(), new.bearer.as_str()), ("https://b", "2", "y"));
         assert!(old.updated(&HeartbeatResponse::default()) == old);

@@ -71,7 +71,8 @@ impl Member {
         let metadata = &profile["metadata"];
         let registration: Registration =
             serde_json::from_str(metadata["annotations"][REGISTRATION_ANNOTATION].as_str()?).ok()?;
-        let condition = profile.list("status.conditions").iter().find(|found| found["type"] == HEALTHY_CONDITION);
+        let condition = profile.list("status.conditions").iter().find(|entry| entry["type"] == HEALTHY_CONDITION);
+
         Some(Self {
             name: metadata["name"].as_str()?.to_owned(),
             labels: BTreeMap::deserialize(&metadata["labels"]).unwrap_or_default(),

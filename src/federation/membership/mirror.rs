@@ -109,11 +109,13 @@ fn plan_work(local: Option<&Value>, hub: Option<&Value>) -> Vec<Step> {
         let is_finished = |work: &&Value| is_withdrawn(work) && work.text("status.state") == "Removed";
         return local.filter(is_finished).cloned().map(Step::DeleteLocal).into_iter().collect();
     };
+
     let copy = copy_of(hub, local, NAMESPACE);
     let mut steps = Vec::new();
     if local != Some(&copy) {
         steps.push(Step::PutLocal(copy));
     }
+
     if let Some(status) = local.map(|local| &local["status"]).filter(|status| !status.is_null())
         && *status != hub["status"]
     {
@@ -121,6 +123,7 @@ fn plan_work(local: Option<&Value>, hub: Option<&Value>) -> Vec<Step> {
         set(&mut updated, "status", status.clone());
         steps.push(Step::PutHubStatus(updated));
     }
+
     steps
 }
 
@@ -179,6 +182,7 @@ mod tests {
                 json!({ PUBLISHED_AT_ANNOTATION: format!("2026-01-02T03:0{minute}:00Z") });
             report
         };
+
         let Some(Step::PutLocal(local)) = plan_peer_report(None, Some(&version(5, false))) else { panic!() };
         let plan = |hub| plan_peer_report(Some(&local), Some(&hub));
         assert!(matches!(

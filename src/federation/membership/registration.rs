@@ -78,6 +78,7 @@ pub fn check_registration(
         return Err(RegistrationError::Incomplete);
     }
     new.pod_cidrs.iter().copied().try_for_each(check_pod_cidr).map_err(RegistrationError::NotPrivate)?;
+
     for member in members {
         match (member.name == name, member.cluster_id == new.cluster_id) {
             (true, false) => return Err(RegistrationError::NameTaken(name.to_owned())),
@@ -85,12 +86,14 @@ pub fn check_registration(
             _ => {}
         }
     }
+
     for member in members.iter().filter(|member| member.name != name) {
         let owner = format!("cluster {:?}", member.name);
         check_disjoint(&new.pod_cidrs, &member.pod_cidrs, &owner)?;
         check_disjoint(&new.pod_cidrs, &member.service_cidrs, &owner)?;
         check_disjoint(&new.service_cidrs, &member.pod_cidrs, &owner)?;
     }
+
     let hub: Vec<IpNet> = hub_addresses.iter().copied().map(IpNet::from).collect();
     check_disjoint(&new.pod_cidrs, &hub, "a master of the hub")
 }
@@ -135,12 +138,14 @@ pub fn hub_objects() -> Vec<Value> {
     let role = |name: &str, rules: Value| json!({ "apiVersion": RBAC_VERSION, "kind": "ClusterRole", "metadata": { "name": name }, "rules": rules });
     let rule =
         |resource: &str, verbs: &[&str]| json!({ "apiGroups": [GROUP], "resources": [resource], "verbs": verbs });
+
     let own_objects = json!([
         rule("works", &["get", "list", "watch"]),
         rule("works/status", &["update"]),
         rule("clusterreports", &["get", "list", "watch", "create", "update"]),
     ]);
     let routes = [format!("{PATH}/heartbeat"), format!("{PATH}/unregister")];
+
     vec![
         namespace(SHARED_NAMESPACE),
         role(OWN_OBJECTS_ROLE, own_objects),
@@ -177,6 +182,7 @@ pub fn member_objects(cluster: &str) -> Vec<Value> {
             "subjects": [{ "kind": "ServiceAccount", "namespace": own, "name": MEMBER_ACCOUNT }],
         })
     };
+
     vec![
         namespace(&own),
         json!({ "apiVersion": "v1", "kind": "ServiceAccount", "metadata": { "name": MEMBER_ACCOUNT, "namespace": own } }),

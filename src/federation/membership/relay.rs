@@ -46,7 +46,7 @@ fn changes_registration(change: &Change) -> bool {
 fn was_removed(view: &View, cluster: &str) -> bool {
     let namespace = Key::new(&NAMESPACES, "", &member_namespace(cluster));
     let keys = [profile_key(cluster), namespace, binding_key(cluster)];
-    keys.iter().all(|key| view.get(key).is_none_or(|found| found.meta.deleting))
+    keys.iter().all(|key| view.get(key).is_none_or(|object| object.meta.deleting))
 }
 
 impl Controller for ReportRelay {
@@ -62,6 +62,7 @@ impl Controller for ReportRelay {
         if key.resource == *PEER_REPORTS && key.namespace() == SHARED_NAMESPACE {
             return vec![key.clone()];
         }
+
         let is_profile = key.resource == *CLUSTER_PROFILES && key.namespace() == NAMESPACE;
         let cluster = if is_profile && changes_registration(change) {
             Some(key.name())
@@ -69,6 +70,7 @@ impl Controller for ReportRelay {
             cluster_of_namespace(key.name()).filter(|name| key.resource == *NAMESPACES || *key == binding_key(name))
         };
         let Some(cluster) = cluster else { return Vec::new() };
+
         let prefix = format!("{cluster}.");
         self.all_keys(view).into_iter().filter(|peer| peer.name().starts_with(&prefix)).collect()
     }
@@ -81,6 +83,7 @@ impl Controller for ReportRelay {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((cluster, name)) = key.name().split_once('.') else { return plan };
+
         let source = view.get(&Key::new(&CLUSTER_REPORTS, &member_namespace(cluster), name)).map(|source| &**source);
         let published = view.get(key).map(|published| &**published);
         let is_withdrawn = source.or(published).is_some_and(|report| json_of(report).flag("spec.withdrawn"));
@@ -91,6 +94,7 @@ impl Controller for ReportRelay {
         if is_withdrawn {
             return withdraw(view, key, source, published, now);
         }
+
         let (Some(member), Some(live)) = (member(view, cluster), source) else { return plan };
         let checked = match report_spec(live) {
             None => Err("unknown report type; upgrade the hub".to_owned()),
@@ -99,6 +103,7 @@ impl Controller for ReportRelay {
                 (self.0)(view, &member, name, &spec).map(|()| ReportSpec { cluster: cluster.to_owned(), ..spec })
             }
         };
+
         // An invalid report leaves the last valid one in effect.
         let error: Option<String> = checked.as_ref().err().map(|error| error.chars().take(MAX_ERROR_CHARS).collect());
         if error.is_some() {
@@ -107,11 +112,13 @@ impl Controller for ReportRelay {
         if json_of(live).at("status.error").as_str() != error.as_deref() {
             plan.push(Action::merge_status(live, json!({ "status": { "error": error } })));
         }
+
         if let Ok(spec) = checked
             && published.and_then(report_spec).as_ref() != Some(&spec)
         {
             plan.push(publish(key, published, &spec, now));
         }
+
         plan
     }
 }
@@ -120,12 +127,14 @@ fn publish(key: &Key, published: Option<&Object>, spec: &ReportSpec, now: &Now) 
     let previous = published.and_then(|published| published_at(&json_of(published)));
     let at = previous.map_or(now.time, |previous| previous.max(now.time));
     let annotations = json!({ PUBLISHED_AT_ANNOTATION: time::format_seconds(at) });
+
     let object = json!({
         "apiVersion": format!("{GROUP}/{VERSION}"),
         "kind": "PeerReport",
         "metadata": { "name": key.name(), "namespace": SHARED_NAMESPACE, "annotations": annotations },
         "spec": spec,
     });
+
     match published {
         Some(published) => Action::Update { key: key.clone(), revision: published.revision, object, subresource: None },
         None => Action::Create { key: key.clone(), object },
@@ -141,6 +150,7 @@ fn withdraw(view: &View, key: &Key, source: Option<&Object>, published: Option<&
         plan.push(Action::delete_if_unchanged(report));
         return plan;
     }
+
     let withdrawal = published.map(json_of).filter(|json| json.flag("spec.withdrawn"));
     let Some(since) = withdrawal.as_ref().and_then(published_at) else {
         let report_type = report_spec(published.unwrap_or(report)).map_or(ReportType::Export, |spec| spec.report_type);
@@ -149,12 +159,14 @@ fn withdraw(view: &View, key: &Key, source: Option<&Object>, published: Option<&
         plan.push(publish(key, published, &spec, now));
         return plan;
     };
+
     let is_old = |at: Timestamp| now.since(at) >= WITHDRAWN_RETENTION;
     if is_old(since) && members(view).iter().all(|member| member.healthy && member.since.is_some_and(is_old)) {
         plan.push(Action::delete_if_unchanged(report));
     } else {
         plan.requeue(WITHDRAWN_RETENTION);
     }
+
     plan
 }
 
@@ -231,14 +243,17 @@ mod tests {
         let mut hub = Cluster::default();
         add_member(&mut hub, "east", true);
         let source = send(&mut hub, false);
+
         hub.edit(&source, |report| report["spec"]["withdrawn"] = true.into());
         hub.step(&RELAY, &published());
         assert!(hub.json(&published()).flag("spec.withdrawn"));
+
         hub.advance(WITHDRAWN_RETENTION.as_secs());
         for key in [source, published()] {
             hub.step(&RELAY, &published());
             assert!(hub.view().get(&key).is_none(), "{key}");
         }
+
         assert!(hub.step(&RELAY, &published()).is_empty());
     }
 
@@ -261,15 +276,19 @@ mod tests {
         add_member(&mut hub, "east", true);
         add_member(&mut hub, "west", false);
         send(&mut hub, true);
+
         hub.remove(&namespace_key("raftsman-member-east"));
         hub.remove(&binding_key("east"));
         hub.remove(&profile_key("east"));
         hub.step(&RELAY, &published());
         assert!(hub.json(&published()).flag("spec.withdrawn"));
+
         hub.advance(WITHDRAWN_RETENTION.as_secs());
         assert!(hub.step(&RELAY, &published()).is_empty());
+
         add_member(&mut hub, "west", true);
         assert!(hub.step(&RELAY, &published()).is_empty());
+
         hub.advance(WITHDRAWN_RETENTION.as_secs());
         hub.step(&RELAY, &published());
         assert!(hub.view().get(&published()).is_none());

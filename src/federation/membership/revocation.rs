@@ -53,8 +53,10 @@ mod tests {
         for object in registration::member_objects("east") {
             hub.put(object);
         }
+
         assert_eq!(RevocationController.all_keys(&hub.view()), std::slice::from_ref(&key));
         assert!(hub.step(&RevocationController, &key).is_empty());
+
         hub.remove(&key);
         hub.step(&RevocationController, &key);
         assert!(hub.view().get(&account_key("east")).is_none());

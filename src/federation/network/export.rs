@@ -37,10 +37,12 @@ impl Controller for NetworkExportController {
     fn plan(&self, view: &View, key: &WorkKey, _: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some(cluster) = local_cluster(view) else { return plan };
+
         // One invalid node must not make the hub reject the whole report.
         let peers = view.list(&NETWORKS, None).filter_map(|peer| ClusterNetwork::from_object(&peer.json()).ok());
         let taken_keys = peers.flat_map(|peer| peer.nodes).map(|node| node.public_key).collect();
         let mut validator = NodeValidator::new(&cluster.pod_cidrs, taken_keys);
+
         let mut nodes = Vec::new();
         for object in view.list(&NODES, None) {
             let Some(node) = tunnel_node(object) else { continue };
@@ -56,6 +58,7 @@ impl Controller for NetworkExportController {
                 }
             }
         }
+
         let network = NetworkReport { pod_cidrs: cluster.pod_cidrs.clone(), nodes, overlay_ports: overlay_ports(view) };
         let spec = ReportSpec {
             cluster: cluster.name,
@@ -63,11 +66,13 @@ impl Controller for NetworkExportController {
             withdrawn: false,
             content: json!(network),
         };
+
         match view.get(key) {
             None => plan.push(Action::Create { key: key.clone(), object: report(NETWORK_REPORT, &spec) }),
             Some(current) if report_spec(current).as_ref() == Some(&spec) => {}
             Some(current) => plan.push(Action::patch(current, json!({ "spec": spec }))),
         }
+
         plan
     }
 }
@@ -89,14 +94,17 @@ fn overlay_ports(view: &View) -> Vec<u16> {
 fn tunnel_node(object: &Object) -> Option<TunnelNode> {
     let node = decode::<Node>(object)?;
     let reachability = node.metadata.annotations.as_ref()?.get(REACHABILITY_ANNOTATION)?;
+
     let spec = node.spec.as_ref()?;
     let cidrs = spec.pod_cidrs.as_deref().filter(|all| !all.is_empty()).unwrap_or(spec.pod_cidr.as_slice());
     let pod_cidrs: Vec<IpNet> = cidrs.iter().filter_map(|cidr| cidr.parse().ok()).collect();
+
     let is_ipv4 = pod_cidrs.first()?.addr().is_ipv4();
     let addresses = node.status.as_ref()?.addresses.iter().flatten().filter(|address| address.type_ == "InternalIP");
     let address = addresses
         .filter_map(|address| address.address.parse::<IpAddr>().ok())
         .find(|address| address.is_ipv4() == is_ipv4)?;
+
     let public_key = Reachability::from(reachability.as_str()).key?;
     Some(TunnelNode { name: object.key.name().to_owned(), address, public_key, pod_cidrs })
 }

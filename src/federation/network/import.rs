@@ -57,6 +57,7 @@ impl Controller for NetworkImportController {
             (Some(current), None) if !current.meta.deleting => plan.push(Action::delete(current)),
             (_, None) => {}
         }
+
         plan
     }
 }

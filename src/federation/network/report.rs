@@ -52,6 +52,7 @@ pub fn validate(member: &Member, content: &Value) -> Result<(), InvalidNetwork> 
     if count > MAX_NODES {
         return Err(InvalidNetwork::TooManyNodes(count));
     }
+
     let report = NetworkReport::deserialize(content)?;
     if let Some(cidr) = report.pod_cidrs.iter().find(|cidr| !member.pod_cidrs.contains(cidr)) {
         return Err(InvalidNetwork::UnregisteredCidr(*cidr));
@@ -59,6 +60,7 @@ pub fn validate(member: &Member, content: &Value) -> Result<(), InvalidNetwork> 
     if !is_one_per_family(&report.pod_cidrs) {
         return Err(InvalidNetwork::ClusterCidrCount);
     }
+
     let mut validator = NodeValidator::new(&report.pod_cidrs, HashSet::new());
     report.nodes.iter().try_for_each(|node| validator.add(node))
 }
@@ -79,6 +81,7 @@ pub fn validate_keys(view: &View, member: &Member, content: &Value) -> Result<()
     });
     let networks = others.filter_map(|report| NetworkReport::deserialize(&report_spec(report)?.content).ok());
     let taken: HashSet<PublicKey> = networks.flat_map(|network| network.nodes).map(|node| node.public_key).collect();
+
     match claimed.into_iter().find(|node| taken.contains(&node.public_key)) {
         Some(node) => Err(InvalidNetwork::DuplicateKey { node: node.name }),
         None => Ok(()),
@@ -113,11 +116,13 @@ impl<'a> NodeValidator<'a> {
         if !(1..=MAX_NODE_NAME_LEN).contains(&candidate.name.len()) || !candidate.name.bytes().all(is_name_byte) {
             return Err(InvalidNetwork::NodeName);
         }
+
         let node = candidate.name.clone();
         let address = candidate.address;
         if !is_routable(address) || self.cluster_cidrs.iter().any(|cidr| cidr.contains(&address)) {
             return Err(InvalidNetwork::Address { node, address });
         }
+
         if !is_one_per_family(&candidate.pod_cidrs) {
             return Err(InvalidNetwork::CidrCount { node });
         }
@@ -130,9 +135,11 @@ impl<'a> NodeValidator<'a> {
                 return Err(InvalidNetwork::OverlappingCidr { node, cidr });
             }
         }
+
         if !self.keys.insert(candidate.public_key) {
             return Err(InvalidNetwork::DuplicateKey { node });
         }
+
         self.node_cidrs.extend(candidate.pod_cidrs.iter().copied());
         Ok(())
     }

@@ -75,6 +75,7 @@ fn crd_defines_the_resource_that_nodes_receive() {
 #[test]
 fn member_can_claim_only_its_own_addresses() {
     validate(&member(), &network(&[1, 2])).unwrap();
+
     for (pointer, value, expected) in [
         ("/podCidrs/0", json!("10.0.0.0/8"), "10.0.0.0/8 was not registered"),
         ("/podCidrs", json!(["10.1.0.0/16", "10.1.0.0/16"]), "one per IP family"),
@@ -154,12 +155,14 @@ fn cluster_networks_follow_the_reports_of_other_members() {
     let mut cluster = joined("west");
     let east = Key::new(&NETWORKS, "", "east");
     cluster.put(peer_report("west", &network(&[9]), false));
+
     for nodes in [&[1, 2][..], &[2][..]] {
         cluster.put(peer_report("east", &network(nodes), false));
         cluster.settle(&[&NetworkImportController]);
         assert_eq!(cluster.names(&NETWORKS), ["east"]);
         assert_eq!(cluster.json(&east)["spec"], network(nodes));
     }
+
     cluster.put(peer_report("east", &network(&[2]), true));
     cluster.settle(&[&NetworkImportController]);
     assert!(cluster.names(&NETWORKS).is_empty());

@@ -331,10 +331,12 @@ fn progress(key: &Key, live: &Value) -> Step {
     if !summed_counts(&key.resource).is_empty() && !is_observed {
         return Step::Wait;
     }
+
     let count = |name: &str| live.at("status").int(name).unwrap_or(0);
     let all_equal = |names: &[&str], wanted: i64| names.iter().all(|name| count(name) == wanted);
     let replicas = live.int("spec.replicas").unwrap_or(0);
     let is_available = live.int("spec.minReadySeconds").unwrap_or(0) == 0 || count("availableReplicas") == replicas;
+
     let is_ready = match key.resource.as_str() {
         "apps/deployments" => all_equal(&["replicas", "updatedReplicas", "readyReplicas"], replicas) && is_available,
         "apps/statefulsets" => {
@@ -355,6 +357,7 @@ fn progress(key: &Key, live: &Value) -> Step {
             ready.text("status") == "True" && !is_stale
         }),
     };
+
     Step::Report(if is_ready { State::Ready } else { State::Progressing }, String::new())
 }
 

@@ -119,6 +119,7 @@ impl Candidate {
 /// One share per candidate.
 pub(super) fn assign(request: &Request, candidates: &[Candidate]) -> Vec<Share> {
     let Some(total) = request.total else { return duplicate(request, candidates) };
+
     let holds = request.frozen || !candidates.iter().any(Candidate::is_available);
     let replicas = match request.autoscaler {
         _ if request.pinned || holds => keep_in_place(request, candidates, total),
@@ -126,6 +127,7 @@ pub(super) fn assign(request: &Request, candidates: &[Candidate]) -> Vec<Share> 
         None if request.is_scaled_by_members => rebalance::scaled_by_members(request, candidates, total),
         None => rebalance::fixed(request, candidates, total),
     };
+
     let share = |(candidate, replicas): (&Candidate, u32)| {
         // A move waits for the report that the old replicas have stopped, so their Work must stay until then.
         let is_kept = candidate.current.is_some_and(|old| holds || (request.pinned && !old.is_stopped));
@@ -163,12 +165,14 @@ fn keep_in_place(request: &Request, candidates: &[Candidate], total: u32) -> Vec
     let limit = request.autoscaler.map_or(total, |bounds| bounds.max);
     let mut replicas: Vec<u32> = candidates.iter().map(|candidate| candidate.replicas().min(limit)).collect();
     let mut receivers = weights_of(candidates, Candidate::is_available);
+
     if let Some((from, to)) = request.ordered_move {
         // An identity must not run twice. For a silent cluster, the command is the promise that it does not.
         let is_stopping = candidates[from].healthy && candidates[from].current.is_some_and(|old| !old.is_stopped);
         replicas[from] = 0;
         receivers = (0..candidates.len()).map(|index| u32::from(index == to && !is_stopping)).collect();
     }
+
     let assigned = replicas.iter().fold(0_u32, |sum, share| sum.saturating_add(*share));
     if assigned < total {
         let missing = (total - assigned).saturating_sub(request.reserved);
@@ -179,6 +183,7 @@ fn keep_in_place(request: &Request, candidates: &[Candidate], total: u32) -> Vec
         let removed = divide(assigned - total, &replicas, candidates, &request.salt);
         replicas.iter_mut().zip(removed).for_each(|(share, removed)| *share = share.saturating_sub(removed));
     }
+
     replicas
 }
 

@@ -249,6 +249,7 @@ fn reserve_unconfirmed(view: &View, fleet: &Fleet, key: &Key, request: &mut Requ
             ));
         }
     };
+
     for (index, member) in fleet.members.iter().enumerate() {
         if let Some(work) = Work::get(view, &member.name, &name)
             && work.spec.withdrawn
@@ -257,6 +258,7 @@ fn reserve_unconfirmed(view: &View, fleet: &Fleet, key: &Key, request: &mut Requ
             reserve(&member.name, work.count("replicas"), "move");
         }
     }
+
     for cluster in fleet.revoked(view) {
         if let Some(work) = Work::get(view, cluster, &name) {
             reserve(cluster, work.spec.replicas.unwrap_or(0), "remove --force");

@@ -18,6 +18,7 @@ pub(super) fn dependents(view: &View, object: &Object) -> Vec<Key> {
     if !DEPENDENCIES.contains(&key.resource.as_str()) || !is_portable(object) {
         return workloads;
     }
+
     let reference = format!("{}/{}", key.resource, key.name());
     let quoted_name = format!("\"{}\"", key.name());
     for (resource, _) in WORKLOADS {
@@ -31,6 +32,7 @@ pub(super) fn dependents(view: &View, object: &Object) -> Vec<Key> {
             }
         }
     }
+
     workloads
 }
 

@@ -33,7 +33,7 @@ impl<'a> Origins<'a> {
     pub fn of(&self, stored: &Object, work: &Work) -> Origin {
         let view = self.view;
         let spec = &work.spec;
-        if view.get(self.key).is_some_and(|found| !found.meta.deleting && *found.meta.uid == *spec.template_uid) {
+        if view.get(self.key).is_some_and(|object| !object.meta.deleting && *object.meta.uid == *spec.template_uid) {
             Origin::Present
         } else if spec.withdrawn {
             // A member may ignore a withdrawal from a backup, so nothing waits for it.

@@ -59,6 +59,7 @@ impl Controller for PlacementController {
         let origins = Origins::new(view, key);
         let read = |member: &Member| Existing::read(view, &work_key(&member.name, &name), &origins);
         let works: Vec<Option<Existing<'_>>> = fleet.members.iter().map(read).collect();
+
         let stored = view.get(key).filter(|object| !object.meta.deleting && !is_being_replaced(&fleet, &works));
         let template = stored.and_then(|object| Template::read(view, object));
         let decision = template
@@ -92,6 +93,7 @@ impl Controller for PlacementController {
             let desired = template
                 .as_ref()
                 .map_or(Ok(None), |template| template.work(view, member, &assignment, existing.as_ref()));
+
             let action = match (existing, desired) {
                 (Some(old), _) if old.work.spec.withdrawn && old.work.state() == Some(State::Removed) => {
                     Some(Action::delete_if_unchanged(old.object))
@@ -115,6 +117,7 @@ impl Controller for PlacementController {
             };
             plan.chain(action.into_iter().collect());
         }
+
         plan
     }
 }
@@ -332,14 +335,17 @@ impl Template {
         if required_by.is_empty() && share.is_none_or(|share| share == Share::Absent) {
             return Ok(None);
         }
+
         // A workload that has lost its policy or its template still runs, and needs the object.
         let earlier = existing.into_iter().flat_map(|old| &old.work.spec.required_by);
         required_by.extend(earlier.filter(|name| usage(view, member, &self.key, name) == Usage::Named));
+
         let overrides = self.policy.as_ref().map(|policy| policy.overrides(&self.key)).unwrap_or_default();
         let mut manifest = template::render(&self.manifest, &overrides, member)?;
         if let Some(Share::Replicas(replicas)) = share {
             set(&mut manifest, "spec.replicas", replicas);
         }
+
         let mut spec = self.spec.clone();
         spec.replicas = template::replicas(&manifest);
         spec.required_by = required_by.into_iter().cloned().collect();

@@ -254,6 +254,7 @@ fn policy_status(view: &View, object: &Object, now: &Now) -> Option<Value> {
         Ok(policy) => Summary::of(view, &fleet, &policy, now),
         Err(error) => Summary { problems: [format!("invalid policy: {error}")].into(), ..Summary::default() },
     };
+
     let json = json_of(object);
     let (reason, message) = summary.readiness(&fleet);
     let ready = json!({
@@ -264,6 +265,7 @@ fn policy_status(view: &View, object: &Object, now: &Now) -> Option<Value> {
         "observedGeneration": meta::generation(&json),
         "lastTransitionTime": time::format_seconds(now.time),
     });
+
     let clusters: Vec<&ClusterSummary> = summary.clusters.iter().filter(|cluster| cluster.objects > 0).collect();
     let problems: Vec<&String> = summary.problems.iter().chain(&summary.warnings).take(MAX_PROBLEMS).collect();
     let conditions = conditions::with(&json, [ready]);

@@ -122,6 +122,7 @@ pub(super) fn dependencies(key: &Key, template: &Value) -> Vec<String> {
 pub(super) fn manifest(key: &Key, template: &Value, target_namespace: &str) -> Value {
     let mut manifest = template.clone();
     remove(&mut manifest, "status");
+
     set(&mut manifest, "metadata", json!({ "name": key.name() }));
     if !key.namespace().is_empty() {
         set(&mut manifest, "metadata.namespace", target_namespace);
@@ -132,6 +133,7 @@ pub(super) fn manifest(key: &Key, template: &Value, target_namespace: &str) -> V
         }
     }
     remove_keys(&mut manifest, "metadata.annotations", &HUB_ANNOTATIONS);
+
     match key.resource.as_str() {
         "services" => remove_allocations(&mut manifest, template),
         "serviceaccounts" => remove_keys(&mut manifest, "", &["secrets"]),
@@ -145,6 +147,7 @@ pub(super) fn manifest(key: &Key, template: &Value, target_namespace: &str) -> V
         }
         _ => {}
     }
+
     manifest
 }
 

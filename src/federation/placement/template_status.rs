@@ -25,6 +25,7 @@ pub(super) type Fields = Map<String, Value>;
 /// The fields of a template's status that must change.
 pub(super) fn template_status(view: &View, object: &Object, now: &Now) -> Option<Value> {
     target_namespace(view, object.key.namespace())?;
+
     let resource = &object.key.resource;
     let patch = if resource.as_str() == JOBS {
         job_status(view, object, now)?
@@ -39,6 +40,7 @@ pub(super) fn template_status(view: &View, object: &Object, now: &Now) -> Option
     } else {
         return None;
     };
+
     (!patch.is_empty()).then_some(Value::Object(patch))
 }
 
@@ -99,11 +101,13 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
     if ["Complete", "Failed"].iter().any(|kind| meta::condition_is_true(&template, kind)) {
         return None;
     }
+
     let fleet = Fleet::read(view, now);
     let name = work_name(&object.key);
     let policy = Policy::of(view, object)?;
     let shares = decide(view, &fleet, &policy, &object.key, &template, now).shares;
     let placed = fleet.members.iter().zip(shares).filter(|(_, share)| *share != Share::Absent);
+
     let is_own = |work: &Arc<Work>| *work.spec.template_uid == *object.meta.uid && !work.spec.withdrawn;
     let expected: Vec<_> = placed.map(|(member, _)| Work::get(view, &member.name, &name).filter(is_own)).collect();
     let works: Vec<Arc<Work>> = expected.iter().flatten().cloned().collect();
@@ -122,10 +126,12 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
         (failed, total(failed)),
     ];
     let mut patch = changed_counts(&template, values);
+
     let timestamp = time::format_seconds(now.time);
     if !template.has("status.startTime") && (is_finished || !patch.is_empty()) {
         patch.insert("startTime".to_owned(), timestamp.as_str().into());
     }
+
     if is_finished {
         let (kinds, reason) = if works.iter().any(has_failed) {
             (["FailureTarget", "Failed"], "FailedInSomeCluster")
@@ -138,6 +144,7 @@ fn job_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
             .map(|kind| json!({ "type": kind, "status": "True", "reason": reason, "lastTransitionTime": timestamp }));
         patch.insert("conditions".to_owned(), conditions::with(&template, new));
     }
+
     Some(patch)
 }
 
@@ -150,10 +157,12 @@ fn custom_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
     if current.is_some_and(|ready| ![READY_REASON, NOT_READY_REASON, ""].contains(&ready.text("reason"))) {
         return None;
     }
+
     let mut patch = changed_counts(&template, SCALE_COUNTS.iter().map(|name| (*name, sum(&works, name))).collect());
     if current.is_none() && !works.iter().any(|work| work.status.has_ready_condition) {
         return Some(patch);
     }
+
     let generation = meta::generation(&template);
     let is_ready =
         |work: &Arc<Work>| is_made_from(work, object, generation) && work.is_ready() && work.status.has_ready_condition;
@@ -161,6 +170,7 @@ fn custom_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
         true => ("True", READY_REASON),
         false => ("False", NOT_READY_REASON),
     };
+
     // The schema may prune `observedGeneration`.
     let is_current = |ready: &Value| {
         ready.text("status") == status && ready.int("observedGeneration").is_none_or(|seen| seen == generation)
@@ -176,5 +186,6 @@ fn custom_status(view: &View, object: &Object, now: &Now) -> Option<Fields> {
         });
         patch.insert("conditions".to_owned(), conditions::with(&template, [ready]));
     }
+
     Some(patch)
 }

@@ -51,22 +51,24 @@ pub struct LocalEndpoints {
 
 impl LocalEndpoints {
     pub fn read(view: &View, service: &Key, pod_ranges: &[IpNet]) -> Self {
-        let mut found = Self::default();
+        let mut collected = Self::default();
         let slices = view.list(&ENDPOINT_SLICES, Some(service.namespace()));
         for slice in slices.filter(|slice| slice.meta.label(SLICE_SERVICE_LABEL) == Some(service.name())) {
-            found.add_slice(&json_of(slice), pod_ranges);
+            collected.add_slice(&json_of(slice), pod_ranges);
         }
-        found
+        collected
     }
 
     fn add_slice(&mut self, slice: &Value, pod_ranges: &[IpNet]) {
         let mut target_ports = ports(slice.list("ports"));
         target_ports.sort();
+
         for endpoint in slice.list("endpoints").iter().filter_map(parse_endpoint) {
             if !pod_ranges.iter().any(|range| range.contains(&endpoint.address)) {
                 self.unroutable.insert(endpoint.address);
                 continue;
             }
+
             let group = self.groups.entry((IpFamily::of(endpoint.address), target_ports.clone())).or_default();
             // A new pod may have the address of one that is still listed.
             if group.get(&endpoint.address).is_none_or(|listed| !listed.ready) {
@@ -92,6 +94,7 @@ impl LocalEndpoints {
         let mut shards: Vec<Vec<EndpointGroup>> = vec![Vec::new(); count];
         let mut sizes = vec![0_usize; count];
         let mut omitted = 0;
+
         for ((family, ports), endpoints) in &self.groups {
             let mut parts: BTreeMap<usize, Vec<Endpoint>> = BTreeMap::new();
             for (address, endpoint) in endpoints {
@@ -104,10 +107,12 @@ impl LocalEndpoints {
                     parts.entry(index).or_default().push(endpoint.clone());
                 }
             }
+
             for (index, endpoints) in parts {
                 shards[index].push(EndpointGroup { family: *family, ports: ports.clone(), endpoints });
             }
         }
+
         (shards, omitted)
     }
 }

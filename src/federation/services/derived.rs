@@ -42,8 +42,10 @@ impl Import<'_> {
         if !ips.is_empty() {
             set(&mut spec, "ips", ips.to_vec());
         }
+
         let mut annotations = self.properties.annotations.clone();
         annotations.insert(DERIVED_SERVICE_ANNOTATION.to_owned(), derived_name(self.key.name()));
+
         json!({
             "apiVersion": API_VERSION,
             "kind": "ServiceImport",
@@ -64,6 +66,7 @@ impl Import<'_> {
             set(&mut declared, "targetPort", port.port);
             declared
         };
+
         let mut spec = self.common_spec();
         set(&mut spec, "type", "ClusterIP");
         set(&mut spec, "ports", self.properties.ports.iter().map(port).collect::<Vec<_>>());
@@ -72,6 +75,7 @@ impl Import<'_> {
         if self.properties.headless {
             set(&mut spec, "clusterIP", "None");
         }
+
         let labels = json!({ SERVICE_NAME_LABEL: self.key.name() });
         let metadata = self.metadata(&derived_name(self.key.name()), labels, owner);
         json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec })
@@ -95,6 +99,7 @@ impl Import<'_> {
         if serves_no_port || !self.properties.ip_families.contains(&group.family) {
             return None;
         }
+
         let service = derived_name(self.key.name());
         let identity = json!([shard, group.family, group.ports]).to_string();
         let name = format!("{service}-{}-{:016x}", source.cluster, objects::hash(&[identity.as_str()]));
@@ -104,6 +109,7 @@ impl Import<'_> {
             SOURCE_CLUSTER_LABEL: source.cluster,
             MANAGED_BY_LABEL: MANAGER,
         });
+
         let is_local = source.cluster == self.local_cluster;
         let endpoints: Vec<Value> = group.endpoints.iter().map(|endpoint| self.endpoint(endpoint, is_local)).collect();
         let slice = json!({
@@ -132,6 +138,7 @@ impl Import<'_> {
             "addresses": [endpoint.address],
             "conditions": { "ready": endpoint.ready, "serving": endpoint.serving, "terminating": endpoint.terminating },
         });
+
         // Node names are unique only within a cluster, so a node would mistake a remote endpoint for its own.
         let node = endpoint.node.as_deref().filter(|_| is_local);
         let zone = endpoint.zone.as_deref();
@@ -140,6 +147,7 @@ impl Import<'_> {
                 set(&mut object, path, value);
             }
         }
+
         // Nodes first choose their own cluster, and then follow these hints within it.
         if let Some(distribution) = self.properties.traffic_distribution.filter(|_| is_local && endpoint.ready) {
             let node = node.filter(|_| distribution == TrafficDistribution::SameNode);
@@ -149,6 +157,7 @@ impl Import<'_> {
                 }
             }
         }
+
         object
     }
 
@@ -171,12 +180,14 @@ impl Import<'_> {
             "sessionAffinity": if affinity_seconds.is_some() { "ClientIP" } else { "None" },
             "internalTrafficPolicy": if *node_local { "Local" } else { "Cluster" },
         });
+
         if let Some(seconds) = affinity_seconds {
             set(&mut spec, "sessionAffinityConfig.clientIP.timeoutSeconds", *seconds);
         }
         if let Some(distribution) = traffic_distribution {
             set(&mut spec, "trafficDistribution", json!(distribution));
         }
+
         spec
     }
 

@@ -23,6 +23,7 @@ impl Controller for ExportController {
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
         let export = |name: &str| Key::new(&SERVICE_EXPORTS, key.namespace(), name);
+
         let mut keys: Vec<WorkKey> = if key.resource == *SERVICE_EXPORTS {
             return vec![key.clone()];
         } else if key.resource == *CLUSTER_REPORTS {
@@ -37,6 +38,7 @@ impl Controller for ExportController {
         } else {
             sources::subject(key, &SERVICE_EXPORTS).into_iter().collect()
         };
+
         keys.retain(|key| view.get(key).is_some());
         keys
     }
@@ -52,11 +54,13 @@ impl Controller for ExportController {
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let Some(local) = local_cluster(view) else { return Plan::none() };
+
         // A template takes effect on the members that it is placed on.
         let is_template = templates::target_namespace(view, key.namespace()).is_some();
         let Some(object) = view.get(key).filter(|object| !object.meta.deleting && !is_template) else {
             return write_reports(view, &local, key, &[]);
         };
+
         let (reports, conditions) = match build(view, &local, object) {
             Ok(export) => {
                 let valid = Condition::new("Valid", true, "Valid", "The Service can be exported.");
@@ -68,6 +72,7 @@ impl Controller for ExportController {
                 (Vec::new(), [Condition::new("Valid", false, reason, message), ready, no_conflict()])
             }
         };
+
         let mut plan = write_reports(view, &local, key, &reports);
         plan.chain(update_status(object, json!({}), &conditions, now).into_iter().collect());
         plan
@@ -145,6 +150,7 @@ fn build(view: &View, local: &LocalCluster, object: &Object) -> Result<Export, I
 fn write_reports(view: &View, local: &LocalCluster, service: &Key, reports: &[ExportReport]) -> Plan {
     let mut plan = Plan::none();
     let mut unused = sources::own_reports(view, service);
+
     for report in reports {
         let name = sources::report_name(service, report.shard);
         let key = report_key(&name);
@@ -153,6 +159,7 @@ fn write_reports(view: &View, local: &LocalCluster, service: &Key, reports: &[Ex
         if stored.and_then(|stored| sources::decode(stored)).is_some_and(|stored| *stored == *report) {
             continue;
         }
+
         let cluster = local.name.clone();
         let content = json!(report);
         let spec = ReportSpec { cluster, report_type: ReportType::Export, withdrawn: false, content };
@@ -162,9 +169,11 @@ fn write_reports(view: &View, local: &LocalCluster, service: &Key, reports: &[Ex
             None => plan.push(Action::Create { key, object }),
         }
     }
+
     for stored in unused.into_iter().filter(|stored| report_spec(stored).is_some_and(|spec| !spec.withdrawn)) {
         plan.push(Action::patch(stored, json!({ "spec": { "withdrawn": true } })));
     }
+
     plan
 }
 
@@ -172,6 +181,7 @@ fn ready_condition(view: &View, local: &LocalCluster, key: &Key, export: &Export
     if !export.omissions.is_empty() {
         return Condition::new("Ready", false, "Failed", export.omissions.join(" "));
     }
+
     // Endpoints are not compared: the condition would change twice with every pod.
     let is_published = sources::published(view, &local.name, key)
         .zip(export.reports.first())
@@ -185,8 +195,8 @@ fn ready_condition(view: &View, local: &LocalCluster, key: &Key, export: &Export
 }
 
 fn conflict(view: &View, local: &LocalCluster, key: &Key) -> Condition {
-    let found = merge::conflict(&sources::sources(view, &local.name, key));
-    found.map_or_else(no_conflict, |found| Condition::new("Conflict", true, &found.reasons, found.message))
+    let conflict = merge::conflict(&sources::sources(view, &local.name, key));
+    conflict.map_or_else(no_conflict, |conflict| Condition::new("Conflict", true, &conflict.reasons, conflict.message))
 }
 
 fn no_conflict() -> Condition {

@@ -125,10 +125,12 @@ fn reconcile(view: &View, import: &Import<'_>, stored: &Object, service: &Value,
         }
         _ => &[],
     };
+
     let ready = plan_derived_objects(&mut plan, view, import, stored, service, ips, now);
     let mut clusters: Vec<&str> = import.sources.iter().map(|source| source.cluster.as_str()).collect();
     clusters.sort_unstable();
     let clusters: Vec<Value> = clusters.into_iter().map(|cluster| json!({ "cluster": cluster })).collect();
+
     let update = update_fields(stored, &import.service_import(ips), IMPORT_FIELDS);
     let status =
         update_status(stored, json!({ "clusters": clusters, "endpointSliceObjects": "Present" }), &[ready], now);
@@ -159,6 +161,7 @@ fn plan_derived_objects(
     if stored.is_some() && service.is_null() {
         return not_ready("NameConflict", &format!("The import needs the name of Service {}. Delete it.", key.name()));
     }
+
     plan_slices(plan, view, import, owner);
     let is_supported = !import.properties.ip_families.is_empty();
     match stored {
@@ -180,6 +183,7 @@ fn plan_derived_objects(
         }
         None => {}
     }
+
     match &now.failure {
         _ if !is_supported => not_ready("IPFamilyNotSupported", "This cluster has none of the Service's IP families."),
         Some(failure) => not_ready("Failed", &format!("Cannot {} a derived object: {}", failure.verb, failure.message)),
@@ -194,6 +198,7 @@ fn plan_slices(plan: &mut Plan, view: &View, import: &Import<'_>, owner: &Object
             plan.push(Action::delete(slice));
         }
     }
+
     for (name, object) in desired {
         let key = Key::new(&ENDPOINT_SLICES, import.key.namespace(), &name);
         match view.get(&key) {

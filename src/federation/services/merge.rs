@@ -48,6 +48,7 @@ pub fn merge(sources: &[Source]) -> Option<Properties> {
 /// How the exports disagree, if they do.
 pub fn conflict(sources: &[Source]) -> Option<Conflict> {
     let (oldest, others) = sources.split_first()?;
+
     let mut reasons = Vec::new();
     let mut details = Vec::new();
     for (reason, field, differs) in CHECKS {
@@ -58,6 +59,7 @@ pub fn conflict(sources: &[Source]) -> Option<Conflict> {
             details.push(format!("`{field}` in {}", clusters.join(", ")));
         }
     }
+
     (!reasons.is_empty()).then(|| Conflict {
         reasons: reasons.join(","),
         message: format!(

@@ -123,8 +123,8 @@ pub struct Endpoint {
 pub enum ExportError {
     #[error("malformed export report: {0}")]
     Malformed(String),
-    #[error("{what}: {found} is more than the limit of {limit}")]
-    TooLarge { what: &'static str, found: usize, limit: usize },
+    #[error("{what}: {actual} is more than the limit of {limit}")]
+    TooLarge { what: &'static str, actual: usize, limit: usize },
     #[error("invalid {what} {value:?}: {detail}")]
     Invalid { what: &'static str, value: String, detail: String },
     #[error("endpoint {0} is outside the cluster's pod ranges")]
@@ -167,10 +167,12 @@ pub(super) fn check_metadata(properties: &Properties) -> Result<(), ExportError>
     let metadata = properties.labels.iter().chain(&properties.annotations);
     let bytes = metadata.map(|(key, value)| key.len() + value.len()).sum();
     check_limit("bytes of exported labels and annotations", bytes, MAX_METADATA_BYTES)?;
+
     for (key, value) in &properties.labels {
         check_format("exported label", key, format::qualified_name)?;
         check_format("exported label value", value, format::label_value)?;
     }
+
     // These control raftsman itself, for example what it prunes.
     let is_reserved = |key: &&String| {
         let key = key.to_ascii_lowercase();
@@ -179,12 +181,14 @@ pub(super) fn check_metadata(properties: &Properties) -> Result<(), ExportError>
     if let Some(key) = properties.labels.keys().chain(properties.annotations.keys()).find(is_reserved) {
         return Err(invalid("exported label or annotation", key, "keys of raftsman.io cannot be exported"));
     }
+
     let mut keys = properties.annotations.keys();
     keys.try_for_each(|key| check_format("exported annotation", &key.to_ascii_lowercase(), format::qualified_name))
 }
 
 fn check_ports(ports: &[Port]) -> Result<(), ExportError> {
     check_limit("number of ports", ports.len(), MAX_PORTS)?;
+
     let mut names = BTreeSet::new();
     for port in ports {
         if !port.name.is_empty() {
@@ -200,6 +204,7 @@ fn check_ports(ports: &[Port]) -> Result<(), ExportError> {
             check_format("appProtocol", protocol, format::qualified_name)?;
         }
     }
+
     Ok(())
 }
 
@@ -208,24 +213,28 @@ fn check_group(group: &EndpointGroup, pod_ranges: &[IpNet]) -> Result<(), Export
     if group.endpoints.is_empty() {
         return Err(ExportError::Malformed("a group of endpoints is empty".to_owned()));
     }
+
     for endpoint in &group.endpoints {
         if !pod_ranges.iter().any(|range| range.contains(&endpoint.address)) {
             return Err(ExportError::ForeignAddress(endpoint.address));
         }
+
         // A member chooses its own pod ranges.
         check_format("endpoint", &endpoint.address.to_canonical().to_string(), format::non_special_ip)?;
         if IpFamily::of(endpoint.address) != group.family {
             return Err(invalid("endpoint", endpoint.address, "must have the IP family of its group"));
         }
+
         endpoint.hostname.iter().try_for_each(|name| check_format("hostname", name, format::dns_label))?;
         endpoint.node.iter().try_for_each(|name| check_format("node name", name, format::dns_subdomain))?;
         endpoint.zone.iter().try_for_each(|name| check_format("zone", name, format::label_value))?;
     }
+
     Ok(())
 }
 
-fn check_limit(what: &'static str, found: usize, limit: usize) -> Result<(), ExportError> {
-    if found > limit { Err(ExportError::TooLarge { what, found, limit }) } else { Ok(()) }
+fn check_limit(what: &'static str, actual: usize, limit: usize) -> Result<(), ExportError> {
+    if actual > limit { Err(ExportError::TooLarge { what, actual, limit }) } else { Ok(()) }
 }
 
 fn check_format(what: &'static str, value: &str, problems: fn(&str) -> Vec<String>) -> Result<(), ExportError> {

@@ -73,15 +73,18 @@ pub fn sources(view: &View, local_cluster: &str, service: &Key) -> Vec<Source> {
     let namespace = view.get(&Key::new(&NAMESPACES, "", service.namespace())).map(|it| json_of(it)).unwrap_or_default();
     let accepted = meta::annotation(&namespace, IMPORT_FROM_ANNOTATION);
     let is_accepted = |cluster: &str| accepted.is_none_or(|names| names.split(',').any(|name| name.trim() == cluster));
+
     let own = own_reports(view, service).into_iter().map(|report| (local_cluster, report));
     let peers = peer_reports_with_prefix(view, &service_prefix(service)).into_iter().filter_map(|report| {
         let (cluster, _) = split_name(&report.key)?;
         (cluster != local_cluster && is_accepted(cluster)).then_some((cluster, report))
     });
+
     let mut by_cluster: BTreeMap<&str, Vec<Arc<ExportReport>>> = BTreeMap::new();
     for (cluster, report) in own.chain(peers) {
         by_cluster.entry(cluster).or_default().extend(decode(report));
     }
+
     let complete = by_cluster.into_iter().filter_map(|(cluster, shards)| {
         let head = shards.iter().find(|shard| shard.shard == 0)?.clone();
         Some(Source { cluster: cluster.to_owned(), head, shards })
@@ -121,17 +124,18 @@ fn with_prefix<'a>(view: &'a View, resource: &Resource, prefix: &str) -> Vec<&'a
 
 /// The PeerReports named `CLUSTER.PREFIX...`, for any cluster.
 fn peer_reports_with_prefix<'a>(view: &'a View, prefix: &str) -> Vec<&'a Arc<Object>> {
-    let mut found = Vec::new();
+    let mut reports = Vec::new();
     let mut position = String::new();
     while let Some(next) = after(view, &PEER_REPORTS, &position).next() {
         position = match next.key.name().split_once('.') {
             Some((cluster, _)) => {
-                found.extend(with_prefix(view, &PEER_REPORTS, &format!("{cluster}.{prefix}")));
+                reports.extend(with_prefix(view, &PEER_REPORTS, &format!("{cluster}.{prefix}")));
                 // '/' sorts directly after '.', so this skips the cluster's other reports.
                 format!("{cluster}/")
             }
             None => next.key.name().to_owned(),
         };
     }
-    found
+
+    reports
 }

@@ -56,12 +56,14 @@ pub fn update_fields(object: &Object, desired: &Value, paths: &[&str]) -> Option
         let Some(difference) = patch_difference(old, new).filter(|_| !(is_empty(old) && is_empty(new))) else {
             continue;
         };
+
         // Not `set`, which would drop the null that removes a field.
         let (parent, field) = path.rsplit_once('.').unwrap_or(("", path));
         if let Some(parent) = ensure(&mut patch, parent) {
             parent.insert(field.to_owned(), difference);
         }
     }
+
     (!is_empty(&patch)).then(|| Action::patch(object, patch))
 }
 

@@ -96,19 +96,20 @@ pub struct Unsupported<'a> {
 
 impl<'a> Unsupported<'a> {
     pub fn find(annotations: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut found = Self::default();
+        let mut unsupported = Self::default();
         for (key, value) in annotations {
             let Some((prefix, name)) = key.split_once('/') else { continue };
             let has_prefix =
                 |known: &&str| prefix.strip_suffix(*known).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
             if CONTROLLER_PREFIXES.iter().any(has_prefix) {
                 let restricts = restricts(&name.to_ascii_lowercase(), &value.trim().to_ascii_lowercase());
-                if restricts { &mut found.restricting } else { &mut found.ignored }.push(key);
+                if restricts { &mut unsupported.restricting } else { &mut unsupported.ignored }.push(key);
             } else if prefix == "kubernetes.io" && name.starts_with("ingress.") && name != "ingress.class" {
-                found.ignored.push(key);
+                unsupported.ignored.push(key);
             }
         }
-        found
+
+        unsupported
     }
 }
 
@@ -122,13 +123,16 @@ fn restricts(name: &str, value: &str) -> bool {
     if is_disabled(value) || has(&HARMLESS) {
         return false;
     }
+
     if has(&ALLOW_LISTS) {
         // cert-manager puts `0.0.0.0/0,::/0` on the Ingresses of its HTTP-01 challenges.
         return !value.split(',').any(|range| range.trim() == "0.0.0.0/0");
     }
+
     if has(&RESTRICTIONS) || (name == "scheme" && value == "internal") {
         return true;
     }
+
     is_snippet(name) && !HARMLESS_SNIPPET.as_ref().is_some_and(|harmless| harmless.is_match(value))
 }
 
@@ -148,6 +152,7 @@ mod tests {
         let restricting = (1, 0);
         let ignored = (0, 1);
         let foreign = (0, 0);
+
         for (prefix, name, value, expected) in [
             (NGINX, "auth-type", "basic", restricting),
             (NGINX, "auth-url", "https://sso.example/check", restricting),
@@ -183,8 +188,8 @@ mod tests {
             ("notnginx.org/", "auth-type", "basic", foreign),
         ] {
             let key = format!("{prefix}{name}");
-            let found = Unsupported::find([(key.as_str(), value)]);
-            assert_eq!((found.restricting.len(), found.ignored.len()), expected, "{key}: {value}");
+            let unsupported = Unsupported::find([(key.as_str(), value)]);
+            assert_eq!((unsupported.restricting.len(), unsupported.ignored.len()), expected, "{key}: {value}");
         }
     }
 }

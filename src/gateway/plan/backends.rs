@@ -21,12 +21,12 @@ pub enum PortRef<'a> {
 
 /// Resolves a TCP port of a Service. Returns `None` if the Service or the port does not exist.
 pub fn backend(cache: &ObjectCache, service: NamespacedName, port: PortRef<'_>) -> Option<Backend> {
-    let found = find_port(cache, &service, port, "TCP")?;
-    let protocol = match found.app_protocol.as_deref() {
+    let service_port = find_port(cache, &service, port, "TCP")?;
+    let protocol = match service_port.app_protocol.as_deref() {
         Some("kubernetes.io/h2c" | "h2c" | "grpc") => Protocol::H2c,
         _ => Protocol::Http,
     };
-    Some(Backend { service, port: u16::try_from(found.port).ok()?, protocol, tls: None })
+    Some(Backend { service, port: u16::try_from(service_port.port).ok()?, protocol, tls: None })
 }
 
 /// Like [`backend`], for a UDP port.
@@ -45,11 +45,13 @@ fn describe_ports(all: &[ServicePort], wanted: PortRef<'_>) -> String {
     if all.is_empty() {
         return String::new();
     }
+
     let describe = |port: &ServicePort| {
         let name = port.name.as_deref().filter(|name| !name.is_empty()).map(|name| format!(" named {name}"));
         format!("{}/{}{}", port.port, port.protocol.as_deref().unwrap_or("TCP"), name.unwrap_or_default())
     };
     let listed = all.iter().map(describe).collect::<Vec<_>>().join(", ");
+
     let (target, text) = match wanted {
         PortRef::Number(number) => (IntOrString::Int(number), number.to_string()),
         PortRef::Name(name) => (IntOrString::String(name.to_owned()), name.to_owned()),
@@ -57,6 +59,7 @@ fn describe_ports(all: &[ServicePort], wanted: PortRef<'_>) -> String {
     // A port with the wanted number has another protocol.
     let intended =
         all.iter().find(|port| port.target_port.as_ref() == Some(&target) && IntOrString::Int(port.port) != target);
+
     match intended {
         Some(port) => format!(" (it has {listed}; {text} is a targetPort: use port {})", port.port),
         None => format!(" (it has {listed})"),
@@ -70,9 +73,9 @@ fn find_port<'a>(
     protocol: &str,
 ) -> Option<&'a ServicePort> {
     let all = ports(cache.services.get(service)?).iter();
-    all.filter(|found| found.protocol.as_deref().unwrap_or("TCP") == protocol).find(|found| match port {
-        PortRef::Number(number) => found.port == number,
-        PortRef::Name(name) => found.name.as_deref() == Some(name),
+    all.filter(|candidate| candidate.protocol.as_deref().unwrap_or("TCP") == protocol).find(|candidate| match port {
+        PortRef::Number(number) => candidate.port == number,
+        PortRef::Name(name) => candidate.name.as_deref() == Some(name),
     })
 }
 
@@ -107,10 +110,11 @@ pub fn endpoints(cache: &ObjectCache, backend: &Backend) -> Vec<SocketAddr> {
     };
 
     let ready = |slice: &EndpointSlice| addresses(slice, name, |ready, _| ready);
-    let found: BTreeSet<SocketAddr> = slices().flat_map(|slice| ready(slice)).collect();
-    if !found.is_empty() {
-        return found.into_iter().collect();
+    let ready_addresses: BTreeSet<SocketAddr> = slices().flat_map(|slice| ready(slice)).collect();
+    if !ready_addresses.is_empty() {
+        return ready_addresses.into_iter().collect();
     }
+
     let terminating = |slice: &EndpointSlice| addresses(slice, name, |_, serving| serving);
     slices().flat_map(|slice| terminating(slice)).collect::<BTreeSet<_>>().into_iter().collect()
 }

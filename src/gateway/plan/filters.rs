@@ -52,6 +52,7 @@ fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> 
         }
         Some(other) => return Err(format!("unsupported method match type {other:?}; use Exact or RegularExpression")),
     };
+
     budget.compile(&pattern, copies).map(|_| PathMatch::Pattern(pattern))
 }
 
@@ -72,20 +73,24 @@ pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>) -> Result<Con
         Some(MethodMatch::Http(method)) => Some(method.parse::<Method>()),
         _ => None,
     };
-    let mut found = Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
+    let mut parsed =
+        Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
+
     for header in &spec.headers {
         let name = header_name(&header.name)?;
         // Only the first match for a header name applies.
-        if found.headers.iter().all(|(other, _)| *other != name) {
-            found.headers.push((name, text_match(header, budget)?));
+        if parsed.headers.iter().all(|(other, _)| *other != name) {
+            parsed.headers.push((name, text_match(header, budget)?));
         }
     }
+
     for query in &spec.query_params {
-        if found.queries.iter().all(|(other, _)| *other != query.name) {
-            found.queries.push((query.name.clone(), text_match(query, budget)?));
+        if parsed.queries.iter().all(|(other, _)| *other != query.name) {
+            parsed.queries.push((query.name.clone(), text_match(query, budget)?));
         }
     }
-    Ok(found)
+
+    Ok(parsed)
 }
 
 fn header_name(text: &str) -> Result<HeaderName, String> {
@@ -113,6 +118,7 @@ fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, String
     for header in &modifier.remove {
         changes.push(HeaderChange::Remove(header_name(header)?));
     }
+
     Ok(changes)
 }
 
@@ -149,22 +155,22 @@ pub struct Filters {
 
 impl Filters {
     pub fn parse(filters: &[Filter]) -> Result<Self, String> {
-        let mut found = Self::default();
+        let mut parsed = Self::default();
         for filter in filters {
             let empty = || format!("filter {} has no configuration", filter.kind);
             match filter.kind.as_str() {
                 "RequestHeaderModifier" => {
                     let modifier = filter.request_header_modifier.as_ref().ok_or_else(empty)?;
-                    found.request_headers.extend(header_changes(modifier)?);
+                    parsed.request_headers.extend(header_changes(modifier)?);
                 }
                 "ResponseHeaderModifier" => {
                     let modifier = filter.response_header_modifier.as_ref().ok_or_else(empty)?;
-                    found.response_headers.extend(header_changes(modifier)?);
+                    parsed.response_headers.extend(header_changes(modifier)?);
                 }
                 "RequestRedirect" => {
                     let redirect = filter.request_redirect.as_ref().ok_or_else(empty)?;
                     let status = redirect.status_code.unwrap_or(302);
-                    found.redirect = Some(Redirect {
+                    parsed.redirect = Some(Redirect {
                         scheme: redirect.scheme.clone(),
                         host: redirect.hostname.clone(),
                         port: redirect.port,
@@ -174,16 +180,17 @@ impl Filters {
                 }
                 "URLRewrite" => {
                     let rewrite = filter.url_rewrite.as_ref().ok_or_else(empty)?;
-                    found.rewrite = Rewrite {
+                    parsed.rewrite = Rewrite {
                         host: rewrite.hostname.as_deref().map(header_value).transpose()?,
                         path: rewrite.path.as_ref().map(path_change).transpose()?,
                     };
                 }
-                "RequestMirror" => found.mirrors.push(filter.request_mirror.clone().ok_or_else(empty)?),
-                "CORS" => found.cors = Some(cors(filter.cors.as_ref().ok_or_else(empty)?)),
+                "RequestMirror" => parsed.mirrors.push(filter.request_mirror.clone().ok_or_else(empty)?),
+                "CORS" => parsed.cors = Some(cors(filter.cors.as_ref().ok_or_else(empty)?)),
                 other => return Err(format!("unsupported filter {other}")),
             }
         }
-        Ok(found)
+
+        Ok(parsed)
     }
 }

@@ -12,6 +12,7 @@ pub fn may_refer(cache: &ObjectCache, kind: &str, namespace: &str, to_kind: &str
             && side.kind == to_kind
             && side.name.as_ref().is_none_or(|name| name.is_empty() || *name == to.name)
     };
+
     namespace == to.namespace
         || cache
             .grants

@@ -80,6 +80,7 @@ mod tests {
             method: &Method::GET,
             headers: &headers,
         };
+
         let exact = |text: &str| TextMatch::Exact(text.to_owned());
         let pattern = |text: &str| TextMatch::Pattern(Regex::new(text).unwrap());
         let all = Conditions {
@@ -88,11 +89,14 @@ mod tests {
             queries: vec![("animal".to_owned(), exact("whale"))],
             wildcard_domain: Some("b.example.com".to_owned()),
         };
+
         assert!(all.matches(&request));
         assert!(!Conditions { method: Some(Method::POST), ..all.clone() }.matches(&request));
         assert!(!Conditions { wildcard_domain: Some("example.com".to_owned()), ..all.clone() }.matches(&request));
+
         let second = vec![("animal".to_owned(), exact("dolphin"))];
         assert!(!Conditions { queries: second, ..all.clone() }.matches(&request), "only the first value is compared");
+
         let other = vec![(HeaderName::from_static("other"), exact(""))];
         assert!(!Conditions { headers: other, ..all }.matches(&request));
     }

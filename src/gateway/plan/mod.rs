@@ -142,11 +142,13 @@ fn ingress_status(name: &NamespacedName, ingress: &Ingress, addresses: &[Address
         .flatten()
         .filter_map(|entry| entry.ip.clone().map(Address::Ip).or_else(|| entry.hostname.clone().map(Address::Hostname)))
         .collect();
+
     let entry = |address: &Address| match address {
         Address::Ip(ip) => json!({ "ip": ip }),
         Address::Hostname(name) => json!({ "hostname": name }),
     };
     let entries: Vec<Value> = addresses.iter().map(entry).collect();
+
     (current != addresses).then(|| StatusChange {
         api: "/apis/networking.k8s.io/v1",
         plural: "ingresses",

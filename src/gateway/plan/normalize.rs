@@ -10,12 +10,14 @@ pub fn canonical(path: &str) -> Cow<'_, str> {
     if !path.contains('%') && !path.contains("//") {
         return path.into();
     }
+
     let mut result = String::with_capacity(path.len());
     let mut rest = path;
     while let Some(character) = rest.chars().next() {
         let digits = rest.strip_prefix('%').and_then(|after| after.get(..2));
         let digits = digits.filter(|digits| digits.bytes().all(|digit| digit.is_ascii_hexdigit()));
         let escaped = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
+
         match escaped {
             Some(byte) if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) => result.push(byte.into()),
             Some(byte) => result.push_str(&format!("%{byte:02X}")),
@@ -24,6 +26,7 @@ pub fn canonical(path: &str) -> Cow<'_, str> {
         }
         rest = rest.get(if escaped.is_some() { 3 } else { character.len_utf8() }..).unwrap_or_default();
     }
+
     result.into()
 }
 

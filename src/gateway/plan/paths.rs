@@ -100,10 +100,11 @@ impl PathIndex {
     fn find_pattern(&self, path: &str, applies: impl Fn(&&Rule) -> bool) -> Option<&Rule> {
         let mut first: Option<(usize, &Rule)> = None;
         if let Some(patterns) = &self.compiled {
-            let found = patterns.matches(path);
-            let mut rules = found.iter().filter_map(|index| self.patterns.get(index).map(|(_, rule)| (index, rule)));
+            let matching = patterns.matches(path);
+            let mut rules = matching.iter().filter_map(|index| self.patterns.get(index).map(|(_, rule)| (index, rule)));
             first = rules.find(|(_, rule)| applies(rule));
         }
+
         for (text, preceding, rule) in &self.starts {
             if first.is_some_and(|(index, _)| index < *preceding) {
                 break;
@@ -112,6 +113,7 @@ impl PathIndex {
                 return Some(rule);
             }
         }
+
         first.map(|(_, rule)| rule)
     }
 
@@ -176,6 +178,7 @@ mod tests {
             ("/aaa/bbb", "/aaa/bbbxyz", false),
             ("/aaa", "/ccc", false),
         ];
+
         for (prefix, path, matches) in table {
             let mut paths = PathIndex::default();
             paths.add(&PathMatch::Prefix(prefix.to_owned()), rule(1));
@@ -190,8 +193,9 @@ mod tests {
         paths.add(&PathMatch::StartsWith("/Ask".to_owned()), rule(1));
         paths.add(&PathMatch::Pattern("/.*".to_owned()), rule(2));
         paths.finish(&RegexCache::default());
-        let found = ["/Ask/1", "/Ask/2", "/aSKed", "/a\u{17F}\u{212A}", "/As"].map(|path| find(&paths, path).unwrap());
-        assert_eq!(found, [0, 1, 1, 1, 2]);
+
+        let routes = ["/Ask/1", "/Ask/2", "/aSKed", "/a\u{17F}\u{212A}", "/As"].map(|path| find(&paths, path).unwrap());
+        assert_eq!(routes, [0, 1, 1, 1, 2]);
     }
 
     #[test]
@@ -218,9 +222,10 @@ mod tests {
             paths.add(path, rule(route));
         }
         paths.finish(&RegexCache::default());
-        let found =
+
+        let routes =
             ["/a/b", "/a/b/", "/a/b/c/d/e", "/a/12", "/a/12x", "/x", "*"].map(|path| find(&paths, path).unwrap());
-        assert_eq!(found, [3, 1, 1, 4, 2, 0, 0]);
+        assert_eq!(routes, [3, 1, 1, 4, 2, 0, 0]);
         assert_eq!(find(&paths, &"/a".repeat(100_000)), Some(2), "long paths cost no more than short ones");
     }
 }

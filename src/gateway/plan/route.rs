@@ -103,7 +103,7 @@ impl HeaderChange {
     /// Removes the client's values of a header that the backend trusts. CGI and WSGI backends read `_` as `-`.
     pub fn remove_spellings(headers: &HeaderMap, name: &HeaderName) -> Vec<Self> {
         let fold = |byte: u8| if byte == b'_' { b'-' } else { byte };
-        let is_spelling = |found: &&HeaderName| found.as_str().bytes().map(fold).eq(name.as_str().bytes().map(fold));
+        let is_spelling = |other: &&HeaderName| other.as_str().bytes().map(fold).eq(name.as_str().bytes().map(fold));
         headers.keys().filter(is_spelling).chain([name]).cloned().map(Self::Remove).collect()
     }
 
@@ -158,6 +158,7 @@ impl RegexRewrite {
     fn apply(&self, path: &str) -> String {
         let canonical = canonical(path);
         let Some(groups) = self.pattern.captures(&canonical) else { return path.to_owned() };
+
         let mut new = String::new();
         let mut in_query = false;
         let mut characters = self.replacement.chars().peekable();
@@ -168,9 +169,11 @@ impl RegexRewrite {
                 new.push(character);
                 continue;
             };
+
             let group = groups.get(index as usize).map_or("", |group| group.as_str());
             new.extend(utf8_percent_encode(group, if in_query { ENCODED_IN_QUERY } else { ENCODED_IN_PATH }));
         }
+
         new
     }
 }
@@ -225,9 +228,11 @@ impl Redirect {
     ) -> String {
         let new_scheme = self.scheme.as_deref().unwrap_or(scheme);
         let new_host = self.host.as_deref().unwrap_or(host);
+
         let default_port = if new_scheme == "https" { 443 } else { 80 };
         let port = self.port.unwrap_or(if self.scheme.is_some() { default_port } else { port });
         let port = if port == default_port { String::new() } else { format!(":{port}") };
+
         let path = self.path.as_ref().map_or_else(|| path.to_owned(), |change| change.apply(path, matched));
         let query = query.map(|query| format!("?{query}")).unwrap_or_default();
         format!("{new_scheme}://{new_host}{port}{path}{query}")
@@ -253,16 +258,19 @@ mod tests {
             ("/foo", "/foo", "/", "/"),
             ("/bar", "", "/xyz", "/xyz/bar"),
         ];
+
         for (path, prefix, replacement, expected) in table {
             let new = PathChange::Prefix(replacement.to_owned()).apply(path, prefix.len());
             assert_eq!(new, expected, "{path}: {prefix} by {replacement:?}");
         }
+
         assert_eq!(PathChange::Full("/one".to_owned()).apply("/a/b", 2), "/one");
     }
 
     #[test]
     fn regex_rewrites_insert_groups() {
         let pattern = Regex::new("^/app(/|$)(.*)").unwrap();
+
         for (replacement, path, expected) in [
             ("/$2", "/app/a/b", "/a/b"),
             ("/$2", "/app", "/"),
@@ -283,8 +291,10 @@ mod tests {
         let status = StatusCode::FOUND;
         let same = Redirect { scheme: None, host: None, port: None, path: None, status };
         assert_eq!(same.location("http", "a.com", 8080, "/x", 0, Some("y=1")), "http://a.com:8080/x?y=1");
+
         let https = Redirect { scheme: Some("https".to_owned()), ..same.clone() };
         assert_eq!(https.location("http", "a.com", 80, "/x", 0, None), "https://a.com/x");
+
         let other = Redirect {
             host: Some("b.com".to_owned()),
             port: Some(81),

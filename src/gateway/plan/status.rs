@@ -84,6 +84,7 @@ impl Condition {
 /// are preserved.
 pub fn conditions(old: &Value, new: &[Condition], generation: Option<i64>, now: jiff::Timestamp) -> Value {
     let old: &[Value] = old.as_array().map_or(&[], Vec::as_slice);
+
     let mut all: Vec<Value> = new
         .iter()
         .map(|condition| {
@@ -100,6 +101,7 @@ pub fn conditions(old: &Value, new: &[Condition], generation: Option<i64>, now: 
             })
         })
         .collect();
+
     let replaced = || new.iter().map(|new| new.kind).chain(TRANSIENT_CONDITIONS);
     all.extend(old.iter().filter(|old| replaced().all(|kind| old["type"] != kind)).cloned());
     Value::Array(all)
@@ -123,6 +125,7 @@ impl ParentStatuses<'_> {
         if ours.is_empty() && new.is_empty() {
             return None;
         }
+
         let entries = new.into_iter().take(limit.saturating_sub(others.len())).map(|(parent, new)| {
             let before = ours.iter().find(|entry| entry[self.key] == parent);
             let before = before.map_or(&Value::Null, |entry| &entry["conditions"]);
@@ -132,6 +135,7 @@ impl ParentStatuses<'_> {
                 "conditions": conditions(before, &new, self.generation, self.now),
             })
         });
+
         Some(others.into_iter().cloned().chain(entries).collect())
     }
 }
@@ -194,12 +198,15 @@ mod tests {
     fn prefers_load_balancer_addresses() {
         let service = |value: Value| addresses(&serde_json::from_value(value).unwrap());
         let ip = |text: &str| Address::Ip(text.to_owned());
+
         let spec = json!({ "clusterIP": "10.96.0.5" });
         assert_eq!(service(json!({ "spec": spec })), [ip("10.96.0.5")]);
+
         let entries =
             json!({ "loadBalancer": { "ingress": [{ "ip": "192.0.2.1" }, { "hostname": "lb.example.com" }] } });
         let name = Address::Hostname("lb.example.com".to_owned());
         assert_eq!(service(json!({ "spec": spec, "status": entries })), [ip("192.0.2.1"), name]);
+
         assert_eq!(
             service(json!({ "spec": { "clusterIP": "None", "externalIPs": ["192.0.2.7"] } })),
             [ip("192.0.2.7")]

@@ -29,6 +29,7 @@ pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
         let metadata = &object["metadata"];
         let text = |field: &str| metadata[field].as_str().unwrap_or_default().to_owned();
         let name = NamespacedName { namespace: text("namespace"), name: text("name") };
+
         match object["kind"].as_str().unwrap() {
             "IngressClass" => put(&mut cache.ingress_classes, name, object),
             "Ingress" => put(&mut cache.ingresses, name, object),
@@ -58,6 +59,7 @@ pub fn cache_from_yaml(yaml: &str) -> ObjectCache {
             other => panic!("unsupported kind {other}"),
         }
     }
+
     cache
 }
 
@@ -88,14 +90,16 @@ pub fn lookup_on(plan: &Plan, listener: ListenerId, request: &str) -> String {
     let url = tokens.next().unwrap();
     let (host, rest) = url.split_at(url.find('/').unwrap());
     let (path, query) = rest.split_once('?').map_or((rest, None), |(path, query)| (path, Some(query)));
+
     let mut headers = HeaderMap::new();
     for token in tokens {
         let (name, value) = token.split_once('=').unwrap();
         headers.insert(name.parse::<HeaderName>().unwrap(), value.parse().unwrap());
     }
+
     let request = RequestInfo { host, path, query, method: &method, headers: &headers };
     let Some((_, route)) = plan.table.find(listener, &request) else { return String::new() };
-    match route.backends.first().map(|found| found.backend) {
+    match route.backends.first().map(|weighted| weighted.backend) {
         Some(Some(backend)) => plan.table.backends[backend].port.to_string(),
         _ => "-".to_owned(),
     }

@@ -114,6 +114,7 @@ impl AccessLogger {
         let Some(chunk) = self.chunks.get(worker) else { return false };
         let mut chunk = chunk.lock();
         let is_new_chunk = chunk.text.is_empty();
+
         let now = jiff::Timestamp::now();
         if chunk.second != now.as_second() {
             let format =
@@ -121,6 +122,7 @@ impl AccessLogger {
             chunk.second = now.as_second();
             chunk.time = now.strftime(format).to_string();
         }
+
         let line = match self.format {
             AccessLogFormat::Json => as_json(record, response, &chunk.time),
             _ => combined(record, response, &chunk.time),
@@ -129,6 +131,7 @@ impl AccessLogger {
         if chunk.text.len() >= CHUNK_BYTES {
             self.write(std::mem::take(&mut chunk.text));
         }
+
         is_new_chunk
     }
 
@@ -175,6 +178,7 @@ fn combined(record: &RequestRecord, response: &ResponseRecord<'_>, time: &str) -
     let referer = escape_quotes(text(referer.as_ref()));
     let user_agent = escape_quotes(text(user_agent.as_ref()));
     let ResponseRecord { status, bytes, duration, route, pod } = response;
+
     let mut line = String::with_capacity(256);
     // Writing to a String does not fail.
     let _ = write!(
@@ -188,6 +192,7 @@ fn combined(record: &RequestRecord, response: &ResponseRecord<'_>, time: &str) -
         None => write!(line, "-"),
     };
     let _ = writeln!(line, " {}.{:06}", duration.as_secs(), duration.subsec_micros());
+
     line
 }
 
@@ -195,6 +200,7 @@ fn as_json(record: &RequestRecord, response: &ResponseRecord<'_>, time: &str) ->
     let header_text =
         |value: &Option<HeaderValue>| value.as_ref().and_then(|value| value.to_str().ok()).map(str::to_owned);
     let host = header_text(&record.host).or_else(|| record.uri.host().map(str::to_owned));
+
     let line = json!({
         "time": time,
         "client": record.client.to_string(),
@@ -229,11 +235,13 @@ mod tests {
             route: "Ingress default/web",
             pod: Some("10.0.0.1:80".parse().unwrap()),
         };
+
         assert_eq!(
             combined(&record, &response, "01/Jan/2026:00:00:00 +0000"),
             "192.0.2.1 - - [01/Jan/2026:00:00:00 +0000] \"GET /a?b=c HTTP/1.1\" 200 12 \"-\" \"x \\\"y\\\"\" \
              \"Ingress default/web\" 10.0.0.1:80 0.001500\n"
         );
+
         let line: serde_json::Value = serde_json::from_str(&as_json(&record, &response, "t")).unwrap();
         assert_eq!((&line["host"], &line["query"], &line["status"]), (&json!("a.com"), &json!("b=c"), &json!(200)));
     }

@@ -67,9 +67,9 @@ fn trust_for(verification: &ServerVerification) -> Result<Trust<'static>, TlsErr
 fn lists_name(certificate: &[u8], name: &GeneralName<'_>) -> bool {
     let Ok((_, certificate)) = x509_parser::parse_x509_certificate(certificate) else { return false };
     let Ok(Some(extension)) = certificate.subject_alternative_name() else { return false };
-    extension.value.general_names.iter().any(|found| match (found, name) {
-        (GeneralName::URI(found), GeneralName::URI(name)) => found == name,
-        (GeneralName::DNSName(found), GeneralName::DNSName(name)) => found.eq_ignore_ascii_case(name),
+    extension.value.general_names.iter().any(|listed| match (listed, name) {
+        (GeneralName::URI(listed), GeneralName::URI(name)) => listed == name,
+        (GeneralName::DNSName(listed), GeneralName::DNSName(name)) => listed.eq_ignore_ascii_case(name),
         _ => false,
     })
 }

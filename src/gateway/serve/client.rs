@@ -32,6 +32,7 @@ impl TlsSession {
         let (leaf, intermediates) = self.chain.as_deref()?.split_first()?;
         let now = UnixTime::now();
         let mut verified = self.verified.lock();
+
         if let Some((last, second, valid)) = &*verified
             && *second == now.as_secs()
             && Arc::ptr_eq(&last.verifier, &ca.verifier)
@@ -39,6 +40,7 @@ impl TlsSession {
         {
             return Some((leaf, *valid));
         }
+
         let intermediates = intermediates.get(..ca.max_intermediates).unwrap_or(intermediates);
         let valid = ca.verifier.verify_client_cert(leaf, intermediates, now).is_ok();
         *verified = Some((ca.clone(), now.as_secs(), valid));
@@ -70,6 +72,7 @@ impl Client {
         // An IP address is always a valid header value.
         let forwarded_for =
             HeaderValue::try_from(ip.to_string()).unwrap_or_else(|_| HeaderValue::from_static("unknown"));
+
         Self {
             address,
             listener,

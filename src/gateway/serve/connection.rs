@@ -95,6 +95,7 @@ async fn serve_transport(
 ) {
     let _open = ConnectionGuard::new(&worker);
     let _ = socket.set_nodelay(true);
+
     let clock = worker.shared.clock;
     let (socket, active, received) = match transport {
         Transport::Http => {
@@ -169,13 +170,16 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
         }
         handle_request(Arc::clone(&worker), Arc::clone(&service_client), request)
     });
+
     let connection = builder.serve_connection_with_upgrades(TokioIo::new(stream.clone()), service);
     let mut connection = pin!(connection);
     let mut draining = pin!(draining.cancelled());
     let mut idle = pin!(tokio::time::sleep(IDLE_TIMEOUT));
+
     // Polling the token takes a lock. Poll it once to register the waker, then check the flag instead.
     let mut waker_registered = false;
     let mut shutting_down = false;
+
     // Errors here are the client's: it disconnected, or sent invalid HTTP.
     std::future::poll_fn(|context| {
         if !shutting_down && (!waker_registered || shared.is_draining()) {
@@ -185,12 +189,14 @@ async fn serve_http<I: Duplex + 'static>(worker: Arc<Worker>, io: I, mut client:
                 connection.as_mut().graceful_shutdown();
             }
         }
+
         loop {
             let is_closed = connection.as_mut().poll(context).is_ready();
             let has_failed = matches!(stream.poll_send(context), Poll::Ready(Err(_)));
             if is_closed || has_failed {
                 return Poll::Ready(());
             }
+
             if idle.as_mut().poll(context).is_pending() {
                 return Poll::Pending;
             }

@@ -92,12 +92,14 @@ pub async fn forward(
 ) -> Result<UpstreamResponse, ForwardError> {
     let retryable = is_idempotent(request.method()) && matches!(request.body(), RequestBody::Buffered(_));
     let upload = Upload::of(request.body());
+
     let mut attempts = options.attempts();
     let mut sent = 0;
     while let Some((endpoint, connect_timeout)) = attempts.next(pool, worker.shared.clock).await {
         if attempts.total > 1 {
             worker.shared.metrics.retries.inc();
         }
+
         let mut reused = false;
         let options = ForwardOptions { connect_timeout, ..options };
         let outcome = match options.attempt_timeout {
@@ -107,6 +109,7 @@ pub async fn forward(
                 tokio::time::timeout(attempt_timeout, attempt).await.unwrap_or(Err(AttemptError::Timeout))
             }
         };
+
         let outcome = match outcome {
             Ok(reply) => {
                 endpoint.record_success();
@@ -114,6 +117,7 @@ pub async fn forward(
             }
             Err(outcome) => outcome,
         };
+
         if upload.is_too_large() {
             return Err(ForwardError::TooLarge);
         }
@@ -125,12 +129,14 @@ pub async fn forward(
         if matches!(outcome, AttemptError::Timeout) {
             return Err(ForwardError::Timeout);
         }
+
         if reused {
             attempts.mark_suspect(endpoint.address);
         } else {
             endpoint.record_failure(worker.shared.clock);
             attempts.mark_failed(endpoint.address);
         }
+
         if matches!(outcome, AttemptError::Unsent) {
             continue;
         }
@@ -139,6 +145,7 @@ pub async fn forward(
             break;
         }
     }
+
     Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse })
 }
 
@@ -217,6 +224,7 @@ async fn read_exact_body(body: &mut Sender, length: u64) -> Option<Option<Bytes>
     if length == 0 {
         return Some(None);
     }
+
     let mut first = Bytes::new();
     let mut rest = BytesMut::new();
     while let Some(frame) = body.frame().await {
@@ -229,10 +237,12 @@ async fn read_exact_body(body: &mut Sender, length: u64) -> Option<Option<Bytes>
             }
             rest.extend_from_slice(&data);
         }
+
         if (first.len().max(rest.len())) as u64 >= length {
             break;
         }
     }
+
     let buffered = if rest.is_empty() { first } else { rest.freeze() };
     (buffered.len() as u64 == length).then_some(Some(buffered))
 }

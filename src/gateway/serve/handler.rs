@@ -41,6 +41,7 @@ pub async fn handle_request(
     let routing = worker.shared.routing();
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
+
     if headers::has_invalid_host(&request) {
         return Ok(local_response(
             &mut guard,
@@ -58,6 +59,7 @@ pub async fn handle_request(
     if request.method() == Method::CONNECT {
         return Ok(local_response(&mut guard, StatusCode::NOT_IMPLEMENTED, "CONNECT is not supported"));
     }
+
     let cleaned = headers::remove_dot_segments(request.uri().path());
     let raw_path = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
     let canonical = normalize::canonical(raw_path);
@@ -65,6 +67,7 @@ pub async fn handle_request(
         // Some backends would resolve the segment, and so escape the path that the rule allows.
         return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "the path contains an obfuscated .. segment"));
     }
+
     let info = RequestInfo {
         host: &host,
         path: &canonical,
@@ -72,15 +75,17 @@ pub async fn handle_request(
         method: request.method(),
         headers: request.headers(),
     };
-    let found = routing.table.find(client.listener, &info);
+    let route_match = routing.table.find(client.listener, &info);
+
     // Ingresses have no listeners, so any connection may carry their requests.
     if let Some(session) = &client.tls
-        && found.is_none_or(|(rule, _)| rule.gateway.is_some())
+        && route_match.is_none_or(|(rule, _)| rule.gateway.is_some())
         && routing.table.port(client.listener).is_some_and(|port| port.is_misdirected(&session.server_name, &host))
     {
         return Ok(local_response(&mut guard, StatusCode::MISDIRECTED_REQUEST, "the host belongs to another listener"));
     }
-    let Some((rule, _)) = found else {
+
+    let Some((rule, _)) = route_match else {
         return Ok(local_response(
             &mut guard,
             StatusCode::NOT_FOUND,
@@ -99,6 +104,7 @@ pub async fn handle_request(
         let message = "the route requires access control that this gateway cannot apply: see its Events or status";
         return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
     }
+
     let is_restricted = |path: &String| {
         let other = routing.table.find(client.listener, &RequestInfo { path, ..info });
         other.is_some_and(|(_, other)| other.denied || (other.restricts_access() && !other.shares_policies(route)))
@@ -107,6 +113,7 @@ pub async fn handle_request(
         let message = "the path is another spelling of a restricted path";
         return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
     }
+
     drop(routing);
 
     let mut decision = None;
@@ -120,11 +127,13 @@ pub async fn handle_request(
         decision = Some(decided);
     }
     let decision = decision.as_deref();
+
     let matched = || normalize::raw_prefix_len(raw_path, canonical.get(..prefix_len).unwrap_or_default());
     let path = match &route.rewrite.path {
         Some(change) => Some(change.apply(raw_path, matched())),
         None => cleaned.clone(),
     };
+
     let exchange = Exchange { worker: &worker, client: &client, live: &active, route, decision };
     let mut response = if let Some((status, message)) = decision.and_then(|decision| decision.response) {
         local_response(&mut guard, status, message)
@@ -149,6 +158,7 @@ pub async fn handle_request(
     } else {
         exchange.proxy(request, path, &mut guard).await
     };
+
     if let Some(decision) = decision {
         decision.finish(&mut response);
     }
@@ -165,12 +175,14 @@ fn local_response(
         guard.status = status;
         guard.bytes = message.len() as u64;
     }
+
     let body = (!message.is_empty()).then(|| Bytes::from_static(message.as_bytes()));
     let mut response = Response::new(ResponseBody::Buffered(body));
     *response.status_mut() = status;
     if !message.is_empty() {
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
+
     response
 }
 
@@ -215,16 +227,19 @@ impl Exchange<'_> {
             };
             return local_response(guard, self.unresolved_status(), message);
         };
+
         let upgrade = tunnel::upgrade(request.headers());
         let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
         let grpc = headers::is_grpc(request.headers());
         let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
+
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
         let mut body = match buffer_if_small(may_repeat, RequestBody::Stream(body, parts.version, None)).await {
             Ok(body) => body,
             Err(_) => return failure_response(guard, ForwardError::InvalidBody),
         };
+
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, http2);
         let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
@@ -236,11 +251,13 @@ impl Exchange<'_> {
                 *meter = Some(Box::new(UploadMeter::new(policies.max_body_bytes)));
             }
         }
+
         if let Some(host) = &self.route.rewrite.host {
             parts.headers.insert(header::HOST, host.clone());
         }
         HeaderChange::apply(&self.route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
+
         if headers::set_uri(&mut parts, path.as_deref(), http2).is_err() {
             return local_response(guard, StatusCode::BAD_REQUEST, "the rewritten path is too long or not valid");
         }
@@ -251,11 +268,13 @@ impl Exchange<'_> {
             // Overrides a `Content-Length` that a filter has set.
             parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
         }
+
         let mut request = Request::from_parts(parts, body);
         if let Some((protocol, client)) = upgrade {
             let opened = Box::pin(tunnel::open(self.worker, pool, request, protocol, client, options, guard)).await;
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }
+
         self.mirror(&request, http2);
         match forward(self.worker, pool, &mut request, options).await {
             Ok(reply) => self.build_response(reply, chosen, guard),
@@ -335,13 +354,15 @@ pub fn choose_weighted(backends: &[WeightedBackend]) -> Option<&WeightedBackend>
     if let [only] = backends {
         return (only.weight > 0).then_some(only);
     }
+
     let total: u64 = backends.iter().map(|backend| u64::from(backend.weight)).sum();
     let mut remaining = if total == 0 { return None } else { rand::random_range(0..total) };
+
     backends.iter().find(|backend| {
         let weight = u64::from(backend.weight);
-        let found = remaining < weight;
+        let is_chosen = remaining < weight;
         remaining = remaining.saturating_sub(weight);
-        found
+        is_chosen
     })
 }
 
@@ -374,11 +395,13 @@ mod tests {
             };
             weights.iter().enumerate().map(backend).collect()
         };
+
         assert!(
             choose_weighted(&[]).is_none()
                 && choose_weighted(&weighted(&[0])).is_none()
                 && choose_weighted(&weighted(&[0, 0])).is_none()
         );
+
         let backends = weighted(&[1, 0, 3]);
         let mut counts = [0; 3];
         for _ in 0..4000 {

@@ -72,6 +72,7 @@ pub fn remove_dot_segments(path: &str) -> Option<String> {
     if !path.contains("/.") && !path.contains("/%2") {
         return None;
     }
+
     let mut segments: Vec<&str> = Vec::new();
     let mut ends_in_directory = false;
     let mut changed = false;
@@ -87,6 +88,7 @@ pub fn remove_dot_segments(path: &str) -> Option<String> {
         }
         changed |= ends_in_directory;
     }
+
     if ends_in_directory {
         segments.push("");
     }
@@ -207,6 +209,7 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
     if path.is_none() && !http2 && parts.uri.authority().is_none() {
         return Ok(());
     }
+
     let before = std::mem::take(&mut parts.uri).into_parts();
     let mut new = http::uri::Parts::default();
     new.path_and_query = match path {
@@ -220,11 +223,13 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
     if new.path_and_query.is_none() {
         new.path_and_query = Some(http::uri::PathAndQuery::from_static("/"));
     }
+
     if http2 {
         let host = parts.headers.remove(header::HOST).and_then(|host| host.to_str().ok()?.parse().ok());
         new.authority = Some(host.unwrap_or_else(|| http::uri::Authority::from_static("localhost")));
         new.scheme = Some(http::uri::Scheme::HTTP);
     }
+
     parts.uri = Uri::from_parts(new).unwrap_or_default();
     Ok(())
 }
@@ -293,11 +298,13 @@ mod tests {
             .header("x-other", "1");
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let mut trusting = parts.clone();
+
         prepare_request(&mut parts, &client, false, false);
         let mut names: Vec<&str> = parts.headers.keys().map(HeaderName::as_str).collect();
         names.sort_unstable();
         assert_eq!(names, ["host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-other"]);
         assert_eq!(parts.headers["x-forwarded-for"], "192.0.2.1");
+
         prepare_request(&mut trusting, &client, true, false);
         let all: Vec<_> = trusting.headers.get_all("x-forwarded-for").iter().collect();
         assert_eq!(all, ["10.0.0.1", "192.0.2.1"]);

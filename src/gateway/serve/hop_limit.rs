@@ -36,7 +36,8 @@ pub fn receive(socket: &UdpSocket, buffer: &mut [u8]) -> io::Result<Received> {
     let mut buffers = [IoSliceMut::new(buffer)];
     let message =
         recvmsg::<SockaddrStorage>(socket.as_raw_fd(), &mut buffers, Some(control.as_mut_slice()), MsgFlags::empty())?;
-    let hop_limit = message.cmsgs()?.find_map(|found| match found {
+
+    let hop_limit = message.cmsgs()?.find_map(|control_message| match control_message {
         ControlMessageOwned::Ipv4Ttl(limit) | ControlMessageOwned::Ipv6HopLimit(limit) => u32::try_from(limit).ok(),
         _ => None,
     });

@@ -75,6 +75,7 @@ impl Listeners {
     /// A listener that cannot be opened is recorded in `errors`, and tried again with the next table.
     pub fn open_missing(&mut self, wanted: &BTreeMap<ListenerId, ListenerProtocol>) {
         let Some(ip) = self.shared.first().map(SocketAddr::ip) else { return };
+
         let before = std::mem::take(&mut self.errors);
         for (&id, &protocol) in wanted {
             if let Some(local_port) = id.local_port
@@ -117,6 +118,7 @@ impl Listeners {
             }
             return Ok(address);
         }
+
         let mut sockets = Vec::new();
         for _ in &self.workers {
             let socket = bind(address)?;
@@ -124,10 +126,12 @@ impl Listeners {
             address = socket.local_addr()?;
             sockets.push(socket);
         }
+
         for (worker, socket) in self.workers.iter().zip(sockets) {
             // This only fails during shutdown, and then closes the socket.
             let _ = worker.send((socket.into(), listener.clone()));
         }
+
         Ok(address)
     }
 }
@@ -138,11 +142,13 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
     if address.is_ipv6() {
         socket.set_only_v6(false)?;
     }
+
     socket.set_reuse_address(true)?;
     socket.set_reuse_port(true)?;
     socket.set_nonblocking(true)?;
     // Accepted connections inherit this.
     socket.set_tcp_keepalive(&KEEPALIVE)?;
+
     socket.bind(&address.into())?;
     socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())

@@ -75,8 +75,8 @@ impl Metrics {
     /// Returns the counters of an Ingress or HTTPRoute. They persist across routing tables.
     pub fn route(&self, name: &str) -> Arc<RouteStats> {
         let mut routes = self.routes.lock();
-        if let Some(found) = routes.get(name) {
-            return Arc::clone(found);
+        if let Some(stats) = routes.get(name) {
+            return Arc::clone(stats);
         }
         Arc::clone(routes.entry(name.to_owned()).or_default())
     }
@@ -97,12 +97,14 @@ impl Metrics {
 
     fn render_routes(&self) -> String {
         let routes = self.routes.lock().clone();
+
         let mut requests = Vec::new();
         let mut bytes = Vec::new();
         let mut durations = Vec::new();
         for (route, stats) in &routes {
             let (kind, object) = route.split_once(' ').unwrap_or(("", route.as_str()));
             let (namespace, name) = object.split_once('/').unwrap_or(("", object));
+
             for (class, count) in STATUS_CLASSES.into_iter().zip(&stats.codes) {
                 let count = count.load(Ordering::Relaxed);
                 if count > 0 {
@@ -112,14 +114,18 @@ impl Metrics {
             bytes.push(([kind, namespace, name], stats.response_bytes.load(Ordering::Relaxed)));
             durations.push(([kind, namespace, name], stats.durations.snapshot()));
         }
+
         let mut registry = Registry::default();
         let help = "Total completed requests.";
         registry.const_counters("raftsman_proxy_requests_total", help, ["kind", "namespace", "name", "code"], requests);
+
         let labels = ["kind", "namespace", "name"];
         let help = "Total response bytes, excluding headers.";
         registry.const_counters("raftsman_proxy_response_bytes_total", help, labels, bytes);
+
         let help = "Time from the request headers to the end of the response.";
         registry.const_histograms("raftsman_proxy_request_duration_seconds", help, labels, durations);
+
         registry.encode()
     }
 }
@@ -133,6 +139,7 @@ mod tests {
         let metrics = Metrics::default();
         metrics.route("Ingress default/web").record(http::StatusCode::OK, Duration::from_millis(2), 10);
         metrics.route("Ingress default/web").record(http::StatusCode::NOT_FOUND, Duration::from_secs(60), 0);
+
         let text = metrics.render();
         let labels = r#"kind="Ingress",namespace="default",name="web""#;
         for line in [
@@ -143,8 +150,9 @@ mod tests {
             format!("raftsman_proxy_response_bytes_total{{{labels}}} 10"),
             "raftsman_proxy_connections 0".to_owned(),
         ] {
-            assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
+            assert!(text.lines().any(|rendered| rendered == line), "{line} is not in\n{text}");
         }
+
         metrics.retain_routes(|_| false);
         assert!(!metrics.render().contains("default"));
     }

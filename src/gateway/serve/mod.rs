@@ -88,12 +88,14 @@ impl Proxy {
     pub fn start(shared: SharedState, listener_configs: &[ListenerConfig]) -> io::Result<Self> {
         let shared = Arc::new(shared);
         let shutdown = CancellationToken::new();
+
         let mut listener_configs = listener_configs.to_vec();
         let sockets: Vec<_> = (0..shared.workers).map(|_| shared.listeners.lock().add_worker()).collect();
         for config in &mut listener_configs {
             let protocol = if config.tls { ListenerProtocol::Tls } else { ListenerProtocol::Http };
             config.address = shared.listeners.lock().open_shared(config.port, protocol, config.address)?;
         }
+
         let mut threads = Vec::new();
         for (index, sockets) in sockets.into_iter().enumerate() {
             let worker = Arc::new(Worker::new(index, &shared));
@@ -102,6 +104,7 @@ impl Proxy {
             let run = move || runtime.block_on(run_worker(worker, sockets, shutdown));
             threads.push(std::thread::Builder::new().name(format!("proxy-{index}")).spawn(run)?);
         }
+
         Ok(Self { shared, listener_configs, shutdown, threads })
     }
 
@@ -138,12 +141,15 @@ async fn run_worker(
             }
         });
     }
+
     drop(sockets);
     connections.close();
     connections.wait().await;
+
     // Upgraded connections run as separate tasks.
     worker.tunnels.close();
     worker.tunnels.wait().await;
+
     worker.log().flush_blocking(worker.index);
 }
 
@@ -161,6 +167,7 @@ async fn accept(
         }
         ListenerProtocol::Udp => return udp::serve(&worker.shared, socket.into(), listener.id).await,
     };
+
     let socket = tokio::net::TcpListener::from_std(socket.into())?;
     loop {
         match socket.accept().await {

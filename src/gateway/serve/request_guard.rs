@@ -40,6 +40,7 @@ impl RequestGuard {
     ) -> Self {
         let started = Instant::now();
         client.request_started(worker.shared.clock.at(started));
+
         Self {
             worker: Arc::clone(worker),
             client: Arc::clone(client),
@@ -93,10 +94,12 @@ impl Drop for RequestGuard {
     fn drop(&mut self) {
         let now = Instant::now();
         self.client.request_finished(self.worker.shared.clock.at(now));
+
         let duration = now.saturating_duration_since(self.started);
         let ActiveRoute { route, stats, .. } = &*self.route;
         let name = if route.name.is_empty() { "-" } else { route.name.as_str() };
         stats.record(self.status, duration, self.bytes);
+
         let Some(record) = &self.record else { return };
         let end = ResponseRecord { status: self.status, bytes: self.bytes, duration, route: name, pod: self.pod };
         if self.worker.log().add(self.worker.index, record, &end) {

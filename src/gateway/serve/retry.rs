@@ -51,12 +51,14 @@ impl Attempts {
                 self.total += 1;
                 return Some((endpoint, self.max_connect_timeout.unwrap_or(Duration::MAX).min(*connect_timeout)));
             }
+
             if self.round_attempts == 0 {
                 if std::mem::replace(&mut self.waited, true) || !Box::pin(pool.wait_for_endpoints()).await {
                     return None;
                 }
                 continue;
             }
+
             self.round = self.round + 1;
             self.round_attempts = 0;
             self.failed.clear();
@@ -101,12 +103,14 @@ mod tests {
         let clock = Clock::default();
         let [dying, healthy] = [1, 2].map(|port| SocketAddr::from(([10, 0, 0, 1], port)));
         pool.set_endpoints(&[dying, healthy]);
+
         let mut attempts = Attempts::default();
         attempts.mark_suspect(dying);
         // Twice, to cover both round-robin positions.
         for _ in 0..2 {
             assert_eq!(attempts.next(&pool, clock).await.unwrap().0.address, healthy);
         }
+
         attempts.mark_failed(healthy);
         assert_eq!(attempts.next(&pool, clock).await.unwrap().0.address, dying);
     }

@@ -125,10 +125,13 @@ mod tests {
         let (mut pod, _) = listener.accept().await.unwrap();
         let mut socket = UpstreamSocket::new(stream).unwrap();
         let timeout = |socket: &UpstreamSocket| SockRef::from(&socket.stream).tcp_user_timeout().unwrap().unwrap();
+
         socket.write_all(b"a short request").await.unwrap();
         assert_eq!(timeout(&socket), ACK_TIMEOUT);
+
         socket.write_all(&[0; MIN_RECEIVE_WINDOW]).await.unwrap();
         assert_eq!(timeout(&socket), SLOW_READER_TIMEOUT);
+
         pod.write_all(b"x").await.unwrap();
         socket.read_u8().await.unwrap();
         assert_eq!(timeout(&socket), ACK_TIMEOUT, "the next request must detect a dead node quickly");

@@ -8,20 +8,24 @@ pub fn readings(path: &str, matched: usize) -> Vec<String> {
     if path.is_ascii() && !path.contains(['%', '\\', ';']) {
         return Vec::new();
     }
+
     let (prefix, rest) = path.split_at_checked(matched).unwrap_or(("", path));
     let decoded = format!("{prefix}{}", percent_decode_str(rest).decode_utf8_lossy().replace('\n', "%0A"));
     let encoded = format!("{prefix}{}", utf8_percent_encode(rest, CONTROLS));
-    let mut found = Vec::new();
+
+    let mut spellings = Vec::new();
     for text in [path, &decoded, &encoded] {
         // nginx only separates, and Tomcat only drops parameters.
         let separated = separate(text);
         let plain = without_parameters(text);
-        found.extend([text.to_owned(), without_parameters(&separated), separate(&plain), separated, plain]);
+        spellings.extend([text.to_owned(), without_parameters(&separated), separate(&plain), separated, plain]);
     }
-    let mut found: Vec<String> = found.iter().map(|text| merge_segments(text)).filter(|text| text != path).collect();
-    found.sort_unstable();
-    found.dedup();
-    found
+
+    let mut readings: Vec<String> =
+        spellings.iter().map(|text| merge_segments(text)).filter(|text| text != path).collect();
+    readings.sort_unstable();
+    readings.dedup();
+    readings
 }
 
 fn separate(path: &str) -> String {

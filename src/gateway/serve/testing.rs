@@ -44,6 +44,7 @@ impl FakePod {
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
+
         tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await.unwrap();
@@ -54,12 +55,14 @@ impl FakePod {
                     let handler = handler(request);
                     async move { Ok::<_, Infallible>(handler.await) }
                 });
+
                 tokio::spawn(async move {
                     let builder = auto::Builder::new(TokioExecutor::new());
                     let _ = builder.serve_connection_with_upgrades(TokioIo::new(stream), service).await;
                 });
             }
         });
+
         Self { address, requests }
     }
 
@@ -81,6 +84,7 @@ impl FakePod {
         let address = listener.local_addr().unwrap();
         let requests = Arc::new(AtomicUsize::new(0));
         let count = Arc::clone(&requests);
+
         tokio::spawn(async move {
             loop {
                 let (mut stream, _) = listener.accept().await.unwrap();
@@ -90,6 +94,7 @@ impl FakePod {
                 }
             }
         });
+
         Self { address, requests }
     }
 

@@ -101,6 +101,7 @@ fn server_config(
         Some(request) if request.required => Arc::clone(&request.ca.verifier),
         Some(request) => Arc::new(DeferredVerifier(Arc::clone(&request.ca.verifier))),
     };
+
     let provider = raftsman_util::tls::provider();
     let versions = ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
     let mut config =
@@ -109,6 +110,7 @@ fn server_config(
     if http {
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     }
+
     Ok(config)
 }
 
@@ -116,18 +118,21 @@ fn server_config(
 async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
     let mut acceptor = Acceptor::default();
     let mut received = Vec::new();
+
     while received.len() < MAX_HELLO_BYTES {
         let start = received.len();
         received.reserve(2048);
         if stream.read_buf(&mut received).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
+
         let mut unread = received.get(start..).unwrap_or_default();
         while !unread.is_empty() {
             if acceptor.read_tls(&mut unread)? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
         }
+
         match acceptor.accept() {
             Ok(Some(accepted)) => return Ok((accepted, received)),
             Ok(None) => {}
@@ -139,6 +144,7 @@ async fn read_hello(stream: &mut TcpStream) -> io::Result<(Accepted, Vec<u8>)> {
             }
         }
     }
+
     Err(io::Error::other("the ClientHello is too large"))
 }
 

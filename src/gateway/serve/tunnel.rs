@@ -39,6 +39,7 @@ pub async fn open(
 ) -> Result<Response<ResponseBody>, ForwardError> {
     request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("upgrade"));
     request.headers_mut().insert(header::UPGRADE, protocol);
+
     let mut attempts = options.attempts();
     let clock = worker.shared.clock;
     let (mut parts, connection) = loop {
@@ -46,6 +47,7 @@ pub async fn open(
             return Err(if attempts.total == 0 { ForwardError::NoEndpoints } else { ForwardError::NoResponse });
         };
         attempts.mark_failed(endpoint.address);
+
         // Avoid a connection that may be closing, because the request cannot be retried after it is sent.
         let Ok(mut connection) = endpoint.connect(worker.index, false, false, connect_timeout).await else {
             endpoint.record_failure(clock);
@@ -54,6 +56,7 @@ pub async fn open(
         if !matches!(connection.sender, Sender::Http1(_)) {
             return Err(ForwardError::NoResponse);
         }
+
         let sent = send_with_timeouts(&mut connection.sender, &mut request, options.timeouts).await;
         match sent.ok_or(ForwardError::Timeout)? {
             Ok(mut parts) => {
@@ -69,6 +72,7 @@ pub async fn open(
             Err(SendError::Unsent) => {}
         }
     };
+
     if parts.status != StatusCode::SWITCHING_PROTOCOLS {
         strip_hop_by_hop(&mut parts.headers);
         let streamed = StreamingResponse::new(connection, guard.take(), options.timeouts.read);
@@ -84,6 +88,7 @@ pub async fn open(
             guard.bytes = sent;
         }
     });
+
     Ok(Response::from_parts(parts, ResponseBody::Buffered(None)))
 }
 

@@ -57,6 +57,7 @@ fn new_socket(address: SocketAddr) -> io::Result<Socket> {
 pub async fn serve(shared: &SharedState, socket: std::net::UdpSocket, listener: ListenerId) -> io::Result<()> {
     let socket = Arc::new(UdpSocket::from_std(socket)?);
     let mut sessions = Sessions::new(Arc::clone(&socket), listener, shared.clock);
+
     loop {
         let next_expiry = sessions.expire(Instant::now());
         let forward_one = || {
@@ -66,6 +67,7 @@ pub async fn serve(shared: &SharedState, socket: std::net::UdpSocket, listener: 
                 Ok(())
             })
         };
+
         let forwarded = socket.async_io(Interest::READABLE, forward_one);
         if let Ok(Err(error)) = tokio::time::timeout_at(next_expiry, forwarded).await {
             tracing::debug!(port = listener.port, %error, "failed to receive a datagram");
@@ -102,15 +104,18 @@ impl Sessions {
             tracing::debug!(port = self.listener.port, %client, "hop limit exceeded; the route may lead to a Gateway");
             return;
         }
+
         let existing = self.by_client.pop(&client);
         let Some(target) = routing.table.port(self.listener).and_then(|port| port.stream("")) else { return };
         let existing = existing.filter(|session| session.is_usable(routing, target.route));
         let Some(mut session) = existing.or_else(|| self.open(routing, target.route, client)) else { return };
+
         let sent = session.send(datagram, hops_left);
         if sent.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
             session.endpoint.record_failure(self.clock);
             return;
         }
+
         session.expires = now + IDLE_TIMEOUT;
         self.by_client.put(client, session);
         while self.by_client.len() > session_limit(routing.udp_listeners) {
@@ -128,6 +133,7 @@ impl Sessions {
                 return None;
             }
         };
+
         let replies =
             relay_replies(Arc::clone(&socket), Arc::clone(&endpoint), Arc::clone(&self.socket), client, self.clock);
         let replies = AbortOnDropHandle::new(tokio::spawn(replies));
@@ -159,7 +165,8 @@ impl Session {
     /// Whether the pod is reachable, and the route still sends traffic to it.
     fn is_usable(&self, routing: &RoutingState, route: usize) -> bool {
         let backends = routing.table.routes.get(route).into_iter().flat_map(|route| &route.backends);
-        let mut pools = backends.filter(|found| found.weight > 0).filter_map(|found| routing.pool(found.backend?));
+        let mut pools =
+            backends.filter(|weighted| weighted.weight > 0).filter_map(|weighted| routing.pool(weighted.backend?));
         !self.replies.is_finished()
             && pools.any(|pool| Arc::ptr_eq(pool, &self.pool))
             && self.pool.contains(self.endpoint.address)
@@ -187,6 +194,7 @@ async fn relay_replies(
             Ok(())
         })
     };
+
     loop {
         match pod.async_io(Interest::READABLE | Interest::ERROR, relay_one).await {
             Ok(()) => endpoint.record_success(),
@@ -195,6 +203,7 @@ async fn relay_replies(
             Err(_) => break,
         }
     }
+
     endpoint.record_failure(clock);
 }
 
@@ -210,17 +219,21 @@ mod tests {
         let mut routing = RoutingState::new(udp_table(&[(&pod, 1)]), None, &Metrics::default(), 1);
         routing.pools()[0].set_endpoints(&[pod.local_addr().unwrap()]);
         routing.udp_listeners = MAX_SESSIONS / 2;
+
         let socket = Arc::new(UdpSocket::bind("127.0.0.1:0").await.unwrap());
         let mut sessions = Sessions::new(socket, UDP_LISTENER, Clock::default());
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
+
         // The pod does not reply, so nothing is sent to these clients.
         for (port, seconds) in [(1, 0), (2, 1), (1, 2), (3, 3)] {
             sessions.forward(&routing, SocketAddr::from(([127, 0, 0, 1], port)), b"x", 1, at(seconds));
         }
+
         let clients = |all: &Sessions| all.by_client.iter().map(|(client, _)| client.port()).collect::<Vec<_>>();
         assert_eq!(sessions.expire(at(3)), at(2) + IDLE_TIMEOUT);
         assert_eq!(clients(&sessions), [3, 1]);
+
         assert_eq!(sessions.expire(at(2) + IDLE_TIMEOUT), at(3) + IDLE_TIMEOUT);
         assert_eq!(clients(&sessions), [3]);
     }

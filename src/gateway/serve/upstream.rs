@@ -149,10 +149,11 @@ impl Endpoint {
         connect_timeout: Duration,
     ) -> io::Result<PooledConnection> {
         let http2 = http2 || self.protocol == Protocol::H2c;
-        let found = if http2 { self.shared_http2(worker) } else { self.take_idle(worker, retryable) };
-        if let Some(sender) = found {
+        let reusable = if http2 { self.shared_http2(worker) } else { self.take_idle(worker, retryable) };
+        if let Some(sender) = reusable {
             return Ok(self.pooled(sender, true, worker));
         }
+
         let (done, dialed) = oneshot::channel();
         let endpoint = Arc::clone(self);
         tokio::spawn(async move {
@@ -162,6 +163,7 @@ impl Endpoint {
                 connection.release();
             }
         });
+
         match Box::pin(tokio::time::timeout(connect_timeout, dialed)).await {
             Ok(Ok(dialed)) => dialed,
             _ => Err(io::Error::new(io::ErrorKind::TimedOut, "connect timed out")),
@@ -318,11 +320,13 @@ impl Pool {
         if old.iter().map(|endpoint| endpoint.address).eq(addresses.iter().copied()) {
             return;
         }
+
         let endpoint = |address: &SocketAddr| {
             let existing = old.iter().find(|endpoint| endpoint.address == *address).cloned();
             existing.unwrap_or_else(|| Arc::new(Endpoint::new(*address, self)))
         };
         *self.endpoints.write() = addresses.iter().map(endpoint).collect();
+
         if addresses.is_empty() {
             *self.emptied_at.lock() = Some(Instant::now());
         } else {
@@ -359,6 +363,7 @@ impl Pool {
     pub fn pick(&self, tried: &[SocketAddr], clock: Clock) -> Option<Arc<Endpoint>> {
         let endpoints = Arc::clone(&self.endpoints.read());
         let first = self.next.fetch_add(1, Ordering::Relaxed);
+
         let mut fallback = None;
         for offset in 0..endpoints.len() {
             let endpoint = endpoints.get(first.wrapping_add(offset) % endpoints.len())?;
@@ -370,6 +375,7 @@ impl Pool {
             }
             fallback.get_or_insert(endpoint);
         }
+
         fallback.cloned()
     }
 }
@@ -385,6 +391,7 @@ mod tests {
         let pool = Pool::new(backend, 1);
         let clock = Clock::default();
         assert!(pool.pick(&[], clock).is_none());
+
         let addresses: Vec<SocketAddr> = (1..=3).map(|port| SocketAddr::from(([10, 0, 0, 1], port))).collect();
         pool.set_endpoints(&addresses);
         let ports =
@@ -392,11 +399,14 @@ mod tests {
         let mut all = ports(3);
         all.sort_unstable();
         assert_eq!(all, [1, 2, 3]);
+
         let bad = pool.pick(&[], clock).unwrap();
         bad.record_failure(clock);
         assert!(!ports(6).contains(&bad.address.port()));
+
         pool.set_endpoints(&[]);
         assert!(pool.pick(&[], clock).is_none());
+
         pool.set_endpoints(&addresses);
         let others: Vec<SocketAddr> = addresses.iter().copied().filter(|address| *address != bad.address).collect();
         assert_eq!(pool.pick(&others, clock).unwrap().address, bad.address, "a failed endpoint is the last resort");

@@ -47,6 +47,7 @@ impl SharedState {
         let clock = Clock::default();
         let draining = CancellationToken::new();
         let is_draining = AtomicBool::new(false);
+
         Self {
             routing,
             metrics,

@@ -81,6 +81,7 @@ pub fn put<T: DeserializeOwned>(objects: &mut Objects<T>, change: Change) -> boo
         }
         Change::Delete(object) => return objects.remove(&name_of(&object)).is_some(),
     }
+
     true
 }
 
@@ -190,6 +191,7 @@ impl ClusterState {
     pub fn apply_slices(&self, change: Change) {
         let mut cache = self.cache.lock();
         let mut affected: BTreeSet<NamespacedName> = BTreeSet::new();
+
         match change {
             Change::Replace(all) => {
                 affected.extend(std::mem::take(&mut cache.slices).into_keys());
@@ -203,6 +205,7 @@ impl ClusterState {
             }
             Change::Delete(slice) => affected.extend(remove_slice(&mut cache, &name_of(&slice))),
         }
+
         let routing = self.shared.routing();
         for pool in affected.iter().flat_map(|service| routing.service_pools(service)) {
             pool.set_endpoints(&endpoints(&cache, pool.backend()));
@@ -293,10 +296,12 @@ mod tests {
         let (occupant, port) = (20_000..30_000_u16)
             .find_map(|port| Some((std::net::UdpSocket::bind(("127.0.0.1", port)).ok()?, port)))
             .unwrap();
+
         let shared = SharedState::new(AccessLogger::start(AccessLogFormat::Off, 1).unwrap(), false, 1);
         let config = ListenerConfig { port: 80, address: "127.0.0.1:0".parse().unwrap(), tls: false };
         let proxy = Proxy::start(shared, &[config]).unwrap();
         let cluster = ClusterState::new(settings(), Arc::clone(&proxy.shared));
+
         *cluster.cache.lock() = cache_from_yaml(&format!(
             "{BASE_OBJECTS}kind: Gateway\nmetadata: {{ name: gate, namespace: default, uid: u1 }}\n\
              spec: {{ gatewayClassName: ours, listeners: [{{ name: dns, port: 53, protocol: UDP }}] }}\n---\n\
@@ -304,15 +309,19 @@ mod tests {
              metadata: {{ name: gateway-u1, namespace: proxy, annotations: {{ raftsman.io/gateway: default/gate/u1 }} }}\n\
              status: {{ loadBalancer: {{ ingress: [{{ ip: 192.0.2.2 }}] }} }}"
         ));
+
         let reasons = || {
             let status = cluster.plan().statuses.into_iter().find(|change| change.plural == "gateways").unwrap().status;
             [(&status["listeners"][0], "Accepted"), (&status, "Programmed")].map(|(owner, kind)| {
-                owner["conditions"].as_array().unwrap().iter().find(|found| found["type"] == kind).unwrap()["reason"].clone()
+                owner["conditions"].as_array().unwrap().iter().find(|condition| condition["type"] == kind).unwrap()["reason"].clone()
             })
         };
+
         assert_eq!(reasons(), ["PortUnavailable", "NoResources"]);
+
         drop(occupant);
         assert_eq!(reasons(), ["Accepted", "Programmed"]);
+
         proxy.stop(Duration::from_secs(5)).await;
     }
 
@@ -324,6 +333,7 @@ mod tests {
                        spec: { defaultBackend: { service: { name: web, port: { number: 1 } } } }";
         *cluster.cache.lock() = cache_from_yaml(&format!("{BASE_OBJECTS}{ingress}"));
         cluster.plan();
+
         let has_endpoint = || shared.routing().pool(0).unwrap().pick(&[], shared.clock).is_some();
         let slice = |labels: Value| {
             json!({
@@ -334,6 +344,7 @@ mod tests {
             })
         };
         let slice_of = |service: &str| slice(json!({ "kubernetes.io/service-name": service }));
+
         for change in [Change::Put(slice_of("other")), Change::Put(slice(json!({}))), Change::Delete(slice_of("web"))] {
             cluster.apply_slices(Change::Put(slice_of("web")));
             assert!(has_endpoint());

@@ -22,9 +22,11 @@ pub fn log(warning: &Warning) {
 pub async fn record(client: &Client, election: &LeaderElection, mut planned: watch::Receiver<Vec<Warning>>) {
     let mut logged = HashSet::new();
     let mut due: HashMap<Warning, Instant> = HashMap::new();
+
     while !matches!(tokio::time::timeout(RETRY_DELAY, planned.changed()).await, Ok(Err(_))) {
         let warnings: HashSet<Warning> = planned.borrow_and_update().iter().cloned().collect();
         warnings.difference(&logged).for_each(log);
+
         due.retain(|warning, at| warnings.contains(warning) && *at > Instant::now());
         for warning in &warnings {
             if !election.is_leader() || due.contains_key(warning) {
@@ -39,6 +41,7 @@ pub async fn record(client: &Client, election: &LeaderElection, mut planned: wat
             };
             due.insert(warning.clone(), Instant::now() + delay);
         }
+
         logged = warnings;
     }
 }

@@ -33,6 +33,7 @@ fn next_action(
 ) -> LeaseAction {
     let spec = spec.cloned().unwrap_or_default();
     let holder = spec.holder_identity.as_deref().unwrap_or_default();
+
     // Use only the local clock: the holder's may be skewed.
     let is_valid = |observed: &ObservedRenewal| {
         observed.renewed != spec.renew_time || now.duration_since(observed.since) < LEASE_DURATION
@@ -40,6 +41,7 @@ fn next_action(
     if !holder.is_empty() && holder != identity && observed.is_none_or(is_valid) {
         return LeaseAction::Wait;
     }
+
     let is_holder = holder == identity;
     LeaseAction::Write(LeaseSpec {
         holder_identity: Some(identity.to_owned()),
@@ -71,6 +73,7 @@ impl LeaderElection {
     pub async fn run(&self, client: Client, namespace: &str, identity: &str, on_elected: impl Fn()) {
         let leases = Api::<Lease>::namespaced(client, namespace);
         let mut observed: Option<ObservedRenewal> = None;
+
         loop {
             let held =
                 match tokio::time::timeout(RENEW_INTERVAL, self.try_acquire_or_renew(&leases, identity, &mut observed))
@@ -83,6 +86,7 @@ impl LeaderElection {
                     }
                     Err(_) => false,
                 };
+
             if held != self.0.swap(held, Ordering::Relaxed) {
                 tracing::info!(
                     "{}",
@@ -96,6 +100,7 @@ impl LeaderElection {
                     on_elected();
                 }
             }
+
             tokio::time::sleep(RENEW_INTERVAL).await;
         }
     }
@@ -106,16 +111,18 @@ impl LeaderElection {
         identity: &str,
         observed: &mut Option<ObservedRenewal>,
     ) -> Result<bool, kube::Error> {
-        let found = leases.get_opt(LEASE_NAME).await?;
+        let existing_lease = leases.get_opt(LEASE_NAME).await?;
         let now = Timestamp::now();
-        let spec = found.as_ref().and_then(|lease| lease.spec.as_ref());
+        let spec = existing_lease.as_ref().and_then(|lease| lease.spec.as_ref());
         let renewed = spec.and_then(|spec| spec.renew_time.clone());
+
         let action = next_action(spec, identity, observed.as_ref(), now);
         if observed.as_ref().is_none_or(|observed| observed.renewed != renewed) {
             *observed = Some(ObservedRenewal { renewed, since: now });
         }
+
         let LeaseAction::Write(spec) = action else { return Ok(false) };
-        let written = match found {
+        let written = match existing_lease {
             Some(lease) => {
                 leases.replace(LEASE_NAME, &PostParams::default(), &Lease { spec: Some(spec), ..lease }).await
             }
@@ -125,6 +132,7 @@ impl LeaderElection {
                 leases.create(&PostParams::default(), &lease).await
             }
         };
+
         match written {
             Ok(_) => Ok(true),
             // Another proxy won the race.
@@ -143,18 +151,22 @@ mod tests {
         let at = |second: i64| Timestamp::from_second(1_000_000 + second).unwrap();
         let LeaseAction::Write(first) = next_action(None, "a", None, at(0)) else { unreachable!("it is free") };
         assert_eq!(first.lease_transitions, Some(1));
+
         assert_eq!(
             next_action(Some(&first), "b", None, at(100)),
             LeaseAction::Wait,
             "b has not seen it for long enough"
         );
+
         let observed = ObservedRenewal { renewed: first.renew_time.clone(), since: at(100) };
         assert_eq!(next_action(Some(&first), "b", Some(&observed), at(110)), LeaseAction::Wait);
+
         let LeaseAction::Write(renewal) = next_action(Some(&first), "a", Some(&observed), at(110)) else {
             unreachable!("a has it")
         };
         assert_eq!((renewal.lease_transitions, &renewal.acquire_time), (Some(1), &first.acquire_time));
         assert_eq!(next_action(Some(&renewal), "b", Some(&observed), at(116)), LeaseAction::Wait, "renewed meanwhile");
+
         let LeaseAction::Write(other) = next_action(Some(&first), "b", Some(&observed), at(116)) else {
             unreachable!("a is gone")
         };

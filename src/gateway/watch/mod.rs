@@ -81,10 +81,12 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
     let slices = spawn_watch(&client, &cluster, ENDPOINT_SLICES, ClusterState::apply_slices);
     watch_needed(&client, &cluster, &mut unwatched).await;
     let _ = slices.await;
+
     let (statuses, planned) = watch::channel(Vec::new());
     let (warnings, warnings_rx) = watch::channel(Vec::new());
     let (services, services_rx) = watch::channel(Vec::new());
     let (hosts, hosts_rx) = watch::channel(None);
+
     let election = LeaderElection::default();
     let namespace = client.default_namespace().to_owned();
     let leading = election.run(client.clone(), &namespace, &identity, || cluster.changed.notify_one());
@@ -92,6 +94,7 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
     let provisioning = services::write(&client, &election, services_rx);
     let recording = events::record(&client, &election, warnings_rx);
     let storing = host_record::write(&client, &namespace, &election, hosts_rx);
+
     let planning = async {
         loop {
             let planned = cluster.plan();
@@ -100,11 +103,13 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
             warnings.send_replace(planned.warnings);
             hosts.send_replace(planned.hosts);
             ready();
+
             tokio::time::sleep(DEBOUNCE_DELAY).await;
             cluster.plan_needed().await;
             let _ = tokio::time::timeout(LATE_LIST_TIMEOUT, watch_needed(&client, &cluster, &mut unwatched)).await;
         }
     };
+
     tokio::join!(leading, writing, provisioning, recording, storing, planning);
 }
 
@@ -116,10 +121,12 @@ pub async fn run(client: Client, cluster: Arc<ClusterState>, identity: String, r
 pub fn read_file(cluster: &ClusterState, path: &Path) -> anyhow::Result<()> {
     let context = || path.display().to_string();
     let text = std::fs::read_to_string(path).with_context(context)?;
+
     for document in serde_yaml::Deserializer::from_str(&text) {
         let object = Value::deserialize(document).with_context(context)?;
         let kind = object["kind"].as_str().unwrap_or_default().to_owned();
         let watched: Vec<_> = WATCHED_KINDS.iter().filter(|resource| resource.kind == kind).collect();
+
         if kind == "EndpointSlice" {
             cluster.apply_slices(Change::Put(object));
             continue;
@@ -127,10 +134,12 @@ pub fn read_file(cluster: &ClusterState, path: &Path) -> anyhow::Result<()> {
         if watched.is_empty() && !object.is_null() {
             bail!("{}: unsupported kind {kind:?}", context());
         }
+
         for resource in watched.into_iter().filter(|resource| (resource.source.filter)(&object)) {
             cluster.apply(resource, Change::Put(object.clone()));
         }
     }
+
     cluster.plan().warnings.iter().for_each(events::log);
     Ok(())
 }

@@ -30,7 +30,7 @@ const fn optional(kind: &'static str, path: &'static str, put: Put) -> WatchedKi
 }
 
 fn refers_to_config_maps(cache: &ObjectCache) -> bool {
-    !cache.backend_tls_policies.is_empty() || cache.gateways.values().any(|found| found.spec.tls.frontend.is_some())
+    !cache.backend_tls_policies.is_empty() || cache.gateways.values().any(|gateway| gateway.spec.tls.frontend.is_some())
 }
 
 /// Annotations such as `auth-secret`, `auth-tls-secret` and `proxy-ssl-secret`.
@@ -126,7 +126,11 @@ mod tests {
     fn config_maps_and_other_secrets_are_watched_only_if_referred_to() {
         let unneeded = |object: &str| {
             let cache = cache_from_yaml(&format!("{BASE_OBJECTS}{object}"));
-            WATCHED_KINDS.iter().filter(|found| !(found.is_needed)(&cache)).map(|found| found.kind).collect::<Vec<_>>()
+            WATCHED_KINDS
+                .iter()
+                .filter(|watched| !(watched.is_needed)(&cache))
+                .map(|watched| watched.kind)
+                .collect::<Vec<_>>()
         };
         let gateway = "kind: Gateway\nmetadata: { name: a }\nspec: { gatewayClassName: ours, tls: {} }";
         assert_eq!(unneeded(gateway), ["ConfigMap", "Secret"]);

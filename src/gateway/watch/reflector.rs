@@ -94,9 +94,11 @@ pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>,
         has_listed.store(true, Ordering::Relaxed);
         on_change(change);
     };
+
     let mut is_reported_missing = false;
     loop {
         let result = list_and_watch(&client, source, &quota, &on_listed_change).await;
+
         // Objects that were listed once are kept if the permission is lost.
         let was_listed = has_listed.load(Ordering::Relaxed);
         let is_forbidden = |error: &anyhow::Error| source.optional && !was_listed && code(error) == Some(403);
@@ -112,6 +114,7 @@ pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>,
                 if was_listed || !is_reported_missing {
                     on_change(Change::Replace(Vec::new()));
                 }
+
                 is_reported_missing = true;
                 has_listed.store(false, Ordering::Relaxed);
                 missing_kind_delay =
@@ -123,6 +126,7 @@ pub async fn reflect(client: Client, source: ListWatch, quota: Arc<ObjectQuota>,
                 RETRY_DELAY
             }
         };
+
         tokio::time::sleep(delay).await;
     }
 }
@@ -189,10 +193,12 @@ async fn watch(
         ("resourceVersion", version),
         ("fieldSelector", source.field_selector),
     ]);
+
     let events = match client.request_events::<Value>(get(source.path, &query)?).await {
         Err(kube::Error::Api(status)) if status.code == 410 => return Ok(false),
         events => events.context("watch")?,
     };
+
     let mut events = pin!(events);
     while let Some(event) = events.try_next().await.context("watch")? {
         let object =
@@ -211,6 +217,7 @@ async fn watch(
                 WatchEvent::Error(status) if status.code == 410 => return Ok(false),
                 WatchEvent::Error(status) => anyhow::bail!("{}", status.message),
             };
+
         if let Change::Put(object) | Change::Delete(object) = &object
             && let Some(new) = object["metadata"]["resourceVersion"].as_str()
         {
@@ -218,6 +225,7 @@ async fn watch(
         }
         on_change(object);
     }
+
     Ok(true)
 }
 

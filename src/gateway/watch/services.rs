@@ -18,6 +18,7 @@ pub async fn write(client: &Client, election: &LeaderElection, mut planned: watc
     while next_round(&mut planned, !failed.is_empty()).await {
         failed.retain(|_, since| since.elapsed() < RETRY_DELAY);
         let changes = planned.borrow_and_update().clone();
+
         for change in &changes {
             if !election.is_leader() {
                 break;
@@ -25,6 +26,7 @@ pub async fn write(client: &Client, election: &LeaderElection, mut planned: watc
             if failed.contains_key(&change.name) {
                 continue;
             }
+
             match apply(client, change).await {
                 Ok(()) => {}
                 // The cache is behind; the watch event will trigger a new plan.
@@ -53,6 +55,7 @@ async fn apply(client: &Client, change: &ServiceChange) -> Result<(), kube::Erro
             (Method::DELETE, object, json!({ "preconditions": { "uid": uid } }))
         }
     };
+
     let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
     let request = Request::builder().method(method).uri(path).header("content-type", content_type);
     let request = request.body(body.to_string().into_bytes()).map_err(kube::Error::HttpError)?;

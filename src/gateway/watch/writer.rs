@@ -23,6 +23,7 @@ async fn ensure_gateway_class(client: &Client) -> Result<(), kube::Error> {
         "metadata": { "name": "raftsman" },
         "spec": { "controllerName": Settings::default().gateway_controller },
     });
+
     let request = Request::post(format!("{GATEWAY_API}/gatewayclasses")).header("content-type", "application/json");
     let request = request.body(class.to_string().into_bytes()).map_err(kube::Error::HttpError)?;
     match client.request::<Value>(request).await {
@@ -47,14 +48,17 @@ pub async fn write(client: &Client, election: &LeaderElection, mut planned: watc
     let mut written: HashMap<(String, Option<String>), (Value, Instant)> = HashMap::new();
     let mut failed: HashMap<String, Instant> = HashMap::new();
     let mut has_class = false;
+
     while next_round(&mut planned, !failed.is_empty()).await {
         failed.retain(|_, since| since.elapsed() < RETRY_DELAY);
         let changes = planned.borrow_and_update().clone();
         if !election.is_leader() {
             continue;
         }
+
         // This fails until the Gateway API is installed, which may happen later.
         has_class = has_class || ensure_gateway_class(client).await.is_ok();
+
         written.retain(|_, (_, since)| since.elapsed() < DEDUP_PERIOD);
         for change in changes {
             let path = path(&change);
@@ -62,6 +66,7 @@ pub async fn write(client: &Client, election: &LeaderElection, mut planned: watc
             if failed.contains_key(&path) || written.get(&key).is_some_and(|(status, _)| *status == change.status) {
                 continue;
             }
+
             match send(client, &path, &change).await {
                 Ok(()) => {
                     written.insert(key, (change.status, Instant::now()));

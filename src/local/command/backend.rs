@@ -42,9 +42,11 @@ pub async fn wait_for_switch(
             }
             Err(error) => format!("failed to list nodes: {error}"),
         };
+
         if start.elapsed() > timeout {
             bail!("not all nodes use {desired} after {} s: {waiting}", timeout.as_secs());
         }
+
         progress.update(&waiting);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

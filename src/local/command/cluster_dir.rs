@@ -120,7 +120,9 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
         let config = serde_yaml::to_string(&cluster.config(host)).context("configuration file")?;
         write_if_changed(&dir.join("config.yaml"), &config)?;
     }
+
     std::fs::create_dir_all(cluster.image_dir()).with_context(|| cluster.image_dir().display().to_string())?;
+
     let masters = cluster.cluster_file().master_servers();
     if !kubeconfig_lists(&cluster.kubeconfig(), &masters) {
         let ca = ca.signing_with_newest();
@@ -130,6 +132,7 @@ pub fn write(cluster: &LocalCluster) -> anyhow::Result<()> {
             admin_kubeconfig(&cluster.name, file.virtual_server().as_deref(), &masters, ca.certificate(), &admin);
         write_private(&cluster.kubeconfig(), &serde_yaml::to_string(&value).context("kubeconfig")?)?;
     }
+
     write_if_changed(&cluster.dir.join(PLAN_FILE), &serde_yaml::to_string(cluster).context("cluster plan")?)
 }
 

@@ -50,12 +50,15 @@ async fn remove_cluster(
         raftsman_client::outln!("There is no local cluster in {}; nothing was changed.", dir.display());
         return Ok(ExitCode::SUCCESS);
     }
+
     let lock = if existed { Some(cluster_dir::lock(dir)?) } else { None };
     let mut errors: Vec<String> = Vec::new();
+
     // Clean up what exists rather than what the plan lists: a lost or corrupt plan must not leave anything running.
     let cgroups = Cgroups::at(&format!("raftsman/{name}"))?;
     let processes = cgroups.pids().len();
     errors.extend(cgroups.kill().err().map(|error| format!("{error:#}")));
+
     let state = if existed { own_entries(dir, is_default) } else { Vec::new() };
     // Skip symlinks: they lead to mounts that are not the cluster's.
     errors.extend(state.iter().filter(|entry| !entry.is_symlink()).flat_map(|entry| unmount_below(entry)));
@@ -70,22 +73,27 @@ async fn remove_cluster(
         }
     }
     errors.extend(namespaces.clean_up().err().map(|error| format!("{error:#}")));
+
     for link in links.names(&format!("{name}-")).await? {
         if is_own(&link, name) {
             errors.extend(links.remove(&link).await.err().map(|error| error.to_string()));
         }
     }
+
     errors.extend(Egress::default().close(name).err().map(|error| format!("{error:#}")));
     errors.extend(cgroups.remove());
     cgroups.remove_empty_parents();
     state.iter().for_each(|entry| remove_lease_page(entry));
+
     if existed && !options.keep_data {
         errors.extend(remove_state(dir, &state).err().map(|error| format!("{error:#}")));
     }
     drop(lock);
+
     if !errors.is_empty() {
         bail!("failed to remove cluster {name:?} completely, try again: {}", errors.join("; "));
     }
+
     if !existed && processes == 0 && removed == 0 {
         raftsman_client::outln!("There is no local cluster {name:?}.");
     } else if options.keep_data {
@@ -96,6 +104,7 @@ async fn remove_cluster(
     if entries(dir).next().is_some() && !(existed && options.keep_data) {
         raftsman_client::outln!("{} is kept: it holds files that are not known to be the cluster's.", dir.display());
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -118,6 +127,7 @@ pub(super) fn check_unclaimed(dir: &Path) -> anyhow::Result<()> {
     let is_key = |entry: PathBuf| ["ca.crt", "ca.key", "sa.key"].iter().any(|name| entry.ends_with(name));
     let is_store = ["layers", "refs"].iter().all(|name| images.join(name).is_dir());
     let is_ours = [entries(&pki).all(is_key), is_store || entries(&images).next().is_none()];
+
     // For a symlink, `down` removes only the link.
     match [pki, images].into_iter().zip(is_ours).find(|(path, is_ours)| !is_ours && !path.is_symlink()) {
         Some((path, _)) => bail!(
@@ -180,6 +190,7 @@ fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
     if inside.any(|entry| mounts.iter().any(|mount| mount.starts_with(&entry))) {
         bail!("{} is kept: something is still mounted below it", dir.display());
     }
+
     for entry in entries {
         let removed = if entry.is_dir() { std::fs::remove_dir_all(entry) } else { std::fs::remove_file(entry) };
         match removed {
@@ -187,6 +198,7 @@ fn remove_state(dir: &Path, entries: &[PathBuf]) -> anyhow::Result<()> {
             removed => removed.with_context(|| format!("remove {}", entry.display()))?,
         }
     }
+
     // Fails if other files are left, which the caller reports.
     let _ = std::fs::remove_dir(dir);
     Ok(())

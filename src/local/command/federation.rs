@@ -17,12 +17,14 @@ pub(super) fn member_locations(hub: &ClusterLocation, size: u8) -> anyhow::Resul
         let name = format!("{}-{number}", hub.name);
         check_name(&name).context("--federation adds a number to the name; choose a shorter --name")?;
         let dir = hub.dir.with_file_name(&name);
+
         // `down` removes a hub's members, so an unrelated cluster must not become one.
         if cluster_dir::read(&dir)?.is_some_and(|existing| existing.hub.as_ref() != Some(&hub.name)) {
             bail!("--federation: an unrelated cluster {name:?} exists; choose another --name, or remove it");
         }
         locations.push(ClusterLocation { name, dir });
     }
+
     Ok(locations)
 }
 
@@ -37,21 +39,26 @@ pub fn members_of(hub: &ClusterLocation) -> Vec<ClusterLocation> {
 pub(super) async fn connect(hub: &ClusterLocation, timeout: Duration) -> anyhow::Result<()> {
     let mut progress = Progress::new();
     progress.begin("federation");
+
     let locations: Vec<ClusterLocation> = std::iter::once(hub.clone()).chain(members_of(hub)).collect();
     let clusters: Vec<LocalCluster> =
         locations.iter().map(cluster_dir::read_existing).collect::<anyhow::Result<_>>()?;
     let subnets: Vec<_> = clusters.iter().map(|cluster| cluster.subnet).collect();
+
     let mut apis = Vec::new();
     for mut cluster in clusters {
         let _lock = cluster_dir::lock(&cluster.dir)?;
         cluster.peer_subnets = subnets.iter().copied().filter(|subnet| *subnet != cluster.subnet).collect();
         cluster_dir::write(&cluster)?;
         Egress::default().open(&cluster)?;
+
         let number = cluster.name.strip_prefix(hub.name.as_str()).filter(|suffix| !suffix.is_empty()).unwrap_or("-1");
         let zone = format!("zone{number}");
         apis.push((wait::client(&cluster).await?, cluster.name, zone));
     }
+
     federate(&apis).await?;
+
     let Some((api, ..)) = apis.first() else { return Ok(()) };
     let start = Instant::now();
     let summary = loop {
@@ -65,6 +72,7 @@ pub(super) async fn connect(hub: &ClusterLocation, timeout: Duration) -> anyhow:
         }
     };
     progress.done(&format!("{} clusters", apis.len()));
+
     raftsman_client::outln!("\n{}\nTry:", summary.text());
     for location in &locations {
         raftsman_client::outln!("  raftsman federation status{}", location.flags());
@@ -84,10 +92,12 @@ mod tests {
         let hub = ClusterLocation { name: "web".to_owned(), dir: top.path().join("web") };
         let members = member_locations(&hub, 3).unwrap();
         assert_eq!(members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>(), ["web-2", "web-3"]);
+
         let mut second =
             LocalCluster::plan("web-2", &members[0].dir, "c-2", choose_ranges(&[]).unwrap(), 1, 1).unwrap();
         cluster_dir::write(&second).unwrap();
         assert!(member_locations(&hub, 3).is_err() && members_of(&hub).is_empty());
+
         second.hub = Some("web".to_owned());
         cluster_dir::write(&second).unwrap();
         assert!(member_locations(&hub, 3).is_ok());

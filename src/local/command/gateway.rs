@@ -21,6 +21,7 @@ pub async fn install(
     progress.begin("gateway");
     let manifest = raftsman_gateway::manifest(classes == GatewayClasses::Nginx);
     raftsman_cli::apply::apply_text(api, "the gateway's manifest", &manifest).await.context("--gateway")?;
+
     let start = Instant::now();
     loop {
         let state = match (api.read(DAEMON_SET).await, api.read(SERVICE).await) {
@@ -33,12 +34,14 @@ pub async fn install(
             },
             (Err(error), _) | (_, Err(error)) => error.to_string(),
         };
+
         if start.elapsed() > timeout {
             bail!(
                 "the gateway was not ready within {} s ({state}); check `raftsman describe pods,services -n raftsman-gateway`",
                 timeout.as_secs()
             );
         }
+
         progress.update(&state);
         tokio::time::sleep(POLL_INTERVAL).await;
     }

@@ -68,13 +68,16 @@ pub async fn power_off(
         // Otherwise the kernel would keep forwarding new connections while the processes die, unlike a real power loss.
         links.remove(&cluster.link_name(host)).await?;
     }
+
     let process = HostProcess::new(cluster, host, namespaces)?;
     tokio::task::spawn_blocking(move || process.kill_all()).await??;
     let errors = unmount_below(&cluster.host_dir(host));
+
     // Remove the link first: a namespace is destroyed some time after its last user, and the link's name stays in use
     // until then.
     links.remove(&cluster.link_name(host)).await?;
     namespaces.remove(&cluster.link_name(host))?;
+
     if !errors.is_empty() {
         bail!("host {}: {}", host.name, errors.join("; "));
     }

@@ -98,6 +98,7 @@ async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
     preflight::require_root()?;
     let place = options.cluster_flags.location()?;
     let cluster = cluster_dir::read_existing(&place)?;
+
     match &options.command {
         HostCommand::Restart(options) => restart::run(&cluster, options).await?,
         HostCommand::Add(options) => add(cluster, options).await?,
@@ -141,6 +142,7 @@ async fn dispatch(options: &HostOptions) -> anyhow::Result<ExitCode> {
             report(&cluster, host, "is connected");
         }
     }
+
     Ok(ExitCode::SUCCESS)
 }
 
@@ -162,33 +164,39 @@ fn undo_command(place: &ClusterLocation, verb: &str, host: &str) -> String {
 
 async fn add(mut cluster: LocalCluster, options: &AddOptions) -> anyhow::Result<()> {
     let _lock = cluster_dir::lock(&cluster.dir)?;
+
     let before: Vec<String> = cluster.without_pending().hosts.into_iter().map(|host| host.name).collect();
     let count =
         |role| before.iter().filter(|name| cluster.host(name).is_some_and(|host| host.role == role)).count() as u8;
     let masters = count(Role::Master);
     let nodes = count(Role::Node);
     let (masters, nodes) = if options.node { (masters, nodes + 1) } else { (masters + 1, nodes) };
+
     // Resume masters that an earlier attempt left in the plan.
     cluster.grow(masters.max(cluster.hosts_with_role(Role::Master).count() as u8), nodes)?;
     cluster_dir::write(&cluster)?;
+
     let mut progress = Progress::new();
     if options.node {
         let Some(host) = cluster.hosts.iter().find(|host| !before.contains(&host.name) && host.role == Role::Node)
         else {
             return Ok(());
         };
+
         let namespaces = Namespaces::default();
         heal::ensure_network(&cluster, [host], &namespaces, &Links::new()?).await?;
         heal::ensure_process(&cluster, host, &namespaces)?;
         report(&cluster, &host.name, "started");
         return Ok(());
     }
+
     for name in cluster.pending_masters() {
         progress.begin("join");
         let join_as = if options.learner { join::JoinAs::Learner } else { join::JoinAs::Voter };
         join::join_master(&mut cluster, &name, join_as, JOIN_TIMEOUT, &progress).await?;
         progress.done(&format!("{name} {}", if options.learner { "joined as a learner" } else { "joined as a voter" }));
     }
+
     Ok(())
 }
 

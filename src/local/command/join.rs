@@ -44,6 +44,7 @@ pub async fn join_master(
     let namespaces = Namespaces::default();
     let links = Links::new()?;
     heal::ensure_network(cluster, [&host], &namespaces, &links).await?;
+
     let dir = cluster.host_dir(&host);
     let config = dir.join("config.yaml");
     let process = HostProcess::new(cluster, &host, &namespaces)?;
@@ -57,6 +58,7 @@ pub async fn join_master(
         };
         let token = create_token(&api, &target, &new).await?;
         let server = ready_server(&api).await?;
+
         let address = host.address.to_string();
         let mut command =
             vec!["serve", "--join", &server, "--token", &token.token, "--name", name, "--address", &address];
@@ -65,11 +67,14 @@ pub async fn join_master(
         command.extend((join_as == JoinAs::Learner).then_some("--learner"));
         command.extend(host.tiebreaker.then_some("--tiebreaker"));
         let command: Vec<String> = command.into_iter().map(str::to_owned).collect();
+
         start_process(&process, &dir, &command)?;
     } else {
         heal::ensure_process(cluster, &host, &namespaces)?;
     }
+
     wait_until_joined(join_as, cluster, &api, &host, &process, timeout, progress).await?;
+
     let id = cluster_dir::read_member_id(&config)?;
     cluster.mark_joined(name, id);
     cluster_dir::write(cluster)
@@ -109,6 +114,7 @@ async fn wait_until_joined(
     loop {
         let mut state = "is joining".to_owned();
         let address = std::net::SocketAddr::new(host.address.into(), cluster.cluster_file().ports.peer).to_string();
+
         // A master that is being replaced has the same name and address, and a lower ID.
         if let Ok(response) = api.read(MEMBERS_PATH).await
             && let rows = parse_members(&response).into_iter()
@@ -124,6 +130,7 @@ async fn wait_until_joined(
                 (false, None) => "is catching up".to_owned(),
             };
         }
+
         progress.update(&format!("{} {state}", host.name));
         if process.pid().is_none() {
             bail!("host {} exited: {}", host.name, last_lines(&process.log_path(), 3));
@@ -136,6 +143,7 @@ async fn wait_until_joined(
                 process.log_path().display()
             );
         }
+
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
@@ -144,6 +152,7 @@ async fn wait_until_joined(
 pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()> {
     let host = cluster_dir::host(cluster, name)?.clone();
     let api = wait::client(cluster).await?;
+
     if host.role == Role::Master {
         remove_unfinished_replacement(cluster, name).await?;
         let response = api.read(MEMBERS_PATH).await?;
@@ -151,8 +160,10 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
             request_change(&api, &json!({ "change": "remove", "member": row.id })).await?;
         }
     }
+
     power_off_and_erase(cluster, &host).await?;
     remove_all(&cluster.host_dir(&host))?;
+
     if host.is_node() {
         match raftsman_cli::pki::revoke_node(&api, name).await {
             // Masters of earlier versions have no revocation.
@@ -165,6 +176,7 @@ pub async fn remove(cluster: &mut LocalCluster, name: &str) -> anyhow::Result<()
         }
         delete_pods(&api, name).await?;
     }
+
     cluster.remove(name);
     cluster_dir::write(cluster)
 }
@@ -176,6 +188,7 @@ async fn delete_pods(api: &Cluster, node: &str) -> anyhow::Result<()> {
     for pod in wait::items(&pods) {
         let metadata = &pod["metadata"];
         let (Some(namespace), Some(name)) = (metadata["namespace"].as_str(), wait::name(pod)) else { continue };
+
         let path = format!("/api/v1/namespaces/{namespace}/pods/{name}");
         let options = json!({ "gracePeriodSeconds": 0, "preconditions": { "uid": metadata["uid"] } });
         match api.write(Method::DELETE, &path, "application/json", &options).await {
@@ -183,6 +196,7 @@ async fn delete_pods(api: &Cluster, node: &str) -> anyhow::Result<()> {
             _ => {}
         }
     }
+
     Ok(())
 }
 
@@ -202,7 +216,9 @@ pub async fn replace(
     if cluster.hosts_with_role(Role::Master).count() < 2 {
         bail!("host {name} is the only master, so no master could admit its replacement");
     }
+
     await_majority_without(cluster, name).await?;
+
     power_off_and_erase(cluster, &host).await?;
     remove_unfinished_replacement(cluster, name).await?;
     cluster.mark_pending(name);
@@ -226,12 +242,14 @@ async fn remove_unfinished_replacement(cluster: &LocalCluster, name: &str) -> an
 async fn await_majority_without(cluster: &LocalCluster, name: &str) -> anyhow::Result<()> {
     let api = wait::client(cluster).await?;
     let deadline = Instant::now() + MAJORITY_TIMEOUT;
+
     loop {
         let members = api.read(MEMBERS_PATH).await.map(|list| parse_members(&list)).unwrap_or_default();
         let voters = || members.iter().filter(|row| row.voter);
         if voters().filter(|row| row.name != name && row.ready == Some(true)).count() > voters().count() / 2 {
             return Ok(());
         }
+
         if Instant::now() >= deadline {
             bail!(
                 "host {name} was not replaced and keeps its data: the other masters have no majority without it; `raftsman up` starts those that are down"
@@ -261,7 +279,7 @@ fn erase_dir(dir: &Path) -> anyhow::Result<()> {
 /// Removes a file, a symlink (not its target) or a directory tree, if it exists.
 fn remove_all(path: &Path) -> anyhow::Result<()> {
     let removed = match path.symlink_metadata() {
-        Ok(found) if found.is_dir() => std::fs::remove_dir_all(path),
+        Ok(metadata) if metadata.is_dir() => std::fs::remove_dir_all(path),
         Ok(_) => std::fs::remove_file(path),
         Err(error) => Err(error),
     };
@@ -289,11 +307,14 @@ mod tests {
         std::os::unix::fs::symlink(&elsewhere, disk.join("link")).unwrap();
         let host = top.path().join("m1");
         std::os::unix::fs::symlink(&disk, &host).unwrap();
+
         erase_dir(&host).unwrap();
         assert!(host.is_symlink() && std::fs::read_dir(&disk).unwrap().next().is_none());
         assert!(elsewhere.join("kept").exists());
+
         remove_all(&host).unwrap();
         assert!(!host.is_symlink() && disk.exists());
+
         erase_dir(&elsewhere).unwrap();
         assert!(!elsewhere.exists());
         erase_dir(&elsewhere).unwrap();

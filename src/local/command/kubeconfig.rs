@@ -91,9 +91,11 @@ fn merge_into(file: &Path, text: &str) -> anyhow::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => Value::Null,
         Err(error) => return Err(error).with_context(context),
     };
+
     let ours: Value = serde_yaml::from_str(text)?;
     let all = serde_yaml::to_string(&merged(existing, &ours))?;
     raftsman_pki::write_private(&file, &all)?;
+
     raftsman_client::outln!(
         "{}: the current context is {}",
         file.display(),

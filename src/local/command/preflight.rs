@@ -91,6 +91,7 @@ fn check_controllers(kernel: &impl Kernel) -> anyhow::Result<()> {
             available.push_str(&format!(" {name}"));
         }
     }
+
     let missing: Vec<&str> = CONTROLLERS
         .into_iter()
         .filter(|required| !available.split_whitespace().any(|name| name == *required))
@@ -101,6 +102,7 @@ fn check_controllers(kernel: &impl Kernel) -> anyhow::Result<()> {
             missing.join(", ")
         );
     }
+
     Ok(())
 }
 
@@ -201,6 +203,7 @@ mod tests {
     #[test]
     fn each_failure_is_one_line() {
         let no_overlay = "nodev\tsysfs\n\toverlayx\n";
+
         for (fake, expected) in [
             (FakeKernel { root: false, ..FakeKernel::default() }, "must run as root"),
             (FakeKernel { privileged: false, ..FakeKernel::default() }, "with --privileged"),

@@ -55,6 +55,7 @@ impl Progress {
             (false, true) => "ok",
             _ => "..",
         };
+
         let mut out = std::io::stderr().lock();
         // Ignore write errors: they mean that the reader is gone.
         let _ = if self.is_terminal {

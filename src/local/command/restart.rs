@@ -20,17 +20,20 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 pub async fn run(cluster: &LocalCluster, options: &RestartOptions) -> anyhow::Result<()> {
     let cluster = cluster.without_pending();
     let restarter = LocalRestarter { cluster: &cluster, namespaces: Namespaces::default() };
+
     if let Some(name) = &options.host {
         let host = cluster_dir::host(&cluster, name)?;
         restarter.restart_host(host).await?;
         raftsman_client::outln!("host {name} of cluster {:?} restarted", cluster.name);
         return Ok(());
     }
+
     let api = wait::client(&cluster).await?;
     let start = Instant::now();
     let hosts: Vec<&LocalHost> = cluster.hosts.iter().collect();
     restarter.restart_in_turn(&hosts, &api, |line| raftsman_client::outln!("{line}")).await?;
     wait::nodes(&cluster, &api, &restarter.namespaces, READY_TIMEOUT, &Progress::new()).await?;
+
     let seconds = start.elapsed().as_secs_f64();
     raftsman_client::outln!("all hosts of cluster {:?} were restarted and are ready ({seconds:.1} s)", cluster.name);
     Ok(())

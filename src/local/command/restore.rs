@@ -41,6 +41,7 @@ impl Backup {
     pub fn ranges(&self, machine: &[IpNet], others: &[LocalCluster]) -> anyhow::Result<Ranges> {
         let network: NetworkConfig = serde_json::from_str(&self.manifest.network)
             .context("--restore: invalid network settings in the backup")?;
+
         let pods = network.pod_cidr;
         let services = network.service_cidr;
         let (IpNet::V4(first_pods), IpNet::V4(first_services)) = (pods.first, services.first) else {
@@ -52,6 +53,7 @@ impl Backup {
             (Some(IpNet::V6(pods)), Some(IpNet::V6(services))) => Some((pods, services)),
             _ => None,
         };
+
         Ok(ranges_with_fixed(first_pods, first_services, second, machine, others)?)
     }
 
@@ -104,6 +106,7 @@ fn ranges_with_fixed(
         ("pods", pods_v6.map(IpNet::V6)),
         ("Services", services_v6.map(IpNet::V6)),
     ];
+
     for (purpose, range) in fixed.into_iter().filter_map(|(purpose, range)| Some((purpose, range?))) {
         if let Some(other) = others.iter().find(|other| find_overlap(range, &[other.subnet.into()]).is_some()) {
             let remedy = format!(
@@ -117,6 +120,7 @@ fn ranges_with_fixed(
             return Err(PlanError::BackupRangeInUse { what: purpose, range, other, remedy });
         }
     }
+
     let mut taken = machine.to_vec();
     taken.extend(fixed.into_iter().filter_map(|(_, range)| range));
     taken.extend(others.iter().flat_map(LocalCluster::ranges));
@@ -125,6 +129,7 @@ fn ranges_with_fixed(
         Some((pods, services)) => chosen.with_ipv6(&taken)?.ipv6.map(|free| Ipv6Ranges { pods, services, ..free }),
         None => None,
     };
+
     Ok(Ranges { pods, services, ipv6, ..chosen })
 }
 

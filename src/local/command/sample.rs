@@ -99,6 +99,7 @@ pub async fn check_existing(cluster: &LocalCluster, api: &Cluster, progress: &mu
     for path in OBJECTS {
         api.read(path).await.ok()?;
     }
+
     progress.begin("sample");
     match wait_until_serving(cluster, EXISTING_SAMPLE_TIMEOUT, progress).await {
         Ok(sample) => Some(sample),
@@ -118,6 +119,7 @@ async fn wait_until_serving(
     let Some(node) = cluster.nodes().next() else { bail!("the sample needs a node") };
     let address = SocketAddr::new(node.address.into(), PORT);
     let url = format!("http://{address}/");
+
     let start = Instant::now();
     let page = loop {
         let state = match fetch_page(address).await {
@@ -125,6 +127,7 @@ async fn wait_until_serving(
             Ok(body) => body.lines().next().unwrap_or_default().to_owned(),
             Err(error) => error.to_string(),
         };
+
         progress.update(&state);
         if start.elapsed() > timeout {
             bail!(
@@ -134,6 +137,7 @@ async fn wait_until_serving(
         }
         tokio::time::sleep(Duration::from_millis(250)).await;
     };
+
     progress.done(&format!("serving at {url}"));
     Ok(Sample { url, page })
 }

@@ -159,9 +159,11 @@ impl NameFlags {
         if let Some(name) = &self.name {
             check_name(name)?;
         }
+
         let Some(dir) = &self.dir else {
             return Ok(self.name.as_ref().map(|name| ClusterLocation::named(root, name)));
         };
+
         let dir = std::path::absolute(dir).with_context(|| format!("--dir {}", dir.display()))?;
         let name = match (&self.name, cluster_dir::read(&dir)) {
             (Some(name), Ok(Some(existing))) if existing.name != *name => {
@@ -172,6 +174,7 @@ impl NameFlags {
                 .context("specify the cluster of this directory with --name")?
                 .map_or(DEFAULT_NAME.to_owned(), |existing| existing.name),
         };
+
         Ok(Some(ClusterLocation { name, dir }))
     }
 }
@@ -198,6 +201,7 @@ fn resolve_kubeconfig(
             };
         }
     };
+
     let kubeconfig_dirs = files.paths.iter().filter_map(|file| file.parent().map(Path::to_owned));
     let default_dirs = std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
     for dir in kubeconfig_dirs.chain(default_dirs) {
@@ -208,6 +212,7 @@ fn resolve_kubeconfig(
             return Ok(Selection::Local(ClusterLocation { name: cluster.name, dir }));
         }
     }
+
     Ok(Selection::Remote(current))
 }
 
@@ -253,6 +258,7 @@ mod tests {
         let top = tempfile::tempdir().unwrap();
         let root = top.path();
         let one = cluster(root, "one", "192.0.2.0/24");
+
         // Restored from a backup of the first, with its keys.
         std::fs::create_dir_all(root.join("two")).unwrap();
         assert!(
@@ -265,6 +271,7 @@ mod tests {
                 .success()
         );
         let two = cluster(root, "two", "10.89.0.0/24");
+
         for cluster in [&one, &two] {
             let here = Selection::Local(ClusterLocation::named(root, &cluster.name));
             assert_eq!(resolve_file(root, &cluster.kubeconfig()).unwrap(), here);
@@ -272,6 +279,7 @@ mod tests {
             std::fs::copy(cluster.kubeconfig(), &copy).unwrap();
             assert_eq!(resolve_file(root, &copy).unwrap(), here, "the file's location does not matter");
         }
+
         // Same addresses but a different CA: a cluster on another machine.
         let foreign = tempfile::tempdir().unwrap();
         let other = cluster(foreign.path(), "one", "192.0.2.0/24");
@@ -301,6 +309,7 @@ mod tests {
         let locate = |name: Option<&str>| {
             NameFlags { name: name.map(str::to_owned), dir: dir.clone() }.explicit_location(Path::new(ROOT))
         };
+
         assert_eq!(
             locate(None).unwrap().unwrap().name,
             "web",

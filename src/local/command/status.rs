@@ -50,6 +50,7 @@ pub async fn collect_report(
         Err(ClientError::Connect(_)) => Masters::unreachable(hosts.iter().map(|host| host.name.clone())),
         Err(error) => return Err(error.into()),
     };
+
     for (host, probe) in hosts.iter().zip(&probe) {
         let (process, is_running) = process_state(cluster, host, namespaces, links).await?;
         let line = table.line(&host.name);
@@ -60,6 +61,7 @@ pub async fn collect_report(
             line.ready = Some("down".to_owned());
         }
     }
+
     let mut healthy = announcer.is_ok() && table.is_healthy();
     let mut report = Report { masters: table, ..Report::default() };
     if report.masters.lost_quorum.is_some() {
@@ -69,6 +71,7 @@ pub async fn collect_report(
         );
         return Ok((Report { problem: Some(problem), ..report }, false));
     }
+
     report.waiting_masters = waiting;
 
     let announced_by = announcer.map_err(|reason| reason.to_string()).map(|member| {
@@ -96,6 +99,7 @@ pub async fn collect_report(
         line.process = Some(process);
         line.pods = Some(pods.on_node(&host.name));
     }
+
     healthy &= table.all_ready();
     report.federation = raftsman_cli::federation::Summary::fetch(api).await;
     Ok((Report { nodes: table, pods: Some(pods), ..report }, healthy))

@@ -141,10 +141,12 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     }
     let _lock = cluster_dir::lock(dir)?;
     let links = Links::new()?;
+
     progress.begin("plan");
     if let Some(name) = options.backend {
         backend::check_support(name).await?;
     }
+
     let backup = options.restore.as_ref().map(|file| Backup::open(file, &options.passphrase)).transpose()?;
     let existing = cluster_dir::read(dir)?;
     let previous_backend = existing.as_ref().map(|cluster| cluster.network.backend);
@@ -152,6 +154,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         Some(cluster) => update_plan(options, cluster, &links).await?,
         None => create_plan(options, location, hub, &links, backup.as_ref(), &progress).await?,
     };
+
     if let Some(backup) = backup
         && let Err(error) = backup.restore(&mut cluster)
     {
@@ -159,6 +162,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         links.remove(&cluster.bridge_name()).await?;
         return Err(error);
     }
+
     // New masters join once the existing ones are ready.
     let present = cluster.without_pending();
     let masters = present.hosts_with_role(Role::Master).count();
@@ -202,6 +206,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     progress.begin("masters");
     wait::masters(&present, &api, &namespaces, timeout, &progress).await?;
     progress.done(&format!("{masters} ready"));
+
     for name in cluster.pending_masters() {
         progress.begin("join");
         join::join_master(&mut cluster, &name, join::JoinAs::Voter, timeout, &progress).await?;
@@ -254,6 +259,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     } else if !options.no_sample && nodes > 0 {
         running_sample = sample::check_existing(&cluster, &api, &mut progress).await;
     }
+
     raftsman_client::outln!();
     status::collect_report(&cluster, &api, &namespaces, &links).await?.0.print(false);
     if hub.is_none() {
@@ -289,12 +295,14 @@ async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Lin
             cluster.name
         );
     }
+
     cluster.validate()?;
     cluster.sample = options.wants_sample(cluster.sample);
     if let Some(file) = &options.registries {
         cluster.registries = read_registries(file)?;
     }
     cluster.network.backend = options.backend.or(cluster.network.backend);
+
     let count = |role| cluster.hosts_with_role(role).count() as u8;
     let masters = options.masters.unwrap_or(count(Role::Master));
     let nodes = options.nodes.unwrap_or(count(Role::Node));
@@ -302,6 +310,7 @@ async fn update_plan(options: &UpOptions, mut cluster: LocalCluster, links: &Lin
     if !links.exists(&cluster.bridge_name()).await? {
         cluster.check_subnets_free(&links.used_ranges().await?)?;
     }
+
     cluster_dir::write(&cluster)?;
     Ok(cluster)
 }
@@ -318,6 +327,7 @@ async fn create_plan(
     if options.dual_stack {
         preflight::check_ipv6()?;
     }
+
     // Held until other commands can see the ranges, on this machine's links and in the plan.
     let _lock =
         cluster_dir::lock_ranges(|| progress.note("another `raftsman up` is choosing its address ranges; waiting"))?;
@@ -331,6 +341,7 @@ async fn create_plan(
         }
         Some(backup) => backup.ranges(&machine, &others)?,
     };
+
     let id = raftsman_config::new_cluster_id();
     let masters = options.masters.unwrap_or(3);
     let nodes = options.nodes.unwrap_or(3);
@@ -341,17 +352,20 @@ async fn create_plan(
     if options.both_roles {
         cluster.make_masters_nodes();
     }
+
     cluster.network.backend = options.backend;
     cluster.registries = options.registries.as_deref().map(read_registries).transpose()?.unwrap_or_default();
     // A restored cluster gets its workloads from the backup.
     cluster.sample = options.wants_sample(backup.is_none() && hub.is_none());
     cluster.restoring = backup.is_some();
     cluster.hub = hub.map(str::to_owned);
+
     let Some(backup) = backup else {
         cluster_dir::write(&cluster)?;
         links.ensure_bridge(&cluster).await?;
         return Ok(cluster);
     };
+
     backup.write(&cluster)?;
     if let Err(error) = links.ensure_bridge(&cluster).await {
         cluster_dir::remove_plan(&cluster)?;
@@ -380,6 +394,7 @@ fn sibling_clusters(dir: &Path) -> Vec<LocalCluster> {
 fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sample>) {
     let file = cluster.kubeconfig();
     raftsman_client::outln!();
+
     if let Some(sample) = sample {
         raftsman_client::outln!(
             "The sample is available at {} (and at every other node's address, port {}):",
@@ -391,9 +406,11 @@ fn next_steps(cluster: &LocalCluster, flags: &str, sample: Option<&sample::Sampl
         }
         raftsman_client::outln!();
     }
+
     raftsman_client::outln!("Try:");
     raftsman_client::outln!("  export KUBECONFIG={}", file.display());
     raftsman_client::outln!("  raftsman get pods -o wide        # or: kubectl get pods -o wide");
+
     let (verb, explanation) = match cluster.hosts_with_role(Role::Master).count() {
         0 | 1 => ("restart", "pods keep running without their master"),
         _ => ("kill", "the cluster survives the loss of a master"),

@@ -33,6 +33,7 @@ pub async fn masters(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     let hosts: Vec<&LocalHost> = cluster.hosts_with_role(Role::Master).collect();
+
     loop {
         let mut waiting = Vec::new();
         let responses =
@@ -46,9 +47,11 @@ pub async fn masters(
                 Err(reason) => waiting.push(format!("{} ({reason})", host.name)),
             }
         }
+
         if waiting.is_empty() {
             return Ok(());
         }
+
         progress.update(&waiting.join(", "));
         check_and_sleep(cluster, &hosts, namespaces, start, timeout, "masters", &waiting).await?;
     }
@@ -76,6 +79,7 @@ pub async fn nodes_matching(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     let hosts: Vec<&LocalHost> = cluster.nodes().collect();
+
     loop {
         let mut waiting: Vec<String> = Vec::new();
         match api.get("/api/v1/nodes", ACCEPT_SUMMARY).await {
@@ -85,9 +89,11 @@ pub async fn nodes_matching(
             }
             Err(error) => waiting.push(format!("failed to list nodes: {error}")),
         }
+
         if waiting.is_empty() {
             return Ok(());
         }
+
         progress.update(&waiting.join(", "));
         check_and_sleep(cluster, &hosts, namespaces, start, timeout, "nodes", &waiting).await?;
     }
@@ -103,6 +109,7 @@ pub async fn agent(
 ) -> anyhow::Result<()> {
     let start = Instant::now();
     let address = (host.address, Ports::default().node);
+
     while !matches!(tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await, Ok(Ok(_))) {
         check_and_sleep(cluster, &[host], namespaces, start, timeout, "nodes", std::slice::from_ref(&host.name))
             .await?;
@@ -125,6 +132,7 @@ async fn check_and_sleep(
             bail!("host {} exited: {}", host.name, last_lines(&process.log_path(), 3));
         }
     }
+
     if start.elapsed() > timeout {
         bail!(
             "{role} not ready after {} s: {}; their logs are {}/HOST/log",
@@ -133,6 +141,7 @@ async fn check_and_sleep(
             cluster.dir.display()
         );
     }
+
     tokio::time::sleep(POLL_INTERVAL).await;
     Ok(())
 }

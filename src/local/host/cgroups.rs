@@ -24,6 +24,7 @@ impl Cgroups {
     /// `path` is relative to the root of each hierarchy, without a leading slash.
     pub fn at(path: &str) -> anyhow::Result<Self> {
         let table = std::fs::read_to_string("/proc/self/mounts").context("/proc/self/mounts")?;
+
         let mut roots: Vec<(bool, PathBuf)> = Vec::new();
         for line in table.lines() {
             let mut fields = line.split(' ').skip(1);
@@ -34,9 +35,11 @@ impl Cgroups {
                 roots.push((kind == "cgroup2", PathBuf::from(mount_point)));
             }
         }
+
         if roots.is_empty() {
             bail!("no cgroup hierarchy is mounted; mount one at /sys/fs/cgroup");
         }
+
         // cgroup2 first: that is where processes join. A new v1 cpuset would accept none.
         roots.sort_by_key(|(is_v2, root)| (!is_v2, root.ends_with("cpuset")));
         Ok(Self { roots: roots.into_iter().map(|(_, root)| root).collect(), path: path.to_owned() })
@@ -88,6 +91,7 @@ impl Cgroups {
                     let _ = std::fs::write(&kill_file, "1");
                 }
             }
+
             // A frozen process dies only once thawed. Thawing an unfrozen cgroup is harmless.
             for dir in self.directories() {
                 for (file, value) in [("cgroup.freeze", "0"), ("freezer.state", "THAWED")] {
@@ -96,6 +100,7 @@ impl Cgroups {
                     }
                 }
             }
+
             let remaining: Vec<i32> = self.pids().into_iter().filter(|pid| *pid > 1).collect();
             if remaining.is_empty() {
                 return Ok(());
@@ -104,6 +109,7 @@ impl Cgroups {
                 // The process may have exited already.
                 let _ = kill(Pid::from_raw(*pid), Signal::SIGKILL);
             }
+
             if start.elapsed() > KILL_TIMEOUT {
                 bail!("cgroup {}: processes {remaining:?} did not exit after SIGKILL", self.path);
             }
@@ -138,7 +144,7 @@ impl Cgroups {
 
     /// This path and all below, in every hierarchy.
     fn directories(&self) -> Vec<PathBuf> {
-        let mut found = Vec::new();
+        let mut visited = Vec::new();
         let mut pending: Vec<PathBuf> = self.roots.iter().map(|root| root.join(&self.path)).collect();
         while let Some(dir) = pending.pop() {
             let Ok(entries) = std::fs::read_dir(&dir) else {
@@ -146,9 +152,10 @@ impl Cgroups {
             };
             let children = entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
             pending.extend(children.map(|entry| entry.path()));
-            found.push(dir);
+            visited.push(dir);
         }
-        found
+
+        visited
     }
 }
 

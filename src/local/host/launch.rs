@@ -45,6 +45,7 @@ impl Launch {
         for file in cgroup {
             args.extend(["--cgroup".into(), file.clone().into_os_string()]);
         }
+
         args.push("--".into());
         args.extend(program.iter().map(std::ffi::OsString::from));
         args

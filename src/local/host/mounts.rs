@@ -11,8 +11,9 @@ pub fn mount_points() -> Vec<PathBuf> {
 
 /// Resolves symlinks, to match [`mount_points`]. Components that do not exist are kept unchanged.
 pub fn real_path(path: &Path) -> PathBuf {
-    let found = path.ancestors().find_map(|ancestor| Some((ancestor, std::fs::canonicalize(ancestor).ok()?)));
-    found
+    let existing_ancestor =
+        path.ancestors().find_map(|ancestor| Some((ancestor, std::fs::canonicalize(ancestor).ok()?)));
+    existing_ancestor
         .and_then(|(ancestor, real)| Some(real.join(path.strip_prefix(ancestor).ok()?)))
         // Joining an empty path has added a trailing slash, which is invalid after the name of a file.
         .map_or_else(|| path.to_owned(), |real| real.components().collect())
@@ -35,6 +36,7 @@ pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<String> {
         if below.is_empty() {
             return Vec::new();
         }
+
         errors.clear();
         for mount_point in below.iter().rev() {
             if let Err(error) = umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
@@ -42,6 +44,7 @@ pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<String> {
             }
         }
     }
+
     errors
 }
 
@@ -62,6 +65,7 @@ fn unescape(text: &str) -> String {
             }
         }
     }
+
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
@@ -77,15 +81,18 @@ mod tests {
         let link = dir.path().join("link");
         std::fs::create_dir_all(home.join("a")).unwrap();
         std::os::unix::fs::symlink("home", &link).unwrap();
+
         let none = None::<&str>;
         // The disk that the symlink points to must stay mounted.
         mount(Some(&home), &home, none, MsFlags::MS_BIND, none).unwrap();
         mount(Some(&link.join("a")), &link.join("a"), none, MsFlags::MS_BIND, none).unwrap();
         let mounted = || mount_points().contains(&real_path(&link.join("a")));
         assert!(mounted());
+
         assert_eq!(unmount_below(&link), Vec::<String>::new());
         assert!(!mounted());
         assert!(mount_points().contains(&real_path(&home)));
+
         assert_eq!(unmount_below(&home), Vec::<String>::new());
         assert!(!mount_points().contains(&real_path(&home)));
         assert_eq!(real_path(&link.join("none/x")), real_path(&home).join("none/x"));

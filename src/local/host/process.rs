@@ -93,13 +93,16 @@ impl HostProcess {
         check: impl FnOnce() -> anyhow::Result<()>,
     ) -> anyhow::Result<bool> {
         let context = || format!("start host {}", self.name);
+
         // Serialize starts, so that a second caller finds the first one's pid. Stop and kill do not take this lock.
         let dir = File::open(&self.dir).with_context(context)?;
         let _lock = Flock::lock(dir, FlockArg::LockExclusive).map_err(|(_, errno)| errno).with_context(context)?;
         if self.is_running()? {
             return Ok(false);
         }
+
         check()?;
+
         let leaf = self.cgroups.create_leaf(LEAF).with_context(context)?;
         let log = OpenOptions::new().create(true).append(true).open(self.log_path()).with_context(context)?;
         let mut child = std::process::Command::new(launcher)
@@ -112,10 +115,12 @@ impl HostProcess {
             .env("PATH", "/nonexistent")
             .spawn()
             .with_context(context)?;
+
         let pid = child.id() as i32;
         std::fs::write(self.dir.join("pid"), format!("{pid}\n")).with_context(context)?;
         // A thread reaps the child while this process lives; init does afterwards.
         std::thread::spawn(move || child.wait());
+
         // The start is complete once the process has joined the host's cgroup.
         let start = Instant::now();
         while self.pid().is_none() {
@@ -124,6 +129,7 @@ impl HostProcess {
             }
             std::thread::sleep(Duration::from_millis(5));
         }
+
         Ok(true)
     }
 
@@ -142,6 +148,7 @@ impl HostProcess {
             self.wait_if_exiting()?;
             return Ok(false);
         }
+
         let start = Instant::now();
         while self.pid().is_some() {
             if start.elapsed() > STOP_TIMEOUT {
@@ -154,6 +161,7 @@ impl HostProcess {
             }
             std::thread::sleep(Duration::from_millis(10));
         }
+
         self.wait_if_exiting()?;
         Ok(true)
     }
@@ -230,6 +238,7 @@ fn runs_in_cgroup(pid: i32, timeout: Duration, cgroup_pids: impl FnOnce() -> BTr
     // A cgroup stops listing an exiting process while it still holds ports and files. The list is therefore valid only
     // if the process is not exiting afterwards.
     let is_listed = cgroup_pids().contains(&pid);
+
     let start = Instant::now();
     while Stat::read(pid).is_some_and(|stat| !stat.has_exited()) {
         if !is_exiting(pid) {
@@ -240,6 +249,7 @@ fn runs_in_cgroup(pid: i32, timeout: Duration, cgroup_pids: impl FnOnce() -> BTr
         }
         std::thread::sleep(Duration::from_millis(5));
     }
+
     Ok(false)
 }
 
@@ -297,6 +307,7 @@ os.waitpid(pid, 0)
         let mut python = std::process::Command::new("python3");
         let mut tracer = python.args(["-c", TRACER]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let pid = BufReader::new(tracer.stdout.take().unwrap()).lines().next().expect("ptrace failed").unwrap();
+
         let dir = tempfile::tempdir().unwrap();
         for file in ["pid", "cgroup.procs"] {
             std::fs::write(dir.path().join(file), &pid).unwrap();
@@ -309,10 +320,12 @@ os.waitpid(pid, 0)
             // Turns a wait into an immediate error.
             exit_timeout: Duration::ZERO,
         };
+
         for state in ["running", "already exiting"] {
             let error = terminate(&process).expect_err(state);
             assert!(format!("{error:#}").contains("does not exit"), "{state}: {error:#}");
         }
+
         drop(tracer.stdin.take());
         assert!(tracer.wait().unwrap().success());
         assert!(!terminate(&process).unwrap());
@@ -335,6 +348,7 @@ os.waitpid(pid, 0)
             let pid = child.id() as i32;
             let listed = BTreeSet::from_iter(is_listed.then_some(pid));
             assert_eq!(runs_in_cgroup(pid, STOP_TIMEOUT, || listed.clone()).unwrap(), is_listed);
+
             let kill_and_list = || {
                 child.kill().unwrap();
                 listed

@@ -32,10 +32,12 @@ impl Cut {
             chain("ingress", FilterHook::Ingress(interface.clone())),
             chain("egress", FilterHook::Egress(interface.clone())),
         ];
+
         let mut owner = NftSocket::open().context("open a netfilter socket")?;
         owner.commit(Family::Netdev, TABLE, &ops).with_context(|| {
             format!("failed to disconnect interface {interface}: this requires root, Linux 5.16 or newer, and no other fault in progress")
         })?;
+
         Ok(Self { _owner: owner })
     }
 }
@@ -46,6 +48,7 @@ fn interface_of(address: IpAddr) -> anyhow::Result<String> {
         let v4 = own.as_sockaddr_in().map(|own| IpAddr::V4(own.ip()));
         v4.or_else(|| own.as_sockaddr_in6().map(|own| IpAddr::V6(own.ip()))) == Some(address)
     };
-    let found = getifaddrs().context("list interfaces")?.find(has_address);
-    Ok(found.with_context(|| format!("no interface of this machine has the address {address}"))?.interface_name)
+
+    let owner = getifaddrs().context("list interfaces")?.find(has_address);
+    Ok(owner.with_context(|| format!("no interface of this machine has the address {address}"))?.interface_name)
 }

@@ -72,6 +72,7 @@ impl Links {
         let path = namespace.to_owned();
         let operation = format!("netlink in {}", namespace.display());
         let link_error = |reason: String| LinksError { operation: operation.clone(), reason };
+
         let runtime = tokio::runtime::Handle::current();
         let (sender, receiver) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || {
@@ -82,6 +83,7 @@ impl Links {
             // The receiver may have been dropped.
             let _ = sender.send(opened);
         });
+
         let opened = receiver.await.map_err(|error| link_error(error.to_string()))?;
         let (connection, handle, _) = opened.map_err(link_error)?;
         Ok(Self { handle, task: tokio::spawn(connection) })
@@ -97,6 +99,7 @@ impl Links {
             })?;
             IpNet::new(to, route.header.destination_prefix_length).ok()
         };
+
         let mut used = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut filter = RouteMessage::default();
@@ -104,12 +107,13 @@ impl Links {
             let routes = self.handle.route().get(filter).execute().try_collect::<Vec<RouteMessage>>().await;
             used.extend(routes.map_err(failed("list routes".to_owned()))?.iter().filter_map(destination));
         }
+
         Ok(used)
     }
 
     async fn find(&self, name: &str) -> Result<Option<LinkMessage>, LinksError> {
         match self.handle.link().get().match_name(name.to_owned()).execute().try_next().await {
-            Ok(found) => Ok(found),
+            Ok(link) => Ok(link),
             Err(error) if is_errno(&error, libc::ENODEV) => Ok(None),
             Err(error) => Err(failed(format!("look up interface {name}"))(error)),
         }
@@ -142,13 +146,16 @@ impl Links {
             let request = self.handle.link().add(message);
             request.execute().await.map_err(failed(format!("create bridge {name}")))?;
         }
+
         let index = self.find(&name).await?.map(|link| link.header.index).ok_or_else(|| LinksError {
             operation: format!("create bridge {name}"),
             reason: "not found after creation".to_owned(),
         })?;
+
         self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up bridge {name}")).await?;
         self.add_ipv4(index, &name, cluster.gateway(), cluster.subnet.prefix_len()).await?;
         self.add_ipv6(index, &name, cluster.ipv6_for(cluster.gateway())).await?;
+
         Ok(index)
     }
 
@@ -163,6 +170,7 @@ impl Links {
     ) -> Result<(), LinksError> {
         let inside = Self::in_namespace(namespace).await?;
         let outer = cluster.link_name(host);
+
         let mut created = false;
         let existing = self.find(&outer).await?;
         if existing.is_none() || inside.find(HOST_INTERFACE).await?.is_none() {
@@ -172,6 +180,7 @@ impl Links {
             self.create_veth(&outer, namespace, host.address).await?;
             created = true;
         }
+
         let Some(link) = self.find(&outer).await? else {
             return Err(LinksError {
                 operation: format!("create interface {outer}"),
@@ -183,6 +192,7 @@ impl Links {
             message = message.up();
         }
         self.set(message.build(), format!("attach interface {outer} to the bridge")).await?;
+
         inside.configure(host.address, cluster.subnet.prefix_len(), cluster.gateway()).await?;
         let Some(link) = inside.find(HOST_INTERFACE).await? else {
             return Err(LinksError {
@@ -199,16 +209,19 @@ impl Links {
             operation: operation.clone(),
             reason: format!("{}: {error}", namespace.display()),
         })?;
+
         let mut peer = LinkMessage::default();
         peer.attributes.push(LinkAttribute::IfName(HOST_INTERFACE.to_owned()));
         peer.attributes.push(LinkAttribute::NetNsFd(file.as_raw_fd()));
         peer.attributes.push(LinkAttribute::Address(mac(ip)));
+
         let mut link = LinkMessage::default();
         link.attributes.push(LinkAttribute::IfName(outer.to_owned()));
         link.attributes.push(LinkAttribute::LinkInfo(vec![
             LinkInfo::Kind(InfoKind::Veth),
             LinkInfo::Data(InfoData::Veth(InfoVeth::Peer(peer))),
         ]));
+
         self.handle.link().add(link).execute().await.map_err(failed(operation))
     }
 
@@ -224,6 +237,7 @@ impl Links {
                 self.add_ipv4(index, name, ip, prefix_len).await?;
             }
         }
+
         let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(gateway).build();
         let request = self.handle.route().add(route).replace();
         request.execute().await.map_err(failed(format!("add default route via {gateway}")))

@@ -46,9 +46,11 @@ impl Namespaces {
         if self.exists(name) {
             return Ok(false);
         }
+
         self.prepare()?;
         let path = self.path(name);
         File::create(&path).with_context(|| format!("{}", path.display()))?;
+
         let target = path.clone();
         // Use a short-lived thread, because `unshare` moves it out of the current namespace.
         let created = std::thread::spawn(move || -> nix::Result<()> {
@@ -57,6 +59,7 @@ impl Namespaces {
             mount(Some(own.as_str()), &target, NONE, MsFlags::MS_BIND, NONE)
         })
         .join();
+
         match created {
             Ok(Ok(())) => Ok(true),
             Ok(Err(error)) => {
@@ -76,6 +79,7 @@ impl Namespaces {
             umount2(&path, MntFlags::MNT_DETACH).with_context(|| format!("unmount {}", path.display()))?;
             existed = true;
         }
+
         match std::fs::remove_file(&path) {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(existed),

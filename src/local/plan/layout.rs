@@ -122,6 +122,7 @@ impl LocalCluster {
             return Err(PlanError::InvalidCount { what: "masters", given: masters, rule });
         }
         check_odd(masters)?;
+
         let ipv6 = ranges.ipv6;
         let network = NetworkConfig {
             pod_cidr: PerFamily { first: ranges.pods.into(), second: ipv6.map(|ipv6| ipv6.pods.into()) },
@@ -142,9 +143,11 @@ impl LocalCluster {
             hub: None,
             peer_subnets: Vec::new(),
         };
+
         let pool = cluster.load_balancer_pool();
         cluster.network.load_balancer.pools.push(pool);
         cluster.validate()?;
+
         for n in 1..=masters {
             cluster.add(Role::Master, n, Some(n.into()));
         }
@@ -183,6 +186,7 @@ impl LocalCluster {
             );
             return Err(PlanError::InvalidCount { what: "masters", given: masters, rule });
         }
+
         let node_count = self.hosts_with_role(Role::Node).count() as u8;
         if nodes > MAX_NODES {
             return Err(PlanError::InvalidCount { what: "nodes", given: nodes, rule: format!("0 to {MAX_NODES}") });
@@ -194,12 +198,14 @@ impl LocalCluster {
             );
             return Err(PlanError::InvalidCount { what: "nodes", given: nodes, rule });
         }
+
         for _ in master_count..masters {
             self.add(Role::Master, self.first_free_number(Role::Master), None);
         }
         for _ in node_count..nodes {
             self.add(Role::Node, self.first_free_number(Role::Node), None);
         }
+
         Ok(())
     }
 
@@ -425,6 +431,7 @@ impl LocalCluster {
         let file = self.cluster_file();
         let dir = self.host_dir(host);
         let entry = file.hosts.iter().find(|entry| entry.name == host.name);
+
         HostConfig {
             cluster: self.name.clone(),
             cluster_id: self.cluster_id.clone(),

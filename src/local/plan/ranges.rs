@@ -47,10 +47,12 @@ pub fn find_overlap(range: impl Into<IpNet>, used: &[IpNet]) -> Option<IpNet> {
 pub fn choose_ranges(used: &[IpNet]) -> Result<Ranges, PlanError> {
     let is_free = |candidate: &Ipv4Net| find_overlap(*candidate, used).is_none();
     let missing = |what: &str| PlanError::NoFreeRange { what: what.to_owned() };
+
     let hosts = (0..=255).filter_map(|c| net(10, 89, c, 24));
     let hosts = hosts.chain((0..=255).filter_map(|c| net(172, 31, c, 24)));
     let pods = (244..=255).chain(200..244).filter_map(|b| net(10, b, 0, 16));
     let services = (96..=127).filter_map(|b| if b == 89 { None } else { net(10, b, 0, 16) });
+
     Ok(Ranges {
         hosts: hosts
             .clone()
@@ -80,6 +82,7 @@ impl Ranges {
                 services: to_ipv6(first, self.services, 112)?,
             })
         });
+
         let is_free = |net: Ipv6Net| find_overlap(net, used).is_none();
         let mut candidates =
             candidates.filter(|ranges| [ranges.hosts, ranges.pods, ranges.services].into_iter().all(is_free));

@@ -34,16 +34,20 @@ fn default_addresses_are_stable() {
         "local-n3 10.89.0.23",
     ];
     assert_eq!(hosts, expected);
+
     assert_eq!(plan.gateway().to_string(), "10.89.0.1");
     let pool = &plan.network.load_balancer.pools[0];
     assert_eq!(pool.addresses[0].to_string(), "10.89.0.200-10.89.0.250");
+
     let largest = cluster(MAX_MASTERS, MAX_NODES).unwrap();
     assert!(
         largest.hosts.iter().all(|host| largest.network.load_balancer.range_containing(host.address.into()).is_none())
     );
+
     assert_eq!(plan.network.pod_cidr.to_string(), "10.244.0.0/16");
     assert_eq!(plan.network.service_cidr.to_string(), "10.96.0.0/16");
     assert_eq!(plan.network.cluster_dns_ip().unwrap().to_string(), "10.96.0.10");
+
     for host in &plan.hosts {
         let config = plan.config(host);
         assert_eq!(config.validate(), Vec::<String>::new());
@@ -84,17 +88,21 @@ fn dual_stack_assigns_both_families() {
     let used = ["::/0", "fd00::/16", "fe80::/64"].map(|net| net.parse().unwrap());
     let second = ranges.with_ipv6(&used).unwrap().ipv6.unwrap();
     assert_eq!(second.hosts.to_string(), "fd01:10:89::/64");
+
     let plan = LocalCluster::plan("local", Path::new("/x"), "c-1", ranges.with_ipv6(&[]).unwrap(), 1, 1).unwrap();
     assert_eq!(plan.network.pod_cidr.to_string(), "10.244.0.0/16,fd00:10:244::/56");
     assert_eq!(plan.network.service_cidr.to_string(), "10.96.0.0/16,fd00:10:96::/112");
     assert_eq!(plan.ipv6_for(plan.gateway()).unwrap().to_string(), "fd00:10:89::1");
     assert_eq!(plan.network.load_balancer.pools[0].addresses[1].to_string(), "fd00:10:89::200-fd00:10:89::250");
+
     for host in &plan.hosts {
         assert_eq!(plan.config(host).validate(), Vec::<String>::new());
     }
     assert_eq!(plan.config(&plan.hosts[1]).addresses().to_string(), "10.89.0.21,fd00:10:89::21");
+
     let text = serde_yaml::to_string(&plan).unwrap();
     assert_eq!(serde_yaml::from_str::<LocalCluster>(&text).unwrap(), plan);
+
     assert!(
         plan.check_subnets_free(&["fd00:10:89::/48".parse().unwrap()])
             .unwrap_err()
@@ -121,20 +129,25 @@ fn reports_range_taken_while_cluster_was_down() {
 fn grows_and_new_masters_are_pending() {
     let mut plan = cluster(3, 1).unwrap();
     let before = plan.hosts.clone();
+
     plan.grow(3, 3).unwrap();
     assert_eq!(plan.hosts[..4], before[..]);
     assert_eq!(plan.hosts_with_role(Role::Node).count(), 3);
+
     plan.grow(5, 3).unwrap();
     assert_eq!(plan.pending_masters(), ["m4", "m5"]);
     // Pending masters are absent from the others' configuration.
     assert_eq!(plan.config(&plan.hosts[0]).masters.len(), 3);
+
     plan.mark_joined("m4", 9);
     let masters = plan.config(&plan.hosts[0]).masters;
     assert_eq!((masters.len(), masters[3].id, masters[3].address.to_string().as_str()), (4, 9, "10.89.0.14"));
+
     plan.remove("m2");
     assert_eq!(plan.config(&plan.hosts[0]).masters.iter().map(|m| m.id).collect::<Vec<_>>(), [1, 3, 9]);
     plan.grow(5, 3).unwrap();
     assert_eq!(plan.pending_masters(), ["m5", "m2"]);
+
     assert!(plan.grow(4, 3).unwrap_err().to_string().contains("does not remove hosts"));
     assert!(plan.grow(8, 3).unwrap_err().to_string().contains("--masters 8"));
     assert!(plan.grow(5, 2).unwrap_err().to_string().contains("does not remove hosts"));
@@ -149,8 +162,10 @@ fn rejects_even_number_of_masters() {
         let error = cluster(masters, 1).unwrap_err().to_string();
         assert!(error.starts_with(&format!("--masters {masters}: ")) && error.contains(expected), "{error}");
     }
+
     let mut plan = cluster(3, 1).unwrap();
     assert!(plan.resize(4, 1).unwrap_err().to_string().contains("use 3 or 5"));
+
     // Adding hosts one by one passes through an even count, which `up` then accepts.
     plan.grow(4, 1).unwrap();
     plan.resize(4, 2).unwrap();

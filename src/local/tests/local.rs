@@ -57,10 +57,12 @@ fn main() -> ExitCode {
         }
         _ => {
             assert!(nix::unistd::geteuid().is_root(), "this test needs root to create network namespaces");
+
             // Clean up after earlier runs.
             down();
             let result = std::panic::catch_unwind(|| runtime().block_on(hosts_live_and_die()));
             down();
+
             match result {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(_) => ExitCode::FAILURE,
@@ -149,6 +151,7 @@ async fn check_egress(cluster: &LocalCluster, namespaces: &Namespaces, links: &L
     let outside = LocalCluster::plan(OUTSIDE, &dir_of(OUTSIDE), "c-out", ranges, 1, 0).unwrap();
     cluster_dir::write(&outside).unwrap();
     heal::ensure_network(&outside, &outside.hosts, namespaces, links).await.unwrap();
+
     let server = SocketAddr::new(outside.hosts[0].address.into(), 7);
     let path = namespaces.path(&outside.link_name(&outside.hosts[0]));
     std::thread::spawn(move || {
@@ -159,6 +162,7 @@ async fn check_egress(cluster: &LocalCluster, namespaces: &Namespaces, links: &L
             let _ = stream.write_all(peer.as_bytes());
         }
     });
+
     let from = namespaces.path(&cluster.link_name(&cluster.hosts[0]));
     // A new bridge forwards nothing until the kernel has seen its links come up.
     let dialled = std::thread::spawn(move || {
@@ -171,6 +175,7 @@ async fn check_egress(cluster: &LocalCluster, namespaces: &Namespaces, links: &L
         peer
     });
     assert_eq!(dialled.join().unwrap(), Some(outside.gateway().to_string()));
+
     raftsman_for(OUTSIDE, &["down"]).unwrap();
     let outward = Egress::default();
     assert!(outward.is_open(NAME) && !outward.is_open(OUTSIDE));
@@ -192,6 +197,7 @@ async fn hosts_live_and_die() {
         0,
         "a second call creates nothing"
     );
+
     for host in &cluster.hosts {
         std::fs::write(dir().join(format!("{}.env", host.name)), format!("HOST_VARIABLE={}\n", host.name)).unwrap();
         let start = || heal::ensure_process(&cluster, host, &namespaces).unwrap();
@@ -202,11 +208,13 @@ async fn hosts_live_and_die() {
         assert_eq!(started, 1, "exactly one of two concurrent starts succeeds");
         assert!(!start(), "already running");
     }
+
     let m1 = cluster.host("m1").unwrap();
     let address = |name: &str| SocketAddr::new(cluster.host(name).unwrap().address.into(), 6443);
     for host in &cluster.hosts {
         eventually("a host responds", || dial(address(&host.name)).as_deref() == Some(&host.name));
     }
+
     // Hosts reach each other: dial n1 from m1's namespace.
     let from = namespaces.path(&cluster.link_name(m1));
     let to = address("n1");
@@ -215,6 +223,7 @@ async fn hosts_live_and_die() {
         eventually("m1 reaches n1", || dial(to).as_deref() == Some("n1"));
     });
     dialer.join().unwrap();
+
     check_egress(&cluster, &namespaces, &links).await;
 
     // Killing only the process leaves its child running.
@@ -224,10 +233,12 @@ async fn hosts_live_and_die() {
     assert_eq!(env_var(first, "PATH").as_deref(), Some("/nonexistent"));
     assert_eq!(env_var(first, "HOST_VARIABLE").as_deref(), Some("m1"));
     assert_eq!(env_var(first, raftsman_runtime::NFS_CLIENT_VARIABLE), Some(cluster.link_name(m1)));
+
     raftsman(&["host", "kill", "m1", "--process"]).unwrap();
     assert_eq!(process.pid(), None);
     let child: i32 = std::fs::read_to_string(cluster.host_dir(m1).join("child")).unwrap().parse().unwrap();
     assert!(is_alive(child));
+
     raftsman(&["host", "start", "m1"]).unwrap();
     assert_ne!(process.pid(), Some(first));
     eventually("m1 responds again", || dial(address("m1")).is_some());
@@ -267,12 +278,14 @@ async fn hosts_live_and_die() {
     let mounted = cluster.host_dir(m1).join("a mount");
     std::fs::create_dir_all(&mounted).unwrap();
     nix::mount::mount(Some("tmpfs"), &mounted, Some("tmpfs"), nix::mount::MsFlags::empty(), None::<&str>).unwrap();
+
     let pids: Vec<i32> = cluster
         .hosts
         .iter()
         .flat_map(|host| HostProcess::new(&cluster, host, &namespaces).unwrap().cgroups().pids())
         .collect();
     assert!(pids.len() >= 4, "{pids:?}");
+
     down();
     assert!(!dir().exists());
     assert!(!mount_points().iter().any(|path| path.starts_with(dir()) || path.ends_with(format!("{NAME}-m1"))));
@@ -285,6 +298,7 @@ async fn hosts_live_and_die() {
     for root in std::fs::read_dir("/sys/fs/cgroup").unwrap().flatten() {
         assert!(!root.path().join("raftsman").join(NAME).exists(), "{}", root.path().display());
     }
+
     let location = ClusterLocation { name: NAME.to_owned(), dir: dir() };
     assert!(cluster_dir::read_existing(&location).unwrap_err().to_string().contains("raftsman up"));
 }

@@ -52,6 +52,7 @@ impl ContainerCollector {
     pub async fn run(self) {
         let events = self.inotify.clone().and_then(|inotify| raftsman_sys::register(inotify, Interest::READABLE).ok());
         let mut delay = BATCH_DELAY;
+
         loop {
             let tailer = Arc::clone(&self.tailer);
             match (blocking(move || tailer.lock().pass()).await, &events) {
@@ -73,6 +74,7 @@ impl ContainerCollector {
     pub async fn drain(&self, pod_uid: &str, describe: Describe) {
         let tailer = Arc::clone(&self.tailer);
         let pod_uid = pod_uid.to_owned();
+
         blocking(move || {
             let paths = tailer.lock().logs_of(&pod_uid, &describe);
             for path in paths {
@@ -85,6 +87,7 @@ impl ContainerCollector {
             }
         })
         .await;
+
         self.wake.notify_one();
     }
 

@@ -48,20 +48,24 @@ pub(super) fn parse(bytes: &[u8], batch: &mut Batch) -> usize {
     let mut known = None::<&[u8]>;
     let mut fields = (super::now(), Channel::Stdout, false);
     let mut start = 0;
+
     for end in memchr::memchr_iter(b'\n', bytes).take(MAX_LINES) {
         let line = &bytes[start..end];
         start = end + 1;
+
         let prefix = line.get(..PREFIX_BYTES);
         if prefix != known {
             let parsed = prefix.and_then(|prefix| parse_prefix(prefix, known.zip(Some(fields.0))));
             known = parsed.and(prefix);
             fields = parsed.unwrap_or(fields);
         }
+
         match known {
             Some(_) => batch.push(fields.0, fields.1, fields.2, &line[PREFIX_BYTES..]),
             None => batch.push(fields.0, Channel::Stdout, false, line),
         }
     }
+
     start
 }
 

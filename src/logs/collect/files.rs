@@ -67,6 +67,7 @@ fn list(path: &Path, until: Option<u64>) -> io::Result<Option<Vec<LogFile>>> {
             break;
         }
     }
+
     let current = files.first().filter(|file| file.is_current).map(|file| file.id);
     let is_stable = (current.is_some() && current == until) || open(path, 0)?.map(|file| file.id) == current;
     Ok(is_stable.then_some(files))
@@ -75,6 +76,7 @@ fn list(path: &Path, until: Option<u64>) -> io::Result<Option<Vec<LogFile>>> {
 /// Reads the lines after `cursor` that fit into `buffer`, or the oldest lines if there is no cursor.
 pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut [u8]) -> io::Result<Progress> {
     let Some(mut files) = list(path, cursor.map(|cursor| cursor.file))? else { return Ok(Progress::Again) };
+
     let mut batch = Batch::default();
     let mut position = 0;
     match cursor {
@@ -86,6 +88,7 @@ pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut 
         }
         None => {}
     }
+
     while let Some(LogFile { file, id, .. }) = files.pop() {
         let length = file.read_at(buffer, position)?;
         let is_full = length == buffer.len();
@@ -95,11 +98,13 @@ pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut 
             batch.push(super::now(), Channel::Stdout, true, buffer);
             consumed = length;
         }
+
         if consumed > 0 {
             batch.cursor = SourceCursor { file: id, position: position + consumed as u64 };
             return Ok(Progress::Read(batch, is_full || consumed < length || !files.is_empty()));
         }
         position = 0;
     }
+
     Ok(Progress::UpToDate)
 }

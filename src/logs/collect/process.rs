@@ -63,9 +63,11 @@ impl ProcessLog {
             if lines.is_empty() {
                 return;
             }
+
             if self.has_dropped.swap(false, Ordering::Relaxed) {
                 logs.store.counters.gaps.inc();
             }
+
             let store = Arc::clone(&logs.store);
             let info = info.clone();
             blocking(move || {
@@ -80,6 +82,7 @@ impl ProcessLog {
                 let _ = store.append(&info, records);
             })
             .await;
+
             stop.run_until_cancelled(tokio::time::sleep(BATCH_DELAY)).await;
         }
     }

@@ -59,6 +59,7 @@ impl Tailer {
                 unclaimed.insert(instance, (stream.info.id.clone(), (**source).clone()));
             }
         }
+
         Self {
             logs,
             root,
@@ -78,15 +79,18 @@ impl Tailer {
     /// Gives one turn to each log that has changed.
     pub fn pass(&mut self) -> Next {
         self.discover();
+
         let mut has_more = false;
         for path in std::mem::take(&mut self.pending) {
             has_more |= self.take_turn(&path);
         }
+
         let error = self.error.take();
         if let Some(error) = error.as_ref().filter(|_| !self.was_failing) {
             tracing::warn!(error, "failed to collect container logs; retrying");
         }
         self.was_failing = error.is_some();
+
         if has_more {
             Next::Continue
         } else if self.was_failing || self.needs_scan {
@@ -141,6 +145,7 @@ impl Tailer {
                 }
             }
         }
+
         if std::mem::take(&mut self.needs_scan) {
             self.scan_root();
         } else {
@@ -156,13 +161,16 @@ impl Tailer {
             self.needs_scan = true;
             return;
         };
+
         pods.extend(self.files.keys().filter_map(|path| Some(path.parent()?.parent()?.to_owned())));
         pods.iter().for_each(|pod| self.scan_pod(pod));
+
         if self.error.is_none() {
             for (id, _) in std::mem::take(&mut self.unclaimed).into_values() {
                 let _ = self.logs.store.close(&id);
             }
         }
+
         self.complete_sources();
     }
 
@@ -179,6 +187,7 @@ impl Tailer {
                 self.pending.insert(path);
             }
         }
+
         let known: Vec<PathBuf> = self.logs_below(pod).map(|(path, _)| path.clone()).collect();
         known.iter().for_each(|path| self.forget_if_removed(path));
     }
@@ -212,6 +221,7 @@ impl Tailer {
             // Without a watch, as beyond `fs.inotify.max_user_watches`, the directories are polled.
             Some(Err(_)) | None => self.needs_scan = true,
         }
+
         let listed: io::Result<BTreeSet<PathBuf>> =
             fs::read_dir(directory).and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect());
         match listed {
@@ -245,6 +255,7 @@ impl Tailer {
             log.source = (self.describe)(&log.instance);
         }
         let Some(source) = &log.source else { return Ok(false) };
+
         let store = &self.logs.store;
         let cursor = log.id.as_ref().and_then(|id| store.cursor(id));
         let (batch, has_more) = match files::read_next(path, cursor, &mut self.buffer)? {
@@ -252,6 +263,7 @@ impl Tailer {
             Progress::Again => return Ok(true),
             Progress::UpToDate => return Ok(false),
         };
+
         // The first file is part of the key because a static pod keeps its UID when it is created again.
         let ContainerInstance { pod_uid, container, restart_count } = &log.instance;
         let key = || format!("{pod_uid}_{container}_{restart_count}_{:x}", batch.cursor.file);
@@ -260,11 +272,13 @@ impl Tailer {
             // The stream exists already: continue from its cursor.
             return Ok(true);
         }
+
         let info = StreamInfo { id: id.clone(), source: Source::Container(Box::new(source.clone())) };
         store.append_batch(&info, &batch)?;
         if batch.follows_gap {
             store.counters.gaps.inc();
         }
+
         Ok(has_more)
     }
 }

@@ -100,10 +100,12 @@ fn lines_that_rotation_has_overtaken_leave_a_gap() {
     let mut node = Node::new();
     node.write("first");
     node.start();
+
     for text in ["lost", "a", "b", "c", "d"] {
         node.write(text);
         node.rotate();
     }
+
     let (_, logs) = node.start();
     let expected =
         [(0, "first"), (2, "a"), (3, "b"), (4, "c"), (5, "d")].map(|(offset, text)| (offset, text.to_owned()));
@@ -118,14 +120,17 @@ fn keeps_channels_parts_and_any_bytes_and_waits_for_the_end_of_a_line() {
         b"1970-01-01T00:00:01.000000000Z stderr P \xff\nnot CRI\n1970-01-01T00:00:02.000000000Z stdout F un",
     );
     assert_eq!(collected(&node.start().1).len(), 2);
+
     node.write_raw(b"finished\n");
     let (_, logs) = node.start();
+
     let mut seen = Vec::new();
-    let found = logs.store.read_block(&only_stream(&logs).info.id, 0, &mut |record| {
+    let has_block = logs.store.read_block(&only_stream(&logs).info.id, 0, &mut |record| {
         seen.push((record.time / 1_000_000_000, record.channel, record.partial, record.text.to_vec()));
         ControlFlow::Continue(())
     });
-    assert!(found.unwrap());
+    assert!(has_block.unwrap());
+
     let expected = [
         (1, Channel::Stderr, true, b"\xff".to_vec()),
         (1, Channel::Stdout, false, b"not CRI".to_vec()),
@@ -164,10 +169,12 @@ fn a_removed_instance_is_closed_and_the_next_one_keeps_its_namespace() {
     let mut node = Node::new();
     node.write("one");
     let (mut tailer, logs) = node.start();
+
     node.rotate();
     tailer.pass();
     let first = only_stream(&logs);
     assert!(!first.is_closed);
+
     node.knows_namespace.store(false, Ordering::Relaxed);
     fs::rename(node.file(".1"), node.file("").with_file_name("1.log")).unwrap();
     tailer.pass();

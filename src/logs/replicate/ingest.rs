@@ -55,10 +55,12 @@ impl Ingest {
         if request.copies.len() > MAX_COPIES {
             return Err(Status::invalid_argument(format!("a request may have at most {MAX_COPIES} copies")));
         }
+
         let is_new = |copy: &&LogCopy| self.store.stream(&stream_id(host, copy)).is_none();
         let new_streams = request.copies.iter().filter(is_new).count() as u64;
         let bytes: u64 = request.copies.iter().map(|copy| copy.frames.len() as u64 + COPY_OVERHEAD).sum();
         let seconds = (bytes + new_streams * STREAM_OVERHEAD) as f64 / self.bytes_per_second as f64;
+
         let (now, start) = {
             let mut busy_until = self.busy_until.lock();
             let now = Instant::now();
@@ -67,10 +69,12 @@ impl Ingest {
             if start - now > MAX_WAIT {
                 return Err(Status::resource_exhausted("this master receives logs at its limit, logs.maxCopyRate"));
             }
+
             let until = start + Duration::from_secs_f64(seconds * busy_until.len() as f64);
             busy_until.insert(host.to_owned(), until);
             (now, start)
         };
+
         if start > now {
             tokio::time::sleep_until(start).await;
         }

@@ -41,6 +41,7 @@ pub async fn run(logs: HostLogs, targets: Arc<dyn CopyTargets>) {
 async fn copy(logs: HostLogs, targets: Arc<dyn CopyTargets>, holders: &Holders) {
     let mut changes = crate::model::LogReader::subscribe(&*logs.store);
     let mut sender = Sender::new(Arc::clone(&logs.host), targets);
+
     let store = Arc::clone(&logs.store);
     let mut backlog = blocking(move || Backlog::load(store)).await;
     for holder in backlog.holders() {
@@ -61,9 +62,11 @@ async fn copy(logs: HostLogs, targets: Arc<dyn CopyTargets>, holders: &Holders) 
                 Err(TryRecvError::Empty | TryRecvError::Closed) => break,
             }
         }
+
         if save_at.take_if(|at| *at <= Instant::now()).is_some() {
             backlog = blocking(move || backlog.save()).await;
         }
+
         if backlog.is_empty() {
             tokio::select! {
                 change = changes.recv() => match change {
@@ -77,6 +80,7 @@ async fn copy(logs: HostLogs, targets: Arc<dyn CopyTargets>, holders: &Holders) 
             tokio::time::sleep(BATCH_DELAY).await;
             continue;
         }
+
         let request;
         (request, backlog) = blocking(move || (backlog.next_request(), backlog)).await;
         if !request.copies.is_empty() {

@@ -82,6 +82,7 @@ impl Sender {
     /// Retries until it can return the master that has taken the request.
     pub async fn deliver(&mut self, request: AppendLogsRequest, bytes: usize) -> Holder {
         let timeout = REQUEST_TIMEOUT + Duration::from_secs_f64(bytes as f64 / SLOWEST_LINK);
+
         let mut failed = None;
         if let Some(mut current) = self.current.take() {
             if current.since.elapsed() >= REBALANCE_INTERVAL {
@@ -94,10 +95,12 @@ impl Sender {
             }
             failed = Some(current.address);
         }
+
         let mut is_retry = false;
         loop {
             let mut addresses = rank(&self.host, self.targets.list());
             addresses.sort_by_key(|address| Some(address) == failed.as_ref());
+
             let mut error = None;
             for address in addresses {
                 match self.connect_and_send(address.clone(), &request, timeout).await {
@@ -110,6 +113,7 @@ impl Sender {
                     Err(status) => error = Some((address, status)),
                 }
             }
+
             let is_due = self.reported_at.is_none_or(|at| at.elapsed() >= REPORT_INTERVAL);
             if let Some((master, status)) = error.as_ref().filter(|_| is_due && !is_retry) {
                 tracing::info!(%master, error = status.message(), "failed to copy logs to any master; retrying");

@@ -78,10 +78,12 @@ fn a_quiet_stream_does_not_wait_for_a_noisy_one_and_progress_is_saved() {
         rand::rng().fill_bytes(&mut line);
         append(&store, &info("a", "noisy"), &line);
     }
+
     let mut backlog = Backlog::load(Arc::clone(&store));
     append(&store, &info("a", "quiet"), b"one");
     backlog.enqueue(info("a", "quiet").id);
     assert!(backlog.next_request().copies.iter().any(|copy| copy.key == "quiet") && !backlog.is_empty());
+
     while !backlog.next_request().copies.is_empty() {}
     backlog.save();
     assert!(Backlog::load(open(directory.path())).is_empty());

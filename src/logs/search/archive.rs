@@ -55,10 +55,12 @@ impl Archive {
             Ok(matcher) => matcher,
             Err(error) => return stream::iter([Err(Status::invalid_argument(error.to_string()))]).boxed(),
         };
+
         let request = Some(request(query, retained));
         let client = self.client.clone();
         let has_context = query.offset.is_some();
         let pager = Pager { client, matcher, has_context, request, page_size: PAGE_DOCUMENTS, read: 0, last: None };
+
         stream::unfold(pager, |mut pager| async move {
             let request = pager.request.take()?;
             let page = pager.next_page(request).await;
@@ -87,6 +89,7 @@ impl Pager {
             let message = format!("stopped after {MAX_DOCUMENTS} documents; narrow the time range or the pods");
             return Err(Status::resource_exhausted(message));
         }
+
         request["size"] = self.page_size.into();
         let hits = match self.client.search(request.clone()).await {
             Err(SinkError::ResponseTooLarge(_)) if self.page_size > 1 => {
@@ -96,11 +99,13 @@ impl Pager {
             }
             result => result.map_err(|error| Status::unavailable(error.to_string()))?,
         };
+
         self.read += hits.len();
         if let Some(last) = hits.last().filter(|_| hits.len() >= self.page_size) {
             request["search_after"] = Value::Array(last.sort.clone());
             self.request = Some(request);
         }
+
         Ok(hits.into_iter().filter_map(|hit| self.accept(hit.document)).collect())
     }
 
@@ -110,11 +115,13 @@ impl Pager {
         if !is_match && !self.has_context {
             return None;
         }
+
         let info = Arc::new(document.stream.to_info()?);
         let name = Some((info.id.clone(), document.offset));
         if std::mem::replace(&mut self.last, name) == self.last {
             return None;
         }
+
         let line = FoundLogLine {
             range: 0,
             offset: document.offset,

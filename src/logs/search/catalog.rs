@@ -63,6 +63,7 @@ impl Catalog {
             if !is_trusted || !filter.selects(&info) {
                 continue;
             }
+
             added.push(info.id.clone());
             let info = Arc::new(info);
             let entry = self.streams.entry(info.id.clone()).or_insert_with(|| Entry {
@@ -74,10 +75,12 @@ impl Catalog {
             if lacks_namespace_uid(&entry.info) {
                 entry.info = info;
             }
+
             entry.min_time = entry.min_time.min(listed.min_time);
             let held = entry.holders.entry(host.name.clone()).or_default();
             listed.ranges.iter().for_each(|range| held.insert(range.start..range.end));
         }
+
         added
     }
 
@@ -97,6 +100,7 @@ impl Catalog {
         if instance == Instance::All {
             return readable.map(|entry| entry.info.id.clone()).collect();
         }
+
         let mut by_container: BTreeMap<[&str; 3], Vec<(&Entry, &ContainerSource)>> = BTreeMap::new();
         for entry in readable {
             if let Source::Container(source) = &entry.info.source {
@@ -104,6 +108,7 @@ impl Catalog {
                 by_container.entry(key).or_default().push((entry, &**source));
             }
         }
+
         let mut selected = BTreeSet::new();
         for mut instances in by_container.into_values() {
             let Some(&(_, newest)) = instances.iter().max_by_key(|(entry, _)| entry.min_time) else { continue };
@@ -113,6 +118,7 @@ impl Catalog {
             instances.retain(|(_, source)| Some(source.restart_count) == wanted);
             selected.extend(instances.iter().map(|(entry, _)| entry.info.id.clone()));
         }
+
         selected
     }
 
@@ -122,6 +128,7 @@ impl Catalog {
         claimed.insert(0..self.archived.get(id).copied().unwrap_or_default());
         let mut holders: Vec<(&Arc<str>, &Ranges)> = holders.iter().collect();
         holders.sort_by_key(|(host, _)| **host != id.host);
+
         let mut assignments = Vec::new();
         for (host, held) in holders {
             let unclaimed = held.without(claimed);
@@ -130,6 +137,7 @@ impl Catalog {
                 assignments.push(Assignment { host: host.clone(), info: info.clone(), range });
             }
         }
+
         assignments
     }
 

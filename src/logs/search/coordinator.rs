@@ -100,6 +100,7 @@ impl Coordinator {
         if query.buckets.is_some() {
             return Err(QueryError("buckets applies only to a histogram".to_owned()).into());
         }
+
         let search = self.start(query, user, access).await?;
         let (sender, receiver) = mpsc::channel(1);
         let work = search.run(Output::new(sender.clone())).boxed();
@@ -109,6 +110,7 @@ impl Coordinator {
                 () = sender.closed() => {}
             }
         });
+
         Ok(ReceiverStream::new(receiver).boxed())
     }
 
@@ -122,6 +124,7 @@ impl Coordinator {
         let since = query.since.ok_or_else(|| QueryError("a histogram requires since or sinceSeconds".to_owned()))?;
         let until = query.until.unwrap_or(now);
         let buckets = query.buckets.unwrap_or(DEFAULT_BUCKETS);
+
         let query = Query {
             until: Some(until),
             buckets: Some(buckets),
@@ -131,15 +134,17 @@ impl Coordinator {
             follow: false,
             ..query
         };
+
         let mut search = self.start(query, user, access).await?;
         let mut merge = search.read_existing();
         while let Some(archived) = search.next_lines(&mut merge).await {
-            for found in archived.iter().filter(|found| !found.line.context) {
-                if let Some(bucket) = search.query.bucket(found.line.time, merge.counts.len()) {
+            for hit in archived.iter().filter(|hit| !hit.line.context) {
+                if let Some(bucket) = search.query.bucket(hit.line.time, merge.counts.len()) {
                     merge.counts[bucket] += 1;
                 }
             }
         }
+
         Ok(Histogram {
             since: format_time(since),
             until: format_time(until),
@@ -162,10 +167,12 @@ impl Coordinator {
     async fn start(&self, query: Query, user: &str, access: Arc<dyn Access>) -> Result<Search, SearchError> {
         let started = unix_nanos(Timestamp::now());
         let query = query.resolve(started);
+
         let permit = self.admit(user)?;
         // Compiling a large regular expression takes long. The permit counts it even if the client disconnects.
         let validation = tokio::task::spawn_blocking(move || query.validate().map(|()| (query, permit)));
         let (mut query, permit) = validation.await.map_err(|error| QueryError(error.to_string()))??;
+
         let mut search = Search {
             _permit: permit,
             counter: query.count_by.take().map(Counter::new),
@@ -185,6 +192,7 @@ impl Coordinator {
             failed: BTreeSet::new(),
             warnings: Vec::new(),
         };
+
         search.list_hosts().await;
         if search.hosts.is_empty() && search.warnings.iter().any(|warning| warning.unsupported) {
             return Err(SearchError::Unsupported);
@@ -233,6 +241,7 @@ impl Search {
     fn connect(&self) -> Vec<(Host, Messages<LogStreamListing>)> {
         let origin = self.query.node.as_deref().or(self.query.stream.as_ref().map(|id| &*id.host));
         let request = listing_request(&self.query, &self.filter);
+
         let mut connections = Vec::new();
         for host in self.directory.hosts() {
             let is_holder = host.is_master
@@ -243,6 +252,7 @@ impl Search {
                 connections.push((host, listings));
             }
         }
+
         connections
     }
 
@@ -254,6 +264,7 @@ impl Search {
             let limit = if host.client.is_down() { SHORT_LIST_TIMEOUT } else { LIST_TIMEOUT };
             pending.push(first_listing(listings, limit, &bytes));
         }
+
         let results = join_all(pending).await;
         for ((host, listings), result) in connections.into_iter().zip(results) {
             match result {
@@ -331,15 +342,17 @@ impl Search {
     async fn next_lines(&mut self, merge: &mut Merge) -> Option<Vec<Found>> {
         let failures = merge.fill().await;
         self.warnings.append(&mut merge.warnings);
+
         if failures.is_empty() {
             let mut lines = Some(merge.take()).filter(|lines| !lines.is_empty())?;
-            lines.retain(|found| !found.is_archived || self.wants_archived(found));
-            for found in lines.iter().filter(|found| found.is_archived && self.query.follow) {
-                let end = self.archived.entry(found.info.id.clone()).or_default();
-                *end = found.line.position.saturating_add(1).max(*end);
+            lines.retain(|hit| !hit.is_archived || self.wants_archived(hit));
+            for hit in lines.iter().filter(|hit| hit.is_archived && self.query.follow) {
+                let end = self.archived.entry(hit.info.id.clone()).or_default();
+                *end = hit.line.position.saturating_add(1).max(*end);
             }
             return Some(lines);
         }
+
         let mut streams = BTreeSet::new();
         for failure in failures {
             self.fail(&failure.name, &failure.status);
@@ -348,31 +361,34 @@ impl Search {
                 streams.insert(assignment.info.id.clone());
             }
         }
+
         self.request(merge, &streams, &self.query.encode());
         Some(Vec::new())
     }
 
-    fn wants_archived(&self, found: &Found) -> bool {
-        let id = &found.info.id;
+    fn wants_archived(&self, hit: &Found) -> bool {
+        let id = &hit.info.id;
         // Without a retained stream, the instances cannot be told apart.
         let is_instance = match self.query.instance {
             Instance::All => true,
             Instance::Latest => self.selected.is_empty() || self.selected.contains(id),
             Instance::Previous => self.selected.contains(id),
         };
+
         is_instance
-            && self.catalog.is_missing(id, found.line.offset)
-            && self.filter.selects(&found.info)
-            && self.access.may_read(&found.info)
+            && self.catalog.is_missing(id, hit.line.offset)
+            && self.filter.selects(&hit.info)
+            && self.access.may_read(&hit.info)
     }
 
     async fn run(mut self, mut output: Output) {
         self.send(&mut output, Vec::new()).await;
+
         let mut merge = self.read_existing();
         let mut truncated = false;
         if let Some(mut counter) = self.counter.take() {
             while let Some(lines) = self.next_lines(&mut merge).await {
-                lines.iter().for_each(|found| counter.add(found));
+                lines.iter().for_each(|hit| counter.add(hit));
             }
             self.send(&mut output, Vec::new()).await;
             output.push(&Frame::Counts(counter.finish()));
@@ -383,8 +399,10 @@ impl Search {
         } else {
             self.send_all(&mut output, merge).await;
         }
+
         output.push(&Frame::End { truncated });
         output.flush().await;
+
         if self.query.follow {
             let message = self.follow(&mut output).await;
             output.push(&Frame::Error { message });
@@ -414,23 +432,26 @@ impl Search {
         let mut held = Vec::new();
         let mut bytes = 0;
         let mut truncated = false;
+
         while !truncated && let Some(lines) = self.next_lines(&mut merge).await {
-            for mut found in lines {
-                let is_context = found.line.context;
-                if !tails.entry(found.info.id.clone()).or_insert(tail).admit(is_context) {
+            for mut hit in lines {
+                let is_context = hit.line.context;
+                if !tails.entry(hit.info.id.clone()).or_insert(tail).admit(is_context) {
                     continue;
                 }
+
                 if bytes < MAX_HELD_BYTES && limit.admit(is_context) {
-                    bytes += footprint(&found.line);
+                    bytes += footprint(&hit.line);
                     // A copy, because the text shares the buffer of its whole batch.
-                    found.line.text = Bytes::copy_from_slice(&found.line.text);
-                    held.push(found);
+                    hit.line.text = Bytes::copy_from_slice(&hit.line.text);
+                    held.push(hit);
                 } else if !is_context {
                     truncated = true;
                     break;
                 }
             }
         }
+
         held.reverse();
         (held, truncated)
     }
@@ -438,12 +459,14 @@ impl Search {
     /// Sends new lines until the user loses access. Returns the reason.
     async fn follow(&mut self, output: &mut Output) -> String {
         self.catalog.skip_existing(std::mem::take(&mut self.archived));
+
         // With `tail` or `limit`, a host that responds late must not send all of its history.
         let since = self.query.since.max(self.query.is_newest_first().then_some(self.started));
         self.query.tail = None;
         self.query.limit = None;
         let query = self.query.encode();
         let late_query = Query { since, ..self.query.clone() }.encode();
+
         let mut recheck = Instant::now() + RECHECK_INTERVAL;
         loop {
             let mut next = tokio::select! {
@@ -453,6 +476,7 @@ impl Search {
             if let Err(reason) = self.access.check() {
                 return reason;
             }
+
             // One round takes what all hosts have ready, so that their lines are merged.
             let mut changed = BTreeSet::new();
             let mut late = BTreeSet::new();
@@ -465,12 +489,14 @@ impl Search {
                     next = self.listings.next().now_or_never().flatten();
                 }
             }
+
             if Instant::now() >= recheck {
                 recheck = Instant::now() + RECHECK_INTERVAL;
                 for (host, listings) in self.connect() {
                     self.keep(host, listings);
                 }
             }
+
             let mut merge = Merge::new(false, 0);
             self.request(&mut merge, &late, &late_query);
             self.request(&mut merge, &changed, &query);

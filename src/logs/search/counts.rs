@@ -22,8 +22,8 @@ impl Counter {
         Self { field, by_value: BTreeMap::new(), missing: 0, other: 0 }
     }
 
-    pub fn add(&mut self, found: &Found) {
-        let Some(value) = self.value_of(found) else {
+    pub fn add(&mut self, hit: &Found) {
+        let Some(value) = self.value_of(hit) else {
             self.missing += 1;
             return;
         };

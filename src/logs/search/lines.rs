@@ -67,6 +67,7 @@ impl Joiner {
         let Record { offset, time, channel, partial, text } = record;
         let stderr = channel == Channel::Stderr;
         let line = &mut self.channels[usize::from(stderr)];
+
         let continues = partial && text.len() >= MAX_TEXT_BYTES;
         if continues || line.start.is_some() {
             line.start = line.start.or(Some((offset, time)));
@@ -77,6 +78,7 @@ impl Joiner {
         } else {
             emit(LineRef { offset, position: offset, time, stderr, partial, text });
         }
+
         line.is_open = continues;
         line.was_open &= continues;
         if offset % CUT_INTERVAL == CUT_INTERVAL - 1 {

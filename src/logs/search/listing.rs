@@ -37,10 +37,12 @@ pub(super) async fn first_listing(
                 "too many containers are selected; narrow the pods or the time range",
             ));
         }
+
         streams.extend(message.streams);
         if !message.more {
             break;
         }
     }
+
     Ok(streams)
 }

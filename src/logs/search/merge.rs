@@ -79,6 +79,7 @@ impl Merge {
             }
         }
         join_all(receiving).await;
+
         let mut failures = Vec::new();
         for mut input in std::mem::take(&mut self.inputs) {
             for message in std::mem::take(&mut input.warnings) {
@@ -90,6 +91,7 @@ impl Merge {
                 Some(Err(status)) => failures.push(Failure { name: input.name, status, unread: input.unread }),
             }
         }
+
         failures
     }
 
@@ -99,6 +101,7 @@ impl Merge {
         let heads = self.inputs.iter().enumerate();
         let mut queue: BinaryHeap<Reverse<(SortKey, usize)>> =
             heads.filter_map(|(index, input)| Some(Reverse((input.key(newest_first)?, index)))).collect();
+
         let mut lines = Vec::new();
         while let Some(Reverse((_, index))) = queue.pop() {
             let input = &mut self.inputs[index];
@@ -106,6 +109,7 @@ impl Merge {
             let Some(key) = input.key(newest_first) else { break };
             queue.push(Reverse((key, index)));
         }
+
         lines
     }
 }
@@ -118,7 +122,7 @@ fn add_counts(total: &mut [u64], counts: &[u64]) {
 
 impl Input {
     fn key(&self, newest_first: bool) -> Option<SortKey> {
-        self.lines.front().map(|found| sort_key(found.line.time, found.line.position, newest_first))
+        self.lines.front().map(|hit| sort_key(hit.line.time, hit.line.position, newest_first))
     }
 
     async fn fill(&mut self, newest_first: bool) {
@@ -147,9 +151,11 @@ impl Input {
 
     fn accept(&mut self, batch: LogLineBatch, newest_first: bool) {
         add_counts(&mut self.counts, &batch.counts);
+
         let count = batch.warnings.len();
         self.warnings.extend(batch.warnings.into_iter().take(self.warnings_left));
         self.warnings_left = self.warnings_left.saturating_sub(count);
+
         for line in batch.lines {
             let Some(Assignment { info, range, .. }) = self.unread.get_mut(line.range as usize) else { continue };
             if newest_first {

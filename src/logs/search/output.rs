@@ -34,6 +34,7 @@ impl Output {
             if self.announced.insert(info.id.clone()) {
                 self.push(&Frame::Stream(Stream::from(&*info)));
             }
+
             let (text, base64) = encode_text(&line.text);
             self.push(&Frame::Line(Line {
                 stream: stream_name(&info.id),
@@ -46,10 +47,12 @@ impl Output {
                 context: line.context,
                 partial: line.partial,
             }));
+
             if self.buffer.len() >= CHUNK_BYTES {
                 self.flush().await;
             }
         }
+
         self.flush().await;
     }
 

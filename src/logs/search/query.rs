@@ -96,6 +96,7 @@ impl Query {
         let text = || Some(value.to_owned()).filter(|text| !text.is_empty());
         let flag = || value.parse::<bool>().map_err(|_| "must be true or false");
         let time = || parse_time(value).ok_or("must be an RFC 3339 time, such as 2026-01-02T15:04:05Z");
+
         match name {
             "source" => {
                 self.source = match value {
@@ -147,6 +148,7 @@ impl Query {
             "timeout" => {}
             _ => return Err("unknown parameter"),
         }
+
         Ok(())
     }
 
@@ -217,6 +219,7 @@ impl Query {
             Instance::Latest => Some("latest"),
             Instance::Previous => Some("previous"),
         };
+
         let pairs = [
             ("source", source.map(str::to_owned)),
             ("namespace", self.namespace.clone()),
@@ -243,6 +246,7 @@ impl Query {
             ("follow", flag(self.follow)),
             ("buckets", number(self.buckets.map(u64::from))),
         ];
+
         let present = pairs.into_iter().filter_map(|(name, value)| Some((name, value?)));
         let mut encoded = form_urlencoded::Serializer::new(String::new());
         encoded.extend_pairs(present);
@@ -373,6 +377,7 @@ mod tests {
             let error = Query::parse(text).and_then(|query| query.validate()).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
+
         assert!(Query::parse(&format!("text={}", "x".repeat(MAX_QUERY_BYTES))).is_err());
     }
 }

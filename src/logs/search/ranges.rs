@@ -56,6 +56,7 @@ mod tests {
         fn behaves_like_a_set(changes in prop::collection::vec((any::<bool>(), 0..40_u64, 0..40_u64), 0..20)) {
             let mut ranges = Ranges::default();
             let mut set = BTreeSet::new();
+
             for (is_insert, start, end) in changes {
                 if is_insert {
                     ranges.insert(start..end);
@@ -65,6 +66,7 @@ mod tests {
                     set.retain(|offset| !(start..end).contains(offset));
                 }
             }
+
             prop_assert!((0..40).all(|offset| ranges.contains(offset) == set.contains(&offset)));
             prop_assert!(ranges.0.windows(2).all(|pair| pair[0].end < pair[1].start));
         }

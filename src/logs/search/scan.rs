@@ -88,11 +88,13 @@ impl Scan {
             newest_first: query.is_newest_first(),
             max_bytes: (BUFFER_BYTES / request.ranges.len().max(1)).max(MIN_WINDOW_BYTES),
         };
+
         let mut cursors = Vec::new();
         for (wanted, range) in request.ranges.iter().zip(0..) {
             let id = StreamId { host: wanted.host.as_str().into(), key: wanted.key.as_str().into() };
             // Retention may have removed the stream since it was listed.
             let Some(stream) = reader.stream(&id) else { continue };
+
             let unread = wanted.start..wanted.end;
             let surroundings = criteria.surroundings(&unread);
             let blocks = blocks_in(&reader.blocks(&id, surroundings.start), &surroundings).to_vec();
@@ -100,6 +102,7 @@ impl Scan {
             let (lines, prefilter) = Default::default();
             cursors.push(Cursor { range, stream, blocks, unread, lines, tail, prefilter });
         }
+
         let keys = cursors.iter().map(|cursor| cursor.key(criteria.newest_first));
         let queue = keys.enumerate().filter_map(|(index, key)| Some(Reverse((key?, index)))).collect();
         let limit = Quota::new(query.limit.map(|limit| limit.saturating_add(1)), 0);
@@ -118,6 +121,7 @@ impl Scan {
             let Some(Reverse((_, index))) = self.queue.pop() else { break };
             let cursor = &mut self.cursors[index];
             let needs_window = cursor.lines.is_empty();
+
             if let Some(line) = cursor.lines.pop_front() {
                 if self.buckets > 0 {
                     if let Some(bucket) = self.query.bucket(line.time, self.buckets) {
@@ -132,6 +136,7 @@ impl Scan {
                 bytes += warning.len();
                 batch.warnings.push(warning);
             }
+
             match cursor.key(self.criteria.newest_first) {
                 Some(key) => self.queue.push(Reverse((key, index))),
                 None => cursor.lines = VecDeque::new(),
@@ -140,6 +145,7 @@ impl Scan {
                 break;
             }
         }
+
         batch
     }
 }
@@ -156,6 +162,7 @@ impl Cursor {
         if self.unread.is_empty() {
             return None;
         }
+
         let blocks = blocks_in(&self.blocks, &self.unread);
         if newest_first {
             blocks.last().map(|block| sort_key(block.max_time, self.unread.end - 1, true))
@@ -182,6 +189,7 @@ impl Cursor {
         // The window may hold the context of a match beside it.
         let surroundings = criteria.surroundings(&range);
         let mut result = Ok(());
+
         let stream = &self.stream.info.id;
         let newest_first = criteria.newest_first;
         let search = criteria.matcher.needle().map(|needle| Search {
@@ -191,18 +199,21 @@ impl Cursor {
             needle,
             newest_first,
         });
+
         if search.is_none_or(|search| self.prefilter.may_contain(&search, &surroundings)) {
             result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
                 self.lines = window.lines;
                 range = window.covered;
             });
         }
+
         if criteria.newest_first {
             self.lines.make_contiguous().reverse();
             self.unread.end = range.start;
         } else {
             self.unread.start = range.end;
         }
+
         result
     }
 }

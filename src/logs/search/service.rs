@@ -64,6 +64,7 @@ impl LogSearchService {
     {
         let (sender, receiver) = mpsc::channel(1);
         let work = produce(sender.clone());
+
         self.runtime.spawn(async move {
             let result = tokio::select! {
                 result = work => result,
@@ -73,12 +74,14 @@ impl LogSearchService {
                 let _ = sender.send(Err(status)).await;
             }
         });
+
         ReceiverStream::new(receiver).boxed()
     }
 
     async fn send_lines(self, request: ReadLogLinesRequest, sender: Sender<LogLineBatch>) -> Result<(), Status> {
         let reader = self.reader;
         let mut scan = blocking(move || Scan::new(reader, &request)).await?.map_err(invalid)?;
+
         while !scan.is_finished() {
             let permit = self.threads.clone().acquire_owned().await;
             let (batch, rest) = blocking(move || {
@@ -99,6 +102,7 @@ impl LogSearchService {
     ) -> Result<(), Status> {
         let query = Query::decode(&request.query).map_err(invalid)?;
         let filter = StreamFilter::new(&query).map_err(invalid)?;
+
         // Subscribing first misses no change.
         let mut changes = query.follow.then(|| self.reader.subscribe());
         let mut lister = Lister { reader: self.reader, query, filter, listed: HashMap::new() };
@@ -107,11 +111,13 @@ impl LogSearchService {
         loop {
             let (messages, rest) = blocking(move || (lister.list(changed), lister)).await?;
             lister = rest;
+
             for message in messages {
                 if is_first || !message.streams.is_empty() {
                     send(&sender, message).await?;
                 }
             }
+
             let Some(changes) = changes.as_mut() else { return Ok(()) };
             tokio::time::sleep(FOLLOW_BATCH_DELAY).await;
             changed = next_changes(changes).await?;
@@ -174,6 +180,7 @@ impl Lister {
                 }
             }
         }
+
         let mut messages = Vec::new();
         let mut current = Vec::new();
         let mut bytes = 0;
@@ -185,6 +192,7 @@ impl Lister {
             bytes += listed.encoded_len();
             current.push(listed);
         }
+
         messages.push(LogStreamListing { streams: current, more: false });
         messages
     }
@@ -194,11 +202,13 @@ impl Lister {
         if !self.filter.selects(&stream.info) {
             return None;
         }
+
         let id = &stream.info.id;
         let query = &self.query;
         let margin = query.context as u64 + LOOKBEHIND;
         let wanted =
             query.offset.map_or(0..u64::MAX, |offset| offset.saturating_sub(margin)..offset.saturating_add(margin));
+
         let mut ranges = Ranges::default();
         if query.overlaps(&stream.extent) {
             let from = self.listed.get(id).copied().unwrap_or(wanted.start);
@@ -206,6 +216,7 @@ impl Lister {
                 ranges.insert(block.first_offset.max(from)..block.end_offset.min(wanted.end));
             }
         }
+
         match ranges.end() {
             Some(end) if query.follow => {
                 self.listed.insert(id.clone(), end);
@@ -213,6 +224,7 @@ impl Lister {
             None if query.instance == Instance::All => return None,
             _ => {}
         }
+
         Some(ListedLogStream {
             info: serde_json::to_vec(&*stream.info).ok()?.into(),
             ranges: ranges.iter().map(|range| LogOffsetRange { start: range.start, end: range.end }).collect(),

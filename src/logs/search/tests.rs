@@ -187,9 +187,11 @@ async fn origin_and_copies_give_each_line_once() {
         host("m2", service(vec![(info.clone(), numbered(2000..4500))])),
         host("n1", service(vec![(info, numbered(4000..5000))])),
     ]);
+
     assert_eq!(offsets(&cluster, "").await, Vec::from_iter(0..5000));
     assert_eq!(offsets(&cluster, "tail=1500").await, Vec::from_iter(3500..5000));
     assert!(offsets(&cluster, "tail=0").await.is_empty());
+
     let range = format!("since={}&until={}", format_time(2990), format_time(3010));
     assert_eq!(offsets(&cluster, &range).await, Vec::from_iter(2990..3010));
     let histogram = Query::parse(&format!("{range}&buckets=2&regex=[05]%5C.")).unwrap();
@@ -211,8 +213,8 @@ async fn context_crosses_windows() {
         ["text=line+2100.&context=2", "text=line+2100.&context=2&tail=1", "stream=n1/a-0&offset=2100&context=2"]
     {
         let frames = frames(&cluster, query).await;
-        let found: Vec<(u64, bool)> = lines(&frames).iter().map(|line| (line.offset, line.context)).collect();
-        assert_eq!(found, [(2098, true), (2099, true), (2100, false), (2101, true), (2102, true)], "{query}");
+        let actual: Vec<(u64, bool)> = lines(&frames).iter().map(|line| (line.offset, line.context)).collect();
+        assert_eq!(actual, [(2098, true), (2099, true), (2100, false), (2101, true), (2102, true)], "{query}");
     }
 }
 
@@ -233,8 +235,9 @@ async fn parts_are_joined_before_matching() {
     let first = [&[0xff; MAX_TEXT_BYTES - 3][..], b"nee"].concat();
     records.extend([(2099, true, first.clone()), (2100, false, b"dle".to_vec()), (2101, true, first.clone())]);
     let cluster = single(records);
-    let found = frames(&cluster, "text=needle").await;
-    assert_eq!(*lines(&found)[0].bytes(), [&first[..], b"dle"].concat());
+
+    let matched = frames(&cluster, "text=needle").await;
+    assert_eq!(*lines(&matched)[0].bytes(), [&first[..], b"dle"].concat());
     assert_eq!(offsets(&cluster, "tail=2").await, [2099, 2101]);
 }
 
@@ -271,6 +274,7 @@ async fn streams_are_selected_authorized_and_trusted_only_from_their_node() {
             (container("n2", "a", 2), numbered(4..5)),
         ]),
     )]);
+
     assert_eq!(offsets(&cluster, "").await, [0, 1, 2]);
     assert_eq!(offsets(&cluster, "labelSelector=app%3Db").await, [2]);
     assert_eq!(offsets(&cluster, "namespaces=b,secret").await, [2]);
@@ -309,8 +313,10 @@ async fn failed_hosts_are_named_and_a_copy_takes_over() {
         host("n2", Faulty::Silent),
         host("n3", Faulty::OldVersion),
     ]);
+
     let frames = frames(&cluster, "").await;
     assert!(lines(&frames).iter().map(|line| line.offset).eq(0..5000));
+
     let warnings = frames.iter().filter_map(|frame| match frame {
         Frame::Warning(warning) => Some((warning.host.as_str(), warning.unsupported)),
         _ => None,
@@ -340,14 +346,18 @@ async fn following_gives_new_lines_once_until_access_ends() {
         host("m1", LogSearchService::new(copy.clone())),
         host("n1", LogSearchService::new(origin.clone())),
     ]);
+
     let user = Arc::new(User::default());
     let mut frames = open(&cluster, "follow=true", user.clone()).await.unwrap();
     let existing: Vec<Frame> = frames.by_ref().take(3).collect().await;
     assert_eq!((lines(&existing).len(), &existing[2]), (1, &Frame::End { truncated: false }));
+
     origin.append(&info, numbered(1..2));
     assert!(matches!(frames.next().await, Some(Frame::Line(Line { offset: 1, .. }))));
+
     copy.append(&info, numbered(0..3));
     assert!(matches!(frames.next().await, Some(Frame::Line(Line { offset: 2, .. }))));
+
     user.is_revoked.store(true, Ordering::SeqCst);
     origin.append(&info, numbered(2..4));
     assert_eq!(frames.collect::<Vec<_>>().await, [Frame::Error { message: "revoked".to_owned() }]);
@@ -390,12 +400,15 @@ async fn a_tail_limits_the_history_of_a_late_host_but_no_new_lines() {
         host("n1", LogSearchService::new(early.clone())),
         host("n2", Late(LogSearchService::new(late.clone()), is_up.clone())),
     ]);
+
     let mut frames = open(&cluster, "follow=true&tail=1", Arc::default()).await.unwrap();
     let Some(Frame::Warning(warning)) = frames.next().await else { panic!("n2 is not named") };
     assert_eq!((&*warning.host, &*warning.message), ("n2", "no response within 0.25 s"));
     assert_eq!(next_line(&mut frames).await, ("n1/a-0".to_owned(), 4));
+
     early.append(&container("n1", "a", 0), numbered(5..6));
     assert_eq!(next_line(&mut frames).await, ("n1/a-0".to_owned(), 5));
+
     let recent = i64::MAX as u64 - 1;
     late.append(&container("n2", "a", 0), numbered(recent..recent + 1));
     is_up.store(true, Ordering::SeqCst);
@@ -412,8 +425,10 @@ async fn opensearch(documents: Vec<(StreamInfo, u64)>) -> String {
         source["offset"] = (*offset).into();
         json!({ "_source": source })
     };
+
     let hits: Vec<Value> = documents.iter().map(hit).collect();
     let body = json!({ "timed_out": false, "_shards": { "failed": 0 }, "hits": { "hits": hits } }).to_string();
+
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(async move {
@@ -423,6 +438,7 @@ async fn opensearch(documents: Vec<(StreamInfo, u64)>) -> String {
         socket.write_all(response.as_bytes()).await.unwrap();
         let _ = socket.read_to_end(&mut Vec::new()).await;
     });
+
     url
 }
 
@@ -440,6 +456,7 @@ async fn the_archive_completes_the_copy_of_a_dead_node_which_repeats_nothing_on_
         host("n1", Late(service(vec![(info.clone(), numbered(0..4))]), is_up.clone())),
     ];
     let cluster = with_archive(hosts, [1, 2, 2].map(|offset| (info.clone(), offset)).to_vec()).await;
+
     let mut frames = open(&cluster, "follow=true", Arc::default()).await.unwrap();
     is_up.store(true, Ordering::SeqCst);
     for offset in 0..4 {

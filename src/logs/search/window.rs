@@ -55,6 +55,7 @@ impl Criteria {
         let window = Window { lines: VecDeque::new(), covered: range };
         let mut collector = Collector { criteria: self, window, bytes: 0, before: VecDeque::new(), after: 0 };
         let mut joiner = Joiner::default();
+
         let mut next = surroundings.start;
         let mut end = surroundings.end;
         for block in blocks_in(blocks, &surroundings) {
@@ -62,6 +63,7 @@ impl Criteria {
             if from >= end.min(block.end_offset) {
                 continue;
             }
+
             reader.read_block(&stream.info.id, from, &mut |record| {
                 if record.offset >= end {
                     return ControlFlow::Break(());
@@ -74,6 +76,7 @@ impl Criteria {
                 ControlFlow::Continue(())
             })?;
         }
+
         if stream.is_closed && next == stream.extent.end_offset {
             joiner.finish(next.saturating_sub(1), &mut |line: LineRef<'_>| collector.push(&line));
         }
@@ -118,14 +121,17 @@ impl Collector<'_> {
         if !covered.contains(&position) {
             return;
         }
+
         self.bytes += footprint(&line);
         lines.push_back(line);
+
         if !self.criteria.newest_first {
             if self.bytes > self.criteria.max_bytes {
                 covered.end = position + 1;
             }
             return;
         }
+
         while let Some(oldest) = lines.front() {
             let is_excess = self.bytes > self.criteria.max_bytes && oldest.position < position;
             if !is_excess && oldest.position >= covered.start {

@@ -64,6 +64,7 @@ impl Batch {
     pub fn select(&self, keep: impl Fn(usize) -> bool) -> Self {
         let mut selected = Self::default();
         let mut position = 0;
+
         for group in &self.groups {
             let mut copy = Group::new(group.header.clone());
             for entry in group.entries() {
@@ -74,6 +75,7 @@ impl Batch {
             }
             selected.add(copy);
         }
+
         selected
     }
 }

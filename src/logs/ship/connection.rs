@@ -25,11 +25,13 @@ pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SinkError> {
     let bundle = read("caFile", config.ca_file.as_deref())?;
     let certificate = read("certFile", config.cert_file.as_deref())?;
     let key = read("keyFile", config.key_file.as_deref())?;
+
     if let (Some(path), Some(bundle)) = (&config.ca_file, &bundle)
         && !tls::root_store(bundle.as_bytes()).is_ok_and(|roots| !roots.is_empty())
     {
         return Err(file_error("caFile", path, "expected CA certificates in PEM format"));
     }
+
     let trust = match &bundle {
         Some(bundle) => Trust::CaBundle(bundle.as_bytes()),
         None if parse_url(config)?.scheme() == "http" => Trust::CaBundle(&[]),
@@ -39,6 +41,7 @@ pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SinkError> {
         .as_ref()
         .zip(key.as_ref())
         .map(|(certificate, key)| Identity { certificate: certificate.as_bytes(), key: key.as_bytes() });
+
     // A PEM error may quote a line of the key.
     tls::client_config(trust, identity, &[]).map_err(|_| {
         SinkError::Settings("certFile and keyFile must be a certificate and its private key, in PEM format".to_owned())
@@ -57,6 +60,7 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
             .ok_or_else(|| file_error("credentialsFile", path, "expected one line, USER:PASSWORD"))?;
         lines.push((AUTHORIZATION, value));
     }
+
     if let Some(path) = &config.headers_file {
         for (index, line) in read_text("headersFile", path)?.lines().enumerate() {
             if !line.trim().is_empty() {
@@ -65,6 +69,7 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
             }
         }
     }
+
     let mut headers = HeaderMap::new();
     for (name, mut value) in lines {
         value.set_sensitive(true);
@@ -72,6 +77,7 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
             return Err(SinkError::Settings(format!("headersFile: the header {name} is set twice")));
         }
     }
+
     Ok(headers)
 }
 

@@ -84,6 +84,7 @@ impl StreamFields {
             namespace_uid: namespace.and_then(|namespace| namespace.uid.clone()),
             ..Self::default()
         };
+
         let Source::Container(container) = &info.source else { return common };
         Self {
             pod: Some(container.pod.clone()),
@@ -104,6 +105,7 @@ impl StreamFields {
         let namespace = || Some(NamespaceRef { name: self.namespace.clone()?, uid: self.namespace_uid.clone() });
         let labels = self.labels.iter().filter_map(|label| label.split_once('='));
         let workload = self.workload_kind.clone().zip(self.workload_name.clone());
+
         let source = match self.source.as_str() {
             "container" => Source::Container(Box::new(ContainerSource {
                 namespace: namespace()?,
@@ -120,6 +122,7 @@ impl StreamFields {
             "host" => Source::Host,
             _ => return None,
         };
+
         let id = StreamId { host: self.host.as_str().into(), key: self.stream_key.as_str().into() };
         Some(StreamInfo { id, source })
     }
@@ -136,6 +139,7 @@ pub(super) fn mappings() -> Value {
         ("keyword", &["clusterId", "host", "streamKey", "source", "channel", "level", "namespace", "namespaceUid"]),
         ("keyword", &["pod", "podUid", "container", "image", "labels", "workloadKind", "workloadName"]),
     ];
+
     for (kind, fields) in types {
         properties.extend(fields.iter().map(|field| ((*field).to_owned(), json!({ "type": kind }))));
     }

@@ -62,6 +62,7 @@ impl HttpClient {
         } else {
             request.body(body)
         };
+
         let result = execute(request).await;
         if !result.as_ref().is_ok_and(|response| !matches!(response.status, 400..=403)) {
             *self.client.lock() = None;

@@ -64,7 +64,9 @@ impl<'a> Joiner<'a> {
         if offset < self.emitted[slot] {
             return;
         }
+
         self.close_if(|open| offset.saturating_sub(open.offset) >= MAX_ENTRY_SPAN, emit);
+
         let continuation = self.continuation;
         if let Some(open) = &mut self.open[slot] {
             let is_recent = time.saturating_sub(open.last_time) <= MAX_CONTINUATION_DELAY;
@@ -77,6 +79,7 @@ impl<'a> Joiner<'a> {
                 open.last_offset = offset;
                 open.last_time = time;
                 open.partial = partial;
+
                 if !partial && continuation.is_none() {
                     self.close(slot, emit);
                 }
@@ -84,6 +87,7 @@ impl<'a> Joiner<'a> {
             }
             self.close(slot, emit);
         }
+
         if partial || continuation.is_some() {
             let text = text.to_vec();
             self.open[slot] =

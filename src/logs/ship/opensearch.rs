@@ -131,12 +131,14 @@ impl OpenSearch {
             filter.extend(fields.remove("query"));
             fields.insert("query".to_owned(), json!({ "bool": { "filter": filter } }));
         }
+
         let path = format!("{}-*/_search?ignore_unavailable=true", self.index_prefix);
         let body = self.request_json(Method::POST, &path, &request).await?.into_body()?;
         let response: SearchResponse = parse(&body)?;
         if response.timed_out || response.shards.failed > 0 {
             return Err(SinkError::Response("the search timed out or failed on some shards".to_owned()));
         }
+
         Ok(response.hits.hits)
     }
 
@@ -189,6 +191,7 @@ impl LogSink for OpenSearch {
         if items.len() != batch.count() {
             return Err(SinkError::Response(format!("{} results for {} documents", items.len(), batch.count())));
         }
+
         let date_start = self.action_prefix().len();
         let mut receipt = Receipt::default();
         let mut missing_dates = BTreeSet::new();
@@ -197,6 +200,7 @@ impl LogSink for OpenSearch {
             if matches!(status, 200..=299 | 409) {
                 continue;
             }
+
             let date = valid_text(entry.get(date_start..date_start + DATE_LENGTH).unwrap_or_default());
             let error = error.unwrap_or_default();
             match (status, error.kind.as_str()) {
@@ -212,6 +216,7 @@ impl LogSink for OpenSearch {
                 }
                 _ => receipt.retry.push(position),
             }
+
             receipt.reason.get_or_insert_with(|| {
                 format!(
                     "a document for the index {}-{date} failed with status {status} ({})",
@@ -219,12 +224,14 @@ impl LogSink for OpenSearch {
                 )
             });
         }
+
         for date in missing_dates {
             if let Err(error) = self.create_index(&date).await {
                 receipt.reason = Some(error.to_string());
                 break;
             }
         }
+
         Ok(receipt)
     }
 }
@@ -242,12 +249,14 @@ impl Encoder for BulkEncoder {
     fn encode(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
         let Entry { offset, last_offset, time, .. } = *entry;
         let timestamp = self.times.format(time, 9);
+
         out.extend_from_slice(self.action_prefix.as_bytes());
         out.extend_from_slice(timestamp.get(..DATE_LENGTH).unwrap_or_default().as_bytes());
         // With the length in the ID, an entry that is joined differently the second time is duplicated, not lost. The
         // time distinguishes offsets that were used again after a power loss.
         let _ =
             writeln!(out, r#"-write","_id":"{}-{offset:x}-{:x}-{time:x}"}}}}"#, self.stream_hash, last_offset - offset);
+
         let channel = if entry.channel == Channel::Stderr { "stderr" } else { "stdout" };
         let level = Level::of(entry.text, entry.channel).name();
         for part in [r#"{"@timestamp":""#, timestamp, r#"","channel":""#, channel, r#"","level":""#, level] {
@@ -260,6 +269,7 @@ impl Encoder for BulkEncoder {
         if entry.partial {
             out.extend_from_slice(br#""partial":true,"#);
         }
+
         out.extend_from_slice(br#""message":"#);
         let _ = serde_json::to_writer(&mut *out, &*valid_text(entry.text));
         out.push(b',');

@@ -229,6 +229,7 @@ fn resource(cluster_id: &str, stream: &StreamInfo) -> Resource {
         text("raftsman.stream", &stream.id.key),
         text("host.name", &stream.id.host),
     ];
+
     match &stream.source {
         Source::Host => attributes.push(text("service.name", "raftsman")),
         Source::Events(namespace) => {
@@ -252,6 +253,7 @@ fn resource(cluster_id: &str, stream: &StreamInfo) -> Resource {
             attributes.extend(source.labels.iter().map(|(key, value)| text(&format!("k8s.pod.label.{key}"), value)));
         }
     }
+
     Resource { attributes }
 }
 

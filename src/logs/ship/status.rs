@@ -45,6 +45,7 @@ pub(super) fn metrics(sinks: &[SinkStatus]) -> String {
     let gauges = |value: fn(&SinkStatus) -> u64| {
         series(value).into_iter().map(|(labels, value)| (labels, i64::try_from(value).unwrap_or(i64::MAX)))
     };
+
     let mut registry = Registry::default();
     registry.const_counters(
         "raftsman_log_sink_shipped_total",
@@ -64,6 +65,7 @@ pub(super) fn metrics(sinks: &[SinkStatus]) -> String {
         ["sink"],
         series(|sink| sink.rejected),
     );
+
     registry.const_gauges(
         "raftsman_log_sink_pending_lines",
         "Number of log lines that wait to be shipped.",
@@ -76,5 +78,6 @@ pub(super) fn metrics(sinks: &[SinkStatus]) -> String {
         ["sink"],
         gauges(|sink| u64::from(sink.error.is_some())),
     );
+
     registry.encode()
 }

@@ -106,6 +106,7 @@ impl Syslog {
     async fn connect(&self) -> Result<Connection, SinkError> {
         let stream = self.within(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await?;
         let tcp = stream.as_fd().try_clone_to_owned().map_err(|error| self.error(&error))?.into();
+
         let mut socket: Box<dyn Socket> = if self.uses_tls {
             let config = self.config.clone();
             let connector = TlsConnector::from(Arc::new(blocking(move || connection::tls_config(&config)).await?));
@@ -115,6 +116,7 @@ impl Syslog {
         } else {
             Box::new(stream)
         };
+
         let mut byte = [0_u8];
         let early_read = timeout(REJECTION_WAIT, socket.read(&mut byte)).await;
         match early_read {
@@ -171,6 +173,7 @@ impl LogSink for Syslog {
                 connection
             }
         };
+
         let frames = batch.concat();
         self.within(REQUEST_TIMEOUT, connection.write(&frames)).await?;
         *state = State { connection: Some(connection), unconfirmed: frames };
@@ -190,10 +193,12 @@ impl Encoder for FrameEncoder {
     // Writing to a `String` or a `Vec` cannot fail.
     fn encode(&mut self, entry: &Entry<'_>, out: &mut Vec<u8>) {
         const PARTIAL: &str = " partial=\"true\"] ";
+
         let priority = priority(Level::of(entry.text, entry.channel));
         self.header.clear();
         let time = self.times.format(entry.time, 6);
         let _ = write!(self.header, "<{priority}>1 {time} {} offset=\"{}\"", self.fields, entry.offset);
+
         let text = valid_text(entry.text);
         let mut rest: &str = &text;
         loop {
@@ -203,10 +208,12 @@ impl Encoder for FrameEncoder {
             }
             let (part, after) = rest.split_at(length);
             let end = if entry.partial || !after.is_empty() { PARTIAL } else { "] " };
+
             let _ = write!(out, "{} ", self.header.len() + end.len() + part.len());
             for piece in [self.header.as_str(), end, part] {
                 out.extend_from_slice(piece.as_bytes());
             }
+
             if after.is_empty() {
                 return;
             }
@@ -248,6 +255,7 @@ fn header_fields(cluster_id: &str, stream: &StreamInfo) -> String {
             (source.container.as_str(), source.pod.as_str(), "container")
         }
     };
+
     let mut data = String::new();
     for (name, value) in parameters {
         let value = value.replace('\\', "\\\\").replace('"', "\\\"").replace(']', "\\]");
@@ -256,6 +264,7 @@ fn header_fields(cluster_id: &str, stream: &StreamInfo) -> String {
             data.push_str(&parameter);
         }
     }
+
     let host = token(&stream.id.host, 255);
     let application = token(application, 48);
     let process = token(process, 128);

@@ -63,12 +63,14 @@ impl Tracker {
     ) -> Result<Self, SinkError> {
         let continuation = config.multiline.as_deref().map(Regex::new).transpose();
         let continuation = continuation.map_err(|error| SinkError::Settings(format!("multiline: {error}")))?;
+
         // What retention removed before the sink was configured does not count as dropped.
         for stream in reader.streams() {
             if stream.is_origin && accepts(&config, &stream) {
                 cursors.entry(stream.info.id.clone()).or_insert_with(|| cursor_at(stream.extent.first_offset, true));
             }
         }
+
         let streams = cursors.into_iter().map(|(id, cursor)| (id, Tracked::new(cursor))).collect();
         let mut tracker = Self {
             config,
@@ -81,6 +83,7 @@ impl Tracker {
             revisits: VecDeque::new(),
             dropped: 0,
         };
+
         tracker.rescan();
         Ok(tracker)
     }
@@ -117,9 +120,11 @@ impl Tracker {
         for id in &removed {
             self.remove(id);
         }
+
         for stream in &streams {
             self.update(stream);
         }
+
         if !self.sink.deduplicates() {
             self.skip_old_copies(&streams);
         }
@@ -148,6 +153,7 @@ impl Tracker {
     fn update(&mut self, stream: &StoredStream) {
         let id = &stream.info.id;
         let extent = stream.extent;
+
         if !accepts(&self.config, stream) {
             self.streams.remove(id);
             return;
@@ -155,18 +161,21 @@ impl Tracker {
         if !self.is_responsible_for(stream) {
             return;
         }
+
         let tracked = self.streams.entry(id.clone()).or_insert_with(|| Tracked::new(cursor_at(0, stream.is_origin)));
         let cursor = &mut tracked.cursor;
         if extent.end_offset > 0 && cursor.next > extent.end_offset {
             // A power loss took the end of the stream, so its offsets will be used again.
             *cursor = cursor_at(extent.end_offset, stream.is_origin);
         }
+
         if cursor.next < extent.first_offset {
             if stream.is_origin {
                 self.dropped += extent.first_offset - cursor.next;
             }
             cursor.next = extent.first_offset;
         }
+
         cursor.end = extent.end_offset;
         if cursor.next < cursor.end {
             self.enqueue(id);
@@ -179,6 +188,7 @@ impl Tracker {
             let copies = || streams.iter().filter(|stream| !stream.is_origin && stream.info.id.host == *host);
             let Some(newest) = copies().map(|stream| stream.extent.max_time).max() else { continue };
             let since = newest.saturating_sub(LOST_HOST_WINDOW);
+
             for stream in copies() {
                 if let Some(Tracked { cursor, .. }) = self.streams.get_mut(&stream.info.id) {
                     let blocks = self.reader.blocks(&stream.info.id, cursor.next);
@@ -209,6 +219,7 @@ impl Tracker {
                 self.enqueue(&id);
             }
         }
+
         let mut batch = Batch::default();
         while batch.bytes() < BATCH_BYTES {
             let Some(id) = self.queue.pop_front() else { break };
@@ -224,6 +235,7 @@ impl Tracker {
                 None => self.remove(&id),
             }
         }
+
         batch
     }
 
@@ -231,28 +243,34 @@ impl Tracker {
     fn read(&mut self, stream: &StoredStream, budget: usize, now: Instant) -> Group {
         let id = &stream.info.id;
         let Some(tracked) = self.streams.get_mut(id) else { return Group::default() };
+
         let mut encoder = self.sink.encoder(&stream.info);
         let mut group = Group::new(encoder.header());
         let continuation = self.continuation.as_ref().filter(|_| matches!(stream.info.source, Source::Container(_)));
         let mut joiner = Joiner::new(continuation, tracked.cursor.emitted);
+
         let mut position = tracked.cursor.next;
         let mut missing = 0;
         let mut has_failed = false;
+
         for block in self.reader.blocks(id, position) {
             let offset = position.max(block.first_offset);
             let result = self.reader.read_block(id, offset, &mut |record: Record<'_>| {
                 if record.offset < position {
                     return ControlFlow::Continue(());
                 }
+
                 let mut emit = |entry: Entry<'_>| group.push(|out| encoder.encode(&entry, out));
                 if record.offset > position {
                     missing += record.offset - position;
                     joiner.close_before(u64::MAX, &mut emit);
                 }
+
                 position = record.offset.saturating_add(1);
                 joiner.push(record, &mut emit);
                 if group.body.len() < budget { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             });
+
             // A corrupt or removed block is counted as a gap. Other errors, such as a lack of file descriptors, pass.
             has_failed = result
                 .is_err_and(|error| !matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof));
@@ -260,11 +278,13 @@ impl Tracker {
                 break;
             }
         }
+
         let is_full = group.body.len() >= budget;
         if !is_full && !has_failed {
             let offset = if stream.is_closed { u64::MAX } else { tracked.close_before };
             joiner.close_before(offset, &mut |entry: Entry<'_>| group.push(|out| encoder.encode(&entry, out)));
         }
+
         let open_offset = joiner.open_offset();
         tracked.cursor.next = open_offset.unwrap_or(position);
         tracked.cursor.emitted = joiner.emitted();
@@ -272,11 +292,13 @@ impl Tracker {
         if stream.is_origin {
             self.dropped += missing;
         }
+
         if is_full {
             self.enqueue(id);
         } else if has_failed || open_offset.is_some() {
             self.revisits.push_back(Revisit { at: now + REVISIT_DELAY, id: id.clone(), close_before: position });
         }
+
         group
     }
 }

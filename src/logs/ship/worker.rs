@@ -94,19 +94,23 @@ impl Worker {
         let path = settings.cursor_file.clone();
         let Checkpoint { shipped, dropped, rejected, last_loss, cursors } =
             blocking(move || Ok(Checkpoint::load(&path))).await?;
+
         let name = settings.config.name.clone();
         *settings.status.lock() = SinkStatus { name, shipped, dropped, rejected, last_loss, pending: 0, error: None };
+
         let changes = settings.reader.subscribe();
         let cursors = cursors.into_iter().collect();
         let mut tracker = Tracker::new(settings.config.clone(), sink.clone(), settings.reader.clone(), cursors)?;
         tracker.set_lost_hosts(settings.lost_hosts.borrow_and_update().clone());
         let tracker = Arc::new(Mutex::new(tracker));
+
         Ok(Self { settings, sink, tracker, changes, max_request_bytes: usize::MAX, last_warning: None })
     }
 
     async fn run(mut self) -> Result<(), SinkError> {
         let mut next_batch = Instant::now();
         let mut next_save: Option<Instant> = None;
+
         while !self.settings.stop.is_cancelled() {
             self.catch_up();
             let now = Instant::now();
@@ -114,12 +118,14 @@ impl Worker {
                 self.save().await;
                 next_save = None;
             }
+
             let due = self.tracker.lock().due(now).map(|at| at.max(next_batch));
             if due.is_none_or(|at| at > now) {
                 self.publish(0);
                 self.wait(due.into_iter().chain(next_save).min()).await;
                 continue;
             }
+
             let tracker = self.tracker.clone();
             let batch = blocking(move || Ok(tracker.lock().next_batch(now))).await?;
             next_batch = if batch.bytes() < BATCH_BYTES { now + BATCH_INTERVAL } else { now };
@@ -127,8 +133,10 @@ impl Worker {
                 // The cursors are ahead of what was delivered.
                 return Ok(());
             }
+
             next_save = next_save.or(Some(now + SAVE_INTERVAL));
         }
+
         self.save().await;
         Ok(())
     }
@@ -170,6 +178,7 @@ impl Worker {
         // A stack: the next request is last.
         let mut requests = vec![batch];
         let mut failures = 0;
+
         while let Some(batch) = requests.pop() {
             let count = batch.count();
             if count == 0 {
@@ -179,8 +188,10 @@ impl Worker {
                 requests.extend([batch.select(|at| at >= count / 2), batch.select(|at| at < count / 2)]);
                 continue;
             }
+
             let in_flight = count + requests.iter().map(Batch::count).sum::<usize>();
             let Some(result) = self.send(&batch, in_flight).await else { return false };
+
             let mut least_delay = Duration::ZERO;
             match result {
                 Err(error @ SinkError::Status { status: 413, .. }) if count == 1 => {
@@ -204,6 +215,7 @@ impl Worker {
                         receipt.reason.get_or_insert_with(|| "the sink keeps deferring entries".to_owned());
                     }
                     self.record(count, &receipt);
+
                     if receipt.retry.is_empty() {
                         failures = 0;
                         continue;
@@ -211,8 +223,10 @@ impl Worker {
                     requests.push(batch.select(|at| receipt.retry.binary_search(&at).is_ok()));
                 }
             }
+
             let deadline = Instant::now() + retry_delay(failures).max(least_delay);
             failures += 1;
+
             // The store keeps changing during an outage, and what it removes must be counted.
             let in_flight = requests.iter().map(Batch::count).sum();
             while Instant::now() < deadline {
@@ -224,6 +238,7 @@ impl Worker {
                 }
             }
         }
+
         true
     }
 
@@ -250,10 +265,12 @@ impl Worker {
                 status.rejected += receipt.rejected as u64;
                 status.last_loss = Some(SystemTime::now());
             }
+
             if receipt.reason.is_none() && status.error.take().is_some() {
                 self.settings.health_changed.notify_one();
             }
         }
+
         if let Some(reason) = &receipt.reason {
             self.report_failure(reason);
         }

@@ -42,14 +42,17 @@ impl Batch {
     /// Adds a line, as several records if it is longer than [`MAX_TEXT_BYTES`].
     pub fn push(&mut self, time: UnixNanos, channel: Channel, partial: bool, mut text: &[u8]) {
         self.times = Some(self.times.map_or((time, time), |(min, max)| (min.min(time), max.max(time))));
+
         loop {
             let (part, rest) = text.split_at(text.len().min(MAX_TEXT_BYTES));
             let stderr = if channel == Channel::Stderr { STDERR_FLAG } else { 0 };
             let continues = if partial || !rest.is_empty() { PARTIAL_FLAG } else { 0 };
+
             self.raw.extend_from_slice(&time.to_le_bytes());
             self.raw.extend_from_slice(&(part.len() as u32 | stderr | continues).to_le_bytes());
             self.raw.extend_from_slice(part);
             self.count += 1;
+
             if rest.is_empty() {
                 return;
             }
@@ -69,22 +72,27 @@ impl Batch {
         if self.raw.len() > MAX_RAW_BYTES {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "a batch of log records exceeds 2 MiB"));
         }
+
         let payload = lz4_flex::block::compress(&self.raw);
         let (min_time, max_time) = self.times.unwrap_or_default();
+
         let mut frame = Vec::with_capacity(HEADER_BYTES + payload.len());
         frame.extend_from_slice(&MAGIC);
         for field in [0, payload.len() as u32, self.raw.len() as u32] {
             frame.extend_from_slice(&field.to_le_bytes());
         }
+
         let min_time = min_time.cast_unsigned();
         let max_time = max_time.cast_unsigned();
         let SourceCursor { file, position } = self.cursor;
         for field in [first_offset, first_offset + self.count, min_time, max_time, file, position] {
             frame.extend_from_slice(&field.to_le_bytes());
         }
+
         frame.extend_from_slice(&payload);
         let checksum = crc32c::crc32c(&frame[8..]);
         frame[4..8].copy_from_slice(&checksum.to_le_bytes());
+
         Ok(frame)
     }
 }
@@ -105,6 +113,7 @@ impl<'a> Frame<'a> {
         let header = bytes.get(..HEADER_BYTES).filter(|header| header.starts_with(&MAGIC))?;
         let short = |at: usize| header[at..].first_chunk::<4>().map(|field| u32::from_le_bytes(*field));
         let long = |at: usize| header[at..].first_chunk::<8>().map(|field| u64::from_le_bytes(*field));
+
         let bytes = bytes.get(..HEADER_BYTES.checked_add(short(8)? as usize)?)?;
         let raw_bytes = short(12)? as usize;
         let extent = BlockInfo {
@@ -113,10 +122,12 @@ impl<'a> Frame<'a> {
             min_time: long(32)?.cast_signed(),
             max_time: long(40)?.cast_signed(),
         };
+
         let count = extent.end_offset.checked_sub(extent.first_offset)?;
         let is_valid = raw_bytes <= MAX_RAW_BYTES
             && (1..=(raw_bytes / RECORD_HEADER_BYTES) as u64).contains(&count)
             && crc32c::crc32c(&bytes[8..]) == short(4)?;
+
         let cursor = SourceCursor { file: long(48)?, position: long(56)? };
         is_valid.then_some(Self { bytes, raw_bytes, extent, cursor })
     }
@@ -169,17 +180,21 @@ pub(super) fn visit_records(
     for offset in extent.first_offset..extent.end_offset {
         let (time, rest) = raw.split_first_chunk::<8>().ok_or_else(damaged)?;
         let (word, rest) = rest.split_first_chunk::<4>().ok_or_else(damaged)?;
+
         let word = u32::from_le_bytes(*word);
         let length = (word & !(STDERR_FLAG | PARTIAL_FLAG)) as usize;
         let (text, rest) = rest.split_at_checked(length).filter(|_| length <= MAX_TEXT_BYTES).ok_or_else(damaged)?;
+
         let channel = if word & STDERR_FLAG == 0 { Channel::Stdout } else { Channel::Stderr };
         let record =
             Record { offset, time: i64::from_le_bytes(*time), channel, partial: word & PARTIAL_FLAG != 0, text };
+
         if visit(record).is_break() {
             break;
         }
         raw = rest;
     }
+
     Ok(())
 }
 

@@ -81,11 +81,13 @@ impl Store {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
             entries => entries?.collect::<io::Result<Vec<_>>>()?,
         };
+
         let mut streams = HashMap::new();
         let mut next_directory = 0;
         for entry in entries {
             let Some(number) = entry.file_name().to_str().and_then(|name| name.parse::<u64>().ok()) else { continue };
             next_directory = u64::max(next_directory, number.saturating_add(1));
+
             match Stream::load(entry.path()) {
                 Ok(stream) => drop(streams.insert(stream.manifest().info.id.clone(), Arc::new(stream))),
                 Err(error) => {
@@ -100,6 +102,7 @@ impl Store {
                 }
             }
         }
+
         Ok(Arc::new(Self {
             directory: directory.to_owned(),
             limits,
@@ -151,16 +154,19 @@ impl Store {
         if batch.is_empty() {
             return Ok(());
         }
+
         self.write(info, true, &mut |stream| {
             let manifest = stream.manifest();
             if manifest.is_closed {
                 stream.update(|manifest| manifest.is_closed = false)?;
             }
+
             let bytes = batch.encode(manifest.end_offset + u64::from(batch.follows_gap))?;
             for frame in Frame::parse_all(&bytes)? {
                 stream.append(&frame, self.limits, SystemTime::now())?;
                 self.counters.collected.inc_by(frame.extent.end_offset - frame.extent.first_offset);
             }
+
             Ok(())
         })
     }
@@ -174,6 +180,7 @@ impl Store {
         if frames.is_empty() {
             return Ok(());
         }
+
         self.write(info, false, &mut |stream| {
             for frame in &frames {
                 if stream.lacks(&frame.extent) {
@@ -181,6 +188,7 @@ impl Store {
                     self.counters.received.inc_by(frame.bytes.len() as u64);
                 }
             }
+
             Ok(())
         })
     }
@@ -196,18 +204,22 @@ impl Store {
             if stream.manifest().is_origin != is_origin {
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, "the log stream has another writer"));
             }
+
             // Retention may have removed the stream since the lookup.
             if let Some(result) = self.change(&stream, work) {
                 break result;
             }
         };
+
         if result.is_err() {
             self.counters.write_errors.inc();
         }
+
         let is_full = result.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
         if is_full || self.used.load(Ordering::Relaxed) > self.next_check.load(Ordering::Relaxed) {
             self.trim(u64::MAX, None);
         }
+
         result
     }
 
@@ -227,16 +239,19 @@ impl Store {
         if *is_removed {
             return None;
         }
+
         let id = stream.manifest().info.id.clone();
         let before = stream.cost();
         let mut result = work(stream);
         self.used.fetch_add(stream.cost(), Ordering::Relaxed);
         self.used.fetch_sub(before, Ordering::Relaxed);
+
         if stream.is_obsolete() {
             *is_removed = true;
             self.streams.write().remove(&id);
             result = result.and(stream.remove_directory());
         }
+
         let _ = self.changes.send(id);
         Some(result)
     }
@@ -309,6 +324,7 @@ impl Store {
         let _retention = self.retention.lock();
         let used = self.used.load(Ordering::Relaxed);
         let budget = self.sharing.own_limits(self.limits).budget(used, disk_space(&self.directory)).min(at_most);
+
         let mut has_removed = false;
         if used > budget || cutoff.is_some() {
             // Removing a little more than necessary keeps the next writes from planning again.
@@ -316,6 +332,7 @@ impl Store {
             let streams: Vec<Arc<Stream>> = self.streams.read().values().cloned().collect();
             let usage: Vec<_> = streams.iter().map(|stream| stream.usage()).collect();
             let counts = retention::plan(&usage, target, cutoff.unwrap_or(SystemTime::UNIX_EPOCH));
+
             for (stream, count) in streams.iter().zip(counts).filter(|(_, count)| *count > 0) {
                 has_removed = true;
                 self.counters.removed_segments.inc_by(count as u64);
@@ -324,6 +341,7 @@ impl Store {
                 }
             }
         }
+
         self.next_check.store(budget.min(self.used.load(Ordering::Relaxed) + DISK_CHECK_BYTES), Ordering::Relaxed);
         has_removed
     }
@@ -353,11 +371,13 @@ impl LogReader for Store {
             return Ok(false);
         };
         let Some(bytes) = read(&path, &block)? else { return Ok(false) };
+
         let mut raw = Vec::new();
         let frames = Frame::parse_all(Frame::skip_to(&bytes, offset))?;
         for frame in &frames {
             frame.decompress(&mut raw)?;
         }
+
         let first_offset = frames.first().map_or(offset, |frame| frame.extent.first_offset);
         frame::visit_records(&raw, BlockInfo { first_offset, ..block.extent() }, visit)?;
         Ok(true)

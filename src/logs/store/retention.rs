@@ -65,12 +65,14 @@ pub(super) struct StreamUsage {
 pub(super) fn plan(streams: &[StreamUsage], budget: u64, cutoff: SystemTime) -> Vec<usize> {
     let expired = |stream: &StreamUsage| stream.segments.iter().take_while(|segment| segment.modified < cutoff).count();
     let mut removed: Vec<usize> = streams.iter().map(expired).collect();
+
     let size_of =
         |index: usize| -> u64 { streams[index].segments.iter().skip(removed[index]).map(|segment| segment.cost).sum() };
     let mut total: u64 = (0..streams.len()).map(size_of).sum();
     if total <= budget {
         return removed;
     }
+
     // The streams of a writer are represented by the first of them, whose entry in `sizes` has their sum.
     let mut sizes = vec![0; streams.len()];
     let mut writers = HashMap::new();
@@ -78,26 +80,31 @@ pub(super) fn plan(streams: &[StreamUsage], budget: u64, cutoff: SystemTime) -> 
     for (index, stream) in streams.iter().enumerate() {
         let size = size_of(index);
         let writer = *writers.entry((&stream.tenant, &stream.writer)).or_insert(index);
+
         let (tenant_size, members) = tenants.entry(stream.tenant.as_str()).or_default();
         *tenant_size += size;
         members.push((index, writer));
         sizes[writer] += size;
     }
+
     while total > budget {
         let Some((tenant_size, members)) = tenants.values_mut().max_by_key(|(size, _)| *size) else { break };
         let largest = members.iter().map(|(_, writer)| *writer).max_by_key(|writer| sizes[*writer]);
         let dominant = largest.filter(|writer| sizes[*writer] > *tenant_size / 4);
+
         let victim = members
             .iter()
             .filter(|(_, writer)| dominant.is_none_or(|dominant| dominant == *writer))
             .filter_map(|&(index, writer)| Some((index, writer, *streams[index].segments.get(removed[index])?)))
             .min_by_key(|(_, _, segment)| segment.modified);
         let Some((index, writer, segment)) = victim else { break };
+
         removed[index] += 1;
         sizes[writer] -= segment.cost;
         *tenant_size -= segment.cost;
         total -= segment.cost;
     }
+
     removed
 }
 

@@ -50,6 +50,7 @@ impl Index {
         let BlockInfo { first_offset, end_offset, min_time, max_time } = frame.extent;
         let length = frame.bytes.len();
         let raw_bytes = frame.raw_bytes;
+
         match self.blocks.last_mut() {
             Some(last)
                 if last.offsets.1 == first_offset
@@ -66,6 +67,7 @@ impl Index {
                 self.blocks.push(Block { offsets, times, position: self.length, length, raw_bytes });
             }
         }
+
         self.length += length as u64;
         self.cursor = frame.cursor;
     }
@@ -99,28 +101,34 @@ impl Segment {
     /// Loads the index and completes it, and cuts off a torn write. Removes a segment that has no valid frame.
     pub fn load(path: PathBuf) -> io::Result<Option<Self>> {
         let metadata = fs::metadata(&path)?;
+
         let index_path = path.with_extension(INDEX_EXTENSION);
         let saved = fs::read(&index_path).ok().and_then(|json| serde_json::from_slice::<Index>(&json).ok());
         let mut index = saved.unwrap_or_default();
+
         if index.length > metadata.len() {
             // A power loss shortened the segment. The index would seem valid again once the segment has grown.
             fs::remove_file(&index_path)?;
             index = Index::default();
         }
+
         let indexed = index.length;
         if indexed < metadata.len() {
             let mut rest = vec![0; (metadata.len() - indexed) as usize];
             File::open(&path)?.read_exact_at(&mut rest, indexed)?;
             Frame::prefix(&rest).for_each(|frame| index.push(&frame));
         }
+
         if index.length < metadata.len() {
             OpenOptions::new().write(true).open(&path)?.set_len(index.length)?;
         }
+
         index.blocks.shrink_to_fit();
         if index.blocks.is_empty() {
             Self::remove_files(&path)?;
             return Ok(None);
         }
+
         let modified = metadata.modified()?;
         Ok(Some(Self { path, index, indexed, created: metadata.created().unwrap_or(modified), modified }))
     }

@@ -88,19 +88,23 @@ impl Stream {
 
     pub fn load(directory: PathBuf) -> io::Result<Self> {
         let mut manifest: Manifest = serde_json::from_slice(&fs::read(directory.join(MANIFEST_FILE))?)?;
+
         let mut paths = fs::read_dir(&directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
         paths.retain(|path| path.extension().is_some_and(|extension| extension == segment::EXTENSION));
         paths.sort();
+
         let mut segments = VecDeque::with_capacity(paths.len());
         for path in paths {
             segments.extend(Segment::load(path)?);
         }
+
         if let Some(Segment { index, .. }) = segments.back()
             && let Some(block) = index.blocks.last()
         {
             manifest.end_offset = block.extent().end_offset;
             manifest.cursor = index.cursor;
         }
+
         Ok(Self::from_parts(directory, manifest, segments))
     }
 
@@ -123,6 +127,7 @@ impl Stream {
     pub fn usage(&self) -> StreamUsage {
         let state = self.state.lock();
         let info = &state.manifest.info;
+
         let (namespace_uid, writer) = match &info.source {
             Source::Container(source) => {
                 (source.namespace.uid.as_deref(), format!("{}/{}", source.pod, source.container))
@@ -132,11 +137,13 @@ impl Stream {
         };
         // What cannot be attributed to a namespace takes from its host's share.
         let tenant = namespace_uid.map_or_else(|| format!("host/{}", info.id.host), |uid| format!("namespace/{uid}"));
+
         let usage = |segment: &Segment| SegmentUsage { cost: segment.cost(), modified: segment.modified };
         let mut segments: VecDeque<SegmentUsage> = state.segments.iter().map(usage).collect();
         if let Some(last) = segments.back_mut() {
             last.cost += STREAM_OVERHEAD;
         }
+
         StreamUsage { tenant, writer, segments }
     }
 

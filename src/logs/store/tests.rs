@@ -30,11 +30,11 @@ pub(crate) fn append(store: &Store, info: &StreamInfo, text: &[u8]) {
 pub(crate) fn records(store: &Store, id: &StreamId) -> Vec<(u64, String)> {
     let mut all = Vec::new();
     for block in store.blocks(id, 0) {
-        let found = store.read_block(id, block.first_offset, &mut |record| {
+        let was_read = store.read_block(id, block.first_offset, &mut |record| {
             all.push((record.offset, String::from_utf8_lossy(record.text).into_owned()));
             ControlFlow::Continue(())
         });
-        assert!(found.unwrap());
+        assert!(was_read.unwrap());
     }
     all
 }
@@ -53,16 +53,19 @@ fn records_survive_reopening_and_small_appends_share_a_block() {
     let info = info("a", "web");
     let store = open(directory.path());
     ["one", "", "three"].iter().for_each(|text| append(&store, &info, text.as_bytes()));
+
     let store = open(directory.path());
     assert_eq!(records(&store, &info.id), numbered(&["one", "", "three"]));
     assert_eq!(store.blocks(&info.id, 2), [BlockInfo { first_offset: 0, end_offset: 3, min_time: 7, max_time: 7 }]);
     assert!(store.blocks(&info.id, 3).is_empty());
+
     let mut visited = Vec::new();
-    let found = store.read_block(&info.id, 2, &mut |record| {
+    let was_read = store.read_block(&info.id, 2, &mut |record| {
         visited.push((record.offset, record.text.to_vec()));
         ControlFlow::Continue(())
     });
-    assert_eq!((found.unwrap(), visited), (true, vec![(2, b"three".to_vec())]));
+    assert_eq!((was_read.unwrap(), visited), (true, vec![(2, b"three".to_vec())]));
+
     store.close(&info.id).unwrap();
     let store = open(directory.path());
     assert!(store.stream(&info.id).unwrap().is_closed);
@@ -74,18 +77,21 @@ fn a_line_of_megabytes_is_split_into_partial_records() {
     let directory = tempfile::tempdir().unwrap();
     let info = info("a", "web");
     let store = open(directory.path());
+
     let line = vec![0xff; 3 << 20];
     append(&store, &info, &line);
+
     let mut joined = Vec::new();
     let mut partial = Vec::new();
     for block in store.blocks(&info.id, 0) {
-        let found = store.read_block(&info.id, block.first_offset, &mut |record| {
+        let was_read = store.read_block(&info.id, block.first_offset, &mut |record| {
             joined.extend_from_slice(record.text);
             partial.push(record.partial);
             ControlFlow::Continue(())
         });
-        assert!(found.unwrap());
+        assert!(was_read.unwrap());
     }
+
     assert!(joined == line);
     assert_eq!((partial.len(), partial.iter().position(|partial| !partial)), (192, Some(191)));
 }
@@ -135,6 +141,7 @@ fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
     let store = Store::open(directory.path(), Limits { max_bytes: 1 << 20, ..Limits::default() }).unwrap();
     let quiet = info("a", "quiet");
     let noisy = info("b", "noisy");
+
     let mut line = [0; MAX_TEXT_BYTES];
     append(&store, &quiet, b"old");
     for _ in 0..200 {
@@ -142,6 +149,7 @@ fn a_noisy_namespace_stays_within_the_budget_and_displaces_no_other() {
         append(&store, &noisy, &line);
         assert!(store.used.load(Ordering::Relaxed) <= 1 << 20);
     }
+
     assert_eq!(records(&store, &quiet.id), numbered(&["old"]));
     let extent = store.stream(&noisy.id).unwrap().extent;
     assert!(extent.first_offset > 100 && extent.end_offset == 200, "{extent:?}");
@@ -155,11 +163,14 @@ fn expiry_removes_a_closed_stream_and_keeps_the_position_of_an_open_one() {
     let running = info("a", "running");
     let ended = info("a", "ended");
     let store = open(directory.path());
+
     append(&store, &running, b"old");
     append(&store, &ended, b"old");
     store.close(&ended.id).unwrap();
+
     store.enforce_limits(SystemTime::now());
     assert_eq!(store.streams().len(), 2);
+
     store.enforce_limits(SystemTime::now() + Limits::default().max_age + Duration::from_secs(60));
     let store = open(directory.path());
     append(&store, &running, b"new");
@@ -173,14 +184,17 @@ fn a_copy_ignores_repeated_frames_and_rejects_damaged_ones() {
     let origin = open(&directory.path().join("origin"));
     let copy = open(&directory.path().join("copy"));
     let frames = |offset| origin.read_frames(&info.id, offset).unwrap().unwrap().0;
+
     for text in ["one", "two"] {
         append(&origin, &info, text.as_bytes());
         copy.append_copy(&info, &frames(0)).unwrap();
     }
+
     append(&origin, &info, b"three");
     let mut damaged = frames(2);
     *damaged.last_mut().unwrap() ^= 1;
     assert_eq!(copy.append_copy(&info, &damaged).unwrap_err().kind(), io::ErrorKind::InvalidData);
     assert_eq!(records(&copy, &info.id), numbered(&["one", "two"]));
+
     assert_eq!(origin.append_copy(&info, &frames(0)).unwrap_err().kind(), io::ErrorKind::InvalidInput);
 }

@@ -10,8 +10,10 @@ const CONNECTION_HEADING: &str = "Cluster";
 pub fn render(root: &Command) -> String {
     let mut commands: Vec<&Command> = subcommands(root).collect();
     commands.sort_by(|a, b| a.get_name().cmp(b.get_name()));
+
     let links: Vec<String> = commands.iter().map(|command| format!("[{0}](#{0})", command.get_name())).collect();
     let mut page = format!("\n## Commands\n\n{}\n", links.join(", "));
+
     let mut connection_flags = Vec::new();
     for command in commands {
         page += &format!("\n### {}\n\n{}\n", command.get_name(), summary(command));
@@ -20,6 +22,7 @@ pub fn render(root: &Command) -> String {
             page += &format!("\n{}\n", items.join("\n"));
         }
     }
+
     format!("{page}\n## Connection flags\n\n{}\n", connection_flags.join("\n"))
 }
 
@@ -34,11 +37,13 @@ fn list_items(command: &Command, path: &str, connection_flags: &mut Vec<String>)
             connection_flags.push(item);
         }
     }
+
     for subcommand in subcommands(command) {
         let path = format!("{path} {}", subcommand.get_name());
         items.push(format!("- **{path}**: {}", summary(subcommand)));
         items.extend(list_items(subcommand, &path, connection_flags).iter().map(|item| format!("  {item}")));
     }
+
     items
 }
 
@@ -67,9 +72,11 @@ fn syntax(argument: &Arg) -> String {
     if !argument.get_action().takes_values() {
         return flag;
     }
+
     let names: Vec<&str> = argument.get_value_names().unwrap_or_default().iter().map(|name| name.as_str()).collect();
     let repeated = if matches!(argument.get_action(), ArgAction::Append) { "..." } else { "" };
     let value = format!("{}{repeated}", names.join(" "));
+
     if argument.is_positional() {
         value
     } else if argument.get_num_args().is_some_and(|range| range.min_values() == 0) {
@@ -85,6 +92,7 @@ fn description(argument: &Arg) -> String {
     if argument.is_required_set() {
         parts.push("[required]".to_owned());
     }
+
     if argument.get_action().takes_values() {
         let values = argument.get_possible_values();
         let values: Vec<&str> =
@@ -92,11 +100,13 @@ fn description(argument: &Arg) -> String {
         if !values.is_empty() && values != ["true", "false"] {
             parts.push(format!("[values: {}]", values.join(", ")));
         }
+
         let defaults: Vec<_> = argument.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
         if !defaults.concat().is_empty() && !argument.is_hide_default_value_set() {
             parts.push(format!("[default: {}]", defaults.join(",")));
         }
     }
+
     parts.extend(argument.get_env().map(|name| format!("[env: {}]", name.to_string_lossy())));
     escape(&parts.join(" "))
 }

@@ -40,12 +40,14 @@ pub fn render(files: &[SourceFile]) -> String {
         let metrics = declared_metrics(&file.code).unwrap_or_else(|| {
             panic!("src/{}: give each metric's name, help and labels as literals, in a `let` or in a table", file.path)
         });
+
         let crate_name = file.path.split('/').next().unwrap();
         match SECTIONS.iter().position(|(_, crates)| crates.contains(&crate_name)) {
             Some(section) => sections[section].extend(metrics),
             None => assert!(metrics.is_empty(), "src/{}: add its crate to a section of the page", file.path),
         }
     }
+
     let mut page = String::new();
     for ((title, _), mut metrics) in SECTIONS.into_iter().zip(sections) {
         metrics.sort();
@@ -54,6 +56,7 @@ pub fn render(files: &[SourceFile]) -> String {
             page += &format!("| `{name}` | {kind} | {} | {} |\n", labels.join(", "), escape(help));
         }
     }
+
     page
 }
 
@@ -62,11 +65,13 @@ fn declared_metrics(code: &str) -> Option<Vec<Metric<'_>>> {
     let mut metrics = Vec::new();
     for call in CALL.captures_iter(code) {
         let before = &code[..call.get(0)?.start()];
-        let group = |index: usize| call.get(index).map(|found| found.as_str());
+        let group = |index: usize| call.get(index).map(|capture| capture.as_str());
+
         let labels = match group(2) {
             Some(_) => literals(resolve(group(5)?, before)?.split_once('[')?.1.split_once(']')?.0),
             None => Vec::new(),
         };
+
         let names_and_helps = match literals(group(3)?)[..] {
             [name] => vec![name, *literals(resolve(group(4)?, before)?).last()?],
             _ => literals(loop_table(code, before)?),
@@ -74,6 +79,7 @@ fn declared_metrics(code: &str) -> Option<Vec<Metric<'_>>> {
         if names_and_helps.is_empty() {
             return None;
         }
+
         for pair in names_and_helps.chunks(2) {
             let &[name, help] = pair else { return None };
             if name.contains(' ') || !help.contains(' ') {
@@ -82,6 +88,7 @@ fn declared_metrics(code: &str) -> Option<Vec<Metric<'_>>> {
             metrics.push(Metric { name, kind: group(1)?, labels: labels.clone(), help });
         }
     }
+
     Some(metrics)
 }
 
@@ -122,6 +129,7 @@ fn finds_each_form_of_declaration() {
             registry.gauge_family(name, help, ["z"]);
         }
     "#;
+
     let metric = |name, kind, labels, help| Metric { name, kind, labels, help };
     let expected = vec![
         metric("a", "counter", vec![], "All literals."),

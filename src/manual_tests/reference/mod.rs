@@ -24,10 +24,12 @@ fn check_generated(name: &str, generated: &str) {
     let committed = read_page(name);
     let (introduction, _) = committed.split_once(MARKER).unwrap_or_else(|| panic!("{name} lacks the line {MARKER}"));
     let expected = format!("{introduction}{MARKER}{generated}");
+
     if let Some(directory) = std::env::var_os(OUTPUT_VARIABLE) {
         std::fs::write(Path::new(&directory).join(name), expected).unwrap();
         return;
     }
+
     assert!(
         committed == expected,
         "docs/reference/{name} is out of date (first difference: {:?}); regenerate it with\n\
@@ -41,10 +43,12 @@ fn check_listed(name: &str, pattern: &str) {
     let pattern = Regex::new(pattern).unwrap();
     let files = sources::product_files();
     let used: BTreeSet<&str> =
-        files.iter().flat_map(|file| pattern.find_iter(&file.code)).map(|found| found.as_str()).collect();
+        files.iter().flat_map(|file| pattern.find_iter(&file.code)).map(|matched| matched.as_str()).collect();
+
     let page = read_page(name);
     let listed: BTreeSet<&str> = described_names(&page).filter(|name| pattern.is_match(name)).collect();
     assert!(!used.is_empty(), "nothing in the code matches {pattern}");
+
     let missing: Vec<_> = used.difference(&listed).collect();
     let stale: Vec<_> = listed.difference(&used).collect();
     assert!(

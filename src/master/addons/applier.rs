@@ -74,9 +74,11 @@ impl AddonApplier {
             });
             self.report(synced.warnings);
             sleep(MIN_SYNC_INTERVAL).await;
+
             let resources: Vec<&str> = synced.resources.iter().map(String::as_str).chain([ADDONS, CRDS]).collect();
             let changed = tables::changed(&**self.api.store(), &resources, &view);
             drop(view);
+
             tokio::select! {
                 () = changed => {}
                 Ok(()) = self.members.changed() => {}
@@ -140,10 +142,12 @@ impl AddonApplier {
             self.manifests = Arc::new(parsed.map_err(|panic| panic.record("addons", "parsing").to_string())??);
             self.failures.clear();
         }
+
         if catalog != self.catalog {
             self.catalog = catalog;
             self.catalog_changed = Instant::now();
         }
+
         Ok(())
     }
 
@@ -154,9 +158,11 @@ impl AddonApplier {
             validation: FieldValidation::Strict,
             ..WriteOptions::default()
         };
+
         let result = self.api.apply(&Caller::leader(self.term), target, &manifest.document.value, &options).await;
         let (object, created) =
             result.map_err(|status| format!("{}: {}", manifest.describe(), failure_message(target, status)))?;
+
         let uid = object.meta.uid.to_string();
         let applied = Applied {
             resource: target.resource().to_string(),
@@ -167,6 +173,7 @@ impl AddonApplier {
             file: manifest.file.clone(),
             hash: manifest.hash.clone(),
         };
+
         self.record(applied.put()).await;
         tracing::info!(object = %object.key, file = manifest.file, created, "applied an add-on object");
         Ok(())
@@ -177,18 +184,21 @@ impl AddonApplier {
         if Catalog::unchanged_since(&self.api.store().view()) != Catalog::unchanged_since(planned_on) {
             return Ok(());
         }
+
         let options = DeleteOptions {
             // The default of Jobs and ReplicationControllers would leave their pods running.
             propagation: Some(Propagation::Background),
             preconditions: Preconditions { uid: Some(applied.uid.clone()), resource_version: None },
             ..DeleteOptions::default()
         };
+
         match self.api.delete(&Caller::leader(self.term), target, &options).await {
             Ok(_) => tracing::info!(object = %target.key(), file = applied.file, "pruned an add-on object"),
             // Someone else has deleted or replaced it.
             Err(status) if matches!(status.code, 404 | 409) => return Ok(()),
             Err(status) => return Err(format!("{}: pruning {target:?}: {status}", applied.file)),
         }
+
         self.record(applied.delete()).await;
         Ok(())
     }

@@ -87,10 +87,12 @@ impl Catalog {
         for (id, copies) in &self.masters {
             let master = names(members, &[*id]);
             lines.extend(copies.problems.values().map(|problem| format!("on {master}: {problem}")));
+
             for (path, version) in &copies.files {
                 if self.is_accepted(path, version) || copies.problems.contains_key(path) {
                     continue;
                 }
+
                 let holders = names(members, &self.holders(path));
                 let reason = if self.files.get(path).is_some_and(Option::is_none) {
                     "the file was deleted from the cluster; delete this copy too, or `touch` it to apply it".to_owned()
@@ -99,9 +101,11 @@ impl Catalog {
                 } else {
                     format!("it differs from the applied version; edit the file on {holders} and copy it from there")
                 };
+
                 lines.push(format!("on {master}: {path} is not applied: {reason}"));
             }
         }
+
         lines
     }
 
@@ -113,6 +117,7 @@ impl Catalog {
                     "{path} is on no master, but stays applied; copy it to a master, and to prune it, delete it there"
                 ));
             }
+
             let was_deleted =
                 |copies: &Copies| copies.deleted.get(path).is_some_and(|version| self.is_accepted(path, version));
             let holders = names(members, &self.holders(path));
@@ -120,6 +125,7 @@ impl Catalog {
             is_pending
                 .then(|| format!("{path} was deleted, but stays applied; to prune it, also delete it on {holders}"))
         };
+
         self.accepted().filter_map(describe).collect()
     }
 }

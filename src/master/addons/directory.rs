@@ -73,6 +73,7 @@ impl Directory {
             }
             Err(error) => Err(error),
         };
+
         match result {
             Ok(()) => scanner.scan,
             Err(error) => {
@@ -113,11 +114,14 @@ impl Scanner<'_> {
         if excluded.is_some_and(|excluded| (excluded.dev(), excluded.ino()) == (metadata.dev(), metadata.ino())) {
             return Ok(());
         }
+
         if raftsman_sys::is_mount_point(&path) || fs::metadata(path.join(".."))?.dev() != metadata.dev() {
             self.scan.mounted.insert(relative.to_owned());
         }
+
         self.watch(&path);
         check_permissions(metadata)?;
+
         for entry in fs::read_dir(path)? {
             self.check_limits()?;
             let entry = entry?;
@@ -125,6 +129,7 @@ impl Scanner<'_> {
             if entry.file_name().as_encoded_bytes().starts_with(b".") {
                 continue;
             }
+
             let name = relative.to_string_lossy().into_owned();
             let problem = match self.read_entry(&relative, &name) {
                 Ok(None) => continue,
@@ -137,8 +142,10 @@ impl Scanner<'_> {
                 },
                 Err(error) => format!("{name}: {error}"),
             };
+
             self.scan.problems.insert(name, problem);
         }
+
         Ok(())
     }
 
@@ -146,11 +153,13 @@ impl Scanner<'_> {
     fn read_entry(&mut self, relative: &Path, name: &str) -> io::Result<Option<ManifestFile>> {
         let path = self.directory.root.join(relative);
         let metadata = fs::symlink_metadata(&path)?;
+
         // Editors' backups (`a.yaml~`, `#a.yaml#`, `a.yaml.bak`) have other extensions.
         let is_manifest = [".yaml", ".yml", ".json"].iter().any(|extension| name.ends_with(extension));
         if !is_manifest && !path.is_dir() {
             return Ok(None);
         }
+
         self.entries += 1;
         if metadata.is_dir() {
             return self.read_directory(relative, &metadata).map(|()| None);
@@ -158,6 +167,7 @@ impl Scanner<'_> {
         if !metadata.is_file() {
             return Err(io::Error::other("is a symbolic link or special file; replace it with a copy"));
         }
+
         let file = read_file(&path)?;
         self.bytes += file.text.len() as u64;
         Ok(Some(file))
@@ -168,10 +178,12 @@ impl Scanner<'_> {
         if self.previous.files.get(name).is_some_and(|known| known.version.hash == file.version.hash) {
             return Ok(());
         }
+
         let documents = manifest::parse(name, &file.text);
         if documents.is_empty() {
             return Err(format!("{name}: has no objects; to prune its objects, delete the file"));
         }
+
         documents.into_iter().try_for_each(|document| match document {
             Ok(document) if document.name.is_empty() => {
                 Err(format!("{}: metadata.name is required; generateName cannot be applied", document.location))
@@ -188,11 +200,13 @@ fn read_file(path: &Path) -> io::Result<ManifestFile> {
     if raftsman_sys::take_read_lease(&file).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) {
         return Err(io::Error::other("is open for writing; it is applied once it is closed"));
     }
+
     let metadata = file.metadata()?;
     check_permissions(&metadata)?;
     if metadata.len() > MAX_FILE_BYTES {
         return Err(io::Error::other(format!("is larger than {} MiB; split it", MAX_FILE_BYTES >> 20)));
     }
+
     let mut bytes = Vec::new();
     file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
     if !bytes.is_empty()
@@ -202,6 +216,7 @@ fn read_file(path: &Path) -> io::Result<ManifestFile> {
     {
         return Err(io::Error::other("seems cut off at a block boundary; copy it again, or end it with a line break"));
     }
+
     let text = yaml::decode_text(&bytes).map_err(io::Error::other)?;
     let version = Version { hash: hash(&text), modified: (metadata.mtime(), metadata.mtime_nsec()) };
     Ok(ManifestFile { version, text: text.into() })

@@ -10,6 +10,7 @@ use super::directory::Scan;
 pub(super) fn merge(mut catalog: Catalog, member: u64, scan: &Scan, watched: bool) -> Catalog {
     let before = catalog.masters.remove(&member).unwrap_or_default();
     let mut copies = Copies { problems: scan.problems.clone(), ..Copies::default() };
+
     for (path, file) in &scan.files {
         let previous = before.files.get(path).or_else(|| before.deleted.get(path));
         if is_order(&catalog, path, previous, &file.version, watched) {
@@ -17,6 +18,7 @@ pub(super) fn merge(mut catalog: Catalog, member: u64, scan: &Scan, watched: boo
         }
         copies.files.insert(path.clone(), file.version.clone());
     }
+
     for (path, version) in before.files.iter().filter(|(path, _)| !scan.files.contains_key(*path)) {
         if scan.may_hide(path) {
             copies.files.insert(path.clone(), version.clone());
@@ -28,23 +30,26 @@ pub(super) fn merge(mut catalog: Catalog, member: u64, scan: &Scan, watched: boo
             }
         }
     }
+
     let still_deleted = |(path, version): &(String, Version)| {
         watched && !scan.files.contains_key(path) && catalog.is_accepted(path, version)
     };
     copies.deleted.extend(before.deleted.into_iter().filter(still_deleted));
+
     if copies != Copies::default() {
         catalog.masters.insert(member, copies);
     }
+
     catalog
 }
 
-/// Whether `found` replaces the accepted version. `catalog` has the copies of the other masters only.
-fn is_order(catalog: &Catalog, path: &str, previous: Option<&Version>, found: &Version, watched: bool) -> bool {
+/// Whether `current` replaces the accepted version. `catalog` has the copies of the other masters only.
+fn is_order(catalog: &Catalog, path: &str, previous: Option<&Version>, current: &Version, watched: bool) -> bool {
     match previous {
         _ if !catalog.files.contains_key(path) => true,
         // An edit of the accepted version.
-        Some(previous) if catalog.is_accepted(path, previous) => watched || found.modified > previous.modified,
+        Some(previous) if catalog.is_accepted(path, previous) => watched || current.modified > previous.modified,
         // An edit of anything else counts only if the accepted version cannot be edited anywhere.
-        _ => watched && previous != Some(found) && catalog.holders(path).is_empty(),
+        _ => watched && previous != Some(current) && catalog.holders(path).is_empty(),
     }
 }

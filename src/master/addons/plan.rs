@@ -77,6 +77,7 @@ pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
             )),
         }
     }
+
     for (key, applied) in inventory.iter().filter(|(key, _)| !desired.contains_key(*key)) {
         let is_prunable = view.get(key).is_some_and(|object| is_prunable(object, applied));
         match Target::from_key(kinds, key).filter(|_| is_prunable) {
@@ -84,8 +85,10 @@ pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
             None => plan.release.push(applied),
         }
     }
+
     for (key, mut definitions) in desired {
         let applied = inventory.get(&key);
+
         // The file that an object came from keeps it, so that a stray copy of an old file rolls nothing back.
         let is_owner = |manifest: &Manifest| applied.is_some_and(|applied| applied.file == manifest.file);
         let owner = definitions.iter().position(|(_, manifest)| is_owner(manifest)).unwrap_or(0);
@@ -93,6 +96,7 @@ pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
         plan.duplicates.extend(definitions.iter().map(|(_, other)| {
             format!("{} is not applied: {} defines it too; remove one", other.describe(), manifest.document.location)
         }));
+
         match applied.filter(|applied| is_current(view, &key, applied, manifest)) {
             Some(applied) if applied.file == manifest.file => {}
             Some(applied) => plan.moved.push(Applied { file: manifest.file.clone(), ..applied.clone() }),
@@ -100,6 +104,7 @@ pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], in
         }
         plan.resources.insert(key.resource.to_string());
     }
+
     plan.apply.sort_by_key(|(target, _)| !APPLIED_FIRST.contains(&target.resource().as_str()));
     plan
 }

@@ -54,6 +54,7 @@ impl AddonPublisher {
         if let Err(error) = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.directory.root) {
             tracing::warn!(%error, path = %self.directory.root.display(), "failed to create the add-on directory");
         }
+
         let mut backoff = Backoff::default();
         loop {
             let directory = self.directory.clone();
@@ -64,6 +65,7 @@ impl AddonPublisher {
                 });
                 (directory.scan(&previous, inotify.as_ref().ok()), inotify.ok())
             });
+
             let (scan, inotify) = match scanned.await {
                 Ok(scanned) => scanned,
                 Err(panic) => {
@@ -73,6 +75,7 @@ impl AddonPublisher {
                     continue;
                 }
             };
+
             let has_files = !scan.files.is_empty();
             let view = self.store.view();
             if level::cluster_level(&view) < REQUIRED_LEVEL {
@@ -85,6 +88,7 @@ impl AddonPublisher {
                 sleep(DEBOUNCE_DELAY).await;
                 continue;
             }
+
             // A view keeps old objects in memory.
             drop(view);
             match self.publish(scan).await {
@@ -106,8 +110,10 @@ impl AddonPublisher {
         let view = self.store.read().await?;
         let members = self.members.borrow().clone();
         let before = Catalog::read(&view, &members)?;
+
         let watched = scan.continues(&self.published);
         let after = merge(before.clone(), self.member, &scan, watched);
+
         if after != before {
             // Contents are deleted only together with a change of the catalog, so this compare also protects them.
             let unchanged = Catalog::unchanged_since(&view);
@@ -118,15 +124,18 @@ impl AddonPublisher {
                     records::commit(&*self.store, unchanged.clone(), vec![put]).await?;
                 }
             }
+
             let used: BTreeSet<_> = after.accepted().map(|(_, hash)| content_key(hash)).collect();
             let unused = records::with_prefix(&view, CONTENT_PREFIX).filter(|content| !used.contains(&content.key));
             let mut ops: Vec<Op> = unused.map(|content| Op::Delete { key: content.key.clone() }).collect();
             ops.push(records::put(Catalog::key(), &json!(after)));
             records::commit(&*self.store, unchanged, ops).await?;
+
             for (path, hash) in after.files.iter().filter(|(path, hash)| before.files.get(*path) != Some(*hash)) {
                 tracing::info!(path, deleted = hash.is_none(), "published a change of an add-on manifest");
             }
         }
+
         self.published = Arc::new(scan);
         Ok(())
     }

@@ -48,9 +48,11 @@ impl Fixture {
     async fn new() -> Self {
         let api = Api::new(Arc::new(MemoryStore::default()), ApiConfig::default());
         raftsman_apiserver::bootstrap(&api, &Caller::leader(1)).await.unwrap();
+
         let members = watch::Sender::new(members(&[1, 2, 3]));
         let status = Arc::<LeaderStatus>::default();
         let leader = tokio::spawn(AddonApplier::new(api.clone(), 1, members.subscribe(), status.clone()).run());
+
         let directory = tempfile::tempdir().unwrap();
         let publisher = |id: u64| {
             let root = directory.path().join(id.to_string());
@@ -65,6 +67,7 @@ impl Fixture {
             }
         };
         let publishers = (1..=3).map(publisher).collect();
+
         let mut fixture = Self { directory, api, members, status, publishers, leader };
         fixture.publish().await;
         fixture
@@ -241,11 +244,13 @@ async fn an_unusable_file_keeps_its_objects() {
     let valid = map("a", "one") + &map("b", "one");
     f.write(&[1], "d/a.yaml", &valid);
     f.settle().await;
+
     let check = async |f: &mut Fixture, warning: &str| {
         f.settle().await;
         f.assert_warns(warning);
         assert_eq!([f.value("a"), f.value("b")], ["one", "one"], "{warning}");
     };
+
     for (text, warning) in [
         (String::new(), "on m1: d/a.yaml: has no objects"),
         (map("a", "two") + "---\nkind: [", "d/a.yaml, document 2 (line 6): line"),
@@ -263,16 +268,19 @@ async fn an_unusable_file_keeps_its_objects() {
     writer.write_all(map("a", "two").as_bytes()).unwrap();
     check(&mut f, "is open for writing").await;
     drop(writer);
+
     fs::set_permissions(&path, Permissions::from_mode(0o664)).unwrap();
     check(&mut f, "d/a.yaml: is writable by group or others").await;
     fs::set_permissions(f.path(1, "d"), Permissions::from_mode(0o777)).unwrap();
     check(&mut f, "d: is writable by group or others").await;
     fs::set_permissions(f.path(1, "d"), Permissions::from_mode(0o755)).unwrap();
     fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+
     if nix::unistd::geteuid().is_root() {
         std::os::unix::fs::chown(&path, Some(1234), None).unwrap();
         check(&mut f, "belongs to user 1234").await;
     }
+
     fs::rename(&path, f.path(1, ".elsewhere")).unwrap();
     std::os::unix::fs::symlink(f.path(1, ".elsewhere"), &path).unwrap();
     check(&mut f, "is a symbolic link").await;
@@ -284,6 +292,7 @@ async fn an_object_that_moves_between_files_is_not_recreated() {
     f.write(&[1], "a.yaml", map("a", "one"));
     f.settle().await;
     let before = f.object(&map_target("a"));
+
     f.remove(&[1], "a.yaml");
     f.publish().await;
     f.write(&[1], "b.yaml", map("a", "one") + "---\n[");
@@ -291,6 +300,7 @@ async fn an_object_that_moves_between_files_is_not_recreated() {
     f.write(&[1], "b.yaml", map("a", "one"));
     f.settle().await;
     assert_eq!(f.object(&map_target("a")), before);
+
     f.remove(&[1], "b.yaml");
     f.settle().await;
     assert_eq!(f.value("a"), "");
@@ -377,10 +387,13 @@ async fn renaming_a_file_does_not_repeat_its_job() {
     let text = "---\n{apiVersion: batch/v1, kind: Job, metadata: {name: j}, \
         spec: {template: {spec: {restartPolicy: Never, containers: [{name: c, image: i}]}}}}\n";
     let job = Target::named("batch", "v1", "jobs", "default", "j").unwrap();
+
     f.write(&[1], "a.yaml", text);
     f.settle().await;
+
     let options = DeleteOptions { propagation: Some(Propagation::Background), ..DeleteOptions::default() };
     f.api.delete(&Caller::leader(1), &job, &options).await.unwrap();
+
     fs::rename(f.path(1, "a.yaml"), f.path(1, "b.yaml")).unwrap();
     f.settle().await;
     assert_eq!(f.object(&job), None);
@@ -415,17 +428,21 @@ async fn static_pods_are_excluded_under_any_path() {
 async fn nothing_is_stored_while_an_old_master_may_be_a_member() {
     let mut f = Fixture::new().await;
     let store = f.api.store().clone();
+
     let raise_to = async |level: u32| {
         store.propose(level::report(&store.view(), 1, level, "").unwrap()).await.unwrap();
         store.propose(level::raise(&store.view(), &[1], 1).unwrap()).await.unwrap();
         tokio::time::sleep(Duration::from_secs(5)).await;
     };
+
     f.write(&[1], "a.yaml", map("a", "one"));
     tokio::spawn(f.publishers.remove(0).run());
+
     raise_to(REQUIRED_LEVEL - 1).await;
     f.status.set_leading(true);
     f.assert_warns("add-ons need cluster level 3");
     assert_eq!(records::with_prefix(&store.view(), "").count(), 0);
+
     raise_to(REQUIRED_LEVEL).await;
     assert_eq!(f.value("a"), "one");
     f.assert_no_warnings();

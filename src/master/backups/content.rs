@@ -34,7 +34,7 @@ impl KeyMaterial {
     pub(super) fn matches(&self, path: &Path) -> bool {
         let reader = File::open(path).ok().and_then(|file| Reader::open(file, self.passphrase.as_ref()).ok());
         reader.is_some_and(|mut reader| {
-            self.keys.iter().all(|key| matches!(reader.next_item(), Ok(Some(Item::Key(found))) if found == *key))
+            self.keys.iter().all(|key| matches!(reader.next_item(), Ok(Some(Item::Key(stored))) if stored == *key))
         })
     }
 }

@@ -125,11 +125,13 @@ impl Write for GuardedWriter {
             if self.cancel.is_cancelled() {
                 return Err(io::Error::other("the master is stopping"));
             }
+
             self.inner.flush()?;
             self.inner.get_ref().sync_data()?;
             self.credit = length.max(MEASUREMENT_BYTES);
             self.floor.check(self.credit)?;
         }
+
         self.credit -= length;
         self.inner.write(bytes)
     }

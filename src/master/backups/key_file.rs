@@ -29,6 +29,7 @@ impl KeyFile {
         let disk_keys = read(&self.disk_key)?;
         keyring.follow(&disk_keys);
         let key = keyring.current().map_err(|error| error.to_string())?;
+
         if keyring != saved {
             match write_private(&self.path, &keyring.to_text()) {
                 Ok(()) => {}
@@ -37,6 +38,7 @@ impl KeyFile {
                 Err(error) => tracing::debug!(%error, "failed to save the backup key; a restore needs the disk key"),
             }
         }
+
         Ok(key)
     }
 

@@ -71,11 +71,13 @@ impl LocalBackups {
         let mut health = self.context.store.health();
         let _ = tokio::time::timeout(READY_TIMEOUT, health.wait_for(|health| health.ready)).await;
         ClusterIdentity::wait_until_known(&*self.context.store).await;
+
         loop {
             let result = self.run_once().await;
             if let Err(reason) = &result {
                 tracing::error!(directory = %self.directory.path.display(), reason, "scheduled backup failed; retrying");
             }
+
             self.context.tasks.report("the scheduled backup", result.as_ref().err().cloned());
             tokio::time::sleep(result.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)).await;
         }
@@ -88,23 +90,29 @@ impl LocalBackups {
         if let Some(wait) = self.yield_to_leader(&scan) {
             return Ok(wait);
         }
+
         let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
+
         // First, because they may take the space for the next backup.
         let removed = self.delete(std::mem::take(&mut scan.abandoned)).await;
+
         let material = self.content.key_material().await?;
         if scan.plan.wait.is_zero() || self.keys_have_changed(&scan.plan, &material).await? {
             let name = self.names.at(self.context.clock.time());
             let expected_bytes = scan.plan.newest.map_or(0, |newest| newest.bytes);
+
             let this = self.clone();
             let file = name.clone();
             let cancel = CancellationToken::new();
             let _cancel_on_drop = cancel.clone().drop_guard();
             let used = material.clone();
             blocking(move || this.write(&file, &view, &used, expected_bytes, cancel)).await?;
+
             self.is_own.insert(name, true);
             self.last_write = Some(self.context.clock.mono());
             scan = self.scan(&identity).await?;
         }
+
         self.key_material = Some(material);
         self.delete(scan.plan.delete).await?;
         removed.map(|()| scan.plan.wait)
@@ -131,6 +139,7 @@ impl LocalBackups {
         if !self.directory.is_configured || self.context.store.leadership().borrow().leading.is_some() {
             return None;
         }
+
         let now = self.context.clock.mono();
         // With a wrong clock, a follower misjudges the leader's backups. It must not displace them in quick succession.
         let pause = self.last_write.map_or(Duration::ZERO, |last| (last + self.policy.interval).saturating_sub(now));
@@ -138,10 +147,12 @@ impl LocalBackups {
         if !wait.is_zero() {
             return Some(wait);
         }
+
         let delay = POLL_INTERVAL.min(self.policy.interval / 4);
         if scan.is_busy {
             return Some(delay);
         }
+
         let since = since.unwrap_or(now);
         let left = Some((since + delay).saturating_sub(now)).filter(|left| !left.is_zero());
         self.yielding_since = Some(since);
@@ -160,6 +171,7 @@ impl LocalBackups {
     fn scan_blocking(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
         let files = self.directory.list().map_err(|error| format!("{}: {error}", self.directory.path.display()))?;
         self.is_own.retain(|known, _| files.iter().any(|(name, _)| name == known));
+
         let now = self.context.clock.time();
         let mut backups = Vec::new();
         let mut abandoned = Vec::new();
@@ -176,10 +188,12 @@ impl LocalBackups {
                 None => {}
             }
         }
+
         let policy = Policy { max_bytes: self.directory.max_bytes(), ..self.policy };
         // An earlier cluster's backups may be all that is left of it. Examining a file is costly, so only those are
         // examined that predate this cluster or that the plan depends on.
         backups.retain(|backup| backup.time >= cluster.created || self.belongs_to(cluster, backup));
+
         let plan = loop {
             let planned = plan(backups.clone(), cluster.created, now, policy);
             let before = backups.len();
@@ -188,10 +202,12 @@ impl LocalBackups {
                 let is_known = self.is_own.contains_key(&backup.name);
                 !(is_decisive || is_known) || self.belongs_to(cluster, backup)
             });
+
             if backups.len() == before {
                 break planned;
             }
         };
+
         let count = backups.len();
         let kept = count - plan.delete.len();
         if kept < count.min(policy.keep) {
@@ -200,6 +216,7 @@ impl LocalBackups {
                 "keeping fewer backups than backup.keep to limit disk usage; set backup.dir to keep all"
             );
         }
+
         Ok(Scan { plan, abandoned, is_busy })
     }
 
@@ -207,7 +224,7 @@ impl LocalBackups {
     fn belongs_to(&mut self, cluster: &ClusterIdentity, backup: &Stored) -> bool {
         *self.is_own.entry(backup.name.clone()).or_insert_with(|| {
             match self.content.open(&self.directory.path.join(&backup.name)).and_then(ClusterIdentity::of_backup) {
-                Some(found) => found.uid == cluster.uid,
+                Some(identity) => identity.uid == cluster.uid,
                 None => backup.time >= cluster.created || !self.directory.may_be_backup(&backup.name),
             }
         })
@@ -224,6 +241,7 @@ impl LocalBackups {
         let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", self.directory.path.display());
         let floor = self.directory.free_space_floor(view.object_bytes() + view.history_bytes());
         floor.check(expected_bytes).map_err(|error| failed(&error))?;
+
         let KeyMaterial { passphrase, keys } = material;
         let manifest = self.content.source.manifest(&*self.context.store);
         let path = self.directory.path.join(name);
@@ -232,6 +250,7 @@ impl LocalBackups {
             write_view(out, manifest, view, keys, passphrase.as_ref()).map(|(out, totals)| (out.inner, totals))
         });
         let written = written.map_err(|error| failed(&error))?;
+
         tracing::info!(
             file = %path.display(),
             revision = written.manifest.revision,

@@ -83,6 +83,7 @@ impl ScheduledBackups {
         if !backup.is_enabled() {
             return Self { local: None, s3: None, status };
         }
+
         let context = Context { store, clock, status: status.clone(), tasks };
         let policy = Policy {
             interval: backup.interval(),
@@ -90,15 +91,18 @@ impl ScheduledBackups {
             keep: backup.kept_backups(),
             max_bytes: u64::MAX,
         };
+
         let configured = backup.passphrase_file.clone().map_or(Encryption::None, Encryption::PassphraseFile);
         let encryption = match (&configured, &backup.dir) {
             (Encryption::None, None) => Encryption::MasterKey(KeyFile::new(config)),
             _ => configured.clone(),
         };
+
         let directory = Directory::new(config, backup.dir, limits);
         let local =
             LocalBackups::new(context.clone(), Content { source: source.clone(), encryption }, directory, policy);
         let s3 = backup.s3.map(|s3| S3Backups::new(context, Content { source, encryption: configured }, s3, policy));
+
         Self { local: Some(local), s3, status }
     }
 

@@ -49,6 +49,7 @@ pub(super) fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
 /// Plans for these backups of a cluster that was created at `created`.
 pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp, policy: Policy) -> Plan {
     backups.sort_by_key(|backup| newest_first(backup.time, now, CLOCK_SKEW));
+
     let mut delete = Vec::new();
     let mut bytes = 0_u64;
     for (index, backup) in backups.iter().enumerate() {
@@ -57,6 +58,7 @@ pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp,
             delete.push(backup.name.clone());
         }
     }
+
     let newest = backups.into_iter().next().filter(|backup| elapsed(now, backup.time) <= CLOCK_SKEW);
     let wait = newest.as_ref().map_or(Duration::ZERO, |newest| {
         let interval = if policy.ramps_up && newest.time >= created {
@@ -66,6 +68,7 @@ pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp,
         };
         interval.saturating_sub(elapsed(newest.time, now))
     });
+
     Plan { newest, wait, delete }
 }
 

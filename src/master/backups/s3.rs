@@ -65,6 +65,7 @@ impl S3Backups {
     /// A backup in progress is completed even if leadership ends, since it remains valid.
     pub(super) async fn run(mut self) {
         ClusterIdentity::wait_until_known(&*self.context.store).await;
+
         let mut leadership = self.context.store.leadership();
         let mut retry_delay = FIRST_RETRY_DELAY;
         while leadership.wait_for(|now| now.leading.is_some()).await.is_ok() {
@@ -72,6 +73,7 @@ impl S3Backups {
             let location = format!("s3://{}/{}", self.config.bucket, self.config.key_prefix());
             let result = self.run_once().await;
             self.context.tasks.report(TASK, result.as_ref().err().map(|reason| format!("{location}: {reason}")));
+
             let wait = match result {
                 Ok(wait) => {
                     retry_delay = FIRST_RETRY_DELAY;
@@ -83,6 +85,7 @@ impl S3Backups {
                     std::mem::replace(&mut retry_delay, next)
                 }
             };
+
             if tokio::time::timeout(wait, leadership.wait_for(|now| now.leading.is_none())).await.is_ok() {
                 self.context.status.forget(Destination::S3);
                 self.context.tasks.report(TASK, None);
@@ -97,6 +100,7 @@ impl S3Backups {
         let Some((directory, created)) = self.series().await else { return Ok(QUORUM_RETRY_DELAY) };
         let config = self.config.clone();
         let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(|e| e.to_string())).await?;
+
         let mut plan = self.plan(&bucket, &directory, created).await?;
         let is_due = match &plan.newest {
             Some(newest) if self.verified.as_ref() == Some(&newest.name) => plan.wait.is_zero(),
@@ -112,12 +116,14 @@ impl S3Backups {
                 true
             }
         };
+
         let material = self.content.key_material().await?;
         if is_due || self.key_material.as_ref().is_some_and(|previous| *previous != material) {
             let Some(view) = self.context.linearizable_view().await else { return Ok(QUORUM_RETRY_DELAY) };
             let now = self.context.clock.time();
             let key = format!("{directory}{}", self.names.at(now));
             self.upload(&bucket, &key, view, material.clone()).await?;
+
             // If the download fails, the next call must verify this upload rather than add another.
             let previous = self.key_material.take();
             if let Some(reason) = self.verify(&bucket, &key, now).await? {
@@ -126,15 +132,18 @@ impl S3Backups {
                 let _ = bucket.delete(&key).await;
                 return Err(format!("the uploaded backup read back differently: {reason}"));
             }
+
             tracing::info!(bucket = self.config.bucket, key, "uploaded and verified a scheduled backup");
             plan = self.plan(&bucket, &directory, created).await?;
         }
+
         self.key_material = Some(material);
         for key in plan.delete.iter().chain(&self.damaged).filter(|key| self.verified.as_ref() != Some(*key)) {
             bucket.delete(key).await.map_err(|error| format!("failed to delete {key}: {error}"))?;
             tracing::info!(bucket = self.config.bucket, key, "removed an old scheduled backup");
         }
         self.damaged.clear();
+
         // A listing that lags behind must not cause one upload after another.
         Ok(if plan.wait.is_zero() { self.policy.interval } else { plan.wait })
     }
@@ -183,6 +192,7 @@ impl S3Backups {
     async fn verify(&mut self, bucket: &Bucket, key: &str, time: Timestamp) -> Result<Option<String>, String> {
         let verdict = tokio::time::timeout(TRANSFER_TIMEOUT, self.read_back(bucket, key)).await;
         let verdict = verdict.unwrap_or_else(|_| Err("the download took too long".to_owned()));
+
         match verdict.map_err(|reason| format!("failed to verify {key}: {reason}"))? {
             Verdict::Good => {
                 self.damaged.remove(key);
@@ -203,6 +213,7 @@ impl S3Backups {
         let (mut pipe, input) = tokio::io::duplex(DOWNLOAD_BUFFER_BYTES);
         let content = self.content.clone();
         let input = BufReader::new(SyncIoBridge::new(input));
+
         let read = blocking(move || {
             let passphrase = content.passphrase()?;
             let result = Reader::open(input, passphrase.as_ref())
@@ -215,6 +226,7 @@ impl S3Backups {
                 Err(error) => Verdict::Outdated(error.to_string()),
             })
         });
+
         let download = async move {
             let mut download = bucket.get(key).await?;
             // The pipe breaks if the reader has reached its verdict early.
@@ -223,6 +235,7 @@ impl S3Backups {
             {}
             Ok::<(), S3Error>(())
         };
+
         let (verdict, downloaded) = tokio::join!(read, download);
         // A failed download looks like a truncated backup to the reader.
         downloaded.map_err(|error| error.to_string()).and(verdict)

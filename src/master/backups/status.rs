@@ -66,6 +66,7 @@ impl BackupStatus {
         let age = |(destination, entry): (&Destination, &Entry)| {
             let age = entry.newest.map(|time| elapsed(time, self.clock.time()));
             let waited = self.clock.mono().saturating_sub(entry.since);
+
             BackupAge {
                 destination: match destination {
                     Destination::Local => "local",
@@ -75,6 +76,7 @@ impl BackupStatus {
                 overdue: age.map_or(waited > MIN_GRACE_PERIOD, |age| age > max_age),
             }
         };
+
         self.destinations.lock().iter().map(age).collect()
     }
 

@@ -30,9 +30,11 @@ impl Certificates {
                 format!("only members of {ADMINISTRATORS} can renew here; others use a CertificateSigningRequest");
             return Err(Status::new(403, "Forbidden", message));
         };
+
         let ca = client_ca(&self.config.pki.dir, &self.read().await?).map_err(|error| self.lacks_keys(&error))?;
         let signed = ca.sign_client(&request.request, &user.name, &[ADMINISTRATORS]);
         let certificate = signed.map_err(|error| Status::bad_request(error.to_string()))?;
+
         tracing::info!(user = user.name, "renewed an administrator's certificate");
         Ok(RenewalResponse { certificate })
     }

@@ -73,6 +73,7 @@ impl CaRotation {
         let store = &*self.certificates.store;
         let mut credentials = self.certificates.directory.credentials().subscribe();
         let mut delay = RETRY_DELAY;
+
         loop {
             let locked = self.files.lock().await;
             // The local view may be old after a restart, and would not list the newest key.
@@ -81,10 +82,12 @@ impl CaRotation {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             };
+
             credentials.mark_unchanged();
             let result = self.sync(&view).await.map_err(|error| error.to_string());
             drop(locked);
             let is_synced = self.certificates.problems.record("update the CA", result);
+
             let changed = tables::changed(store, &[CA_RECORDS], &view);
             drop(view);
             delay = tokio::select! {
@@ -100,35 +103,43 @@ impl CaRotation {
         let record = record(view);
         let pems = self.certificates.directory.credentials().current();
         let own = CaBundle::parse(&pems.ca)?;
+
         let published = CaBundle::parse(&record.bundle).ok();
         let wanted = match &published {
             Some(published) => own.merged(published),
             None if own.has_changed() => own.clone(),
             None => return Ok(()),
         };
+
         let keys = self.fetch_keys(&wanted).await?;
         let is_covered = wanted.has_issued(&pems.certificate);
         if !is_covered && !keys.contains(wanted.signer()) {
             return Err(SyncError::OtherCa);
         }
+
         // In this order, `ca.key` has the key of the first CA in `ca.crt` after every write.
         self.store_keys(keys.of(&own.with(&wanted))).await?;
         if !keys.contains(wanted.signer()) {
             return Err(SyncError::MissingKey(wanted.signer().info.generation));
         }
+
         if !is_covered {
             // This master has missed the switch, and catches up with it. The renewal that follows runs this again.
             return Ok(self.certificates.directory.install_ca(&pems, &wanted.with(&own)).await?);
         }
+
         self.certificates.directory.install_ca(&pems, &wanted).await?;
         self.store_keys(keys.of(&wanted)).await?;
+
         if published.as_ref() != Some(&wanted) {
             let written = self.write_record(view, &with_bundle(record, &wanted)).await;
             written.map_err(|status| SyncError::Store(status.message))?;
         }
+
         if !keys.contains(wanted.newest()) {
             return Err(SyncError::MissingKey(wanted.position().generation));
         }
+
         Ok(())
     }
 

@@ -104,6 +104,7 @@ pub(super) fn pods_started_before(view: &View, since: i64) -> Vec<String> {
     let is_older = |status: &Value| {
         status.text("state.running.startedAt").parse::<jiff::Timestamp>().is_ok_and(|at| at.as_second() < since)
     };
+
     let table = Resource::from("pods");
     let pods = view.list(&table, None).filter(|pod| {
         let json: Value = serde_json::from_slice(&pod.json()).unwrap_or_default();
@@ -111,6 +112,7 @@ pub(super) fn pods_started_before(view: &View, since: i64) -> Vec<String> {
         json.list("spec.volumes").iter().any(mounts_ca)
             && (has_older("containerStatuses") || has_older("initContainerStatuses"))
     });
+
     pods.map(|pod| format!("{}/{}", pod.key.namespace(), pod.key.name())).collect()
 }
 
@@ -178,12 +180,14 @@ mod tests {
             let conditions = json!([{ "type": "Ready", "status": ready }]);
             json!({ "metadata": { "annotations": annotations }, "status": { "conditions": conditions } })
         };
+
         let view = view_of(&[
             ("nodes", "", "n1", node(json!({}), "True")),
             ("nodes", "", "n2", node(json!({ HOST_TRUST_ANNOTATION: trust }), "Unknown")),
             ("nodes", "", "n3", node(json!({ HOST_TRUST_ANNOTATION: trust }), "True")),
         ]);
         let hosts: Vec<Host> = view.list(&Resource::from("nodes"), None).map(|node| Host::from_node(node)).collect();
+
         assert_eq!(describe(&hosts), "n1 (runs an older version), n2 (not ready), n3 (see its log)");
         assert!(list(&vec!["n".to_owned(); 12]).ends_with("n and 2 more"));
     }
@@ -195,6 +199,7 @@ mod tests {
             let state = json!({ state: { "startedAt": format!("1970-01-01T00:00:{second}Z") } });
             json!({ "spec": { "volumes": volumes }, "status": { "containerStatuses": [{ "state": state }] } })
         };
+
         let view = view_of(&[
             ("pods", "a", "old", pod(ROOT_CA_CONFIG_MAP, "running", 19)),
             ("pods", "a", "new", pod(ROOT_CA_CONFIG_MAP, "running", 20)),

@@ -85,21 +85,25 @@ impl CaRotation {
     /// 409 if hosts have not stored the new CA, 503 without a quorum.
     pub async fn rotate(&self, body: &[u8]) -> Result<Value, Status> {
         let RotateRequest { force } = parse_body("rotation", body)?;
+
         if self.certificates.own_bundle().map_err(internal)?.position().phase == Phase::Complete {
             // A rotation cannot be undone, so it does not begin unless it can finish.
             let (mut hosts, _) = self.hosts().await;
             hosts.retain(|host| !host.is_ready_to_rotate());
             check(hosts, force, "are not ready for a rotation")?;
         }
+
         let bundle = self.add_ca().await?;
         let skipped = check(self.wait_for_hosts(bundle.position(), &[]).await, force, "have not stored the new CA")?;
         self.wait_for_namespaces(&bundle).await?;
+
         let (view, record) = self.read_at(bundle.position()).await?;
         if record.trusted_since.is_none() {
             let trusted_since = Some(jiff::Timestamp::now().as_second());
             self.write_record(&view, &CaRecord { trusted_since, ..record }).await?;
             tracing::info!(generation = bundle.position().generation, "a new CA signs client certificates");
         }
+
         Ok(json!({ "bundle": bundle.to_string(), "skipped": names(&skipped) }))
     }
 
@@ -116,16 +120,20 @@ impl CaRotation {
             (Ok(()), Phase::Complete) | (Err(SyncError::OtherCa | SyncError::MissingKey(_)), _) => {}
             (Err(error), _) => return Err(Status::unavailable(error.to_string())),
         }
+
         let view = self.certificates.read().await?;
         let published = CaBundle::parse(&record(&view).bundle).unwrap_or_else(|_| own.clone());
         let generation = own.position().generation.max(published.position().generation) + 1;
         let (new, key) = generate_ca(&own.signer().info.common_name, generation).map_err(internal)?;
+
         // A CA whose key is lost stays trusted until the retirement, because it may have signed.
         let trusted = if published.shares_a_ca_with(&own) { own.with(&own.merged(&published)) } else { own };
         let bundle = trusted.with(&new);
+
         let keys = CaKeys::read(&self.certificates.config.pki.dir).map_err(internal)?;
         self.store_keys(keys.with(&key)).await.map_err(internal)?;
         self.write_record(&view, &with_bundle(record(&view), &bundle)).await?;
+
         Ok(bundle)
     }
 
@@ -137,25 +145,31 @@ impl CaRotation {
         let RetireRequest { force, ignore_clients } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
         let stored = record(&view);
+
         let unfinished = || conflict("no rotation has finished; run `raftsman pki rotate-ca` first");
         let bundle = CaBundle::parse(&stored.bundle).ok().filter(|bundle| bundle.position().generation > 1);
         let bundle = bundle.ok_or_else(unfinished)?;
         let Position { generation, phase } = bundle.position();
+
         if phase == Phase::Added {
             let trusted_since = stored.trusted_since.ok_or_else(unfinished)?;
             let (hosts, reports) = self.hosts().await;
             check(lagging(hosts, bundle.position()), force, "have not stored the new CA")?;
+
             if !ignore_clients {
                 let users =
                     ca_plan::users_of_previous_cas(&reports, generation, jiff::Timestamp::now().as_millisecond());
                 check_clients(&ca_plan::pods_started_before(&view, trusted_since), &users)?;
             }
+
             self.write_record(&view, &with_bundle(stored, &bundle.switched())).await?;
         }
+
         let mut skipped = Vec::new();
         if phase != Phase::Complete {
             let switched = Position { generation, phase: Phase::Switched };
             skipped = check(self.wait_for_hosts(switched, &[]).await, force, "have no certificate from the new CA")?;
+
             let members = self.certificates.members.borrow().clone();
             if !ca_plan::keeps_quorum(&members, &skipped) {
                 let skipped = ca_plan::describe(&skipped);
@@ -163,13 +177,16 @@ impl CaRotation {
                     "the masters would lose their quorum without {skipped}; start them first"
                 )));
             }
+
             self.sign_inventory(&bundle).await?;
             tokio::time::sleep(DRAIN_DELAY).await;
+
             let (view, stored) = self.read_at(switched).await?;
             let completed = CaBundle::parse(&stored.bundle).map_err(internal)?.completed().to_string();
             self.write_record(&view, &CaRecord { retired: stored.bundle.clone(), bundle: completed, ..stored }).await?;
             tracing::info!(generation, "retired the previous CAs");
         }
+
         let trusting = self.wait_for_hosts(Position { generation, phase: Phase::Complete }, &skipped).await;
         skipped.extend(check(trusting, force, "still trust the previous CA")?);
         Ok(json!({ "bundle": bundle.completed().to_string(), "skipped": names(&skipped) }))
@@ -180,6 +197,7 @@ impl CaRotation {
         let view = self.certificates.store.view();
         let bundle = self.certificates.own_bundle().ok()?;
         let position = bundle.position();
+
         let (state, command) = match position.phase {
             Phase::Added if record(&view).trusted_since.is_none() => ("is being added", "rotate-ca"),
             // This may last for weeks, so it does not query the hosts.
@@ -192,6 +210,7 @@ impl CaRotation {
             Phase::Switched => ("is replacing the previous CA", "retire-ca"),
             Phase::Complete => return extension_notice(&bundle, jiff::Timestamp::now()),
         };
+
         let waiting = match lagging(self.hosts().await.0, position) {
             hosts if hosts.is_empty() => String::new(),
             hosts => format!(" Waiting for {}.", ca_plan::describe(&hosts)),
@@ -204,6 +223,7 @@ impl CaRotation {
         let keys = CaKeys::read(&self.certificates.config.pki.dir).map_err(internal)?.of(&bundle.switched());
         let target = Target::named("", "v1", "configmaps", "kube-system", INVENTORY_CONFIG_MAP)
             .ok_or_else(|| Status::internal("configmaps are not served"))?;
+
         let sign = |stored: &Value| {
             let mut signed = stored.clone();
             for (name, entry) in signed.get_mut("data")?.as_object_mut()? {
@@ -213,6 +233,7 @@ impl CaRotation {
             }
             Some(signed)
         };
+
         match self.api.modify(&Caller::system("system:raftsman:ca", "raftsman-ca"), &target, sign).await {
             Err(status) if status.code != 404 => Err(status),
             _ => Ok(()),
@@ -241,14 +262,17 @@ impl CaRotation {
         // A master that is done may miss a later poll.
         let mut done: BTreeSet<_> = ignored.iter().map(id).collect();
         let start = Instant::now();
+
         loop {
             let (mut hosts, _) = self.hosts().await;
             done.extend(hosts.iter().filter(|host| host.has_reached(goal)).map(id));
             hosts.retain(|host| !done.contains(&id(host)));
+
             let timeout = if hosts.iter().any(|host| host.is_up) { STEP_TIMEOUT } else { OFF_HOST_TIMEOUT };
             if hosts.is_empty() || start.elapsed() >= timeout {
                 return hosts;
             }
+
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -260,6 +284,7 @@ impl CaRotation {
             if outdated.is_empty() {
                 return Ok(());
             }
+
             if Instant::now() >= deadline {
                 return Err(conflict(format!(
                     "the ConfigMap kube-root-ca.crt lacks the new CA in the namespaces {}; check that no admission policy \
@@ -267,6 +292,7 @@ impl CaRotation {
                     ca_plan::list(&outdated)
                 )));
             }
+
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -275,6 +301,7 @@ impl CaRotation {
     async fn hosts(&self) -> (Vec<Host>, Vec<MasterReport>) {
         let members = self.certificates.members.borrow().clone();
         let responses = join_all(members.all.iter().map(|member| self.report_of(member))).await;
+
         let mut hosts = Vec::new();
         let mut reports = Vec::new();
         for (member, response) in members.all.iter().zip(responses) {
@@ -287,6 +314,7 @@ impl CaRotation {
             hosts.push(Host { name: member.name.clone(), is_master: true, is_up, trust });
             reports.extend(response.ok());
         }
+
         let view = self.certificates.store.view();
         let nodes = Resource::from("nodes");
         hosts.extend(view.list(&nodes, None).map(|node| Host::from_node(node)));
@@ -337,11 +365,13 @@ fn check_clients(pods: &[String], users: &[String]) -> Result<(), Status> {
             "Users connect with certificates of the previous CA; renew them, and wait an hour after their last use",
         ),
     ];
+
     let problems = problems.iter().filter(|(names, _)| !names.is_empty());
     let problems: String = problems.map(|(names, problem)| format!("{problem}: {}. ", ca_plan::list(names))).collect();
     if problems.is_empty() {
         return Ok(());
     }
+
     Err(conflict(format!("clients may depend on the previous CA. {problems}Add --ignore-clients to retire it anyway")))
 }
 

@@ -20,19 +20,23 @@ impl Certificates {
         let local = local
             .into_iter()
             .filter_map(|(kind, name, pem)| Some((kind, name.clone(), CertificateInfo::parse(pem).ok()?.not_after)));
+
         let now = jiff::Timestamp::now().as_second();
         let previous_end = self.own_bundle().ok().and_then(|bundle| bundle.signer().end_before_extension());
         let local =
             local.chain(previous_end.filter(|end| *end > now).map(|end| ("ca-before-extension", cluster.clone(), end)));
+
         let view = self.store.view();
         let table = Resource::from("nodes");
         let nodes = view.list(&table, None).filter_map(|node| {
             let expiry = NodeSummary::of(node).certificate_expiry?;
             Some(("node", node.key.name().to_owned(), expiry.as_second()))
         });
+
         let administrators =
             self.server_tls.administrators().into_iter().map(|(name, end)| ("administrator", name, end));
         let series = local.chain(nodes).chain(administrators).map(|(kind, name, end)| ([kind.to_owned(), name], end));
+
         let mut registry = Registry::default();
         let help = "When a certificate expires, in Unix seconds.";
         registry.const_gauges("raftsman_certificate_expiration_timestamp_seconds", help, ["kind", "name"], series);

@@ -57,6 +57,7 @@ impl Certificates {
         if request.add.len().max(request.remove.len()) > MAX_NAMES {
             return Err(too_many());
         }
+
         let view = self.read().await?;
         let built_in = self.built_in_names();
         let own = self.own_names()?;
@@ -66,11 +67,13 @@ impl Certificates {
             }
             name => Ok(name),
         };
+
         let add = request.add.iter().map(checked).collect::<Result<BTreeSet<_>, _>>()?;
         let remove = request.remove.iter().map(checked).collect::<Result<BTreeSet<_>, _>>()?;
         if let Some(name) = add.intersection(&remove).next() {
             return Err(Status::bad_request(format!("{name} cannot be both added and removed")));
         }
+
         let ApiNames { added, removed } = ApiNames::from_view(&view);
         let is_known = |name: &String| added.contains(name) || removed.contains(name) || own.contains(name);
         if let Some(name) = remove.iter().find(|name| !is_known(name)) {
@@ -80,15 +83,18 @@ impl Certificates {
                 format!("{name} is not a name of the API; see `raftsman pki names`"),
             ));
         }
+
         let names = ApiNames { added: &(&added | &add) - &remove, removed: &(&removed | &remove) - &add };
         if names.added.len() > MAX_NAMES {
             return Err(too_many());
         }
+
         // The orders make the masters confirm the change.
         let masters = self.master_names();
         let mut ops = order_ops(&view, &masters, &[], false);
         ops.push(records::put(ApiNames::key(), &names));
         records::commit(&*self.store, vec![records::unchanged(&view, &ApiNames::key())], ops).await?;
+
         let mut response = self.wait_for_orders(&masters).await?;
         response["names"] = json!(self.own_names()?);
         Ok(response)
@@ -98,6 +104,7 @@ impl Certificates {
     fn built_in_names(&self) -> Vec<String> {
         let members = self.members.borrow().clone();
         let addresses = members.all.iter().filter_map(|member| host_of(&member.address));
+
         let profile = HostProfile {
             name: self.config.name.clone(),
             roles: vec![Role::Master],
@@ -120,6 +127,7 @@ fn normalize(name: &str) -> Result<String, Status> {
     if let Ok(address) = name.parse::<IpAddr>() {
         return Ok(address.to_canonical().to_string());
     }
+
     let normalized = name.strip_suffix('.').unwrap_or(name).to_ascii_lowercase();
     let domain = normalized.strip_prefix("*.").unwrap_or(&normalized);
     // A numeric last label is a mistyped IP address.
@@ -128,5 +136,6 @@ fn normalize(name: &str) -> Result<String, Status> {
         let message = format!("{name:?} is neither an IP address nor a DNS name; give it without scheme and port");
         return Err(Status::bad_request(message));
     }
+
     Ok(normalized)
 }

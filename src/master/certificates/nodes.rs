@@ -22,23 +22,27 @@ impl Certificates {
         let host = verified.or_else(|error| self.verify_with_retired_ca(request).ok_or(error));
         let host = host.map_err(|error| Status::new(401, "Unauthorized", error.to_string()))?;
         let name = &host.identity.name;
+
         let view = self.read().await?;
         check_host(&view, &host.identity, Role::Node).map_err(|rejection| conflict(rejection.to_string()))?;
         if (is_retired || host.identity.roles.contains(&Role::Master)) && self.master_names().contains(name) {
             return Err(conflict(format!("{name} is a master, and renews its certificate itself")));
         }
+
         let failed = |error: PkiError| Status::unavailable(error.to_string());
         let order = open_order(&view, name);
         let now = jiff::Timestamp::now().as_second();
         // An order that is older than the certificate was meant for an earlier host of this name.
         let own_order =
             order.as_ref().map(|(order, _)| order).filter(|order| host.identity.issued_at <= order.ordered_at);
+
         if is_retired && !own_order.is_some_and(|order| order.is_named) {
             let message = format!(
                 "the certificate of {name} is from a retired CA; to readmit it, run `raftsman pki renew {name}`"
             );
             return Err(conflict(message));
         }
+
         if order.is_none() {
             if host.certificate.not_after < now {
                 let message =
@@ -49,18 +53,22 @@ impl Certificates {
                 return Err(conflict(format!("the certificate of {name} is not due for renewal; check the clocks")));
             }
         }
+
         if let Some(order) = own_order {
             // Another host may have taken an address while the order was open.
             self.check_addresses(&view, name, &order.addresses)?;
         }
+
         let profile = self.node_profile(&view, &host, own_order, is_retired);
         if is_retired {
             self.check_addresses(&view, name, &profile.addresses)?;
         }
+
         let certificate = ca.renew_host(&host, &profile).map_err(failed)?;
         if let Some((_, revision)) = order {
             self.complete_order(name, revision).await.map_err(|status| Status::unavailable(status.message))?;
         }
+
         tracing::info!(node = name, "renewed the node's certificate");
         Ok(RenewalResponse { certificate })
     }
@@ -89,11 +97,13 @@ impl Certificates {
             profile.addresses.retain(|address| node.is_some_and(|node| node_has_address(&node.json(), *address)));
             profile.extra_sans.clear();
         }
+
         let control_plane = [self.config.vip, self.config.network.kubernetes_ip()];
         profile.addresses.retain(|address| !control_plane.contains(&Some(*address)));
         if let Some(order) = order.filter(|order| !order.addresses.is_empty()) {
             profile.addresses.clone_from(&order.addresses);
         }
+
         profile
     }
 }

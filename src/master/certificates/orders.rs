@@ -58,6 +58,7 @@ impl Certificates {
     pub(super) async fn order(&self, request: OrderRequest) -> Result<Value, Status> {
         let view = self.read().await?;
         let masters = self.master_names();
+
         let nodes = Resource::from("nodes");
         let mut known: BTreeSet<String> = view.list(&nodes, None).map(|node| node.key.name().to_owned()).collect();
         known.extend(masters.iter().cloned());
@@ -66,6 +67,7 @@ impl Certificates {
                 format!("there is no master or registered node {unknown:?}; a host that was deleted must join again");
             return Err(Status::new(404, "NotFound", message));
         }
+
         let hosts = if request.all { known } else { request.hosts };
         match (hosts.first(), request.addresses.as_slice()) {
             (None, _) => return Err(Status::bad_request("no host was given")),
@@ -78,6 +80,7 @@ impl Certificates {
                 return Err(Status::bad_request(message));
             }
         }
+
         records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses, !request.all)).await?;
         self.wait_for_orders(&hosts).await
     }

@@ -36,19 +36,24 @@ impl Certificates {
         let mut credentials = self.directory.credentials().subscribe();
         // The revision of the last order that was carried out, which may not be deleted yet.
         let mut handled = None;
+
         loop {
             let extended = self.extend_ca(jiff::Timestamp::now().as_second()).await;
             self.problems.record("extend the CA", extended.map_err(|error| error.to_string()));
+
             let view = self.store.view();
             let order = open_order(&view, &self.config.name).map(|(_, revision)| revision);
             let renewed = self.renew_own(&view, order.is_some() && order != handled).await;
             let is_renewed = self.problems.record("renew the certificate", renewed.map_err(|error| error.to_string()));
+
             let front_proxy = self.renew_front_proxy(order.is_some()).map_err(|error| error.to_string());
             let mut is_done = self.problems.record("issue the front proxy certificate", front_proxy) && is_renewed;
+
             if let Some(revision) = order.filter(|_| is_renewed) {
                 handled = order;
                 is_done &= self.complete_order(&self.config.name, revision).await.is_ok();
             }
+
             let changed = tables::changed(&*self.store, &[RENEWAL_ORDERS, SETTINGS], &view);
             drop(view);
             let ordered = async {
@@ -57,6 +62,7 @@ impl Certificates {
                     std::future::pending::<()>().await; // The store has stopped.
                 }
             };
+
             tokio::select! {
                 () = ordered => {}
                 Ok(()) = credentials.changed() => {}
@@ -71,6 +77,7 @@ impl Certificates {
         let current = CertificateInfo::parse(&pems.certificate)?;
         let is_due = current.is_due(&CertificateInfo::parse(&pems.ca)?, jiff::Timestamp::now().as_second());
         let identity = current.host.ok_or("host.crt is not a host certificate of raftsman")?;
+
         let names = wanted_names(&self.config, &current.names, &ApiNames::from_view(view));
         let profile = HostProfile {
             name: identity.name,
@@ -80,16 +87,19 @@ impl Certificates {
             domain: self.config.network.domain.clone(),
             extra_sans: names,
         };
+
         if !is_ordered
             && !is_due
             && BTreeSet::from_iter(profile.subject_alt_names()) == BTreeSet::from_iter(current.names)
         {
             return Ok(());
         }
+
         let ca = self.ca().map_err(|status| status.message)?;
         let host = VerifiedHost::own(&pems)?;
         check_host(view, &host.identity, Role::Master)?;
         self.directory.install(&pems, ca.renew_host(&host, &profile)?).await?;
+
         tracing::info!(is_ordered, is_due, "renewed this host's certificate");
         Ok(())
     }
@@ -98,16 +108,19 @@ impl Certificates {
         if !self.config.has_role(Role::Node) {
             return Ok(());
         }
+
         let name = format!("raftsman:master:{}", self.config.name);
         let pems = self.front_proxy.current();
         let ca_pem = self.directory.credentials().current().ca.clone();
         let current = CertificateInfo::parse(&pems.certificate)?;
         let now = jiff::Timestamp::now().as_second();
         let is_usable = current.common_name == name && pems.ca == ca_pem && current.not_before <= now;
+
         if is_ordered || !is_usable || current.is_due(&CertificateInfo::parse(&ca_pem)?, now) {
             let issued = self.ca().map_err(|status| status.message)?.issue_client(&name, &[MASTERS_GROUP])?;
             self.front_proxy.replace(Pems { ca: ca_pem, certificate: issued.certificate, key: issued.key });
         }
+
         Ok(())
     }
 }
@@ -117,10 +130,12 @@ impl Certificates {
 pub(super) fn wanted_names(config: &HostConfig, current: &[String], extra: &ApiNames) -> Vec<String> {
     let configured = [Some(config.address), config.second_address, config.vip].into_iter().flatten();
     let configured: Vec<String> = configured.filter(|ip| !ip.is_unspecified()).map(|ip| ip.to_string()).collect();
+
     let has_moved = !config.address.is_unspecified() && !current.contains(&config.address.to_string());
     let first_address = current.iter().find(|name| name.parse::<IpAddr>().is_ok());
     let previous_address = first_address.filter(|address| has_moved && *address != "127.0.0.1");
     let kept = current.iter().filter(|name| Some(*name) != previous_address && !extra.removed.contains(*name));
+
     let mut seen = BTreeSet::new();
     configured
         .iter()

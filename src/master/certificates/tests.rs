@@ -42,21 +42,25 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let ca = CertificateAuthority::generate("c").unwrap();
         ca.write_host(dir.path(), &profile("m1", &[Role::Master, Role::Node], &["10.0.0.1", "10.0.0.100"])).unwrap();
+
         let config: HostConfig = serde_json::from_value(json!({
             "cluster": "c", "clusterId": "c-1", "name": "m1", "roles": ["master", "node"], "address": "10.0.0.1",
             "dataDir": "/d", "pki": { "dir": dir.path() }, "vip": "10.0.0.100", "masters": [],
         }))
         .unwrap();
+
         let me = MemberInfo { id: 1, name: "m1".to_owned(), address: "10.0.0.1:6444".to_owned(), voter: true };
         let members = watch::channel(Arc::new(Members { all: vec![me] })).1;
         let directory = PkiDirectory::open(&config.pki).unwrap();
         let certificates = Certificates::new(&config, directory, Arc::new(MemoryStore::default()), members);
         let fixture = Self { dir, ca, certificates: Arc::new(certificates) };
+
         for (name, address) in [("n1", "10.0.0.21"), ("n2", "10.0.0.22")] {
             let metadata = json!({ "annotations": { "raftsman.io/certificate-end": "1970-01-02T00:00:00Z" } });
             let node = json!({ "metadata": metadata, "status": { "addresses": [{ "address": address }] } });
             fixture.put("nodes", name, node).await;
         }
+
         fixture
     }
 
@@ -90,16 +94,19 @@ impl Fixture {
         let read = |name: &str| std::fs::read_to_string(self.dir.path().join(name)).unwrap();
         let ca_key = rcgen::KeyPair::from_pem(&read("ca.key")).unwrap();
         let issuer = rcgen::Issuer::from_ca_cert_pem(&read("ca.crt"), ca_key).unwrap();
+
         let old = info(&host.certificate);
         let mut params = rcgen::CertificateParams::new(old.names).unwrap();
         params.distinguished_name.push(rcgen::DnType::CommonName, old.common_name);
         params.distinguished_name.push(rcgen::DnType::OrganizationName, old.organizations[0].clone());
         params.extended_key_usages =
             vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth, rcgen::ExtendedKeyUsagePurpose::ClientAuth];
+
         let seconds = |day: i64| u64::try_from(jiff::Timestamp::now().as_second() + day * 86_400).unwrap();
         let time = |day: i64| rcgen::date_time_ymd(1970, 1, 1) + std::time::Duration::from_secs(seconds(day));
         params.not_before = time(days.start);
         params.not_after = time(days.end);
+
         let certificate = params.signed_by(&rcgen::KeyPair::from_pem(&host.key).unwrap(), &issuer).unwrap().pem();
         Credentials { certificate, key: host.key.clone() }
     }
@@ -156,6 +163,7 @@ async fn a_node_gets_a_new_address_only_by_a_valid_order() {
     let fixture = Fixture::new().await;
     let node = fixture.node("n1");
     fixture.put(SETTINGS, "api-names", json!({ "added": ["192.0.2.7"] })).await;
+
     for (host, address, code) in [
         ("n1", "192.0.2.7", 409),
         ("n1", "10.0.0.100", 400),
@@ -167,9 +175,11 @@ async fn a_node_gets_a_new_address_only_by_a_valid_order() {
         let error = fixture.post("renewals", json!({ "hosts": [host], "addresses": [address] })).await.unwrap_err();
         assert_eq!(error.code, code, "{host} {address}");
     }
+
     fixture.order(json!({ "hosts": ["n1"], "addresses": ["10.0.0.8"] })).await;
     fixture.put("nodes", "n3", json!({ "status": { "addresses": [{ "address": "10.0.0.8" }] } })).await;
     assert!(fixture.renew(&node).await.unwrap_err().contains("address of host \"n3\""));
+
     fixture.order(json!({ "hosts": ["n1"], "addresses": ["10.0.0.9"] })).await;
     fixture.order(json!({ "hosts": ["n1"] })).await;
     assert_eq!(
@@ -354,15 +364,18 @@ async fn an_extension_keeps_warning_of_the_original_end() {
 async fn extra_names_are_served_and_survive_renewal() {
     let fixture = Fixture::new().await;
     let has = |name: &str| info(&fixture.own_file()).names.iter().any(|own| own == name);
+
     let requests = pin!(async {
         let change = json!({ "add": ["API.example.test.", "192.0.2.7"], "remove": ["m1.example.test"] });
         assert_eq!(fixture.post("names", change).await.unwrap()["renewed"], json!(["m1"]));
+
         let before = fixture.own_file();
         let front_proxy = fixture.certificates.front_proxy.current();
         assert_eq!(fixture.post("renewals", json!({ "hosts": ["m1"] })).await.unwrap()["renewed"], json!(["m1"]));
         assert!(fixture.own_file() != before && fixture.certificates.front_proxy.current() != front_proxy);
         assert_eq!(info(&front_proxy.certificate).common_name, "raftsman:master:m1");
         assert!(has("api.example.test") && has("192.0.2.7") && has("10.96.0.1") && !has("m1.example.test"));
+
         for (verb, name, code) in [
             ("add", "https://api.example.test", 400),
             ("add", "192.0.2.256", 400),
@@ -374,6 +387,7 @@ async fn extra_names_are_served_and_survive_renewal() {
             assert_eq!(fixture.post("names", json!({ verb: [name] })).await.unwrap_err().code, code, "{name}");
         }
     });
+
     tokio::select! {
         never = fixture.certificates.maintain() => match never {},
         () = requests => {}

@@ -118,14 +118,17 @@ impl TokenKeyRotation {
     async fn keep_file_in_sync(&self) -> Infallible {
         let store = &*self.certificates.store;
         let mut delay = RETRY_DELAY;
+
         loop {
             // The local view may be old after a restart, and would put a previous signing key first.
             let Ok(view) = store.read().await else {
                 tokio::time::sleep(RETRY_DELAY).await;
                 continue;
             };
+
             let result = self.sync(&records::get_or_default(&view, &KeyRecord::key())).await;
             let is_synced = self.certificates.problems.record("update the service account keys", result);
+
             let changed = tables::changed(store, &[SETTINGS], &view);
             drop(view);
             delay = tokio::select! {
@@ -140,6 +143,7 @@ impl TokenKeyRotation {
         if record.verifying.is_empty() {
             return Ok(());
         }
+
         let mut fetched = self.read_file()?;
         let me = self.status.member_id();
         let members = self.certificates.members.borrow().clone();
@@ -151,6 +155,7 @@ impl TokenKeyRotation {
                 fetched.extend(keys.into_iter().filter(|key| record.verifying.contains(&key.id)));
             }
         }
+
         let keys = self.update_file(|own| record.arrange([own, fetched].concat())).await?;
         match record.missing(&keys) {
             Some(id) => {
@@ -171,6 +176,7 @@ impl TokenKeyRotation {
         let _locked = self.file.lock().await;
         let before = self.read_file()?;
         let keys = change(before.clone());
+
         if keys != before && !keys.is_empty() {
             let path = self.status.pki.join("sa.key");
             let text = keys.iter().map(|key| &*key.pem).collect::<String>();
@@ -178,6 +184,7 @@ impl TokenKeyRotation {
             written.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
             tracing::info!(keys = ?keys.iter().map(|key| &key.id).collect::<Vec<_>>(), "updated the service account keys");
         }
+
         self.status.api.reload_token_keys();
         Ok(keys)
     }
@@ -232,18 +239,22 @@ impl TokenKeyRotation {
         if record.signing.is_empty() || record.next.is_some() {
             return Err(conflict("no rotation has finished; run `raftsman pki rotate-token-key` first"));
         }
+
         let signing = record.signing.clone();
         let held =
             self.wait_for_masters("signs with the current key", Duration::ZERO, |keys| keys.first() == Some(&signing));
         let mut previous = &held.await? | &record.verifying;
         previous.remove(&signing);
+
         if !previous.is_empty() && !force {
             check_unused(&view, &record, jiff::Timestamp::now().as_second())?;
         }
+
         let verifying = BTreeSet::from([signing.clone()]);
         let retired = &record.retired | &previous;
         self.write_record(&view, &KeyRecord { verifying, retired, ..record }).await?;
         self.wait_for_masters("has deleted the previous keys", PHASE_TIMEOUT, |keys| keys.len() == 1).await?;
+
         tracing::info!(keys = ?previous, "retired service account keys");
         Ok(json!({ "signing": signing, "retired": previous }))
     }
@@ -262,9 +273,11 @@ impl TokenKeyRotation {
         is_done: impl Fn(&[String]) -> bool,
     ) -> Result<BTreeSet<String>, Status> {
         let deadline = Instant::now() + timeout;
+
         loop {
             let members = self.certificates.members.borrow().clone();
             let responses = join_all(members.all.iter().map(|member| self.status.describe(member.id))).await;
+
             let mut held = BTreeSet::new();
             let mut waiting = Vec::new();
             for (member, response) in members.all.iter().zip(responses) {
@@ -279,15 +292,18 @@ impl TokenKeyRotation {
                 };
                 waiting.push(format!("{} ({reason})", member.name));
             }
+
             if waiting.is_empty() {
                 return Ok(held);
             }
+
             if Instant::now() >= deadline {
                 let waiting = waiting.join(", ");
                 return Err(conflict(format!(
                     "not every master {condition}: {waiting}; run the command again once they are healthy"
                 )));
             }
+
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
@@ -302,6 +318,7 @@ fn check_unused(view: &View, record: &KeyRecord, now: i64) -> Result<(), Status>
         secret.text("type") == "kubernetes.io/service-account-token"
             && token_key_id(&String::from_utf8_lossy(&token)).is_some_and(|id| id != record.signing)
     });
+
     let outdated: Vec<String> =
         outdated.take(MAX_LISTED).map(|secret| format!("{}/{}", secret.key.namespace(), secret.key.name())).collect();
     if !outdated.is_empty() {
@@ -310,6 +327,7 @@ fn check_unused(view: &View, record: &KeyRecord, now: i64) -> Result<(), Status>
             outdated.join(", ")
         )));
     }
+
     let left = record.signing_since + POD_TOKEN_REFRESH_SECONDS - now;
     if left > 0 {
         let hours = (left + 3599) / 3600;
@@ -317,6 +335,7 @@ fn check_unused(view: &View, record: &KeyRecord, now: i64) -> Result<(), Status>
             "pods may hold tokens of a previous key for up to {hours} h more; wait, or use --force"
         )));
     }
+
     Ok(())
 }
 
@@ -345,12 +364,15 @@ mod tests {
                 format!("{}.e30.c2ln", URL_SAFE_NO_PAD.encode(json!({ "alg": "ES256", "kid": key }).to_string()));
             let secret =
                 json!({ "type": "kubernetes.io/service-account-token", "data": { "token": STANDARD.encode(token) } });
+
             let mut state = State::default();
             let ops = vec![records::put(Key::new(&Resource::from("secrets"), "ci", "deploy"), &secret)];
             state.apply(1, &Txn { ops, ..Txn::default() });
+
             let record = KeyRecord { signing: "new".into(), ..KeyRecord::default() };
             check_unused(&state.view(), &record, now).map_err(|status| status.message)
         };
+
         assert_eq!(check("new", POD_TOKEN_REFRESH_SECONDS), Ok(()));
         assert!(check("new", 3600).unwrap_err().contains("24 h more"));
         assert!(check("old", POD_TOKEN_REFRESH_SECONDS).unwrap_err().contains("ci/deploy"));

@@ -41,23 +41,28 @@ impl Aws {
 
     async fn call(&self, action: &str, parameters: &[(String, String)]) -> Result<String, String> {
         let with_context = |reason: String| format!("{action} at {}: {reason}", self.endpoint());
+
         let fixed = [("Action", action), ("Version", VERSION)];
         let body = Serializer::new(String::new()).extend_pairs(fixed).extend_pairs(parameters).finish();
         let uri = url::Url::parse(&self.endpoint()).map_err(|error| with_context(error.to_string()))?;
         let headers = self.signature_headers(uri.as_str(), &body).map_err(with_context)?;
+
         let tls = client_config(Trust::System, None, &[]).map_err(|error| with_context(error.to_string()))?;
         let client = reqwest::Client::builder()
             .tls_backend_preconfigured(tls)
             .timeout(REQUEST_TIMEOUT)
             .build()
             .map_err(|error| with_context(error.to_string()))?;
+
         let mut request = client.post(uri).header("content-type", FORM_CONTENT_TYPE).body(body);
         for (name, value) in headers {
             request = request.header(name, value);
         }
+
         let response = request.send().await.map_err(|error| with_context(error.without_url().to_string()))?;
         let status = response.status();
         let text = response.text().await.map_err(|error| with_context(error.without_url().to_string()))?;
+
         if status.is_success() {
             Ok(text)
         } else {
@@ -77,16 +82,18 @@ impl Aws {
             .build()
             .map_err(|error| error.to_string())?
             .into();
+
         let headers = std::iter::once(("content-type", FORM_CONTENT_TYPE));
         let request = SignableRequest::new("POST", uri, headers, SignableBody::Bytes(body.as_bytes()));
         let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
+
         let (headers, _) = signed.into_parts().0.into_parts();
         Ok(headers.iter().map(|header| (header.name().to_owned(), header.value().to_owned())).collect())
     }
 
     /// The network interfaces of a VPC that have these addresses. Other VPCs of the account may use the same addresses.
     async fn interfaces(&self, vpc: &str, addresses: &[IpAddr]) -> Result<HashMap<IpAddr, String>, String> {
-        let mut found = HashMap::new();
+        let mut interface_ids = HashMap::new();
         for (v4, filter) in [(true, "addresses.private-ip-address"), (false, "ipv6-addresses.ipv6-address")] {
             let family: Vec<&IpAddr> = addresses.iter().filter(|ip| ip.is_ipv4() == v4).collect();
             for chunk in family.chunks(MAX_ADDRESSES_PER_REQUEST) {
@@ -94,21 +101,25 @@ impl Aws {
                 let mut parameters = filters.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec();
                 let values = chunk.iter().zip(1..).map(|(ip, n)| (format!("Filter.1.Value.{n}"), ip.to_string()));
                 parameters.extend(values);
-                found.extend(interfaces(&self.call("DescribeNetworkInterfaces", &parameters).await?)?);
+
+                interface_ids.extend(interfaces(&self.call("DescribeNetworkInterfaces", &parameters).await?)?);
             }
         }
-        Ok(found)
+
+        Ok(interface_ids)
     }
 
     async fn set_all(&self, routes: &[NodeRoute]) -> Result<Vec<Result<(), String>>, String> {
         let addresses: Vec<IpAddr> = routes.iter().map(|route| route.address).collect();
         let mut errors: BTreeMap<IpNet, String> = BTreeMap::new();
         let mut by_vpc: HashMap<String, HashMap<IpAddr, String>> = HashMap::new();
+
         for table in self.tables().await? {
             let interfaces = match by_vpc.entry(table.vpc.clone()) {
                 Entry::Occupied(existing_entry) => existing_entry.into_mut(),
                 Entry::Vacant(new) => new.insert(self.interfaces(&table.vpc, &addresses).await?),
             };
+
             let mut desired = Vec::new();
             for route in routes {
                 match interfaces.get(&route.address) {
@@ -121,6 +132,7 @@ impl Aws {
                     }
                 }
             }
+
             for change in changes(&table.routes, &desired) {
                 let (action, pods, interface) = match change {
                     Change::Create(pods, interface) => ("CreateRoute", pods, interface),
@@ -133,6 +145,7 @@ impl Aws {
                 }
             }
         }
+
         Ok(routes.iter().map(|route| errors.get(&route.pods).map_or(Ok(()), |reason| Err(reason.clone()))).collect())
     }
 
@@ -202,14 +215,15 @@ fn text<'a, 'i: 'a>(element: Node<'a, 'i>, name: &str) -> Option<&'a str> {
 
 fn interfaces(response: &str) -> Result<HashMap<IpAddr, String>, String> {
     let document = parse(response)?;
-    let mut found = HashMap::new();
+    let mut interface_ids = HashMap::new();
     for interface in items(document.root_element(), "networkInterfaceSet") {
         let Some(id) = text(interface, "networkInterfaceId") else { continue };
         let v4 = items(interface, "privateIpAddressesSet").filter_map(|item| text(item, "privateIpAddress"));
         let v6 = items(interface, "ipv6AddressesSet").filter_map(|item| text(item, "ipv6Address"));
-        found.extend(v4.chain(v6).filter_map(|ip| Some((ip.parse().ok()?, id.to_owned()))));
+        interface_ids.extend(v4.chain(v6).filter_map(|ip| Some((ip.parse().ok()?, id.to_owned()))));
     }
-    Ok(found)
+
+    Ok(interface_ids)
 }
 
 struct Table {

@@ -20,11 +20,13 @@ impl Ec2 {
         let range = params.get("DestinationCidrBlock").or_else(|| params.get("DestinationIpv6CidrBlock")).cloned();
         let action = params["Action"].clone();
         self.calls.push(range.as_ref().map_or(action.clone(), |range| format!("{action} {range}")));
+
         let error_response = |code: &str, message: &str| {
             let error = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
             (400, format!("<Response><Errors>{error}</Errors><RequestID>x</RequestID></Response>"))
         };
         let known = range.as_ref().is_some_and(|range| self.routes.contains_key(range));
+
         match (action.as_str(), range) {
             ("DescribeNetworkInterfaces", _) => {
                 let addresses = params.iter().filter(|(name, _)| name.starts_with("Filter.1.Value."));
@@ -39,11 +41,13 @@ impl Ec2 {
                     )
                 });
                 let mut items: String = items.collect();
+
                 // Another VPC of the account uses the same addresses.
                 let filter = |name: &str| params.get(name).map(String::as_str);
                 if (filter("Filter.2.Name"), filter("Filter.2.Value.1")) != (Some("vpc-id"), Some("vpc-1")) {
                     items = format!("{items}{}", items.replace("eni-", "eni-of-other-vpc-"));
                 }
+
                 (200, wrapped("DescribeNetworkInterfaces", "networkInterfaceSet", &items))
             }
             ("DescribeRouteTables", _) => {
@@ -52,6 +56,7 @@ impl Ec2 {
                     format!("<item><{name}>{range}</{name}><networkInterfaceId>{to}</networkInterfaceId></item>")
                 });
                 let routes = routes.collect::<String>();
+
                 let local =
                     "<item><destinationCidrBlock>10.0.0.0/16</destinationCidrBlock><gatewayId>local</gatewayId></item>";
                 let id = &params["RouteTableId.1"];
@@ -90,6 +95,7 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
         let mut buffer = [0; 4096];
         let length = stream.read(&mut buffer).await.unwrap();
         read.extend_from_slice(&buffer[..length]);
+
         let text = String::from_utf8_lossy(&read).into_owned();
         let Some((head, body)) = text.split_once("\r\n\r\n") else { continue };
         let head = head.to_lowercase();
@@ -98,10 +104,12 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
             break (head, body.to_owned());
         }
     };
+
     let params = url::form_urlencoded::parse(body.as_bytes()).into_owned().collect();
     let signed = head.contains("authorization: aws4-hmac-sha256 credential=akid/")
         && head.contains("/eu-central-1/ec2/aws4_request")
         && head.contains("x-amz-security-token: token");
+
     let (status, text) = match signed {
         true => ec2.lock().unwrap().handle(&params),
         false => (
@@ -110,6 +118,7 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
                 .to_owned(),
         ),
     };
+
     let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{text}", text.len());
     stream.write_all(response.as_bytes()).await.unwrap();
 }
@@ -118,15 +127,18 @@ async fn serve(mut stream: TcpStream, ec2: Arc<Mutex<Ec2>>) {
 async fn cloud(dir: &std::path::Path, credentials: &str) -> (Arc<Mutex<Ec2>>, Aws) {
     // The binary does this at startup.
     let _ = rustls::crypto::ring::default_provider().install_default();
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = Some(format!("http://{}/", listener.local_addr().unwrap()));
     let ec2 = Arc::<Mutex<Ec2>>::default();
+
     let served = Arc::clone(&ec2);
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             serve(stream, Arc::clone(&served)).await;
         }
     });
+
     let credentials_file = dir.join("credentials");
     std::fs::write(&credentials_file, credentials).unwrap();
     let config = AwsConfig {
@@ -135,6 +147,7 @@ async fn cloud(dir: &std::path::Path, credentials: &str) -> (Arc<Mutex<Ec2>>, Aw
         endpoint,
         credentials_file,
     };
+
     (ec2, Aws::new(config))
 }
 
@@ -154,9 +167,11 @@ async fn routes_target_the_network_interfaces_of_nodes() {
         route(1, "fd00:244:1::/64", "fd00::1"),
         route(2, "10.244.2.0/24", "10.0.0.2"),
     ];
+
     assert!(aws.set(&all).await.iter().all(Result::is_ok));
     let targets = || ec2.lock().unwrap().routes.iter().map(|(range, to)| format!("{range} {to}")).collect::<Vec<_>>();
     assert_eq!(targets(), ["10.244.1.0/24 eni-1", "10.244.2.0/24 eni-2", "fd00:244:1::/64 eni-1"]);
+
     // The second node moves to another machine, and a node outside this cloud is added.
     ec2.lock().unwrap().calls.clear();
     all[2] = route(2, "10.244.2.0/24", "10.0.0.7");
@@ -166,9 +181,11 @@ async fn routes_target_the_network_interfaces_of_nodes() {
         results[..3].iter().all(Result::is_ok) && results[3].as_ref().unwrap_err().contains("10.0.0.9"),
         "{results:?}"
     );
+
     let calls = std::mem::take(&mut ec2.lock().unwrap().calls);
     assert_eq!(calls.last().unwrap(), "ReplaceRoute 10.244.2.0/24");
     assert!(!calls.iter().any(|call| call.starts_with("CreateRoute")), "{calls:?}");
+
     // Removing a missing route succeeds.
     assert!(aws.remove(&[all[0].clone(), all[3].clone()]).await.iter().all(Result::is_ok));
     assert_eq!(targets(), ["10.244.2.0/24 eni-7", "fd00:244:1::/64 eni-1"]);

@@ -72,6 +72,7 @@ impl Endpoint {
         let server = server_url(server).map_err(HubError::Transport)?;
         let tls = client_config(Trust::CaBundle(connection.ca.as_bytes()), None, &[])
             .map_err(|error| HubError::Transport(format!("the hub's CA certificate is invalid: {error}")))?;
+
         let http = reqwest::Client::builder()
             .user_agent(concat!("raftsman-federation/", env!("CARGO_PKG_VERSION")))
             .connect_timeout(CONNECT_TIMEOUT)
@@ -83,6 +84,7 @@ impl Endpoint {
             .tls_backend_preconfigured(tls)
             .build()
             .map_err(|error| transport(&server, &error))?;
+
         Ok(Self { server, bearer: connection.bearer.clone(), http })
     }
 
@@ -154,6 +156,7 @@ impl Body {
             if let Some(offset) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
                 let line: Vec<u8> = self.buffer.drain(..=self.scanned + offset).collect();
                 self.scanned = 0;
+
                 let event: Value = serde_json::from_slice(&line).map_err(|error| transport(&self.server, &error))?;
                 if event["type"] == "ERROR" {
                     let code = event.int("object.code").and_then(|code| u16::try_from(code).ok());
@@ -161,6 +164,7 @@ impl Body {
                 }
                 return Ok(Some(event));
             }
+
             self.scanned = self.buffer.len();
             if !self.fill().await? {
                 return Ok(None);

@@ -38,27 +38,33 @@ impl Federation {
     pub(super) async fn create_token(&self, request: TokenRequest) -> Result<TokenResponse, Status> {
         let view = self.objects.read().await?;
         let hub = require_hub(&view)?;
+
         let name = &request.cluster.name;
         check_cluster(&request.cluster).map_err(|error| Status::bad_request(error.to_string()))?;
         if !TOKEN_TTL_SECONDS.contains(&request.ttl_seconds) {
             return Err(Status::bad_request("a token must be valid for at least 1m and at most 30d"));
         }
+
         let existing = member(&view, name);
         if *name == hub.name || (existing.is_some() && !request.rejoin) {
             return Err(conflict(RegistrationError::NameTaken(name.clone())));
         }
+
         let fixed: Result<Vec<String>, String> = request.servers.iter().map(|url| server_url(url)).collect();
         let fixed = fixed.map_err(Status::bad_request)?;
+
         let mut labels = existing.map(|member| member.labels).unwrap_or_default();
         labels.extend(request.cluster.labels.clone());
         let expires = Timestamp::now() + SignedDuration::from_secs(request.ttl_seconds);
         let (stored, bearer) = StoredToken::generate(labels, expires);
         self.objects.apply(&secret(token_key(name).name(), &stored)).await?;
+
         let mut connection = self.connection(bearer);
         if !fixed.is_empty() {
             connection.servers = fixed;
             connection.fixed_servers = true;
         }
+
         let token = JoinToken { cluster: name.clone(), cluster_set: hub.name, hub: connection }.encode();
         Ok(TokenResponse { token, expiration: time::format_seconds(expires) })
     }
@@ -67,16 +73,19 @@ impl Federation {
     pub(super) async fn register(&self, bearer: &str, request: RegisterRequest) -> Result<Connection, Status> {
         let unauthorized = |error: TokenError| Status::new(401, "Unauthorized", error.to_string());
         let view = self.objects.read().await?;
+
         let key = token_key(&request.name);
-        let found = view.get(&key).filter(|_| require_hub(&view).is_ok());
-        let found = found.and_then(|secret| Some((secret.revision, secret_value::<StoredToken>(secret)?)));
-        let (revision, token) = found.ok_or_else(|| unauthorized(TokenError::Invalid))?;
+        let stored = view.get(&key).filter(|_| require_hub(&view).is_ok());
+        let stored = stored.and_then(|secret| Some((secret.revision, secret_value::<StoredToken>(secret)?)));
+        let (revision, token) = stored.ok_or_else(|| unauthorized(TokenError::Invalid))?;
         token.verify(bearer, Timestamp::now()).map_err(unauthorized)?;
+
         self.check_admissible(&request.name, &request.registration).await?;
         match self.objects.delete(&key, Some(revision.to_string())).await {
             Err(status) if matches!(status.code, 404 | 409) => return Err(unauthorized(TokenError::Invalid)),
             result => result?,
         }
+
         self.admit(&NewCluster { name: request.name.clone(), labels: token.labels }, &request.registration).await?;
         self.issue_connection(&request.name).await
     }
@@ -104,6 +113,7 @@ impl Federation {
         } else {
             self.objects.apply(&profile).await?;
         }
+
         // Another master may have admitted an overlapping cluster meanwhile. At least one of the two sees the other.
         let view = self.objects.read().await?;
         if let Err(error) = check_registration(name, registration, &members(&view), &[]) {
@@ -112,10 +122,12 @@ impl Federation {
             }
             return Err(conflict(error));
         }
+
         self.objects.remove(&account_key(name)).await?;
         for object in registration::member_objects(name) {
             self.objects.apply(&object).await?;
         }
+
         tracing::info!(cluster = name.as_str(), "cluster joined the federation");
         Ok(())
     }
@@ -191,16 +203,19 @@ impl Federation {
         if require_hub(&view)?.name == name {
             return Err(conflict(format!("{name:?} is the hub; `raftsman federation leave` ends the federation")));
         }
+
         if [profile_key(name), token_key(name), binding_key(name)].iter().all(|key| view.get(key).is_none()) {
             let message = format!("there is no member or token {name:?}; see `raftsman federation status`");
             return Err(Status::new(404, "NotFound", message));
         }
+
         if !force && let Some(template) = pinned_templates(&view, name).first() {
             return Err(conflict(format!(
                 "{name} has replicas of {template}, which would then run twice; on the hub, move them with \
                  `raftsman federation move`, or stop them and run `raftsman federation remove {name} --force`"
             )));
         }
+
         self.remove_member_objects(name).await?;
         tracing::info!(cluster = name, "cluster was removed from the federation");
         Ok(())

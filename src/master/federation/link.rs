@@ -75,9 +75,11 @@ impl<'a> Link<'a> {
                     sleep(FAILOVER_DELAY).await;
                     continue;
                 }
+
                 self.endpoints.send_if_modified(|endpoint| endpoint.take().is_some());
                 self.connection = None;
             }
+
             self.record(result).await;
             sleep(HEARTBEAT_INTERVAL).await;
         }
@@ -100,12 +102,14 @@ impl<'a> Link<'a> {
             None => self.load().await?,
         };
         self.connection = Some(connection.clone());
+
         let server = connection.servers.get(self.server % connection.servers.len().max(1));
         let server = server.ok_or_else(|| HubError::Transport("no address of the hub is known".to_owned()))?;
         let endpoint = match self.endpoint.clone() {
             Some(endpoint) => endpoint,
             None => Arc::new(Endpoint::new(&connection, server)?),
         };
+
         let renew = self.renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_INTERVAL);
         let facts = ClusterFacts::read(&self.objects.api.store().view());
         let response = endpoint.call("heartbeat", &json!(Heartbeat { renew, facts }), HEARTBEAT_TIMEOUT).await;
@@ -114,18 +118,22 @@ impl<'a> Link<'a> {
         }
         let response: HeartbeatResponse = serde_json::from_value(response?)
             .map_err(|error| HubError::Transport(format!("{server}: invalid response: {error}")))?;
+
         let updated = connection.updated(&response);
         if updated != connection && !self.local.is_hub {
             let stored = self.objects.apply(&secret(CONNECTION_SECRET, &updated)).await;
             stored.map_err(|status| HubError::Transport(format!("storing the credentials: {}", status.message)))?;
         }
+
         if response.bearer.is_some() {
             self.renewed_at = Some(Instant::now());
         }
+
         self.failed_at.retain(|_, at| at.elapsed() < AVOID_PERIOD);
         let position = |url: &String| updated.servers.iter().position(|other| other == url);
         let leader = response.leader.as_ref().filter(|leader| !self.failed_at.contains_key(*leader));
         self.server = leader.and_then(position).or_else(|| position(server)).unwrap_or(0);
+
         // The server in use keeps serving the mirror until the next one has accepted a heartbeat.
         let endpoint = match updated == connection {
             true => endpoint,
@@ -134,6 +142,7 @@ impl<'a> Link<'a> {
         if !self.endpoints.borrow().as_ref().is_some_and(|current| Arc::ptr_eq(current, &endpoint)) {
             self.endpoints.send_replace(Some(endpoint.clone()));
         }
+
         self.endpoint = Some(endpoint).filter(|_| updated.servers.get(self.server) == Some(server));
         self.connection = Some(updated);
         Ok(server.clone())
@@ -145,6 +154,7 @@ impl<'a> Link<'a> {
         if self.recorded.as_ref() == Some(&summary) {
             return;
         }
+
         let problem = result.as_ref().err().map(|error| match error.is_denied() {
             true => format!(
                 "{error}; if this cluster was removed, run `raftsman federation leave`; otherwise join again with a token from `raftsman federation token {} --rejoin`",
@@ -152,11 +162,13 @@ impl<'a> Link<'a> {
             ),
             false => error.to_string(),
         });
+
         match &problem {
             Some(error) => tracing::warn!(error = error.as_str(), "the hub is unavailable; running on without it"),
             None => tracing::info!("connected to the hub"),
         }
         self.federation.status.report(TASK, problem.clone());
+
         let data = json!({ "server": result.unwrap_or_default(), "problem": problem.unwrap_or_default() });
         if self.objects.apply(&config_map(LINK_STATUS, data)).await.is_ok() {
             self.recorded = Some(summary);

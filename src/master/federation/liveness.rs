@@ -33,13 +33,16 @@ struct Observation {
 pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallible {
     let mut observations: BTreeMap<String, Observation> = BTreeMap::new();
     let mut previous = Instant::now();
+
     loop {
         let view = objects.api.store().view();
         let now = Instant::now();
+
         let mut earlier = std::mem::take(&mut observations);
         if now - std::mem::replace(&mut previous, now) > MAX_PAUSE {
             earlier.clear();
         }
+
         let mut transitions = Vec::new();
         {
             let mut heartbeats = federation.heartbeats.lock();
@@ -50,18 +53,22 @@ pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallibl
                 if before.lease_revision != lease_revision {
                     heartbeats.insert(member.name.clone(), now);
                 }
+
                 let heartbeat_age = heartbeats.get(&member.name).map(|at| now.saturating_duration_since(*at));
                 if let Some(healthy) = health::transition(&member, heartbeat_age, now - before.since) {
                     transitions.push((member.name.clone(), healthy));
                 }
                 observations.insert(member.name, Observation { since: before.since, lease_revision });
             }
+
             heartbeats.retain(|name, _| observations.contains_key(name));
         }
+
         let writes: Vec<_> =
             transitions.into_iter().map(|(name, healthy)| record(objects, &view, name, healthy)).collect();
         let failure = join_all(writes).await.into_iter().find_map(Result::err);
         federation.status.report(TASK, failure.map(|status| status.message));
+
         drop(view);
         sleep(CHECK_INTERVAL).await;
     }

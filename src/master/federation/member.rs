@@ -37,12 +37,14 @@ impl Federation {
         let local = self.describe(&cluster.name, true);
         self.check_can_become(&local).await?;
         self.check_admissible(&cluster.name, &self.registration).await?;
+
         self.objects.wait_for_deletion(SHARED_NAMESPACE).await?;
         self.objects.install_crds().await?;
         self.objects.apply(&registration::namespace(NAMESPACE)).await?;
         for object in registration::hub_objects() {
             self.objects.apply(&object).await?;
         }
+
         self.admit(&cluster, &self.registration).await?;
         self.activate(&local, &cluster.name).await
     }
@@ -52,12 +54,15 @@ impl Federation {
         let token = JoinToken::decode(token).map_err(|error| Status::bad_request(error.to_string()))?;
         check_cluster(&NewCluster { name: token.cluster.clone(), ..NewCluster::default() })
             .map_err(|error| Status::bad_request(error.to_string()))?;
+
         let local = self.describe(&token.cluster, false);
         self.check_can_become(&local).await?;
+
         let request = RegisterRequest { name: token.cluster, registration: self.registration.clone() };
         let response = call_hub(&token.hub, "register", &json!(request), REGISTER_TIMEOUT).await.map_err(conflict)?;
         let issued: Connection = serde_json::from_value(response)
             .map_err(|error| Status::internal(format!("invalid response from the hub: {error}")))?;
+
         let connection = Connection { bearer: issued.bearer, ca: issued.ca, ..token.hub };
         self.complete_join(&local, &token.cluster_set, &connection).await.map_err(|status| {
             Status::internal(format!(
@@ -83,6 +88,7 @@ impl Federation {
     pub(super) async fn leave(&self, force: bool) -> Result<(), Status> {
         let view = self.objects.read().await?;
         let local = local_cluster(&view).ok_or_else(|| conflict("this cluster is not in a federation"))?;
+
         if local.is_hub {
             let others: Vec<String> =
                 members(&view).into_iter().map(|member| member.name).filter(|name| *name != local.name).collect();
@@ -103,13 +109,16 @@ impl Federation {
                 _ => {}
             }
         }
+
         // The leader now stops the mirror and deletes the reports. The controllers then remove the imports.
         self.objects.apply(&membership(&local, true)).await?;
+
         let networks = Resource::new(GROUP, "clusternetworks");
         let is_clean = |view: &View| {
             view.list(&networks, None).next().is_none()
                 && !view.list(&SERVICE_IMPORTS, None).any(|import| is_managed_import(import))
         };
+
         match self
             .objects
             .wait_until("all ServiceImports and ClusterNetworks are removed (--force goes on anyway)", &is_clean)
@@ -118,21 +127,25 @@ impl Federation {
             Err(status) if !force => return Err(status),
             _ => {}
         }
+
         // Even a forced departure closes the tunnels.
         let mut keys: Vec<Key> =
-            self.objects.read().await?.list(&networks, None).map(|found| found.key.clone()).collect();
+            self.objects.read().await?.list(&networks, None).map(|network| network.key.clone()).collect();
         keys.extend([ID_PROPERTY, CLUSTER_SET_PROPERTY].map(property_key));
         for key in &keys {
             self.objects.remove(key).await?;
         }
+
         if local.is_hub {
             self.remove_member_objects(&local.name).await?;
             for object in registration::hub_objects() {
                 self.objects.remove(&key_of(&object)).await?;
             }
         }
+
         self.objects.remove(&Key::new(&NAMESPACES, "", NAMESPACE)).await?;
         self.objects.remove(&membership_key()).await?;
+
         tracing::info!(cluster = local.name.as_str(), "left the federation");
         Ok(())
     }
@@ -159,6 +172,7 @@ impl Federation {
                         "the ClusterProperty {ID_PROPERTY} names this cluster {id:?}; use that name, or delete the property"
                     )));
                 }
+
                 let bindings = Resource::from("rbac.authorization.k8s.io/rolebindings");
                 let namespaces = [NAMESPACE, SHARED_NAMESPACE].into_iter();
                 // A hub that has lost its own namespace still has its members' bindings.
@@ -169,8 +183,9 @@ impl Federation {
                             name != wanted.name && view.get(&registration::binding_key(name)).is_none()
                         })
                 };
-                let mut found = namespaces.flat_map(|namespace| view.list(&bindings, Some(namespace)));
-                match found.find(|binding| is_foreign(&binding.key)) {
+
+                let mut role_bindings = namespaces.flat_map(|namespace| view.list(&bindings, Some(namespace)));
+                match role_bindings.find(|binding| is_foreign(&binding.key)) {
                     None => Ok(()),
                     Some(binding) => Err(conflict(format!(
                         "RoleBinding {} grants access to the namespace {}, which is for administrators only; delete it",
@@ -232,14 +247,18 @@ pub(super) fn stored_connection(view: &View) -> Option<Connection> {
 
 pub(super) fn status(view: &View) -> FederationStatus {
     let Some(local) = local_cluster(view) else { return FederationStatus::default() };
+
     let link = view.get(&Key::new(&CONFIG_MAPS, NAMESPACE, LINK_STATUS)).map(|link| json_of(link)).unwrap_or_default();
     let field = |path: &str| Some(link.text(path).to_owned()).filter(|text| !text.is_empty());
+
     let authors = view.list(&PEER_REPORTS, Some(NAMESPACE)).filter_map(|report| report.key.name().split('.').next());
     let peers: BTreeSet<&str> = authors.filter(|name| *name != local.name).collect();
+
     let problem = match is_leaving(view) {
         true => Some("leaving is unfinished; run `raftsman federation leave` again".to_owned()),
         false => field("data.problem"),
     };
+
     let row = |member: Member| MemberStatus {
         healthy: member.can_run_pods(),
         name: member.name,
@@ -247,6 +266,7 @@ pub(super) fn status(view: &View) -> FederationStatus {
         pod_cidrs: member.pod_cidrs.iter().map(ToString::to_string).collect(),
         labels: member.labels,
     };
+
     FederationStatus {
         cluster: Some(local.name.clone()),
         is_hub: local.is_hub,

@@ -63,6 +63,7 @@ impl Progress {
         if !format::dns_subdomain(&name).is_empty() {
             return;
         }
+
         remove(&mut object, "metadata.managedFields");
         if deleted {
             self.hub.remove(&name);
@@ -90,6 +91,7 @@ impl Mirror<'_> {
                 }
                 sleep(RETRY_DELAY).await;
             };
+
             tokio::select! {
                 () = follow => {}
                 Ok(()) = endpoints.changed() => {}
@@ -104,9 +106,11 @@ impl Mirror<'_> {
             let query = [("limit", PAGE_SIZE), ("continue", next.as_str())];
             let query = if next.is_empty() { &query[..1] } else { &query[..] };
             let page = endpoint.get(path, query, REQUEST_TIMEOUT).await?;
+
             for item in page.list("items") {
                 progress.observe(item.clone(), false);
             }
+
             next = page.text("metadata.continue").to_owned();
             if next.is_empty() {
                 return Ok(page.text("metadata.resourceVersion").to_owned());
@@ -121,16 +125,19 @@ impl Mirror<'_> {
         let version = self.list(endpoint, &path, &mut progress).await?;
         let mut events = endpoint.watch(&path, &version).await?;
         self.status.report(task(self.collection), None);
+
         let store = self.objects.api.store();
         let mut revisions = store.revisions();
         let mut cursor = None;
         let mut retry_at = Instant::now();
         let mut last_event = Instant::now();
         let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), String>)>> = FuturesUnordered::new();
+
         loop {
             {
                 let view = store.view();
                 self.mark_local_changes(&view, cursor.replace(view.revision()), &mut progress);
+
                 while writes.len() < MAX_CONCURRENT_WRITES
                     && let Some(name) = progress.next_name()
                 {
@@ -146,6 +153,7 @@ impl Mirror<'_> {
                     }
                 }
             }
+
             tokio::select! {
                 event = events.next_event() => {
                     let Some(mut event) = event? else { return Ok(()) };
@@ -158,6 +166,7 @@ impl Mirror<'_> {
                 () = sleep_until(last_event + WATCH_IDLE_TIMEOUT) => return Ok(()),
                 Some((name, result)) = writes.next() => {
                     progress.in_flight.remove(&name);
+
                     if result.is_err() {
                         if progress.failed.is_empty() {
                             retry_at = Instant::now() + RETRY_DELAY;
@@ -193,6 +202,7 @@ impl Mirror<'_> {
         if progress.warnings.get(&name) == warning.as_ref() {
             return;
         }
+
         match warning {
             Some(warning) => {
                 tracing::warn!(name = name.as_str(), error = warning.as_str(), "{} failed", task(self.collection));
@@ -202,6 +212,7 @@ impl Mirror<'_> {
                 progress.warnings.remove(&name);
             }
         }
+
         let lines = progress.warnings.iter().take(MAX_WARNINGS).map(|(name, warning)| format!("{name}: {warning}"));
         self.status.report_all(task(self.collection), lines.collect());
     }
@@ -222,6 +233,7 @@ impl Mirror<'_> {
                 outcome = Err(message);
             }
         }
+
         (name, outcome)
     }
 
@@ -250,6 +262,7 @@ impl Mirror<'_> {
             }
             Step::Warn(warning) => return Err((None, warning)),
         };
+
         let written = endpoint.write(method, &url, &object, REQUEST_TIMEOUT).await;
         written.map(drop).map_err(|error| (error.code(), error.to_string()))
     }

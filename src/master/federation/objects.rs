@@ -85,6 +85,7 @@ impl Objects {
                 self.apply(&crd).await?;
             }
         }
+
         let are_served = |view: &View| {
             let kinds = self.api.kinds(view);
             resources.iter().all(|resource| Target::from_key(&kinds, &Key::new(resource, "", "")).is_some())
@@ -95,7 +96,7 @@ impl Objects {
     /// Waits until a namespace that is being deleted is gone.
     pub async fn wait_for_deletion(&self, namespace: &str) -> Result<(), Status> {
         let key = Key::new(&NAMESPACES, "", namespace);
-        let is_settled = |view: &View| view.get(&key).is_none_or(|found| !found.meta.deleting);
+        let is_settled = |view: &View| view.get(&key).is_none_or(|object| !object.meta.deleting);
         self.wait_until(&format!("the previous namespace {namespace} is deleted"), &is_settled).await
     }
 

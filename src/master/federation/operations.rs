@@ -24,6 +24,7 @@ impl Federation {
     async fn dispatch(&self, operation: &Operation) -> Result<Option<Value>, Status> {
         let body = &operation.body[..];
         let path = operation.segments();
+
         match (operation.method.as_str(), path.get(1..).unwrap_or_default()) {
             ("GET", []) => {}
             ("POST", ["init"]) => self.init(parse_body("cluster", body)?).await?,
@@ -52,6 +53,7 @@ impl Federation {
             }
             _ => return Ok(None),
         }
+
         let view = self.objects.read().await?;
         Ok(Some(json!(member::status(&view))))
     }

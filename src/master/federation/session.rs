@@ -41,11 +41,13 @@ impl Federation {
         let store = objects.api.store();
         let revision = |view: &View| view.get(&key).map(|membership| membership.revision);
         let mut revisions = store.revisions();
+
         loop {
             let (seen, local, leaving) = {
                 let view = store.view();
                 (revision(&view), confirmed_cluster(&view), is_leaving(&view))
             };
+
             let session = async {
                 match &local {
                     Some(local) => self.run_session(&objects, local, leaving, clock).await,
@@ -58,10 +60,12 @@ impl Federation {
                 }
                 Some(())
             };
+
             let keeps_running = tokio::select! {
                 () = session => false,
                 changed = changed => changed.is_some(),
             };
+
             for task in
                 [UPDATE_TASK, LEAVE_TASK, link::TASK, liveness::TASK].into_iter().chain(COLLECTIONS.map(mirror::task))
             {
@@ -78,6 +82,7 @@ impl Federation {
         let (endpoints, _) = watch::channel(None);
         let mirrors =
             COLLECTIONS.map(|collection| Mirror { objects, status: &self.status, cluster: &local.name, collection });
+
         let mut tasks: Vec<BoxFuture<'_, Infallible>> = Vec::new();
         if leaving {
             tasks.push(self.delete_reports(objects).boxed());
@@ -91,11 +96,13 @@ impl Federation {
                 tasks.push(liveness::run(self, objects).boxed());
             }
         }
+
         let controllers =
             if leaving { membership::import_controllers() } else { membership::controllers(local.is_hub) };
         let views = Arc::new(StoreViews(objects.api.store().clone()));
         let executor = Arc::new(ApiExecutor::new(objects.api.clone(), objects.caller.term));
         let runner = Runner::new(controllers, views, executor, clock.clone(), Limits::default());
+
         tokio::select! {
             () = runner.run(CancellationToken::new()) => {}
             _ = join_all(tasks) => {}
@@ -118,9 +125,11 @@ impl Federation {
             let view = store.view();
             let reports = view.list(&PEER_REPORTS, Some(NAMESPACE)).chain(view.list(&CLUSTER_REPORTS, Some(NAMESPACE)));
             let keys: Vec<Key> = reports.map(|report| report.key.clone()).collect();
+
             let deletions: Vec<_> = keys.iter().map(|key| objects.remove(key).boxed()).collect();
             let failure = join_all(deletions).await.into_iter().find_map(Result::err);
             self.status.report(LEAVE_TASK, failure.map(|status| status.message));
+
             // A write of the previous session may still arrive.
             let resources = [PEER_REPORTS.as_str(), CLUSTER_REPORTS.as_str()];
             let _ = tokio::time::timeout(RETRY_DELAY, tables::changed(&**store, &resources, &view)).await;

@@ -55,11 +55,13 @@ async fn a_member_can_neither_fill_the_hub_nor_block_its_removal() {
     for object in [all_crds(), registration::hub_objects(), registration::member_objects("east")].concat() {
         objects.apply(&object).await.unwrap();
     }
+
     let crd = all_crds().into_iter().find(|crd| crd["spec"]["names"]["kind"] == "ClusterReport").unwrap();
     let established = json!([{ "type": "Established", "status": "True" }]);
     let status = json!({ "status": { "acceptedNames": crd["spec"]["names"], "conditions": established } });
     let target = objects.api.stored_target(&key_of(&crd)).unwrap().with_subresource(Subresource::Status);
     objects.api.patch(&objects.caller, &target, PatchKind::Merge, &status, &WriteOptions::default()).await.unwrap();
+
     let report = |number: usize, bytes: usize| {
         json!({
             "apiVersion": "federation.raftsman.io/v1alpha1",
@@ -68,13 +70,16 @@ async fn a_member_can_neither_fill_the_hub_nor_block_its_removal() {
             "spec": { "cluster": "east", "type": "Export", "content": "x".repeat(bytes) },
         })
     };
+
     let mut finalized = report(0, 1);
     finalized["metadata"]["finalizers"] = json!(["example.com/stay"]);
     assert!(objects.put(finalized).await.unwrap_err().message.contains("cannot have metadata.finalizers"));
+
     for number in 0..31 {
         objects.put(report(number, 1 << 20)).await.unwrap();
     }
     assert!(objects.put(report(31, 1 << 20)).await.unwrap_err().message.contains("32 MiB"));
+
     objects.apply(&report(0, 1)).await.unwrap();
     objects.put(report(31, 1 << 20)).await.unwrap();
 }

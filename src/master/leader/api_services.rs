@@ -48,26 +48,31 @@ impl ApiServices {
             while self.api.store().confirm_leadership().await.is_err() {
                 tokio::time::sleep(MIN_SYNC_INTERVAL).await;
             }
+
             let started = self.clock.mono();
             let view = self.api.store().view();
             let pems = credentials.borrow_and_update().clone();
             let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
             plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
+
             let now = time::format_seconds(jiff::Timestamp::now());
             let checks = check_api_services(&self.api, &self.nodes).await;
             for (object, result) in &checks {
                 plan.extend(availability_update(object, result.as_ref().err(), &now));
             }
+
             if !plan.is_empty() && !self.has_quorum_since(started).await {
                 tokio::time::sleep(MIN_SYNC_INTERVAL).await;
                 continue;
             }
+
             checks.iter().for_each(|(object, result)| record_check(object, result.is_ok()));
             for action in plan {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
                     tracing::debug!(%error, %action, "API aggregation write failed");
                 }
             }
+
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
             let changed = tables::changed(&**self.api.store(), WATCHED, &view);
             drop(view);
@@ -99,10 +104,12 @@ fn availability_update(object: &Object, error: Option<&Status>, now: &str) -> Op
         None => ("True", "Passed", "all checks passed".to_owned()),
         Some(error) => ("False", FAILED_CHECK_REASON, error.message.clone()),
     };
+
     let current = meta::condition(&json, "Available").map(|current| (current.text("status"), current.text("message")));
     if current == Some((status, &message)) {
         return None;
     }
+
     let available = json!({
         "type": "Available", "status": status, "reason": reason, "message": message, "lastTransitionTime": now,
     });
@@ -125,6 +132,7 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
         "requestheader-group-headers": list(&["X-Remote-Group"]),
         "requestheader-username-headers": list(&["X-Remote-User"]),
     });
+
     let Some(object) = view.get(&key) else {
         let object = json!({
             "apiVersion": "v1", "kind": "ConfigMap", "data": data,
@@ -132,10 +140,12 @@ fn authentication_config_map(view: &View, members: &Members, ca: &str) -> Option
         });
         return Some(Action::Create { key, object });
     };
+
     let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
     if json["data"] == data {
         return None;
     }
+
     json["data"] = data;
     Some(Action::Update { key, revision: object.revision, object: json, subresource: None })
 }

@@ -35,11 +35,13 @@ impl BackendTask {
     pub async fn run(self) {
         let routes = self.network.cloud.as_ref().filter(|_| self.network.backend == Some(BackendName::Cloud));
         let Some(routes) = routes.and_then(cloud::provider) else { return self.publish().await };
+
         // Set up the cloud routes before nodes rely on them.
         while !self.sync_routes(&*routes, true).await {
             tokio::time::sleep(CLOUD_RETRY_DELAY).await;
         }
         self.publish().await;
+
         let mut resync = false;
         loop {
             let changed = tables::changed(&*self.store, &["nodes"], &self.store.view());
@@ -55,10 +57,12 @@ impl BackendTask {
     async fn sync_routes(&self, cloud: &dyn CloudRoutes, resync: bool) -> bool {
         #[cfg(test)]
         PASSES.set(PASSES.get() + 1);
+
         let view = self.store.view();
         let (new, gone) = cloud::plan(&view);
         let set: Vec<NodeRoute> =
             if resync && cloud.needs_resync() { cloud::routes(&view).into_values().collect() } else { new };
+
         let mut ops = Vec::new();
         let mut succeeded = true;
         if !gone.is_empty() {
@@ -69,6 +73,7 @@ impl BackendTask {
                 }
             }
         }
+
         if !set.is_empty() {
             for (route, result) in set.iter().zip(cloud.set(&set).await) {
                 let json = serde_json::to_vec(route).unwrap_or_default();
@@ -81,6 +86,7 @@ impl BackendTask {
                 }
             }
         }
+
         (ops.is_empty() || self.write(ops).await) && succeeded
     }
 
@@ -155,14 +161,17 @@ mod tests {
     async fn publishes_backend_once_and_only_if_configured() {
         let store = Arc::new(MemoryStore::default());
         let backend = |name| NetworkConfig { backend: Some(name), ..NetworkConfig::default() };
+
         let default = plan(&store.view(), &backend(BackendName::HostGw));
         assert!(
             default.is_none() && plan(&store.view(), &NetworkConfig::default()).is_none(),
             "host-gw is the default"
         );
+
         let op = plan(&store.view(), &backend(BackendName::Vxlan)).unwrap();
         store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
         assert!(plan(&store.view(), &backend(BackendName::Vxlan)).is_none());
+
         assert!(
             plan(&store.view(), &NetworkConfig::default()).is_none(),
             "a master without the setting keeps the current backend"

@@ -26,13 +26,16 @@ pub(super) async fn create(api: Arc<Api>, term: u64, status: Arc<LeaderStatus>, 
             attempted.cancel();
             result
         });
+
         let roles = async {
             // Some roles need the built-in namespaces.
             let _ = tokio::time::timeout(FIRST_ATTEMPT_TIMEOUT, attempted.cancelled()).await;
             retry("creating the default roles", &status, || create_default_roles(&api, &caller, |_| true)).await;
         };
+
         tokio::join!(objects, roles);
     }));
+
     let _ = tokio::time::timeout(FIRST_ATTEMPT_TIMEOUT, head_start.cancelled()).await;
 }
 

@@ -27,6 +27,7 @@ impl CaPublishers {
             let controllers = ca_publishers(&ca, self.sign_token.clone());
             let views = Arc::new(StoreViews(self.store.clone()));
             let runner = Runner::new(controllers, views, self.executor.clone(), self.clock.clone(), Limits::default());
+
             let changed = async { drop(credentials.wait_for(|pems| pems.ca != ca).await) };
             tokio::select! {
                 () = runner.run(cancel.clone()) => return,

@@ -71,6 +71,7 @@ impl ApiExecutor {
         if let Some(revision) = revision {
             patch["metadata"]["resourceVersion"] = revision.to_string().into();
         }
+
         self.api.patch(caller, target, PatchKind::Merge, &patch, &WriteOptions::default()).await.map(drop)
     }
 }
@@ -101,9 +102,11 @@ impl Executor for ApiExecutor {
                 action.key()
             )));
         }
+
         let caller = self.caller(controller);
         let options = WriteOptions::default();
         let start = Instant::now();
+
         let result = match action {
             Action::Create { key, object } => self
                 .api
@@ -163,6 +166,7 @@ impl Executor for ApiExecutor {
                 )));
             }
         };
+
         metrics::record_write(action, result.as_ref().err().map(|status| status.code), start.elapsed());
         result.map_err(execute_error)
     }
@@ -182,8 +186,10 @@ mod tests {
             let metadata = json!({ "name": key.name() });
             Action::Create { key, object: json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata }) }
         };
+
         let namespace = create("Namespace", Key::new(&NAMESPACES, "", "own"));
         assert!(executor.execute("first-objects-controller", &namespace).await.is_ok());
+
         let map = create("ConfigMap", Key::new(&CONFIG_MAPS, "own", "a"));
         assert!(matches!(executor.execute("job-controller", &map).await, Err(ExecuteError::Rejected(_))));
         assert!(api.store().view().get(map.key()).is_none());
@@ -196,8 +202,10 @@ mod tests {
         let executor = ApiExecutor::new(Api::new(store, raftsman_apiserver::ApiConfig::default()), None);
         let object = json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": "twice" } });
         let create = Action::Create { key: Key::new(&NAMESPACES, "", "twice"), object };
+
         assert!(executor.execute("first-objects-controller", &create).await.is_ok());
         assert!(executor.execute("first-objects-controller", &create).await.is_err());
+
         let text = metrics::render();
         for code in [201, 409] {
             let series = format!("rest_client_requests_total{{code=\"{code}\",host=\"in-process\",method=\"POST\"}} ");

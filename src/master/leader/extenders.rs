@@ -101,10 +101,12 @@ impl ExtenderClient {
         let server_name = server_name.filter(|server_name| !server_name.is_empty());
         let trust = self.trust();
         let server = Destination { url: &url, server_name, trust, identity: self.identity.as_ref(), token: None };
+
         let call = tokio::time::timeout(self.timeout, webhooks.post(&server, Bytes::from(body.to_string())));
         let response = call.await.unwrap_or_else(|_| Err("request timed out".to_owned()));
         let response =
             response.and_then(|response| serde_json::from_slice(&response).map_err(|error| error.to_string()));
+
         let check_error = |response: Value| match field(&response, "error").as_str().filter(|error| !error.is_empty()) {
             Some(error) => Err(error.to_owned()),
             None => Ok(response),
@@ -149,9 +151,11 @@ impl Scheduling {
     pub async fn call(&self, pod_key: &Key, request: &Value) -> Result<(), ExecuteError> {
         let request: ExtenderRequest = serde_json::from_value(request.clone())
             .map_err(|error| ExecuteError::Rejected(format!("invalid extender request: {error}")))?;
+
         let view = self.webhooks.store.view();
         let pod = view.get(pod_key).filter(|pod| pod.meta.uid == request.uid);
         let pod = pod.ok_or_else(|| ExecuteError::NotFound(pod_key.to_string()))?;
+
         let servers: Vec<&ExtenderClient> =
             request.extenders.iter().filter_map(|position| self.servers.get(*position)).collect();
         let response = match &request.ask {
@@ -164,6 +168,7 @@ impl Scheduling {
                 .map(ExtenderResponse::Victims),
             ExtenderCall::Bind(node) => return self.bind(pod_key, &request.uid, &servers, node).await,
         };
+
         self.extender_results.put(pod_key, request.uid, response.unwrap_or_else(ExtenderResponse::Failed));
         Ok(())
     }
@@ -178,9 +183,11 @@ impl Scheduling {
     ) -> Result<NodeResults, String> {
         let mut remaining = nodes.to_vec();
         let mut results = NodeResults::default();
+
         // The scheduler has one work key for all pods, so its span does not name the pod.
         let namespace = pod["metadata"]["namespace"].as_str();
         let name = pod["metadata"]["name"].as_str();
+
         for server in servers.iter().filter(|server| !server.extender.filter_verb.is_empty()) {
             let body = extender_args(view, pod, server, &remaining);
             let response = match server.post(&self.webhooks, &server.extender.filter_verb, &body).await {
@@ -191,10 +198,12 @@ impl Scheduling {
                 }
                 Err(reason) => return Err(reason),
             };
+
             let allowed = feasible_names(&response);
             let unresolvable: HashMap<&str, &str> =
                 string_entries(field(&response, "failedAndUnresolvableNodes")).collect();
             let resolvable: HashMap<&str, &str> = string_entries(field(&response, "failedNodes")).collect();
+
             remaining.retain(|node| {
                 let is_allowed = allowed.contains(&&**node);
                 if !is_allowed {
@@ -207,15 +216,18 @@ impl Scheduling {
                 }
                 is_allowed
             });
+
             if remaining.is_empty() {
                 break;
             }
         }
+
         results.scores = remaining.iter().map(|node| (node.clone(), 0)).collect();
         let prioritizers =
             servers.iter().filter(|server| !server.extender.prioritize_verb.is_empty() && !remaining.is_empty());
         for server in prioritizers {
             let body = extender_args(view, pod, server, &remaining);
+
             // An extender that fails to prioritize adds no score.
             match server.post(&self.webhooks, &server.extender.prioritize_verb, &body).await {
                 Err(reason) => tracing::warn!(
@@ -235,6 +247,7 @@ impl Scheduling {
                 }
             }
         }
+
         Ok(results)
     }
 
@@ -255,31 +268,36 @@ impl Scheduling {
                 let key = Key::new(&objects::PODS, &victim.namespace, &victim.name);
                 view.get(&key).map(|pod| json_of(pod)).unwrap_or_default()
             };
+
             let name = if cached { "NodeNameToMetaVictims" } else { "NodeNameToVictims" };
             let candidate = |candidate: &NodeVictims| {
                 let pods: Vec<Value> = candidate.victims.iter().map(pod_of).collect();
                 (candidate.node.to_string(), json!({ "Pods": pods, "NumPDBViolations": candidate.violations }))
             };
             let body = json!({ "Pod": pod, name: remaining.iter().map(candidate).collect::<Map<_, _>>() });
+
             let response = match server.post(&self.webhooks, &server.extender.preempt_verb, &body).await {
                 Ok(response) => response,
                 Err(_) if server.extender.ignorable => continue,
                 Err(reason) => return Err(reason),
             };
+
             let accepted = field(&response, "nodeNameToMetaVictims");
             remaining.retain_mut(|candidate| {
                 let Some(kept) = accepted.get(&*candidate.node) else { return false };
                 let uids = field(kept, "pods").as_array().into_iter().flatten();
                 let victims = uids.filter_map(|pod| field(pod, "uid").as_str()).map(|uid| {
                     let known = candidate.victims.iter().find(|victim| *victim.uid == *uid).cloned();
-                    let found = || view.by_uid(uid).map(|pod| victim(pod));
-                    known.or_else(found)
+                    let look_up = || view.by_uid(uid).map(|pod| victim(pod));
+                    known.or_else(look_up)
                 });
+
                 let victims = victims.flatten().collect();
                 candidate.victims = victims;
                 true
             });
         }
+
         let uids = |candidate: NodeVictims| {
             (candidate.node, candidate.victims.into_iter().map(|victim| victim.uid).collect::<Vec<Arc<str>>>())
         };

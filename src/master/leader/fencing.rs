@@ -56,6 +56,7 @@ impl SilenceChecks {
         let mut checks = FuturesUnordered::new();
         let mut checking = HashSet::new();
         let mut scans = interval(SCAN_INTERVAL);
+
         loop {
             tokio::select! {
                 Some(name) = checks.next() => drop(checking.take(&name)),
@@ -80,6 +81,7 @@ impl SilenceChecks {
     fn due_soon(&self) -> Vec<(String, Duration)> {
         let view = self.store.view();
         let horizon = self.clock.mono() + SCAN_INTERVAL;
+
         let due = |node: &Object| {
             let name = node.key.name();
             let last_seen = self.heartbeats.last_seen(name).unwrap_or_default();
@@ -89,20 +91,24 @@ impl SilenceChecks {
             {
                 return None;
             }
+
             let due = last_seen + self.sets_and_delay(&view, name)?.1;
             let is_unconfirmed = self.heartbeats.silence_confirmed(name).is_none_or(|position| position < due);
             (is_unconfirmed && due <= horizon).then(|| (name.to_owned(), due))
         };
+
         view.list(&NODES, None).filter_map(|node| due(node)).collect()
     }
 
     /// Checks one node at `due`, and returns its name when it may be checked again.
     async fn check(&self, name: String, due: Duration) -> String {
         sleep(due.saturating_sub(self.clock.mono())).await;
+
         // In this order: the view then lists every set that the node could use before `queried_at`.
         let started = Instant::now();
         let queried_at = self.clock.mono();
         let Some((sets, wait)) = self.sets_and_delay(&self.store.view(), &name) else { return name };
+
         if confirm(&sets, wait, started, |witness| self.silent_for(witness, &name)).await {
             tracing::info!(node = name, "witnesses confirm that the node has frozen its fenced pods");
             self.heartbeats.confirm_silence(&name, queried_at);
@@ -110,6 +116,7 @@ impl SilenceChecks {
             tracing::warn!(node = name, "too few witnesses confirm that the node is cut off; keeping its fenced pods");
             sleep((queried_at.saturating_sub(due) / 4).min(MAX_RETRY_DELAY)).await;
         }
+
         name
     }
 
@@ -143,6 +150,7 @@ async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
         let response = timeout(REQUEST_TIMEOUT, query(witness));
         responses.push(async move { (witness, response.await) });
     }
+
     let mut confirming = BTreeSet::new();
     while let Some((witness, response)) = responses.next().await {
         match response {
@@ -151,10 +159,12 @@ async fn confirm<'a, F: Future<Output = Result<Duration, RequestError>>>(
             }
             response => tracing::debug!(witness = witness.name, ?response, "the witness does not confirm"),
         }
+
         if sets.iter().all(|set| set.is_confirmed(|member| confirming.contains(member))) {
             return true;
         }
     }
+
     false
 }
 

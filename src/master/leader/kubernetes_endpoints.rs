@@ -51,30 +51,36 @@ impl EndpointReconciler {
         let mut rejection: Option<Rejection> = None;
         let mut ticks = tokio::time::interval(PROBE_INTERVAL);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             tokio::select! {
                 () = cancel.cancelled() => return,
                 _ = ticks.tick() => {}
             }
+
             // Probes from a partitioned leader say nothing about the other masters.
             if store.lease_age().is_none_or(|age| age >= PROBE_INTERVAL) && store.confirm_leadership().await.is_err() {
                 history.retain(|_, history| !history.is_alive());
                 continue;
             }
+
             let client = &self.client;
             // Follow the current membership, so that additions and removals apply at once.
             let masters = addresses(&self.members.borrow(), |_| true);
             history.retain(|ip, _| masters.contains(ip));
+
             let probes = masters
                 .iter()
                 .map(|&ip| async move { (ip, client.probe(SocketAddr::new(ip, self.port), PROBE_TIMEOUT).await) });
             for (ip, result) in join_all(probes).await {
                 history.entry(ip).or_default().record(result);
             }
+
             let alive = masters.into_iter().filter(|ip| history.get(ip).is_none_or(|history| history.is_alive()));
             let view = store.view();
             let tiebreakers = addresses(&self.members.borrow(), |id| is_tiebreaker(&view, id));
             let inputs = (view.revision(), serving(alive, &tiebreakers));
+
             let is_postponed =
                 rejection.as_ref().is_some_and(|rejection| rejection.postpones(&inputs.1, Instant::now()));
             if is_postponed || in_sync.as_ref() == Some(&inputs) {
@@ -158,6 +164,7 @@ fn plan(view: &View, alive: &[IpAddr], port: u16) -> Vec<Action> {
         },
         "subsets": [{ "addresses": addresses, "ports": [{ "name": "https", "port": port, "protocol": "TCP" }] }],
     });
+
     let family = if alive.first().is_some_and(IpAddr::is_ipv6) { "IPv6" } else { "IPv4" };
     let slice = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice",
@@ -169,9 +176,11 @@ fn plan(view: &View, alive: &[IpAddr], port: u16) -> Vec<Action> {
             .collect::<Vec<Value>>(),
         "ports": [{ "name": "https", "port": port, "protocol": "TCP" }],
     });
+
     if alive.is_empty() {
         return Vec::new(); // No master responds, so this one is probably partitioned.
     }
+
     [("endpoints", endpoints, "subsets"), ("discovery.k8s.io/endpointslices", slice, "endpoints")]
         .into_iter()
         .filter_map(|(resource, desired, content)| ensure(view, resource, desired, content))

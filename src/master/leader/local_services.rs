@@ -16,12 +16,14 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
     let served = raftsman_apiserver::local_group_versions(kinds).into_iter();
     let mut missing: BTreeMap<_, _> =
         served.map(|(group, version)| (format!("{version}.{group}"), (group, version))).collect();
+
     let mut actions = Vec::new();
     for object in view.list(&resource, None) {
         if missing.remove(object.key.name()).is_none() && object.meta.label(AUTOMANAGED_LABEL) == Some("true") {
             actions.push(Action::delete_if_unchanged(object));
         }
     }
+
     let built_in = raftsman_apiserver::local_group_versions(Kinds::built_in());
     for (name, (group, version)) in missing {
         let group_priority = raftsman_apiserver::local_group_priority(group);
@@ -30,6 +32,7 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
             (_, true) => ("onstart", 15),
             (_, false) => ("true", 100),
         };
+
         let object = json!({
             "apiVersion": "apiregistration.k8s.io/v1", "kind": "APIService",
             "metadata": { "name": name, "labels": { AUTOMANAGED_LABEL: managed } },
@@ -40,6 +43,7 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
         });
         actions.push(Action::Create { key: Key::new(&resource, "", &name), object });
     }
+
     actions
 }
 
@@ -74,6 +78,7 @@ mod tests {
             !first.iter().any(|created| created.contains("metrics")),
             "the metrics-server chart must be able to create its own APIService"
         );
+
         let crd = json!({
             "metadata": { "name": "rafts.example.com" },
             "spec": {
@@ -89,6 +94,7 @@ mod tests {
             },
         });
         let with_crd = Kinds::built_in().with(raftsman_registry::crd::served_kinds(&crd, 1));
+
         assert_eq!(settle(&api, &with_crd).await, ["create v1.example.com"]);
         assert_eq!(settle(&api, Kinds::built_in()).await, ["delete v1.example.com"]);
     }

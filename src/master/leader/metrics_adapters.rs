@@ -37,6 +37,7 @@ impl MetricsAdapters {
     ) -> Result<(), ExecuteError> {
         let queries: Vec<MetricQuery> =
             serde_json::from_value(request.clone()).map_err(|error| ExecuteError::Rejected(error.to_string()))?;
+
         let adapters = self.clone();
         let autoscaler = autoscaler.clone();
         task::spawn(async move {
@@ -46,9 +47,11 @@ impl MetricsAdapters {
                 let response = adapters.read(user, &query).await;
                 (query, response)
             });
+
             let responses = futures::stream::iter(requests).buffered(MAX_CONCURRENT_QUERIES).collect().await;
             adapters.results.put(&autoscaler, responses);
         });
+
         Ok(())
     }
 

@@ -15,6 +15,7 @@ pub async fn run(api: Arc<Api>, nodes: Arc<NodeClients>, table: Arc<UsageTable>)
     let mut ticks = tokio::time::interval(SCRAPE_INTERVAL);
     loop {
         ticks.tick().await;
+
         // This may read the labels of every pod.
         let view = api.store().view();
         let pods = match panic_guard::try_catch_blocking(move || autoscaled_pods(&view)).await {
@@ -24,6 +25,7 @@ pub async fn run(api: Arc<Api>, nodes: Arc<NodeClients>, table: Arc<UsageTable>)
                 Vec::new()
             }
         };
+
         let measured = if pods.is_empty() { Vec::new() } else { pod_usage(&api, &nodes, &pods).await };
         table.replace(measured.into_iter().map(|usage| {
             let containers = usage.containers.into_iter();

@@ -13,6 +13,7 @@ const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) async fn monitor(store: &dyn Store, heartbeats: &HeartbeatTable, clock: &dyn Clock) {
     // A quorum has just elected this member.
     heartbeats.record_quorum(clock.mono());
+
     loop {
         tokio::time::sleep(CONFIRM_INTERVAL).await;
         let now = clock.mono();

@@ -43,6 +43,7 @@ impl CsrSigner {
         loop {
             let view = self.store.view();
             let now = Timestamp::now();
+
             let mut actions = Vec::new();
             let mut delay = CLEANUP_INTERVAL;
             for object in view.list(&Resource::from(REQUESTS), None) {
@@ -54,16 +55,19 @@ impl CsrSigner {
                     }
                 }
             }
+
             let old = view
                 .list(&Resource::from(POD_REQUESTS), None)
                 .filter(|object| is_pod_request_expired(&object.json(), now));
             actions.extend(old.map(|object| delete(object)));
+
             for action in actions {
                 if let Err(error) = self.executor.execute(CONTROLLER, &action).await {
                     tracing::debug!(%error, %action, "failed to write a certificate request; retrying");
                     delay = RETRY_DELAY;
                 }
             }
+
             let changed = tables::changed(&*self.store, &[REQUESTS], &view);
             drop(view);
             let _ = tokio::time::timeout(delay, changed).await;
@@ -112,10 +116,12 @@ fn is_expired(request: &Value, now: Timestamp) -> bool {
     let older = |since: &str, seconds: i64| {
         since.parse::<Timestamp>().is_ok_and(|since| now.as_second() - since.as_second() > seconds)
     };
+
     let conditions = request.list("status.conditions");
     if conditions.is_empty() {
         return older(request.text("metadata.creationTimestamp"), PENDING_TTL_SECONDS);
     }
+
     // Approved but not signed: an external signer may still handle it.
     let is_unsigned = meta::condition_is_true(request, "Approved") && request.text("status.certificate").is_empty();
     let ttl = if is_unsigned && !meta::condition_is_true(request, "Failed") {
@@ -123,6 +129,7 @@ fn is_expired(request: &Value, now: Timestamp) -> bool {
     } else {
         FINISHED_TTL_SECONDS
     };
+
     conditions.iter().all(|condition| older(condition.text("lastUpdateTime"), ttl))
 }
 
@@ -146,6 +153,7 @@ fn with_result(mut request: Value, signed: Result<String, PkiError>, now: &str) 
             request["status"]["conditions"] = conditions.into();
         }
     }
+
     request
 }
 

@@ -21,19 +21,24 @@ async fn follow(store: Arc<dyn Store>, sync: impl Fn(&View) + Clone + Send + 'st
     if store.health().wait_for(|health| health.ready).await.is_err() {
         return;
     }
+
     let mut revisions = store.revisions();
     let mut leadership = store.leadership();
+
     loop {
         if leadership.wait_for(|leadership| leadership.leading.is_none()).await.is_err() {
             return;
         }
+
         tokio::time::sleep(SYNC_DELAY).await;
         revisions.mark_unchanged();
+
         let sync = sync.clone();
         let view = store.view();
         if let Err(panicked) = panic_guard::try_catch_blocking(move || sync(&view)).await {
             panicked.record("default-scheduler", "updating the standby");
         }
+
         if revisions.changed().await.is_err() {
             return;
         }
@@ -53,12 +58,15 @@ mod tests {
         let passes = Arc::new(AtomicUsize::new(0));
         store.set_leadership(Leadership::default());
         store.set_health(Health::default());
+
         let counter = passes.clone();
         tokio::spawn(follow(store.clone(), move |_: &View| {
             counter.fetch_add(1, Ordering::Relaxed);
         }));
+
         tokio::time::sleep(4 * SYNC_DELAY).await;
         assert_eq!(passes.load(Ordering::Relaxed), 0);
+
         store.set_health(Health { ready: true, reason: String::new() });
         tokio::time::sleep(4 * SYNC_DELAY).await;
         assert_eq!(passes.load(Ordering::Relaxed), 1);

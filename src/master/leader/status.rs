@@ -108,14 +108,18 @@ mod tests {
             tokio::time::sleep(START_GRACE_PERIOD).await;
             status.controllers_down()
         };
+
         assert!(!down_later().await, "a follower runs none");
+
         status.set_leading(true);
         assert!(!status.controllers_down() && down_later().await);
         assert!(status.metrics().contains("\nraftsman_leader_controllers_down 1\n"));
+
         let running = status.controllers_running();
         assert!(!down_later().await);
         drop(running);
         assert!(down_later().await);
+
         status.set_leading(false);
         assert!(!down_later().await);
     }

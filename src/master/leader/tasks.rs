@@ -68,13 +68,16 @@ impl LeaderTasks {
         // Followers too supply the leader with their add-on manifests.
         let mut publishing = JoinSet::new();
         publishing.spawn_boxed(self.clone().publish_addons());
+
         let mut following = JoinSet::new();
         following.spawn_boxed(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
         following.spawn_boxed(super::node_summaries::run(self.api.store().clone()));
+
         let mut leadership = self.api.store().leadership();
         loop {
             let leading = leadership.borrow_and_update().leading;
             self.status.set_leading(leading.is_some());
+
             let cancel = shutdown.child_token();
             let mut work = JoinSet::new();
             if let Some(term) = leading {
@@ -83,6 +86,7 @@ impl LeaderTasks {
                 let (heartbeats, clock) = self.memory.begin(term, &self.api.store().view());
                 work.spawn_boxed(self.clone().lead(term, clock, heartbeats, cancel.clone()));
             }
+
             let keep_running = loop {
                 tokio::select! {
                     biased; // A shutdown also ends the tasks, which is not a failure.
@@ -98,12 +102,14 @@ impl LeaderTasks {
                     break true;
                 }
             };
+
             cancel.cancel();
             self.memory.end();
             work.shutdown().await;
             if let Some(term) = leading {
                 tracing::info!(term, "no longer leader; stopped scheduler and controllers");
             }
+
             if !keep_running {
                 return;
             }
@@ -140,12 +146,14 @@ impl LeaderTasks {
         cancel: CancellationToken,
     ) {
         built_in::create(self.api.clone(), term, self.status.clone(), cancel.clone()).await;
+
         let initial_objects = bootstrap_objects(self.api.config()).unwrap_or_default(); // `built_in` reports the error.
         let usage = Arc::new(UsageTable::default());
         let adapters =
             Arc::new(MetricsAdapters { api: self.api.clone(), nodes: self.nodes.clone(), results: Arc::default() });
         let signer = self.api.clone();
         let sign_token: SignToken = Arc::new(move |account, secret| signer.secret_token(account, secret));
+
         let settings = |scheduler: Arc<SchedulerDriver>| Settings {
             placement: scheduler,
             fencing_mode: self.config.timing.fencing,
@@ -163,12 +171,14 @@ impl LeaderTasks {
             event_ttl: EVENT_TTL,
             terminated_pod_threshold: TERMINATED_POD_THRESHOLD,
         };
+
         let store = self.api.store();
         let executor = Arc::new(
             ApiExecutor::new(self.api.clone(), Some(term))
                 .with_extension_servers(self.nodes.clone())
                 .with_query_handlers(self.scheduling.clone(), adapters.clone()),
         );
+
         let controllers = || async {
             let scheduler = SchedulerDriver::new(&self.scheduling.config, self.scheduling.extender_results.clone());
             let scheduler = scheduler.with_standby(self.scheduling.standby.clone());
@@ -183,11 +193,13 @@ impl LeaderTasks {
             let _running = self.status.controllers_running();
             runner.run(cancel.clone()).await;
         };
+
         let masters = || {
             let masters =
                 kubernetes_endpoints::EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
             masters.run(store.clone(), executor.clone(), cancel.clone())
         };
+
         let services = || {
             let services = ApiServices {
                 api: self.api.clone(),
@@ -200,6 +212,7 @@ impl LeaderTasks {
             };
             cancel.clone().run_until_cancelled_owned(services.run())
         };
+
         let ca_publishers = CaPublishers {
             credentials: self.credentials.clone(),
             sign_token,
@@ -207,12 +220,15 @@ impl LeaderTasks {
             executor: executor.clone(),
             clock: clock.clone(),
         };
+
         let signing = || {
             let store = store.clone();
             let pki = self.config.pki.dir.clone();
             cancel.clone().run_until_cancelled_owned(CsrSigner { store, executor: executor.clone(), pki }.run())
         };
+
         let quorum = || cancel.run_until_cancelled(quorum::monitor(&**store, &heartbeats, &*clock));
+
         let announcing = || {
             let announcers = AnnouncerTask {
                 store: store.clone(),
@@ -224,11 +240,13 @@ impl LeaderTasks {
             };
             cancel.clone().run_until_cancelled_owned(announcers.run())
         };
+
         let fencing = || {
             let checks =
                 SilenceChecks::new(&self.config, store.clone(), self.nodes.clone(), heartbeats.clone(), clock.clone());
             cancel.clone().run_until_cancelled_owned(checks.run())
         };
+
         let backend = || {
             let task = BackendTask { store: store.clone(), network: self.config.network.clone(), term };
             let address_hook = super::address_hook::run(store.clone(), self.config.clone());
@@ -236,17 +254,20 @@ impl LeaderTasks {
                 futures::future::join(task.run(), address_hook).await;
             })
         };
+
         let pod_metrics = || {
             let api = self.api.clone();
             let nodes = self.nodes.clone();
             let usage = usage.clone();
             cancel.clone().run_until_cancelled_owned(pod_metrics::run(api, nodes, usage))
         };
+
         // A task of its own, because applying a large CRD would hold up the others.
         let mut addons = JoinSet::new();
         addons.spawn_boxed(self.clone().apply_addons(term));
         let mut federation = JoinSet::new();
         federation.spawn_boxed(self.federation.clone().lead(term, clock.clone()));
+
         tokio::join!(
             panic_guard::restart_on_panic("quorum-monitor", quorum),
             // Polled before the remaining tasks, whose first step may read every node.

@@ -15,6 +15,7 @@ use serde_json::Value;
 pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Result<(), ExecuteError> {
     let request = WorkRequest::deserialize(request).map_err(|error| ExecuteError::Rejected(error.to_string()))?;
     let target = resolve(api, &request).map_err(ExecuteError::Rejected)?;
+
     let user = UserInfo::named(user_name(&request.target_namespace));
     let verb = match (&request.operation, &request.uid) {
         (Operation::Delete, _) => "delete",
@@ -28,6 +29,7 @@ pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Re
         };
         ExecuteError::Rejected(format!("{}; {remedy}", denied.message))
     })?;
+
     let caller = Caller { term, ..Caller::system(user.name, FIELD_MANAGER) };
     let result = match request.operation {
         Operation::Apply(manifest) => apply(api, &caller, &target, manifest, request.uid).await,
@@ -42,6 +44,7 @@ pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Re
             api.delete(&caller, &target, &options).await.map(drop)
         }
     };
+
     result.map_err(|status| execute_error(&target, status))
 }
 
@@ -50,6 +53,7 @@ fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, String> {
     let kinds = api.kinds(&api.store().view());
     let group = key.resource.group();
     let plural = key.resource.plural();
+
     let kind = match &request.operation {
         Operation::Apply(manifest) => {
             let version = manifest.text("apiVersion").rsplit('/').next().unwrap_or_default();
@@ -59,10 +63,12 @@ fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, String> {
     };
     let kind =
         kind.ok_or_else(|| format!("this member does not serve {} in this version; add its CRD", key.resource))?;
+
     let target = Target::new(kind.clone(), key.namespace(), key.name());
     if target.key() != *key || target.info().namespaced == key.namespace().is_empty() {
         return Err(format!("{} have another scope on this member than on the hub", key.resource));
     }
+
     Ok(target)
 }
 
@@ -80,6 +86,7 @@ async fn apply(
         validation: FieldValidation::Strict,
         ..WriteOptions::default()
     };
+
     match uid {
         Some(uid) => set(&mut manifest, "metadata.uid", uid),
         None if api.store().view().get(&target.key()).is_some() => {
@@ -87,6 +94,7 @@ async fn apply(
         }
         None => {}
     }
+
     api.apply(caller, target, &manifest, &options).await.map(drop)
 }
 

@@ -23,9 +23,11 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     };
+
     let mut collector = EventCollector::new(logs, cursor);
     let mut revisions = store.revisions();
     let mut leadership = store.leadership();
+
     loop {
         revisions.borrow_and_update();
         let view = store.view();
@@ -33,6 +35,7 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
             let leadership = leadership.borrow_and_update();
             (leadership.leader, leadership.leading.is_some())
         };
+
         if is_leading && collector.has_work(&view) {
             collector = blocking(move || collector.collect(&view)).await;
         } else if is_leading || leader.is_some_and(|leader| leader != member) {
@@ -42,6 +45,7 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
                 collector = blocking(move || collector.skip(&view)).await;
             }
         }
+
         let changed = tokio::select! {
             changed = revisions.changed() => changed,
             changed = leadership.changed() => changed,
@@ -76,6 +80,7 @@ impl EventCollector {
         let [events, namespaces] = &self.resources;
         let changes = |resource| view.changes_after(resource, self.cursor).into_iter().flatten();
         let deletions: Vec<_> = changes(namespaces).filter(|change| change.deleted).collect();
+
         // By the namespace's name and the index of its next deletion, which tells it from a later one of that name.
         let mut by_namespace: BTreeMap<(&str, usize), Vec<&Object>> = BTreeMap::new();
         for change in changes(events).filter(|change| !change.deleted) {
@@ -83,6 +88,7 @@ impl EventCollector {
             let deletion = deletions.iter().position(|it| it.revision > change.revision && it.key().name() == name);
             by_namespace.entry((name, deletion.unwrap_or(usize::MAX))).or_default().push(&change.object);
         }
+
         let time = now();
         for ((namespace, deletion), events) in by_namespace {
             let source = Source::Events(match deletions.get(deletion) {
@@ -91,17 +97,21 @@ impl EventCollector {
                 }
                 None => current_namespace(view, namespace),
             });
+
             if let Some(earlier) = self.streams.get(namespace).filter(|stream| stream.source != source) {
                 let _ = self.logs.store.close(&earlier.id);
                 self.streams.remove(namespace);
             }
+
             let create = || StreamInfo { id: self.logs.new_stream_id("events"), source };
             let stream = self.streams.entry(namespace.to_owned()).or_insert_with(create);
+
             let texts: Vec<_> = events.iter().map(|event| event.json()).collect();
             let records =
                 texts.iter().map(|text| Record { offset: 0, time, channel: Channel::Stdout, partial: false, text });
             let _ = self.logs.store.append(stream, records);
         }
+
         self.skip(view)
     }
 

@@ -38,10 +38,12 @@ impl LogCopies for CopyService {
     async fn append(&self, request: Request<AppendLogsRequest>) -> Result<Response<AppendLogsResponse>, Status> {
         let sender = Sender::authorize(&Identity::from_request(&request)?, &self.store.view())?;
         let request = request.into_inner();
+
         let mut current = None;
         if self.ingest.throttle(&sender.host, &request).await? {
             current = tokio::time::timeout(READ_TIMEOUT, self.store.read()).await.ok().and_then(Result::ok);
         }
+
         let ingest = self.ingest.clone();
         let logs = self.logs.clone();
         let view = current.unwrap_or_else(|| self.store.view());
@@ -49,6 +51,7 @@ impl LogCopies for CopyService {
             request.copies.iter().for_each(|copy| sender.complete(&view, &logs, &copy.key));
             ingest.append(&sender.host, &request, &|source| sender.admit(&view, source))
         });
+
         stored.await.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
     }
 }
@@ -101,6 +104,7 @@ impl Sender {
         let key = Key::new(&pods, &claimed.namespace.name, &claimed.pod);
         let is_own = |pod: &Object| pod.key == key && pod.meta.field("spec.nodeName") == Some(self.host.as_str());
         let current = current_namespace(view, &claimed.namespace.name);
+
         if let Some(pod) = view.by_uid(&claimed.pod_uid) {
             if !is_own(pod) {
                 return Err(format!("pod {} is not {:?} on node {}", claimed.pod_uid, claimed.pod, self.host));
@@ -108,15 +112,18 @@ impl Sender {
             claimed.namespace = current;
             return Ok(claimed);
         }
+
         // A static pod has another UID than its mirror pod, and a deleted pod is only in the history.
         let was_own = || {
             let floor = view.table(&pods).map_or(0, |table| table.floor());
             view.changes_after(&pods, floor).is_ok_and(|mut changes| changes.any(|change| is_own(&change.object)))
         };
+
         // Any other UID would take a share of the budget that is not the sender's.
         if claimed.namespace != current || (!view.get(&key).is_some_and(|pod| is_own(pod)) && !was_own()) {
             claimed.namespace.uid = None;
         }
+
         Ok(claimed)
     }
 }

@@ -18,9 +18,11 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watc
     let nodes = Resource::from("nodes");
     // The revision and the members of the last evaluation.
     let mut last: Option<(u64, Arc<Members>)> = None;
+
     loop {
         revisions.borrow_and_update();
         let current = members.borrow_and_update().clone();
+
         // A local view lacks the nodes until the Raft log has been replayed.
         if let Ok(view) = store.recent().await {
             let is_unchanged = last.as_ref().is_some_and(|(revision, members)| {
@@ -31,8 +33,10 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watc
                 let hosts: BTreeSet<Arc<str>> = copies.map(|stream| stream.info.id.host.clone()).collect();
                 logs.shipper.set_lost_hosts(hosts.into_iter().filter(|host| is_lost(&view, &current, host)).collect());
             }
+
             last = Some((view.revision(), current));
         }
+
         tokio::time::sleep(MIN_INTERVAL).await;
         let changed = tokio::select! {
             changed = revisions.changed() => changed,

@@ -59,6 +59,7 @@ pub fn spawn(
     if !logs.config.is_enabled() {
         return tasks;
     }
+
     let targets: Arc<dyn CopyTargets> = Arc::new(copy::PeerTargets {
         host: logs.host.clone(),
         store: store.clone(),
@@ -68,6 +69,7 @@ pub fn spawn(
     });
     let copied = logs.clone();
     tasks.spawn_boxed(restart_on_panic("log-copies", move || replicate::run(copied.clone(), targets.clone())));
+
     if !logs.config.sinks.is_empty() {
         let logs = logs.clone();
         let store = store.clone();
@@ -75,12 +77,14 @@ pub fn spawn(
             lost_hosts::run(logs.clone(), store.clone(), store.members())
         }));
     }
+
     // The log store is not encrypted.
     if !crate::encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
         let logs = logs.clone();
         let store = store.clone();
         tasks.spawn_boxed(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));
     }
+
     tasks
 }
 

@@ -71,12 +71,14 @@ async fn a_copy_gets_its_namespace_once_the_view_has_its_pod() {
     let store = MemoryStore::default();
     let [origin, copies] =
         ["origin", "copies"].map(|name| LogStore::open(&directory.path().join(name), Limits::default()).unwrap());
+
     let web = |uid| container(namespace("a", uid), "web", "web-uid");
     let info = StreamInfo { id: StreamId { host: "n1".into(), key: "web".into() }, source: web(None) };
     origin
         .append(&info, [Record { offset: 0, time: 0, channel: Channel::Stdout, partial: false, text: b"one" }])
         .unwrap();
     copies.append_copy(&info, &origin.read_frames(&info.id, 0).unwrap().unwrap().0).unwrap();
+
     commit(&store, put(key("namespaces", "", "a"), "a-uid", "")).await;
     for (node_name, uid) in [("n2", None), ("n1", Some("a-uid"))] {
         commit(&store, put(key("pods", "a", "web"), "web-uid", node_name)).await;
@@ -101,6 +103,7 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
     let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
     let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
     let mut collector = EventCollector::new(logs, store.view().revision());
+
     for uid in ["first", "second"] {
         commit(&store, put(key("namespaces", "", "a"), uid, "")).await;
         commit(&store, put(key("events", "a", "started"), "event", "")).await;
@@ -111,6 +114,7 @@ async fn events_are_collected_once_and_apart_from_an_earlier_namespace() {
         commit(&store, Op::Delete { key: key("events", "a", "started") }).await;
         commit(&store, Op::Delete { key: key("namespaces", "", "a") }).await;
     }
+
     collector.collect(&store.view());
     let streams = log_store.streams();
     for uid in ["first", "second"] {
@@ -127,13 +131,16 @@ async fn a_former_leader_closes_the_event_stream_of_a_deleted_namespace() {
     let log_store = LogStore::open(directory.path(), Limits::default()).unwrap();
     let logs = HostLogs::new(log_store.clone(), "m1", "cluster", Default::default());
     let collector = EventCollector::new(logs, store.view().revision());
+
     for name in ["deleted", "kept"] {
         commit(&store, put(key("namespaces", "", name), name, "")).await;
         commit(&store, put(key("events", name, "started"), "event", "")).await;
     }
     let collector = collector.collect(&store.view());
+
     commit(&store, Op::Delete { key: key("namespaces", "", "deleted") }).await;
     collector.skip(&store.view());
+
     let streams = log_store.streams();
     let is_closed = ["deleted", "kept"].map(|name| {
         let source = Source::Events(namespace(name, Some(name)));
@@ -154,6 +161,7 @@ async fn silent_and_deleted_nodes_are_lost_and_no_node_is_decoded() {
         )
         .await;
     }
+
     let lost =
         ["True", "False", "Unknown", "gone"].map(|host| lost_hosts::is_lost(&store.view(), &Default::default(), host));
     assert_eq!(lost, [false, false, true, true]);

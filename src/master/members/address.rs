@@ -31,6 +31,7 @@ pub fn check(config: &HostConfig, address: IpAddr) -> Result<(), Status> {
     if config.network.pod_cidr.contains(&address) {
         return invalid(&format!("it is in the pod CIDR, {}", config.network.pod_cidr));
     }
+
     Ok(())
 }
 
@@ -74,13 +75,16 @@ pub fn check_unused(
 ) -> Result<(), Status> {
     let node = request.role == Role::Node;
     let other = |name: &str| name != request.name && Some(name) != replaces;
+
     let taken_by = |name: &str, address: &str| {
         let has_address = request.addresses().any(|own| host_of(address) == Some(own));
         if node { has_address || name == request.name } else { has_address && other(name) }
     };
+
     if let Some(master) = members.all.iter().find(|master| taken_by(&master.name, &master.address)) {
         return Err(conflict(format!("{:?} at {} is a master", master.name, master.address)));
     }
+
     let Some(nodes) = view.table(&Resource::from("nodes")) else { return Ok(()) };
     for object in nodes.list(None, None) {
         let name = object.key.name();
@@ -97,6 +101,7 @@ pub fn check_unused(
             )));
         }
     }
+
     Ok(())
 }
 
@@ -116,6 +121,7 @@ pub fn check_new_addresses(
     {
         return Err(Status::bad_request("a node has at most one address of each IP family"));
     }
+
     let nodes = Resource::from("nodes");
     for &address in addresses {
         check(config, address)?;
@@ -126,6 +132,7 @@ pub fn check_new_addresses(
             return Err(conflict(format!("{address} is the address of host {name:?}")));
         }
     }
+
     Ok(())
 }
 
@@ -193,9 +200,11 @@ mod tests {
         let key = Key::new(&Resource::from("nodes"), "", "n8");
         let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(body.to_string()) };
         state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+
         let master =
             |id: u64| MemberInfo { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter: true };
         let members = Members { all: vec![master(1), master(2)] };
+
         let check_join = |role: Role, name: &str, address: &str, replaces: Option<&str>| {
             let request = JoinRequest {
                 name: name.to_owned(),
@@ -208,13 +217,16 @@ mod tests {
             };
             check_unused(&state.view(), &members, &request, replaces).map_err(|status| status.code)
         };
+
         for role in [Role::Master, Role::Node] {
             assert_eq!(check_join(role, "x", "10.0.0.9", None), Ok(()));
             assert_eq!(check_join(role, "x", "10.0.0.2", None), Err(409), "a master's");
             assert_eq!(check_join(role, "x", "10.0.0.8", None), Err(409), "a node's");
         }
+
         assert_eq!(check_join(Role::Node, "m2", "10.0.0.9", None), Err(409));
         assert_eq!(check_join(Role::Node, "n8", "10.0.0.9", None), Err(409));
+
         // A repeated join, a replacement, and a master on its own node's machine.
         assert_eq!(check_join(Role::Master, "m2", "10.0.0.2", None), Ok(()));
         assert_eq!(check_join(Role::Master, "x", "10.0.0.2", Some("m2")), Ok(()));

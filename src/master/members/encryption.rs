@@ -30,9 +30,11 @@ impl MemberStatus {
         if member == self.store.status().member {
             return self.local_encryption(rotate).await;
         }
+
         let channel = self.peers.channel_without_timeout(member).ok_or("the master is unreachable")?;
         let mut client = MembershipClient::new(channel);
         let call = client.encryption(request_with_timeout(EncryptionRequest { rotate }, REQUEST_TIMEOUT));
+
         match tokio::time::timeout(REQUEST_TIMEOUT, call).await {
             Ok(Ok(response)) => {
                 serde_json::from_slice(&response.into_inner().status).map_err(|error| error.to_string())
@@ -49,6 +51,7 @@ impl MemberStatus {
     pub(super) async fn encryption(&self, kinds: &Kinds, rotate: bool) -> Value {
         let members = self.store.members().borrow().clone();
         let results = join_all(members.all.iter().map(|member| self.encryption_of(member.id, rotate))).await;
+
         let rows: Vec<Value> = members
             .all
             .iter()
@@ -56,6 +59,7 @@ impl MemberStatus {
             .map(|(member, results)| {
                 let named = results.iter().flat_map(|status| &status.resources);
                 let unknown: Vec<String> = named.filter(|resource| !is_stored(kinds, resource)).cloned().collect();
+
                 let mut row = results.map_or_else(|error| json!({ "error": error }), |status| json!(status));
                 row["unknownResources"] = unknown.into();
                 row["name"] = member.name.as_str().into();
@@ -63,6 +67,7 @@ impl MemberStatus {
                 row
             })
             .collect();
+
         json!({ "masters": rows })
     }
 }

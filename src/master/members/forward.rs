@@ -31,6 +31,7 @@ impl ChangeForwarder {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let mut leadership = self.store.leadership();
         let mut attempts = TransferAttempts::default();
+
         loop {
             let now = *leadership.borrow_and_update();
             if let (MemberChange::Transfer { to }, Some(leader)) = (change, now.leader) {
@@ -42,11 +43,13 @@ impl ChangeForwarder {
                     Decision::GiveUp(successor) => return Err(self.missed_transfers(successor, leader)),
                 }
             }
+
             let result = match now.leader {
                 Some(leader) if leader == self.store.status().member => self.store.change_members(change.clone()).await,
                 Some(leader) => self.forward(leader, change).await,
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
+
             let should_retry = match &result {
                 Err(ChangeError::NotLeader { .. } | ChangeError::OutcomeUnknown(_)) => true,
                 // The transfer has caused an election, which the successor did not win.
@@ -58,6 +61,7 @@ impl ChangeForwarder {
             if !should_retry || Instant::now() >= deadline {
                 return result;
             }
+
             let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
         }
     }

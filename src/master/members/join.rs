@@ -58,11 +58,13 @@ impl JoinHandler {
         if ca.bundle().position().phase == Phase::Switched {
             return Err(Status::unavailable("the previous CA is being retired; finish with `raftsman pki retire-ca`"));
         }
+
         let grant = self.bind_token(&view, &presented, request, &key).await?;
         let member = match request.role {
             Role::Master => Some(self.add_member(request, &grant, &key).await?),
             Role::Node => None,
         };
+
         let members = self.member_status.store.members().borrow().clone();
         let extra_sans = match request.role {
             Role::Master => {
@@ -78,6 +80,7 @@ impl JoinHandler {
             domain: self.config.network.domain.clone(),
             extra_sans,
         };
+
         // The name now belongs to this host, so revoke the certificates of any earlier host with that name.
         let cutoff = crate::revocations::revoke(&*self.member_status.store, request.role, &request.name, &key).await?;
         let trusted_cas = Some(ca.certificate().to_owned());
@@ -85,10 +88,12 @@ impl JoinHandler {
             .issuing_after(cutoff)
             .sign_host(&request.request, &profile)
             .map_err(|error| Status::bad_request(format!("invalid certificate request: {error}")))?;
+
         let mut masters = masters(&members, &request.name);
         if let Some(id) = member {
             masters.push(MasterAddress { name: request.name.clone(), id, address: request.address });
         }
+
         tracing::info!(name = request.name, address = %request.address, role = ?request.role, member, "host is joining");
         let joined = JoinResponse::from_config(&self.config, certificate, masters);
         Ok(JoinResponse { network: joined.network.for_roles(&[request.role]), trusted_cas, ..joined })
@@ -98,12 +103,14 @@ impl JoinHandler {
     fn check(&self, request: &JoinRequest) -> Result<String, Status> {
         let key = csr_key_hash(&request.request)
             .map_err(|error| Status::bad_request(format!("invalid certificate request: {error}")))?;
+
         if let Err(rule) = raftsman_config::validate_host_name(&request.name) {
             return Err(Status::bad_request(format!("name {:?}: {rule}", request.name)));
         }
         if RESERVED_NAMES.contains(&request.name.as_str()) {
             return Err(Status::bad_request(format!("name {:?} is reserved; choose another", request.name)));
         }
+
         request.addresses().try_for_each(|address| address::check(&self.config, address))?;
         if let Some(second) = request.second_address.filter(|second| second.is_ipv4() == request.address.is_ipv4()) {
             return Err(Status::bad_request(format!(
@@ -111,6 +118,7 @@ impl JoinHandler {
                 request.address
             )));
         }
+
         let skew = request.time.saturating_sub(jiff::Timestamp::now().as_second());
         if skew.abs() > MAX_CLOCK_SKEW_SECONDS {
             return Err(Status::bad_request(format!(
@@ -121,6 +129,7 @@ impl JoinHandler {
                 self.config.name
             )));
         }
+
         Ok(key)
     }
 
@@ -146,8 +155,10 @@ impl JoinHandler {
         let host = (request.role, request.name.as_str(), key);
         let validate = |stored: Option<&Value>| token::validate(stored, presented.proof, host, jiff::Timestamp::now());
         let grant = validate(token_secret(view, &presented.secret).as_ref()).map_err(unauthorized)?;
+
         let members = self.member_status.store.members().borrow().clone();
         address::check_unused(view, &members, request, grant.replaces.as_deref())?;
+
         if grant.is_repeat {
             if request.role == Role::Master && was_removed(view, key, grant.last_member_id) {
                 return Err(unauthorized(TokenError::Removed));
@@ -158,10 +169,12 @@ impl JoinHandler {
             }
             return Ok(grant);
         }
+
         let highest_id = last_member_id(view).max(members.all.iter().map(|member| member.id).max().unwrap_or(0));
         let target = Target::named("", "v1", "secrets", token::NAMESPACE, &presented.secret)
             .ok_or_else(|| Status::internal("secrets are not served"))?;
         let caller = Caller::system("system:raftsman:join", "raftsman-join");
+
         let mut validated = Err(TokenError::Invalid);
         let bind = |stored: &Value| {
             validated = validate(Some(stored));
@@ -172,6 +185,7 @@ impl JoinHandler {
             }
             Some(bound)
         };
+
         let written = self.api.modify(&caller, &target, bind).await;
         match written {
             Ok(_) => validated.map_err(unauthorized),
@@ -192,6 +206,7 @@ impl JoinHandler {
             }
             None => None,
         };
+
         let change = MemberChange::Add {
             name: request.name.clone(),
             address: SocketAddr::new(request.address, self.config.ports.peer).to_string(),
@@ -199,6 +214,7 @@ impl JoinHandler {
             replaces,
             key: key.to_owned(),
         };
+
         self.forwarder
             .change(&change)
             .await

@@ -31,10 +31,12 @@ pub async fn fetch_keys(pki: Pki, me: u64, peers: Arc<Peers>, mut members: watch
                 Err(error) => reason = error,
             }
         }
+
         if reason != last_logged {
             tracing::info!(reason, "failed to fetch the cluster's keys; retrying");
             last_logged = reason;
         }
+
         // Retry when the membership changes or after the delay.
         let _ = tokio::time::timeout(RETRY_DELAY, members.changed()).await;
     }

@@ -79,6 +79,7 @@ impl Operations for MemberOperations {
             }
             _ => return Ok(None),
         };
+
         Ok(Some((200, response)))
     }
 }
@@ -91,6 +92,7 @@ impl MemberOperations {
             Ok(ip) => SocketAddr::new(ip, port).to_string(),
             Err(_) => address,
         };
+
         match change {
             MemberChange::Add { name, address, voter, replaces, key } => {
                 MemberChange::Add { name, address: with_port(address), voter, replaces, key }

@@ -30,6 +30,7 @@ impl Membership for MembershipService {
         let change: MemberChange = serde_json::from_slice(&request.into_inner().change).map_err(|error| {
             Status::invalid_argument(format!("this version does not support the membership change: {error}"))
         })?;
+
         let json =
             |value: Result<Vec<u8>, serde_json::Error>| value.map_err(|error| Status::internal(error.to_string()));
         let response = match self.0.store.change_members(change).await {
@@ -40,6 +41,7 @@ impl Membership for MembershipService {
                 ChangeResponse { error: json(serde_json::to_vec(&error))?.into(), ..ChangeResponse::default() }
             }
         };
+
         Ok(Response::new(response))
     }
 

@@ -52,8 +52,10 @@ impl MemberStatus {
         let now = jiff::Timestamp::now().as_second();
         let days = |certificate: &str| days_left(certificate, now).unwrap_or_default();
         let pems = self.credentials.current();
+
         let disk = nix::sys::statvfs::statvfs(&self.data_dir).ok();
         let bytes = |blocks: u64| disk.map_or(0, |disk| blocks.saturating_mul(disk.fragment_size()));
+
         DescribeResponse {
             version: raftsman_util::version::current().to_owned(),
             store: serde_json::to_vec(&self.store.status()).unwrap_or_default().into(),
@@ -85,15 +87,18 @@ impl MemberStatus {
         if member == self.store.status().member {
             return Ok(self.describe_local());
         }
+
         let channel = self.peers.channel_without_timeout(member).ok_or("the master is unreachable")?;
         let mut client = MembershipClient::new(channel);
         let request = || request_with_timeout(DescribeRequest {}, DESCRIBE_TIMEOUT);
+
         let started = Instant::now();
         let call = async {
             let first = client.describe(request()).await;
             // An idle connection to a master that has since rebooted fails on its next use. The retry reconnects.
             if first.is_err() && started.elapsed() < RETRY_WINDOW { client.describe(request()).await } else { first }
         };
+
         let cause = match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
             Ok(Ok(response)) => return check_responder(member, response.into_inner()),
             Ok(Err(status)) if started.elapsed() < DESCRIBE_TIMEOUT => match status.source() {
@@ -104,6 +109,7 @@ impl MemberStatus {
             // Either timer may fire first: the request's or the one above.
             Ok(Err(_)) | Err(_) => format!("no response within {} s", DESCRIBE_TIMEOUT.as_secs()),
         };
+
         let members = self.store.members().borrow().clone();
         let reporter = members.get(self.member_id()).map_or("this master", |own| own.name.as_str());
         Err(match members.get(member) {
@@ -116,12 +122,15 @@ impl MemberStatus {
     pub async fn describe_all(&self) -> Value {
         // A linearizable read catches up with acknowledged changes; without quorum, local state is used.
         let _ = tokio::time::timeout(DESCRIBE_TIMEOUT, self.store.read()).await;
+
         let own = self.store.status();
         let members = self.store.members().borrow().clone();
         let view = self.store.view();
+
         let response = join_all(members.all.iter().map(|member| self.describe(member.id))).await;
         let statuses: Vec<Option<StoreStatus>> =
             response.iter().map(|response| serde_json::from_slice(&response.as_ref().ok()?.store).ok()).collect();
+
         // Use the newest term that any master reports, because this one may be behind.
         let newest =
             statuses.iter().flatten().max_by_key(|status| (status.term, status.leader.is_some())).unwrap_or(&own);
@@ -129,10 +138,12 @@ impl MemberStatus {
         let leader = newest.leader;
         let is_leader = |status: &&StoreStatus| Some(status.member) == leader && status.term == term;
         let leading = statuses.iter().flatten().find(is_leader);
+
         // The leader knows best why leadership changed; a master that restarted since has no record of it.
         let changes =
             leading.into_iter().chain(statuses.iter().flatten()).filter_map(|status| status.leader_change.as_ref());
         let change = changes.filter(|change| change.term == term).max_by_key(|change| change.ago_ms);
+
         let rows: Vec<Value> = members
             .all
             .iter()
@@ -145,11 +156,13 @@ impl MemberStatus {
                 };
                 let replication = leading.and_then(|leading| leading.members.iter().find(|replication| replication.id == member.id));
                 let lag = replication.and_then(|replication| Some(leading?.last_log.saturating_sub(replication.matched?)));
+
                 let mut row = json!({
                     "id": member.id, "name": member.name, "address": member.address, "role": role, "voter": member.voter,
                     "lag": lag, "lastSeenMillis": replication.and_then(|replication| replication.silent_ms), "level": level::member_level(&view, member.id),
                 });
                 row["tiebreaker"] = is_tiebreaker(&view, member.id).into();
+
                 match response {
                     Ok(response) => {
                         row["version"] = response.version.as_str().into();
@@ -166,14 +179,17 @@ impl MemberStatus {
                     }
                     Err(reason) => row["error"] = reason.as_str().into(),
                 }
+
                 if let Some(status) = status {
                     row["term"] = status.term.into();
                     row["applied"] = status.applied.into();
                     row["revision"] = status.revision.into();
                 }
+
                 row
             })
             .collect();
+
         let change = change.map(|change| json!({ "why": change.why, "agoMillis": change.ago_ms }));
         // A master whose Raft has not started knows no members, not even itself.
         let waiting = rows.is_empty().then(|| self.store.health().borrow().reason.clone());

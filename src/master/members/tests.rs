@@ -23,6 +23,7 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
     let before = at("2029-12-31T23:59:59Z");
     let after = at("2030-01-01T00:00:00Z");
     let validated = |secret: &Value, proof: &str, role, now| validate(Some(secret), proof, (role, "m4", "key"), now);
+
     let fresh = secret(&[]);
     assert_eq!(
         validated(&fresh, "s3cret", Role::Master, before),
@@ -36,6 +37,7 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
     assert_eq!(validated(&fresh, "", Role::Master, before), Err(TokenError::Invalid));
     assert_eq!(validated(&fresh, "s3cret", Role::Node, before), Err(TokenError::WrongRole("master".into(), " --node")));
     assert_eq!(validate(None, "s3cret", (Role::Master, "m4", "key"), before), Err(TokenError::Invalid));
+
     let used = secret(&[("used-by", "m4"), ("used-key", "key")]);
     assert_eq!(
         validated(&used, "s3cret", Role::Master, before),
@@ -45,12 +47,15 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
         let validated = validate(Some(&used), "s3cret", (Role::Master, other.0, other.1), before);
         assert_eq!(validated, Err(TokenError::Used("m4".into())), "{other:?}");
     }
+
     // The token is authenticated before anything about the host is checked.
     assert_eq!(authenticate(Some(&used), "secret", before), Err(TokenError::Invalid));
     assert_eq!(authenticate(None, "s3cret", before), Err(TokenError::Invalid));
     assert_eq!(authenticate(Some(&used), "s3cret", before), Ok(&used));
+
     let replacing = secret(&[("replaces", "m3")]);
     assert_eq!(validated(&replacing, "s3cret", Role::Master, before).unwrap().replaces, Some("m3".into()));
+
     // A Secret of another type, or without a hash or an expiry, admits no host.
     let mut other = fresh.clone();
     other["type"] = "Opaque".into();
@@ -60,6 +65,7 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
         validated(&secret(&[("expiration", "")]), "s3cret", Role::Master, before),
         Err(TokenError::Expired(_))
     ));
+
     // The next validation sees the recorded use.
     let mut written = fresh;
     for (name, value) in super::token::usage_patch("m4", "key", 7)["data"].as_object().unwrap() {

@@ -96,16 +96,19 @@ pub fn validate(
     now: jiff::Timestamp,
 ) -> Result<Grant, TokenError> {
     let stored = authenticate(secret, proof, now)?;
+
     let required = if role == Role::Master { "master" } else { "node" };
     let purpose = field(stored, "usage-raftsman-join");
     if purpose != required {
         return Err(TokenError::WrongRole(purpose, if role == Role::Node { " --node" } else { "" }));
     }
+
     let by = field(stored, "used-by");
     let used = field(stored, "used-key");
     if !used.is_empty() && (used != key || by != name) {
         return Err(TokenError::Used(by));
     }
+
     let last_member_id = field(stored, "used-past").parse().unwrap_or(0);
     let replaces = Some(field(stored, "replaces")).filter(|name| !name.is_empty());
     Ok(Grant { is_repeat: used == key, last_member_id, replaces })

@@ -40,6 +40,7 @@ pub async fn warn_while_isolated(status: Arc<MemberStatus>) {
         if status.store.status().term == 0 {
             continue;
         }
+
         let members = status.store.members().borrow().clone();
         let responses = join_all(members.all.iter().map(|member| status.describe(member.id))).await;
         let failures: Vec<String> = responses.into_iter().filter_map(Result::err).collect();

@@ -29,6 +29,7 @@ pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
     let request = build_request(&view, call)?;
     let name = request.text("metadata.name");
     let key = Key::new(&Resource::from(POD_REQUESTS), &call.namespace, name);
+
     if view.get(&key).is_none() {
         let target = Target::named(GROUP, "v1beta1", PLURAL, &call.namespace, "");
         let target = target.ok_or_else(|| Status::internal(format!("{PLURAL} are not served")))?;
@@ -38,6 +39,7 @@ pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
             _ => {}
         }
     }
+
     let wait_for_signer = async {
         loop {
             let stored = view.get(&key).and_then(|stored| serde_json::from_slice::<Value>(&stored.json()).ok());
@@ -48,6 +50,7 @@ pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
             view = store.view();
         }
     };
+
     let signer = request.text("spec.signerName");
     let outcome = tokio::time::timeout(SIGNER_TIMEOUT, wait_for_signer)
         .await
@@ -59,19 +62,22 @@ pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
 /// The request is named after its key, so that a retry through any master finds the same one.
 fn build_request(view: &View, call: &PodCertificateRequest) -> Result<Value, Status> {
     let get = |resource: &str, namespace: &str, name: &str| {
-        let found = view.get(&Key::new(&Resource::from(resource), namespace, name));
-        found.ok_or_else(|| Status::not_found("", resource, name))
+        let object = view.get(&Key::new(&Resource::from(resource), namespace, name));
+        object.ok_or_else(|| Status::not_found("", resource, name))
     };
+
     let pod: Value = serde_json::from_slice(&get("pods", &call.namespace, &call.name)?.json()).unwrap_or_default();
     let volume = pod.list("spec.volumes").iter().find(|volume| volume.text("name") == call.volume);
     let source =
         volume.and_then(|volume| volume.list("projected.sources").get(call.source as usize)?.get("podCertificate"));
+
     let is_own = pod.text("metadata.uid") == call.uid && pod.text("spec.nodeName") == call.node;
     let is_mirror = pod.at("metadata.annotations").get("kubernetes.io/config.mirror").is_some();
     let Some(source) = source.filter(|_| is_own && !is_mirror) else {
         let reason = format!("node {} has no such pod that requests a certificate", call.node);
         return Err(Status::forbidden("", "pods", &call.name, &reason));
     };
+
     let account = Some(pod.text("spec.serviceAccountName")).filter(|name| !name.is_empty()).unwrap_or("default");
     let digest: String = Sha256::digest(&call.stub).iter().take(12).map(|byte| format!("{byte:02x}")).collect();
     Ok(json!({
@@ -125,6 +131,7 @@ mod tests {
             "metadata": {"uid": "u"},
             "spec": {"nodeName": "n1", "serviceAccountName": "web", "volumes": [{"name": "v", "projected": {"sources": sources}}]},
         });
+
         let none = json!({});
         let objects = [
             ("pods", "d", "p", &pod),
@@ -139,6 +146,7 @@ mod tests {
         });
         let store = MemoryStore::default();
         store.propose(Txn { ops: ops.into(), ..Txn::default() }).await.unwrap();
+
         let build = |node: &str, uid: &str, source| {
             let namespace = "d".to_owned();
             let name = "p".to_owned();
@@ -150,9 +158,11 @@ mod tests {
                 &PodCertificateRequest { node, namespace, name, uid, volume, source, ..Default::default() },
             )
         };
+
         let created = build("n1", "u", 1).unwrap();
         let fields = ["signerName", "serviceAccountUID", "nodeUID"].map(|field| created.at("spec").text(field));
         assert_eq!(fields, ["x.io/a", "of-web", "of-n1"]);
+
         for (node, uid, source) in [("n2", "u", 1), ("n1", "other", 1), ("n1", "u", 0), ("n1", "u", 2)] {
             assert_eq!(build(node, uid, source).unwrap_err().code, 403, "{node} {uid} {source}");
         }

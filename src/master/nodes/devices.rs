@@ -21,6 +21,7 @@ impl Reports {
         };
         let stale: Vec<Arc<Object>> =
             self.api.store().view().list(&Resource::from(SLICES), None).filter(is_stale).cloned().collect();
+
         for slice in stale {
             let target = target("resource.k8s.io", "resourceslices", "", slice.key.name())?;
             let preconditions = Preconditions { uid: Some(slice.meta.uid.to_string()), resource_version: None };
@@ -30,6 +31,7 @@ impl Reports {
                 _ => {}
             }
         }
+
         Ok(())
     }
 }

@@ -56,6 +56,7 @@ impl PodDigest {
                     REFERENCE_LISTS.lock().share(references)
                 }
             };
+
             Self { digest: compute_digest(pod, json), references, fingerprint }
         })
     }
@@ -97,10 +98,12 @@ pub(super) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> 
     if !has_changed(view, &pods, revision) {
         return Vec::new();
     }
+
     let select = |pod: &Arc<Object>| {
         let is_bound = pod.meta.index.iter().any(|(index, _)| &**index == POD_NODE);
         (is_bound && pod.revision > revision).then(|| Arc::downgrade(pod))
     };
+
     let Ok(changes) = view.changes_after(&pods, revision) else {
         return view.list(&pods, None).filter_map(select).collect();
     };
@@ -112,6 +115,7 @@ pub(super) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> 
 pub(super) async fn precompute(store: &dyn Store) {
     let mut revisions = store.revisions();
     let mut cursor = 0;
+
     loop {
         tokio::time::sleep(PRECOMPUTE_DELAY).await;
         revisions.borrow_and_update();
@@ -119,12 +123,14 @@ pub(super) async fn precompute(store: &dyn Store) {
             let view = store.view();
             bound_pods_after(&view, std::mem::replace(&mut cursor, view.revision()))
         };
+
         for step in pods.chunks(PODS_PER_STEP) {
             for pod in step.iter().filter_map(Weak::upgrade) {
                 raftsman_util::panic_guard::catch("node-streams", pod.key.name(), || PodDigest::of(&pod, None).digest);
             }
             tokio::time::sleep(STEP_DELAY).await;
         }
+
         if revisions.changed().await.is_err() {
             return;
         }

@@ -212,19 +212,23 @@ impl Feed {
     pub fn full(&mut self, view: &View) -> Vec<MasterMessage> {
         let PolicyUpdates { puts, deletes } = std::mem::take(&mut self.policy_updates);
         let mut out: Vec<MasterMessage> = puts.into_iter().map(|update| from_policies(update, view)).collect();
+
         self.pods.clear();
         self.sent.clear();
         for resource in self.whole_resources() {
             out.extend(view.list(resource, None).filter_map(|object| self.offer.put_unless_held(object)));
         }
+
         out.extend(self.pod_changes(view).messages);
         // Referenced objects may follow the pods here, because the node acts only after `Synced`.
         self.reference_changes(view, &mut out);
+
         let digests = std::mem::take(&mut self.offer).unchanged;
         if !digests.is_empty() {
             out.push(MasterMessage { message: Some(Message::UnchangedObjects(UnchangedObjects { digests })) });
         }
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
+
         self.cursor = view.revision();
         out.push(synced(self.cursor));
         out
@@ -256,15 +260,18 @@ impl Feed {
         for resource in self.whole_resources().filter(|resource| has_changed(view, resource, self.cursor)) {
             out.extend(view.changes_after(resource, self.cursor)?.map(|change| event(change)));
         }
+
         // Referenced objects are added before their pods and removed after them.
         let pods = self.pod_changes(view);
         let mut referenced = ROUTED.iter().filter(|resource| resource.as_str() != PODS);
         let must_compare =
             pods.changes_references || referenced.any(|resource| has_changed(view, resource, self.references_revision));
         let unneeded = if must_compare { self.reference_changes(view, &mut out) } else { Vec::new() };
+
         out.extend(pods.messages);
         out.extend(unneeded.iter().map(|key| delete(key, view.revision())));
         out.extend(deletes.into_iter().map(|update| from_policies(update, view)));
+
         self.cursor = view.revision();
         if !out.is_empty() {
             out.push(synced(self.cursor));
@@ -277,6 +284,7 @@ impl Feed {
         let mut before = std::mem::take(&mut self.pods);
         let mut puts = Vec::new();
         let mut changes_references = false;
+
         for pod in view.by_index(POD_NODE, &self.node) {
             let is_same_pod = before.get(&pod.key).is_some_and(|sent| sent.version.uid == pod.meta.uid);
             let previous = if is_same_pod { before.remove(&pod.key) } else { None };
@@ -294,6 +302,7 @@ impl Feed {
             };
             self.pods.insert(pod.key.clone(), sent);
         }
+
         let messages = before.keys().map(|key| delete(key, view.revision())).chain(puts).collect();
         PodChanges { messages, changes_references: changes_references || !before.is_empty() }
     }
@@ -302,20 +311,24 @@ impl Feed {
     fn reference_changes(&mut self, view: &View, out: &mut Vec<MasterMessage>) -> Vec<Key> {
         let (needed, watched) = self.needed(view);
         let mut before = std::mem::take(&mut self.sent);
+
         for key in needed {
             let sent = before.remove(&key).flatten();
             let object = view.get(&key);
             if sent.as_ref().is_some_and(|sent| object.is_none_or(|object| object.meta.uid != sent.uid)) {
                 out.push(delete(&key, view.revision()));
             }
+
             let changed = object.filter(|object| sent.as_ref().is_none_or(|sent| sent.revision != object.revision));
             out.extend(changed.and_then(|object| self.offer.put_unless_held(object)));
             self.sent.insert(key, object.map(|object| Version::of(object)));
         }
+
         self.gained.extend(watched.difference(&self.watched).cloned());
         self.lost.extend(self.watched.difference(&watched).cloned());
         self.watched = watched;
         self.references_revision = view.revision();
+
         before.into_keys().collect()
     }
 
@@ -327,6 +340,7 @@ impl Feed {
     fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
         let mut needed: BTreeSet<Key> =
             self.pods.values().flat_map(|pod| pod.digest.references.iter()).cloned().collect();
+
         let claims = needed.iter().filter(|key| key.resource.plural() == CLAIMS).filter_map(|key| view.get(key));
         let named: Vec<(Key, &Arc<Object>)> = claims.filter_map(|claim| Some((volume_of(claim)?, claim))).collect();
         for (key, claim) in &named {
@@ -337,12 +351,14 @@ impl Feed {
                 needed.insert(key.clone());
             }
         }
+
         needed.extend(view.by_index(VOLUME_NODE_INDEX, &self.node).map(|volume| volume.key.clone()));
         let namespaces = Resource::from(NAMESPACES);
         needed.extend(self.pods.keys().map(|pod| Key::new(&namespaces, "", pod.namespace())));
         let (namespace, name) = DNS_CONFIG_MAP;
         needed.insert(Key::new(&Resource::from("configmaps"), namespace, name));
         needed.extend(self.supports_batches.then(|| node_key(&self.node)));
+
         let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();
         (needed, watched)
     }

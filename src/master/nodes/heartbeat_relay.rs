@@ -33,11 +33,13 @@ impl HeartbeatRelay {
             .enable_all()
             .build()
             .map_err(|e| MasterError::Server(format!("failed to start the heartbeat relay thread: {e}")))?;
+
         let relay = {
             // The relay has its own channels to the other masters; a channel runs on the runtime that first uses it.
             let _guard = runtime.enter();
             Relay::start(memory, Arc::new(Peers::new(credentials, members)), store)
         };
+
         Ok(Self { relay, runtime: Some(runtime) })
     }
 }

@@ -13,6 +13,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     if pod["metadata"]["uid"] != uid {
         return None;
     }
+
     let mut merged = pod.clone();
     let old = &pod["status"];
     let mut status = reported.clone();
@@ -27,6 +28,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
             status.retain(|_, value| !value.is_null());
         }
     }
+
     let mut all = conditions(&old["conditions"], &reported["conditions"]);
     let reports =
         |kind: &Value| reported["conditions"].as_array().into_iter().flatten().any(|item| item["type"] == *kind);
@@ -35,11 +37,13 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
         all.retain(|item| !RESIZE_CONDITIONS.iter().any(|kind| item["type"] == *kind) || reports(&item["type"]));
     }
     status["conditions"] = all;
+
     if status["nominatedNodeName"].is_null()
         && let Some(node) = old.get("nominatedNodeName")
     {
         status["nominatedNodeName"] = node.clone();
     }
+
     // The class is immutable. A node that computes another one must still be able to report.
     if let Some(class) = old.get("qosClass") {
         status["qosClass"] = class.clone();
@@ -48,6 +52,7 @@ pub fn pod_status(pod: &Value, uid: &str, reported: &Value) -> Option<Value> {
     for kept in ["resourceClaimStatuses", "extendedResourceClaimStatus"] {
         raftsman_apimachinery::value::copy(&mut status, old, kept);
     }
+
     merged["status"] = status;
     Some(merged)
 }
@@ -71,6 +76,7 @@ pub fn conditions(old: &Value, reported: &Value) -> Value {
     let old = old.as_array().unwrap_or(&empty);
     let reported = reported.as_array().unwrap_or(&empty);
     let same_type = |a: &Value, b: &Value| a["type"] == b["type"];
+
     let mut merged: Vec<Value> =
         old.iter().filter(|previous| !reported.iter().any(|current| same_type(previous, current))).cloned().collect();
     for current in reported {
@@ -83,6 +89,7 @@ pub fn conditions(old: &Value, reported: &Value) -> Value {
         }
         merged.push(current);
     }
+
     Value::Array(merged)
 }
 
@@ -121,6 +128,7 @@ pub fn node_status(node: &Value, reported: &Value) -> Value {
     let mut merged = node.clone();
     let mut status = reported.get("status").cloned().unwrap_or_else(|| json!({}));
     status["conditions"] = conditions(&node["status"]["conditions"], &reported["status"]["conditions"]);
+
     // Others advertise extended resources in `capacity`. As with a kubelet, `allocatable` follows it.
     for (name, amount) in node["status"]["capacity"].as_object().into_iter().flatten() {
         if name.contains('/') && status["capacity"][name].is_null() {
@@ -128,6 +136,7 @@ pub fn node_status(node: &Value, reported: &Value) -> Value {
             status["allocatable"][name] = amount.clone();
         }
     }
+
     // A cloud controller manager adds addresses of other types.
     if let Some(addresses) = status.get_mut("addresses").and_then(Value::as_array_mut) {
         let stored = node["status"]["addresses"].as_array().into_iter().flatten();
@@ -135,9 +144,11 @@ pub fn node_status(node: &Value, reported: &Value) -> Value {
             stored.filter(|old| addresses.iter().all(|own| own["type"] != old["type"])).cloned().collect();
         addresses.extend(added);
     }
+
     if let Some(attached) = node["status"].get("volumesAttached") {
         status["volumesAttached"] = attached.clone();
     }
+
     merged["status"] = status;
     merged
 }
@@ -157,6 +168,7 @@ mod tests {
             {"type": "Ready", "status": "True", "lastTransitionTime": "now"},
             {"type": "Initialized", "status": "True", "lastTransitionTime": "now"},
         ]);
+
         let expected = json!([
             {"type": "DisruptionTarget", "status": "True"},
             {"type": "Ready", "status": "True", "lastTransitionTime": "then"},

@@ -26,6 +26,7 @@ impl Reports {
             true => None,
             false => Some(serde_json::from_slice(&mirror.json).map_err(invalid)?),
         };
+
         let target = pod_target(&mirror.namespace, &mirror.name)?;
         let view = self.api.store().view();
         let existing = view.get(&Key::new(&Resource::from("pods"), &mirror.namespace, &mirror.name));
@@ -37,22 +38,26 @@ impl Reports {
                     "{context}: another pod has this name; rename the pod in the manifest"
                 )));
             }
+
             let same = desired.as_ref().is_some_and(|desired| mirror_hash(desired) == mirror_hash(&existing));
             if !is_own_mirror || (same && !existing.has("metadata.deletionTimestamp")) {
                 return Ok(());
             }
+
             match self.api.delete(&self.caller, &target, &DeleteOptions::immediate(existing.text("metadata.uid"))).await
             {
                 Err(status) if status.code != 404 => return Err(status.into()),
                 _ => {}
             }
         }
+
         let Some(mut pod) = desired else { return Ok(()) };
         if mirror_hash(&pod).is_none() || pod.text("spec.nodeName") != self.node {
             return Err(ReportError::Other(format!(
                 "{context}: a node may create mirrors only for its own static pods"
             )));
         }
+
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
             return Err(ReportError::Other(format!("{context}: node {} is not registered yet", self.node)));
         };
@@ -61,6 +66,7 @@ impl Reports {
             "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string(), "controller": true,
         }]);
         set(&mut pod, "metadata.ownerReferences", owner);
+
         // The agent runs such a pod anyway, so it must stay visible.
         if !pod.list("spec.imagePullSecrets").is_empty() {
             remove(&mut pod, "spec.imagePullSecrets");
@@ -70,6 +76,7 @@ impl Reports {
             );
             self.warn("PullSecretsIgnored", message);
         }
+
         self.api.create(&self.caller, &target.with_name(""), pod, &WriteOptions::default()).await?;
         Ok(())
     }

@@ -37,11 +37,13 @@ pub(super) async fn track(
         if nat.is_none() && !address.behind_nat {
             return;
         }
+
         match annotate(reports, nat).await {
             Ok(()) if nat.is_none() => return,
             Ok(()) => {}
             Err(status) => tracing::warn!(%status, "failed to record whether the node is behind NAT"),
         }
+
         tokio::time::sleep(PROBE_INTERVAL).await;
     }
 }
@@ -72,6 +74,7 @@ async fn annotate(reports: &Reports, nat: Option<IpAddr>) -> Result<(), Status> 
     let target = target("", "nodes", "", &reports.node)?;
     let value = nat.map(|address| address.to_string());
     let caller = Caller { skips_admission: true, ..reports.caller.clone() };
+
     let mut changed = false;
     let written = reports.api.modify(&caller, &target, |node| {
         changed = meta::annotation(node, NAT_ANNOTATION) != value.as_deref();
@@ -84,11 +87,13 @@ async fn annotate(reports: &Reports, nat: Option<IpAddr>) -> Result<(), Status> 
         Some(node)
     });
     written.await?;
+
     if let Some(address) = nat.filter(|_| changed) {
         let message = format!(
             "the node connects from {address} and masters cannot dial it: logs, exec and metrics use a tunnel, but pod traffic to and from nodes outside its network needs a VPN"
         );
         reports.warn("BehindNAT", message);
     }
+
     Ok(())
 }

@@ -20,11 +20,13 @@ pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: O
     for field in ["metadata.annotations", "spec.taints", "spec.providerID", "status"] {
         copy(&mut node, reported, field);
     }
+
     let is_witness = |node: &Value| meta::annotation(node, WITNESSES_IN_USE_ANNOTATION).is_some();
     if stored.is_some_and(is_witness) && !is_witness(reported) && node["metadata"]["annotations"].is_object() {
         // A downgraded agent cannot answer as a witness. The empty value removes the annotation.
         node["metadata"]["annotations"][WITNESSES_IN_USE_ANNOTATION] = "".into();
     }
+
     let mut rejected = Vec::new();
     for (key, value) in meta::labels(reported) {
         let is_unchanged = stored.is_some_and(|stored| meta::label(stored, key) == Some(value));
@@ -34,6 +36,7 @@ pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: O
             rejected.push(key.to_owned());
         }
     }
+
     (node, rejected)
 }
 

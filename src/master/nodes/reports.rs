@@ -65,6 +65,7 @@ impl Reports {
                 report.namespace, report.name
             )));
         }
+
         let target = pod_target(&report.namespace, &report.name)?.with_subresource(Subresource::Status);
         let mut is_other_pod = false;
         let modified = self.api.modify_status(&self.caller, &target, |pod| {
@@ -74,6 +75,7 @@ impl Reports {
             merged.filter(|merged| merged["status"] != pod["status"])
         });
         modified.await?;
+
         if is_other_pod { Err(ReportError::Gone) } else { Ok(()) }
     }
 
@@ -87,6 +89,7 @@ impl Reports {
     async fn apply_admission(&self, admission: &PodAdmission) -> Result<(), ReportError> {
         let target = pod_target(&admission.namespace, &admission.name)?.with_subresource(Subresource::Status);
         let mut is_other_pod = false;
+
         // A webhook that is down must not keep a pod frozen, and one that mutates must not undo the write.
         let caller = Caller { skips_admission: true, ..self.caller.clone() };
         let modified = self.api.modify(&caller, &target, |pod| {
@@ -96,6 +99,7 @@ impl Reports {
             admitted.filter(|admitted| admitted != pod)
         });
         modified.await?;
+
         if is_other_pod { Err(ReportError::Gone) } else { Ok(()) }
     }
 
@@ -107,6 +111,7 @@ impl Reports {
 
     async fn remove_pod(&self, report: &PodGone) -> Result<(), ReportError> {
         let target = pod_target(&report.namespace, &report.name)?;
+
         // A node may remove only its own pods, and only those that are terminating.
         let key = Key::new(&PODS, &report.namespace, &report.name);
         let view = self.api.store().view();
@@ -119,6 +124,7 @@ impl Reports {
             }
             _ => {}
         }
+
         match self.api.delete(&self.caller, &target, &DeleteOptions::immediate(&report.uid)).await {
             Ok(_) => Ok(()),
             Err(status) if status.reason == "Conflict" => Err(ReportError::Gone),
@@ -134,8 +140,10 @@ impl Reports {
         let reported: Value = serde_json::from_slice(&report.json)
             .map_err(|e| Status::bad_request(format!("report of node {}: {e}", self.node)))?;
         let reported = self.without_unreachable_witness(reported);
+
         let target = target("", "nodes", "", &self.node)?;
         self.store_fenced_volumes(&target, &reported).await?;
+
         let options = WriteOptions::default();
         let permitted =
             |stored: Option<&Value>| registration::permitted(&self.caller.user, &self.node, &reported, stored);
@@ -146,6 +154,7 @@ impl Reports {
             let merged = merge::node_metadata(node, &allowed);
             (merged != *node).then_some(merged)
         });
+
         match changed.await {
             Err(status) if status.code == 404 => {
                 let allowed;
@@ -158,6 +167,7 @@ impl Reports {
             result => drop(result?),
         }
         self.warn_about_report(&reported, &rejected);
+
         let status = target.with_subresource(Subresource::Status);
         let changed = self.api.modify(&self.caller, &status, |node| {
             let merged = merge::node_status(node, &reported);
@@ -172,6 +182,7 @@ impl Reports {
         if value.is_empty() {
             return Ok(());
         }
+
         let caller = Caller { skips_admission: true, ..self.caller.clone() };
         let changed = self.api.modify(&caller, target, |node| {
             (node["metadata"]["annotations"][FENCED_VOLUMES_ANNOTATION] != *value).then(|| {
@@ -180,6 +191,7 @@ impl Reports {
                 node
             })
         });
+
         match changed.await {
             Err(status) if status.code == 404 => Ok(()),
             result => result.map(drop),
@@ -202,6 +214,7 @@ impl Reports {
             Ok(regarding) => regarding,
             Err(error) => return tracing::warn!(%error, "failed to parse an Event from the node"),
         };
+
         let (kind, resource) = match regarding.kind.as_str() {
             "ConfigMap" => ("ConfigMap", &*CONFIG_MAPS),
             "Node" => ("Node", &*NODES),
@@ -219,6 +232,7 @@ impl Reports {
             reason: report.reason.into(),
             message: report.message,
         };
+
         self.recorder.emit(&event, EventSource { component: "kubelet", host: Some(&self.node) });
     }
 }

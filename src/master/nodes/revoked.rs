@@ -35,8 +35,10 @@ mod tests {
         let certificate = HostIdentity::from_subject("system:node:n1", &["system:nodes"], 1).unwrap();
         let identity = Identity { certificate, ..Identity::default() };
         let mut ended = pin!(until_revoked(&store, &router, &identity));
+
         revoke(&store, Role::Node, "n2", "").await.unwrap();
         assert!(futures::poll!(&mut ended).is_pending());
+
         revoke(&store, Role::Node, "n1", "").await.unwrap();
         let routed = async {
             tokio::select! {

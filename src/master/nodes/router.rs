@@ -76,16 +76,19 @@ impl Routes {
     fn apply_changes(&mut self, view: &View) -> bool {
         let after = std::mem::replace(&mut self.cursor, view.revision());
         let is_changed = |resource: &&Resource| has_changed(view, resource, after);
+
         // If history was compacted, wake every stream: each catches up from the view, or reconnects.
         let first_change = |resource: &Resource| {
             view.changes_after(resource, after).map_or(Some(after + 1), |mut all| Some(all.next()?.revision))
         };
         let shared = BROADCAST.iter().filter(is_changed).filter_map(first_change).min();
         let batched = BATCHED.iter().filter(is_changed).filter_map(first_change).min();
+
         let mut first_revisions: HashMap<u64, u64> = HashMap::new();
         if let Some(revision) = batched {
             first_revisions.extend(self.unbatched.iter().map(|id| (*id, revision)));
         }
+
         let mut compacted = None;
         for resource in ROUTED.iter().filter(is_changed) {
             match view.changes_after(resource, after) {
@@ -93,6 +96,7 @@ impl Routes {
                 Err(_) => compacted = Some(after + 1),
             }
         }
+
         // Wake each stream once, with its earliest revision: it skips everything before that.
         if let Some(for_all) = shared.into_iter().chain(compacted).min() {
             for (id, wakeup) in &self.streams {
@@ -104,6 +108,7 @@ impl Routes {
                 .filter_map(|(id, first_revision)| Some((self.streams.get(id)?, first_revision)))
                 .for_each(|(wakeup, first_revision)| wakeup.wake(*first_revision));
         }
+
         batched.is_some()
     }
 
@@ -132,6 +137,7 @@ impl Router {
     /// Routes the store's changes until the store stops.
     pub async fn follow(&self, store: &dyn Store) {
         let mut revisions = store.revisions();
+
         let route = async {
             loop {
                 revisions.borrow_and_update();
@@ -144,6 +150,7 @@ impl Router {
                 }
             }
         };
+
         tokio::select! {
             () = route => {}
             () = self.shared.publish(store) => {}
@@ -250,15 +257,18 @@ impl Route {
         if gained.is_empty() && lost.is_empty() {
             return;
         }
+
         let mut routes = self.router.routes.lock();
         for key in lost {
             remove_route(&mut routes.keys, &key, self.id);
             self.keys.remove(&key);
         }
+
         for key in gained {
             routes.keys.entry(key.clone()).or_default().insert(self.id);
             self.keys.insert(key);
         }
+
         if routes.cursor > seen_revision {
             // The objects may have changed before they were registered for this node.
             self.wakeup.wake(seen_revision + 1);
@@ -309,31 +319,39 @@ mod tests {
             router.routes.lock().apply_changes(&state.view());
             routes.each_ref().map(|route| route.wait_for_change().now_or_never())
         };
+
         let first = put(&mut state, "pods", "a", "n1");
         put(&mut state, "pods", "a", "n1");
         assert_eq!(woken(&state, &routes), [Some(first - 1), None]);
+
         let moved = put(&mut state, "pods", "a", "n2");
         assert_eq!(
             woken(&state, &routes),
             [Some(moved - 1), Some(moved - 1)],
             "the pod moved from one node to the other"
         );
+
         let shared = put(&mut state, "services", "s", "");
         assert_eq!(woken(&state, &routes), [None, Some(shared - 1)], "only an older agent's feed sends Services");
         let broadcast = put(&mut state, "storage.k8s.io/csidrivers", "d", "");
         assert_eq!(woken(&state, &routes), [Some(broadcast - 1), Some(broadcast - 1)]);
+
         let secret = Key::new(&Resource::from("secrets"), "x", "s");
         put(&mut state, "secrets", "s", "");
         assert_eq!(woken(&state, &routes), [None, None]);
+
         routes[1].update_keys(vec![secret.clone()], vec![], state.revision());
         let changed = put(&mut state, "secrets", "s", "");
         assert_eq!(woken(&state, &routes), [None, Some(changed - 1)]);
+
         routes[1].update_keys(vec![], vec![secret.clone()], state.revision());
         put(&mut state, "secrets", "s", "");
         assert_eq!(woken(&state, &routes), [None, None]);
+
         // A change made before the key was registered also wakes the stream.
         routes[0].update_keys(vec![secret], vec![], changed);
         assert_eq!(woken(&state, &routes), [Some(changed), None]);
+
         drop(routes);
         let left = router.routes.lock();
         assert!(left.streams.is_empty() && left.nodes.is_empty() && left.keys.is_empty() && left.unbatched.is_empty());
@@ -344,6 +362,7 @@ mod tests {
         let mut state = State::default();
         let router = Arc::new(Router::default());
         let routes = ["n1", "n2"].map(|node| router.join(node, 0).with_policies());
+
         let policy = r#"{"spec": {"podSelector": {}, "policyTypes": ["Ingress"]}}"#;
         let objects = [("pods", r#"{"spec": {"nodeName": "n1"}}"#), ("networking.k8s.io/networkpolicies", policy)];
         for (resource, json) in objects {
@@ -351,10 +370,12 @@ mod tests {
             let op = Op::Put { key, meta: Arc::default(), body: Body::plain(json) };
             state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
         }
+
         let view = state.view();
         assert!(router.routes.lock().policies.needs_index(&view));
         router.index_policies(&view).await;
         assert!(!router.routes.lock().policies.needs_index(&view));
+
         router.apply_changes(&view);
         assert!(routes[0].wait_for_change().now_or_never().is_some());
         assert_eq!(routes.each_ref().map(|route| route.policies(&view).puts.len()), [1, 0]);
@@ -364,6 +385,7 @@ mod tests {
     fn a_node_is_woken_by_the_peers_of_its_pods_policies() {
         let mut state = State::default();
         let router = Arc::new(Router::default());
+
         let put = |state: &mut State, key: (&str, &str, &str), app: &str, json: serde_json::Value| {
             let index = json["spec"]["nodeName"].as_str().map(|node| (POD_NODE.into(), node.into()));
             let labels = vec![("app".into(), app.into())];
@@ -372,25 +394,30 @@ mod tests {
             let op = Op::Put { key, meta, body: Body::plain(json.to_string()) };
             state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
         };
+
         let spec = serde_json::json!({ "podSelector": {}, "policyTypes": ["Ingress"], "ingress": [
             { "from": [{ "podSelector": { "matchLabels": { "app": "web" } } }] },
         ] });
         put(&mut state, ("namespaces", "", "x"), "", serde_json::json!({}));
         put(&mut state, ("networking.k8s.io/networkpolicies", "x", "few"), "", serde_json::json!({ "spec": spec }));
         put(&mut state, ("pods", "x", "db"), "db", serde_json::json!({ "spec": { "nodeName": "n1" } }));
+
         let routes = ["n1", "n2", "n3"].map(|node| router.join(node, 0).with_policies());
         let counts = routes.each_ref().map(|route| route.policies(&state.view()).puts.len());
         assert_eq!(counts, [2, 0, 0], "the policy and its address set");
+
         router.apply_changes(&state.view());
         for route in &routes {
             let _ = route.wait_for_change().now_or_never();
         }
+
         let before = state.revision();
         let web = serde_json::json!({ "spec": { "nodeName": "n2" }, "status": { "podIP": "10.244.2.7" } });
         put(&mut state, ("pods", "x", "web"), "web", web);
         router.apply_changes(&state.view());
         let woken = routes.each_ref().map(|route| route.wait_for_change().now_or_never());
         assert_eq!(woken, [Some(before + 1), Some(before), None], "n1 is woken by its policy, n2 by its pod");
+
         let updates = routes[0].policies(&state.view());
         assert!(
             updates.puts.len() == 1 && updates.puts[0].json.ends_with(b"\"pods\":[\"10.244.2.7\"]}"),
@@ -398,6 +425,7 @@ mod tests {
         );
         // n2 now has a pod in the namespace, so it gets the same policy.
         assert_eq!(routes[1].policies(&state.view()).puts.len(), 2);
+
         drop(routes);
         assert!(router.routes.lock().policies.apply_changes(&state.view()).is_empty());
     }

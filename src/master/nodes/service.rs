@@ -69,6 +69,7 @@ impl Masters for MastersService {
         let identity = Identity::from_request(&request)?;
         identity.require_group(NODES_GROUP)?;
         let source = request.remote_addr().map(|source| source.ip().to_canonical());
+
         let mut inbound = request.into_inner();
         let first = tokio::time::timeout(HELLO_TIMEOUT, inbound.message())
             .await
@@ -76,27 +77,32 @@ impl Masters for MastersService {
         let Some(Message::Hello(hello)) = first.and_then(|first| first.message) else {
             return Err(Status::invalid_argument("the first message must be a hello"));
         };
+
         self.authorize_node(&identity, &hello.cluster_id, &hello.node)?;
         self.0.lineage.admit(&hello.node, hello.lineage.clone()).await?;
         let view = self.first_view(&hello).await?;
         // Check again: the local view may have predated the revocation.
         identity.require_current(&view, Role::Node)?;
         self.0.lineage.observe_revision(&hello, &view);
+
         let foreign_source = source
             .filter(|source| source.to_string() != hello.address && !identity.certificate.addresses.contains(source));
         let (out, outbound) = mpsc::channel(64);
         let reports =
             Reports::new(self.0.api.clone(), &hello.node, self.0.recorder.clone()).authenticated_as(identity, &view);
+
         let holder = Holder::new(&hello.node, &hello.address)?;
         // The error level keeps the span enabled at every log level.
         let span = tracing::error_span!("node_stream", node = hello.node.as_str());
         holder.claim(&reports).instrument(span.clone()).await?;
+
         let feed = Feed::new(&hello.node);
         let feed = if hello.mounts_tokens { feed } else { feed.without_tokens() };
         let feed = if hello.enforces_policies { feed.with_policies() } else { feed };
         let feed = if hello.reads_batches { feed.with_batches() } else { feed };
         let feed = feed.with_held_objects(hello.object_digests);
         let resume = Resume { revision: hello.revision, bucket_digests: hello.bucket_digests };
+
         // Boxed, because each future that wraps this one would otherwise reserve its size twice.
         let run = Box::pin(stream::run(self.0.clone(), feed, resume, inbound, out.clone(), reports.clone(), view));
         let streams = self.0.clone();
@@ -107,6 +113,7 @@ impl Masters for MastersService {
             Box::pin(nat::track(&streams.nodes, &streams.router, &reports, foreign_source)).await;
             std::future::pending::<()>().await;
         };
+
         let serve = async move {
             tokio::select! {
                 biased; // `run` first queues `Welcome`, against whose masters the node checks tunnel requests.
@@ -116,16 +123,19 @@ impl Masters for MastersService {
         };
         let serve = holder.while_holding(self.0.api.clone(), self.0.router.clone(), serve, out);
         self.0.runtime.spawn(serve.instrument(span));
+
         Ok(Response::new(Outbound::new(outbound)))
     }
 
     async fn renew(&self, request: Request<RenewRequest>) -> Result<Response<RenewResponse>, Status> {
         let identity = Identity::from_request(&request)?;
         identity.require_group(NODES_GROUP)?;
+
         let RenewRequest { cluster_id, node, address, lineage } = request.into_inner();
         self.authorize_node(&identity, &cluster_id, &node)?;
         self.0.lineage.admit(&node, lineage).await?;
         Holder::new(&node, &address)?.check(&self.0.api.store().view())?;
+
         let ack = tokio::time::timeout(ACK_TIMEOUT, self.0.relay.heartbeat(&node)).await;
         Ok(Response::new(match ack {
             Ok(Some(Ack { term, valid_for, interval })) => {
@@ -140,6 +150,7 @@ impl Masters for MastersService {
         identity.require_group(NODES_GROUP)?;
         let request = request.into_inner();
         self.authorize_node(&identity, &request.cluster_id, &request.node)?;
+
         let streams = Arc::clone(&self.0);
         let issued = self.0.runtime.spawn(async move {
             let request = PodTokenParams {
@@ -152,6 +163,7 @@ impl Masters for MastersService {
             };
             streams.api.pod_token(&request).await
         });
+
         match issued.await {
             Ok(Ok(token)) => Ok(Response::new(PodTokenResponse { token })),
             Ok(Err(error)) => Err(to_grpc_status(error)),

@@ -27,6 +27,7 @@ impl Reports {
         let mut desired: Value = serde_json::from_slice(&report.json).map_err(parse_error)?;
         let target = target("storage.k8s.io", "csinodes", "", &self.node)?;
         let drivers = desired.list("spec.drivers").to_vec();
+
         // A driver's node ID and topology keys are immutable: remove changed drivers first, then add them again.
         for only_unchanged in [true, false] {
             let changed = self.api.modify(&self.caller, &target, |stored| {
@@ -40,6 +41,7 @@ impl Reports {
                 result => drop(result?),
             }
         }
+
         let view = self.api.store().view();
         if view.get(&Key::new(&Resource::from("storage.k8s.io/csinodes"), "", &self.node)).is_some() {
             return Ok(());
@@ -47,6 +49,7 @@ impl Reports {
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
             return Err(ReportError::Other(format!("node {} is not in the cluster yet", self.node)));
         };
+
         let owner =
             json!([{ "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": node.meta.uid.to_string() }]);
         set(&mut desired, "metadata", json!({ "name": self.node, "ownerReferences": owner }));
@@ -122,6 +125,7 @@ impl Reports {
             });
             return freed.await.map(drop).map_err(ReportError::from);
         }
+
         let status = target.with_subresource(Subresource::Status);
         let failed = self.api.modify(&self.caller, &status, |volume| {
             let mut new = released(volume).then(|| volume.clone())?;
@@ -152,6 +156,7 @@ fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Opt
     if !pending || directory_node(&typed) != Some(node) || volume.text("metadata.uid") != report.uid {
         return None;
     }
+
     let mut new = volume.clone();
     if report.scrubbed {
         new["metadata"]["annotations"][DELETE_ORDER] = DeleteOrder::Done.annotation(&typed).into();
@@ -159,6 +164,7 @@ fn with_delete_outcome(volume: &Value, node: &str, report: &VolumeReport) -> Opt
         set(&mut new, "status.reason", "VolumeFailedDelete");
         set(&mut new, "status.message", report.error.as_str());
     }
+
     (new != *volume).then_some(new)
 }
 
@@ -180,6 +186,7 @@ fn unchanged_drivers(stored: &Value, desired: &[Value]) -> Vec<Value> {
 fn with_resize_completed(claim: &Value, capacity: &str) -> Value {
     let mut new = claim.clone();
     set(&mut new, "status.capacity.storage", capacity);
+
     let conditions = claim.list("status.conditions").iter();
     let remaining: Vec<Value> =
         conditions.filter(|condition| !RESIZE_CONDITIONS.contains(&condition.text("type"))).cloned().collect();
@@ -188,10 +195,12 @@ fn with_resize_completed(claim: &Value, capacity: &str) -> Value {
     } else {
         set(&mut new, "status.conditions", remaining);
     }
+
     remove(&mut new, "status.allocatedResourceStatuses.storage");
     if new.at("status.allocatedResourceStatuses").as_object().is_some_and(serde_json::Map::is_empty) {
         remove(&mut new, "status.allocatedResourceStatuses");
     }
+
     new
 }
 
@@ -222,10 +231,12 @@ mod tests {
             "spec": { "persistentVolumeReclaimPolicy": "Delete", "claimRef": { "uid": "claim" }, "csi": csi },
             "status": { "phase": "Released" },
         });
+
         let done = VolumeReport { uid: "pv".to_owned(), scrubbed: true, ..VolumeReport::default() };
         let completed = with_delete_outcome(&volume, "n1", &done).unwrap_or_default();
         assert_eq!(completed["metadata"]["annotations"][DELETE_ORDER], "done/claim");
         assert_eq!(with_delete_outcome(&volume, "n2", &done), None);
+
         let failed = VolumeReport { scrubbed: false, error: "in use".to_owned(), ..done };
         let waiting = with_delete_outcome(&volume, "n1", &failed).unwrap_or_default();
         assert_eq!((waiting.text("status.phase"), waiting.text("status.message")), ("Released", "in use"));

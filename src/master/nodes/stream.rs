@@ -55,8 +55,10 @@ pub async fn run(
         let _ = out.try_send(Err(Status::unavailable("this master is a tiebreaker; try the other masters first")));
         return;
     }
+
     tracing::info!(revision = view.revision(), "node connected");
     drop(view);
+
     let serve = async {
         tokio::select! {
             () = streams.shutdown.cancelled() => Status::unavailable("this master is stopping"),
@@ -67,6 +69,7 @@ pub async fn run(
     };
     let ended = panic_guard::catch_async("node-stream", &node, serve).await;
     let ended = ended.unwrap_or_else(|| Status::internal("internal error on the master; reconnect"));
+
     tracing::info!(reason = ended.message(), "node disconnected");
     let _ = out.try_send(Err(ended));
 }
@@ -88,12 +91,14 @@ async fn send_state(
     out: &OutboundSender,
 ) -> Status {
     let closed = || Status::cancelled("the node closed the stream");
+
     // The first sync takes its view after these registrations, so they need no earlier changes.
     let mut route = router.join(feed.node(), u64::MAX);
     let mut shared = feed.has_batches().then(|| router.shared.subscribe());
     if shared.is_none() {
         route = route.without_batches();
     }
+
     let mut health = store.health();
     let MasterList { masters: addresses, voters } = master_list(&masters.borrow_and_update());
     let origin = super::lineage::origin(&store.view());
@@ -101,6 +106,7 @@ async fn send_state(
     if !send(out, MasterMessage { message: Some(welcome) }).await {
         return closed();
     }
+
     if feed.has_policies() {
         route = route.with_policies();
         let follow = Down::PoliciesFollow(PoliciesFollow {});
@@ -108,17 +114,21 @@ async fn send_state(
             return closed();
         }
     }
+
     let (first, permit) = first_sync(store, router, &route, &mut feed, shared.as_mut(), resume).await;
     if !send_first_sync(out, first, permit).await {
         return closed();
     }
+
     let mut messages = Vec::new();
     loop {
         if !send_all(out, messages).await {
             return closed();
         }
+
         let (gained, lost) = feed.take_watch_changes();
         route.update_keys(gained, lost, feed.cursor());
+
         let unchanged = tokio::select! {
             Ok(()) = masters.changed() => {
                 let list = Down::Masters(master_list(&masters.borrow_and_update()));
@@ -131,6 +141,7 @@ async fn send_state(
                 return Status::unavailable(unready.map_or_else(|_| "stopping".to_owned(), |health| health.reason.clone()));
             }
         };
+
         let next = match unchanged {
             Some(unchanged) => {
                 feed.skip_to(unchanged);
@@ -162,15 +173,18 @@ async fn first_sync<'a>(
         _ = route.wait_for_change() => None,
         () = std::future::ready(()), if has_unseen_pod => None,
     };
+
     if permit.is_some() {
         // Lets the tasks that are already runnable go first.
         tokio::task::yield_now().await;
     }
+
     let view = store.view();
     router.index_policies(&view).await;
     if feed.has_policies() {
         feed.set_policy_updates(route.policies(&view));
     }
+
     let mut messages = shared.map(|shared| shared.snapshot(&view, &resume.bucket_digests)).unwrap_or_default();
     messages.extend(feed.full(&view));
     (messages, permit)
@@ -212,6 +226,7 @@ fn own_changes(
     if feed.has_policies() {
         feed.set_policy_updates(route.policies(view));
     }
+
     let own = feed.step(view).map_err(|compacted| Status::aborted(format!("connect again: {compacted}")))?;
     let Some(shared) = shared.filter(|_| !own.is_empty()) else { return Ok(own) };
     let mut messages = shared.read_with_services(view).map_err(lagged)?;
@@ -250,11 +265,13 @@ async fn receive_reports(
     let reports = Arc::new(reports.clone());
     let shared_name: Arc<str> = node.into();
     let mut tasks = JoinSet::new();
+
     loop {
         while tasks.try_join_next().is_some() {}
         while tasks.len() >= MAX_PENDING_TASKS {
             tasks.join_next().await;
         }
+
         let waiting_since = std::time::Instant::now();
         let message = match inbound.message().await {
             // TCP delivers what a node sent during a partition even after the node has moved to another master.
@@ -266,6 +283,7 @@ async fn receive_reports(
             Ok(None) => return Status::cancelled("the node closed the stream"),
             Err(status) => return status,
         };
+
         if let Up::Heartbeat(heartbeat) = message {
             streams.relay.stream_heartbeat(shared_name.clone(), heartbeat.sequence, out);
             continue;
@@ -275,12 +293,14 @@ async fn receive_reports(
             panic_guard::catch("node-reports", node, || reports.event(report));
             continue;
         }
+
         let queue_key = ReportQueues::key_of(&message);
         let first = match &queue_key {
             Some(queue_key) => queues.push(queue_key, message),
             None => Some(message),
         };
         let Some(mut message) = first else { continue };
+
         let queues = queues.clone();
         let permits = permits.clone();
         let streams = streams.clone();
@@ -294,6 +314,7 @@ async fn receive_reports(
                     // older one.
                     let _ = tokio::time::timeout(ACK_TIMEOUT, streams.relay.heartbeat(reports.node_name())).await;
                 }
+
                 let Ok(permit) = permits.acquire().await else { return };
                 // Acquired last: a node that does not read its responses can exhaust its own permits.
                 let registration = if is_node_report {
@@ -301,15 +322,18 @@ async fn receive_reports(
                 } else {
                     None
                 };
+
                 // Boxed, so that a report that waits for its turn takes little memory.
                 Box::pin(handle_report(&reports, message, &out)).await;
                 drop((permit, registration));
+
                 match queue_key.as_deref().and_then(|queue_key| queues.next(queue_key)) {
                     Some(next) => message = next,
                     None => return,
                 }
             }
         };
+
         tasks.spawn_boxed(drain_queue.in_current_span());
     }
 }
@@ -326,6 +350,7 @@ async fn handle_report(reports: &Reports, message: Up, out: &OutboundSender) {
         Up::DeviceDrivers(report) => report.sequence,
         _ => 0,
     };
+
     let failed = || Some(Answer { sequence, error: "internal error on the master".to_owned(), gone: false });
     let result = panic_guard::catch_async("node-reports", reports.node_name(), apply_report(reports, message)).await;
     if let Some(response) = result.unwrap_or_else(failed).filter(|response| response.sequence != 0) {
@@ -473,18 +498,21 @@ mod tests {
         let member =
             |id: u64| MemberInfo { id, name: format!("m{id}"), address: format!("10.0.0.{id}:6444"), voter: id == 1 };
         let members = watch::Sender::new(Arc::new(Members { all: vec![member(1)] }));
+
         let (out, mut sent) = mpsc::channel(64);
         let receiver = members.subscribe();
         let router = Arc::new(Router::default());
         let stream = tokio::spawn(async move {
             send_state(&*store, &router, receiver, Feed::new("n1"), Resume::default(), &out).await
         });
+
         let mut next = async || match sent.recv().await.unwrap().unwrap().message {
             Some(Down::Welcome(welcome)) => Some((welcome.masters, welcome.voters)),
             Some(Down::Masters(list)) => Some((list.masters, list.voters)),
             _ => None,
         };
         assert_eq!(next().await.unwrap(), (vec!["10.0.0.1:6444".to_owned()], 1));
+
         members.send_replace(Arc::new(Members { all: vec![member(1), member(4)] }));
         loop {
             if let Some((masters, voters)) = next().await {
@@ -493,6 +521,7 @@ mod tests {
                 break;
             }
         }
+
         stream.abort();
     }
 }

@@ -64,6 +64,7 @@ fn describe(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
     let removed: Vec<String> =
         plan.lost_voters.iter().map(|(id, name, address)| format!("{name} (member {id}, {address})")).collect();
+
     // Writing into a string does not fail.
     let _ = writeln!(
         text,
@@ -78,6 +79,7 @@ fn describe(plan: &RecoveryPlan) -> String {
             plan.last_log - plan.committed
         );
     }
+
     if removed.is_empty() {
         let _ = writeln!(text, "No other voter would be removed.");
     } else {
@@ -89,9 +91,11 @@ fn describe(plan: &RecoveryPlan) -> String {
         );
         let _ = writeln!(text, "If these still run anywhere, there will be two clusters: make sure that they are off.");
     }
+
     if !plan.reachable.is_empty() {
         let _ = writeln!(text, "Still responding: {}. Stop them first.", plan.reachable.join(", "));
     }
+
     let _ = writeln!(
         text,
         "A new epoch would begin at revision {}: clients relist, and nodes keep their pods until they receive new state.",
@@ -103,6 +107,7 @@ fn describe(plan: &RecoveryPlan) -> String {
             "On each other master, empty DATA_DIR/store (and nothing else) before starting it again: it rejoins as a learner, and its old data is rejected."
         );
     }
+
     text
 }
 

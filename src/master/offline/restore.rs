@@ -32,6 +32,7 @@ fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
         pod_cidr: PerFamily<IpNet>,
         service_cidr: PerFamily<IpNet>,
     }
+
     // A backup need not record them.
     let Ok(ranges) = serde_json::from_str::<Ranges>(saved) else { return Ok(()) };
     for (field, saved, configured) in [
@@ -45,6 +46,7 @@ fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
             ));
         }
     }
+
     Ok(())
 }
 

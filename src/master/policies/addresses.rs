@@ -51,11 +51,13 @@ impl AddressSet {
     pub fn add(&mut self, member: Member) -> SetChange {
         let index = chunk_index(member.0, self.chunks.len());
         let Some(chunk) = self.chunks.get_mut(index) else { return SetChange::Nothing };
+
         let pods = chunk.members.entry(member).or_default();
         *pods = pods.saturating_add(1);
         if *pods > 1 {
             return SetChange::Nothing;
         }
+
         chunk.encoded = None;
         self.members += 1;
         match self.members > MAX_AVG_CHUNK_SIZE * self.chunks.len() {
@@ -69,13 +71,16 @@ impl AddressSet {
         let index = chunk_index(member.0, self.chunks.len());
         let Some(chunk) = self.chunks.get_mut(index) else { return SetChange::Nothing };
         let Some(pods) = chunk.members.get_mut(&member) else { return SetChange::Nothing };
+
         *pods = pods.saturating_sub(1);
         if *pods > 0 {
             return SetChange::Nothing;
         }
+
         chunk.members.remove(&member);
         chunk.encoded = None;
         self.members = self.members.saturating_sub(1);
+
         // Hysteresis: shrink only far below the growth threshold, so that a flapping pod does not cause a full resend
         // each time.
         match self.chunks.len() > 1
@@ -139,6 +144,7 @@ mod tests {
     fn large_sets_are_split_into_small_chunks() {
         let member = |n: u32| (IpAddr::from((0x0af4_0000 + n).to_be_bytes()), None);
         let mut set = AddressSet::default();
+
         let mut rehashes = 0;
         for n in 0..5000 {
             rehashes += usize::from(matches!(set.add(member(n)), SetChange::All(_)));
@@ -146,12 +152,14 @@ mod tests {
         assert_eq!((set.chunk_count(), rehashes), (64, 3));
         let (count, largest) = total_and_largest(&mut set);
         assert!(count == 5000 && largest < 3 * MAX_AVG_CHUNK_SIZE, "{largest}");
+
         assert_eq!(
             (set.add(member(7)), set.remove(member(7))),
             (SetChange::Nothing, SetChange::Nothing),
             "another pod still has the address"
         );
         assert!(matches!(set.remove(member(7)), SetChange::Chunk(_)));
+
         for n in 0..4990 {
             let _ = set.remove(member(n));
         }

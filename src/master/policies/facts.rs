@@ -80,22 +80,26 @@ impl PodFacts {
         let Pod { spec, status } = serde_json::from_slice(&object.json())?;
         let spec = spec.unwrap_or_default();
         let status = status.unwrap_or_default();
+
         let is_terminal = status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase);
         let Some(node) = spec.node_name.filter(|node| !node.is_empty() && !is_terminal) else { return Ok(None) };
         if spec.host_network == Some(true) {
             return Ok(None);
         }
+
         let all = status.pod_ips.into_iter().flatten().filter_map(|entry| entry.ip);
         let mut addresses: Vec<IpAddr> = all.filter_map(|ip| ip.parse().ok()).collect();
         if addresses.is_empty() {
             addresses.extend(status.pod_ip.and_then(|ip| ip.parse::<IpAddr>().ok()));
         }
+
         let containers = spec.containers.into_iter().chain(spec.init_containers).flatten();
         let ports = containers.flat_map(|container| container.ports.into_iter().flatten());
         let ports = ports.filter_map(|port| {
             let protocol = Protocol::from_name(port.protocol.as_deref())?;
             Some((port.name?, protocol, u16::try_from(port.container_port?).ok()?))
         });
+
         Ok(Some(Self { node, labels: object.meta.labels.clone(), addresses, ports: ports.collect() }))
     }
 }

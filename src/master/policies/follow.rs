@@ -115,6 +115,7 @@ impl Policies {
         if !done {
             self.relist(view);
         }
+
         self.cursor = self.cursor.max(Some(to));
     }
 
@@ -132,6 +133,7 @@ impl Policies {
         for kind in KINDS {
             view.list(&resource(kind), None).for_each(|object| self.apply_object(kind, object, false));
         }
+
         let exists = |kind: Kind, namespace: &str, name: &str| {
             let (namespace, name) = if kind == Kind::Namespace { ("", namespace) } else { (namespace, name) };
             view.get(&Key::new(&resource(kind), namespace, name)).is_some()
@@ -159,6 +161,7 @@ impl Policies {
     fn apply_object(&mut self, kind: Kind, object: &Object, deleted: bool) {
         let namespace = object.key.namespace();
         let name = object.key.name();
+
         match kind {
             Kind::Namespace => self.set_namespace(name, (!deleted).then_some(object)),
             Kind::Policy => self.index.set_policy(namespace, name, (!deleted).then(|| parse_policy(object))),

@@ -36,6 +36,7 @@ impl SelectorIndex {
             self.unindexed.remove(name);
             return;
         };
+
         let Some(by_value) = self.by_label.get_mut(key) else { return };
         for value in values {
             if let Some(names) = by_value.get_mut(value) {
@@ -45,6 +46,7 @@ impl SelectorIndex {
                 }
             }
         }
+
         if by_value.is_empty() {
             self.by_label.remove(key);
         }

@@ -24,6 +24,7 @@ pub struct TranslatedPolicy {
 pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPolicy {
     let mut out = TranslatedPolicy::default();
     let spec = object.spec.clone().unwrap_or_default();
+
     let pods = spec.pod_selector.unwrap_or_default();
     match Selector::from_label_selector(&pods) {
         Ok(_) => out.policy.pods = pods,
@@ -31,9 +32,11 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
             out.problems.push(format!("spec.podSelector: {error}: the policy applies to all pods in the namespace"))
         }
     }
+
     let types = spec.policy_types.unwrap_or_default();
     let given = |name: &str| types.iter().any(|given| given == name);
     let egress = spec.egress.unwrap_or_default();
+
     if types.is_empty() || given("Ingress") {
         let mut allowed = Vec::new();
         for rule in spec.ingress.iter().flatten() {
@@ -44,6 +47,7 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
         }
         out.policy.ingress = Some(allowed);
     }
+
     if given("Egress") || (types.is_empty() && !egress.is_empty()) {
         let mut allowed = Vec::new();
         for rule in &egress {
@@ -55,6 +59,7 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
         }
         out.policy.egress = Some(allowed);
     }
+
     out
 }
 
@@ -85,15 +90,15 @@ fn parse_port(port: &NetworkPolicyPort) -> Option<RulePort> {
 impl TranslatedPolicy {
     /// Returns `None` if the rule has peers but none of them is valid.
     fn parse_peers(&mut self, namespace: &Arc<str>, peers: &[NetworkPolicyPeer]) -> Option<Peers> {
-        let mut found = Peers::default();
+        let mut parsed = Peers::default();
         for peer in peers {
             let read = match &peer.ip_block {
-                Some(block) => parse_block(block).map(|block| found.blocks.push(block)),
-                None => parse_selection(namespace, peer).map(|selection| found.selections.push(selection)),
+                Some(block) => parse_block(block).map(|block| parsed.blocks.push(block)),
+                None => parse_selection(namespace, peer).map(|selection| parsed.selections.push(selection)),
             };
             self.problems.extend(read.err());
         }
-        (peers.is_empty() || !found.selections.is_empty() || !found.blocks.is_empty()).then_some(found)
+        (peers.is_empty() || !parsed.selections.is_empty() || !parsed.blocks.is_empty()).then_some(parsed)
     }
 
     fn register_set(&mut self, selection: Selection) -> String {
@@ -120,9 +125,11 @@ impl TranslatedPolicy {
                 None => self.problems.push(format!("invalid port: {port:?}")),
             }
         }
+
         if numbers.is_empty() && !ports.is_empty() {
             return;
         }
+
         let mut all = peers.blocks.clone();
         all.extend(peers.selections.iter().map(|selection| Peer::Pods(self.register_set(selection.clone()))));
         let ports = if numbers.is_empty() { Ports::All } else { Ports::Any(numbers) };
@@ -135,10 +142,12 @@ impl TranslatedPolicy {
         for port in ports {
             let Some(RulePort::Named(protocol, name)) = parse_port(port) else { continue };
             let port = (protocol, name);
+
             for selection in &peers.selections {
                 let set = self.register_set(Selection { port: Some(port.clone()), ..selection.clone() });
                 allowed.push(AllowRule { peers: Vec::new(), ports: Ports::Endpoints(set) });
             }
+
             if !peers.blocks.is_empty() || peers.selections.is_empty() {
                 let set = self.register_set(Selection::anywhere(port));
                 allowed.push(AllowRule { peers: peers.blocks.clone(), ports: Ports::Endpoints(set) });

@@ -69,6 +69,7 @@ impl Put<'_> {
     pub(super) fn priority(&self) -> Priority {
         let resource = self.key.resource.as_str();
         let namespace = self.key.namespace();
+
         // No CRD can have this group, which lacks a dot.
         if self.key.resource.group() == "raftsman" {
             return Priority::Exempt;
@@ -79,6 +80,7 @@ impl Put<'_> {
         if resource == "secrets" && namespace == "kube-system" && self.key.name().starts_with("bootstrap-token-") {
             return Priority::Maintenance;
         }
+
         let Some(before) = self.before else { return Priority::Ordinary };
         match resource {
             _ if self.meta.deleting && !before.meta.deleting && self.growth() <= DELETION_MARK => Priority::Exempt,
@@ -158,6 +160,7 @@ impl Budget {
     fn check(&self, view: &View, put: &Put<'_>, growth: u64, written: u64) -> Result<(), StoreError> {
         let Usage { quota_bytes: quota, out_of_disk, history_limit, .. } = self.usage;
         let used = view.object_bytes();
+
         let large = put.body.footprint() > SMALL_WRITE;
         let grows = put.growth() > 0;
         let over_quota = grows && used + growth > quota;
@@ -165,6 +168,7 @@ impl Budget {
         if !over_quota && !out_of_disk && !churning {
             return Ok(());
         }
+
         let base = self.overrun.unwrap_or(used).max(quota);
         let priority = put.priority();
         let (ceiling, needs_disk) = match priority {
@@ -173,6 +177,7 @@ impl Budget {
             Priority::Maintenance => (base + quota / 4, large),
             Priority::Ordinary => (quota, large || grows),
         };
+
         if grows && used + growth > ceiling {
             let mib = |bytes: u64| bytes as f64 / MIB as f64;
             return Err(StoreError::Full(format!(
@@ -184,6 +189,7 @@ impl Budget {
                 put.growth()
             )));
         }
+
         if out_of_disk && needs_disk {
             return Err(StoreError::Full(format!(
                 "the store's disk is nearly full on {}, so {} was not written; free space there, or delete objects",
@@ -191,11 +197,13 @@ impl Budget {
                 put.key
             )));
         }
+
         if churning && priority != Priority::Critical {
             return Err(StoreError::Overloaded(
                 "large objects are being written faster than history is compacted".into(),
             ));
         }
+
         Ok(())
     }
 }

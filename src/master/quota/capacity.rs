@@ -65,11 +65,14 @@ impl Usage {
         let voters = members.all.iter().filter(|member| member.voter);
         let voters: Vec<Option<Capacity>> = voters.map(|member| Capacity::read(view, member.id)).collect();
         let quota_bytes = voters.iter().flatten().map(|capacity| capacity.quota).min().unwrap_or(own_quota);
+
         let low = voters.iter().flatten().filter(|capacity| capacity.disk_low).count();
         let out_of_disk = low > 0 && 2 * low >= voters.len();
+
         let largest = voters.iter().map(|capacity| capacity.map_or(u64::MAX, |capacity| capacity.quota)).max();
         let is_low = |id| Capacity::read(view, id).is_some_and(|capacity| capacity.disk_low);
         let used_bytes = view.object_bytes();
+
         Self {
             used_bytes,
             quota_bytes,

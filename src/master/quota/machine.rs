@@ -27,11 +27,13 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
         let kib: u64 = line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;
         kib.checked_mul(1024)
     });
+
     let mut limits = Vec::from_iter(machine);
     for line in read(&root.join("proc/self/cgroup")).lines() {
         let Some((controllers, group)) = line.split_once(':').and_then(|(_, rest)| rest.split_once(':')) else {
             continue;
         };
+
         let (mount, file) = match controllers {
             "" => ("sys/fs/cgroup", "memory.max"),
             _ if controllers.split(',').any(|name| name == "memory") => {
@@ -39,11 +41,13 @@ pub(super) fn memory_limit(root: &Path) -> Option<u64> {
             }
             _ => continue,
         };
+
         let groups = Path::new(group.trim_start_matches('/')).ancestors();
         limits.extend(
             groups.filter_map(|group| read(&root.join(mount).join(group).join(file)).trim().parse::<u64>().ok()),
         );
     }
+
     limits.into_iter().min()
 }
 
@@ -60,11 +64,14 @@ mod tests {
             std::fs::write(path, text).unwrap();
             memory_limit(root.path())
         };
+
         assert_eq!(memory_limit(root.path()), None);
         assert_eq!(write("proc/meminfo", "MemTotal:       8 kB\nMemFree: 1 kB\n"), Some(8192));
+
         write("proc/self/cgroup", "0::/system.slice/raftsman.service\n");
         assert_eq!(write("sys/fs/cgroup/system.slice/raftsman.service/memory.max", "max\n"), Some(8192));
         assert_eq!(write("sys/fs/cgroup/system.slice/memory.max", "5000\n"), Some(5000));
+
         // In a container on cgroup v1, the path is the host's and the container's own group is mounted at the top.
         write("proc/self/cgroup", "5:cpu:/docker/a\n4:memory:/docker/a\n");
         assert_eq!(write("sys/fs/cgroup/memory/memory.limit_in_bytes", "3000\n"), Some(3000));

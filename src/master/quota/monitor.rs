@@ -71,9 +71,11 @@ impl Monitor {
         // Before the free space, so that a write in between counts twice rather than not at all.
         let logged = self.store.logged_bytes().load(Ordering::Relaxed);
         let unflushed = logged.saturating_sub(disk.flushed.load(Ordering::Relaxed));
+
         let directory = self.directory.clone();
         let free = tokio::task::spawn_blocking(move || DiskSpace::from_path(&directory)).await.ok()??.free;
         let view = self.store.view();
+
         Some(Space {
             limits: self.limits,
             free,
@@ -116,12 +118,14 @@ impl Monitor {
         if disk.defragmenting.load(Ordering::Relaxed) {
             return was_low;
         }
+
         let free = space.free;
         let headroom = self.limits.headroom(space.data);
         let is_low = free < if was_low { headroom / 4 * 5 } else { headroom };
         if is_low && !was_low {
             tracing::warn!(free, headroom, directory = %self.directory.display(), "the store's disk is nearly full");
         }
+
         disk.low.store(is_low, Ordering::Relaxed);
         is_low
     }
@@ -138,10 +142,12 @@ impl Monitor {
                 {
                     tracing::debug!(%error, "cannot publish this master's capacity; retrying");
                 }
+
                 let members = self.store.members().borrow().clone();
                 self.quota.refresh(&members);
                 self.store.limit_history(super::limits::history_bytes(self.quota.usage().quota_bytes));
             }
+
             self.wait_for_next_poll(&mut revisions).await;
         }
     }
@@ -161,9 +167,11 @@ impl Monitor {
         let mut revisions = self.store.revisions();
         let mut last_round = Instant::now();
         let mut last_rewrite = None;
+
         loop {
             // The sender outlives this future.
             let _ = wanted.wait_for(|wanted| *wanted).await;
+
             if let Some(space) = self.space(disk).await {
                 let has_garbage = space.snapshot_is_stale() || space.should_defragment(last_rewrite.as_ref());
                 let due = space.log_has_grown() || (has_garbage && last_round.elapsed() >= IDLE_INTERVAL);
@@ -175,6 +183,7 @@ impl Monitor {
                     last_round = Instant::now();
                 }
             }
+
             self.wait_for_next_poll(&mut revisions).await;
         }
     }
@@ -188,17 +197,20 @@ impl Monitor {
     ) -> Result<(), StoreError> {
         self.store.take_snapshot().await?;
         disk.flushed.store(logged, Ordering::Relaxed);
+
         let Some(space) = self.space(disk).await else { return Ok(()) };
         // The rewrite first flushes what was written during the snapshot.
         let after_flush = Space { free: space.free.saturating_sub(space.unflushed.min(space.data)), ..space };
         if !after_flush.should_defragment(last_rewrite.as_ref()) {
             return Ok(());
         }
+
         *last_rewrite = Some(space);
         disk.defragmenting.store(true, Ordering::Relaxed);
         let defragmented = self.store.defragment().await;
         disk.defragmenting.store(false, Ordering::Relaxed);
         defragmented?;
+
         disk.flushed.store(space.logged, Ordering::Relaxed);
         tracing::info!(files = space.state_files, data = space.data, "defragmented the state database");
         Ok(())

@@ -52,6 +52,7 @@ impl Reserve {
         if !too_large && !can_grow {
             return Ok(());
         }
+
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(self.path())?;
         if too_large {
             return file.set_len(wanted);
@@ -71,14 +72,18 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let reserve = Reserve::new(directory.path(), Limits::new(128 * MIB, u64::MAX, None));
         let allocated = || std::fs::metadata(reserve.path()).map_or(0, |metadata| metadata.blocks() * 512 / MIB);
+
         reserve.maintain(MIB, 100 * MIB).unwrap();
         assert_eq!(allocated(), 8);
+
         reserve.release_at(100 * MIB);
         reserve.maintain(16 * MIB, 0).unwrap();
         assert_eq!(allocated(), 8, "a running master keeps it");
+
         reserve.release_at(MIB);
         reserve.maintain(MIB, 9 * MIB).unwrap();
         assert_eq!(allocated(), 0, "released space must stay free");
+
         reserve.maintain(16 * MIB, 100 * MIB).unwrap();
         assert_eq!(allocated(), 16);
     }

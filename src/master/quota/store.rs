@@ -63,11 +63,13 @@ impl QuotaStore {
     pub(super) fn refresh(&self, members: &Members) {
         let usage = Usage::from_view(&self.inner.view(), members, self.own_quota);
         let Usage { used_bytes: used, quota_bytes: quota, full, .. } = usage;
+
         let mut accounts = self.accounts.lock();
         accounts.tenants.remove_idle(Instant::now());
         let overrun = (used > quota).then(|| accounts.budget.overrun.unwrap_or(used));
         let before = std::mem::replace(&mut accounts.budget, Budget { usage, overrun });
         drop(accounts);
+
         match (before.usage.full, full) {
             (false, true) => tracing::warn!(used, quota, "the store is over its quota or out of disk; refusing growth"),
             (true, false) => tracing::info!(used, quota, "the store is below its quota again"),
@@ -126,6 +128,7 @@ impl Store for QuotaStore {
     fn metrics(&self) -> String {
         let usage = self.usage();
         let view = self.inner.view();
+
         let mut registry = Registry::default();
         for (name, help, value) in [
             ("raftsman_store_used_bytes", "Bytes of all objects.", view.object_bytes()),
@@ -136,6 +139,7 @@ impl Store for QuotaStore {
         ] {
             registry.const_gauge(name, help, value);
         }
+
         [self.inner.metrics(), registry.encode()].concat()
     }
 

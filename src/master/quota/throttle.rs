@@ -45,6 +45,7 @@ impl Throttle {
         if logged.load(Ordering::Relaxed) + in_flight + bytes <= *limit {
             return Ok(());
         }
+
         let Some(class) = class() else { return Ok(()) };
         let credit = &mut self.credits[class as usize];
         if *credit <= 0 {
@@ -53,6 +54,7 @@ impl Throttle {
                     .into(),
             ));
         }
+
         *credit = credit.saturating_sub_unsigned(bytes);
         Ok(())
     }

@@ -50,18 +50,22 @@ pub(super) fn summarize(view: &View) -> Value {
     let list = |resource: &str, shown: &[(&'static str, &'static str)]| {
         let allowlist = Allowlist::new(shown);
         let scrubber = Scrubber::default();
+
         let mut objects: Vec<&Arc<Object>> = view.list(&Resource::from(resource), None).collect();
         objects.sort_by_key(|object| Reverse(object.revision));
         let decoded = objects.iter().take(MAX_OBJECTS).filter_map(|object| serde_json::from_slice(&object.json()).ok());
         let summaries = decoded.map(|object| allowlist.select(&without_container_output(object), &scrubber));
+
         let mut bytes = 0;
         let fits = |summary: &Value| {
             bytes += summary.to_string().len();
             bytes <= MAX_LIST_BYTES
         };
         let items: Vec<Value> = summaries.take_while(fits).collect();
+
         json!({ "revision": view.revision(), "omitted": objects.len() - items.len(), "items": items })
     };
+
     json!({ "nodes": list("nodes", NODE), "pods": list("pods", POD), "events": list("events", EVENT) })
 }
 
@@ -92,6 +96,7 @@ mod tests {
             "status": { "containerStatuses": [{ "state": { "terminated": { "exitCode": 3, "message": "planted" } } }] },
         });
         let event = json!({ "reason": "Unhealthy", "message": "Liveness probe failed: planted" });
+
         let put = |resource: &str, object: &Value| Op::Put {
             key: Key::new(&Resource::from(resource), "default", "web"),
             meta: Arc::default(),
@@ -99,6 +104,7 @@ mod tests {
         };
         let store = MemoryStore::default();
         store.propose(Txn { ops: vec![put("pods", &pod), put("events", &event)], ..Txn::default() }).await.unwrap();
+
         let state = summarize(&store.view());
         assert!(!state.to_string().contains("planted"), "{state}");
         assert_eq!(state["pods"]["items"][0]["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"], 3);

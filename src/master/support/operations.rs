@@ -35,6 +35,7 @@ impl SupportOperations {
     /// 404 for an unknown host, 502 for one that gives no report.
     pub async fn part(&self, path: &[&str]) -> Result<Option<Value>, Status> {
         let view = Store::view(&*self.store);
+
         Ok(Some(match path {
             ["hosts"] => {
                 let members = self.store.members().borrow().clone();
@@ -68,12 +69,14 @@ impl SupportOperations {
         if member.is_none() && view.get(&Key::new(&Resource::from("nodes"), "", name)).is_none() {
             return Err(Status::not_found("", "hosts", name));
         }
+
         let fetch = async {
             match member {
                 Some(member) => self.fetch_from_master(member).await,
                 None => self.nodes.host_report(&view, name, self.config.ports.node, MAX_REPORT_BYTES).await,
             }
         };
+
         let reason = match tokio::time::timeout(HOST_TIMEOUT, fetch).await {
             Ok(Ok(response)) => match serde_json::from_slice(&response.into_inner().report) {
                 Ok(report) => return Ok(report),
@@ -85,6 +88,7 @@ impl SupportOperations {
             Ok(Err(status)) => format!("no report: {}", status.message()),
             Err(_) => format!("no response within {} s", HOST_TIMEOUT.as_secs()),
         };
+
         Err(Status::new(502, "BadGateway", reason))
     }
 

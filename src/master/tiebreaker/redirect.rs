@@ -22,10 +22,12 @@ impl NodeRedirects {
     pub fn should_redirect(&self, node: &str, interval: Duration, now: Instant) -> bool {
         let window = MIN_RETURN_WINDOW.max(interval * RETURN_WINDOW_INTERVALS);
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) < window;
+
         let mut redirected = self.0.lock();
         if redirected.get(node).is_some_and(is_recent) {
             return false;
         }
+
         // Expired entries are removed before the map would grow.
         if redirected.len() == redirected.capacity() {
             redirected.retain(|_, at| is_recent(at));

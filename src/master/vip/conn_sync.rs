@@ -30,9 +30,11 @@ pub type ClientListStream = BoxStream<'static, ClientList>;
 pub fn local_clients(clients: &ConnectedClients) -> ClientListStream {
     let mut receiver = clients.subscribe();
     receiver.mark_changed();
+
     let lists = stream::unfold(receiver, |mut receiver| async move {
         sleep(MIN_UPDATE_INTERVAL).await;
         receiver.changed().await.ok()?;
+
         let address = |client: &SocketAddr| match client {
             SocketAddr::V4(client) => Some(ClientAddress { ip: client.ip().to_bits(), port: client.port().into() }),
             SocketAddr::V6(_) => None,
@@ -40,6 +42,7 @@ pub fn local_clients(clients: &ConnectedClients) -> ClientListStream {
         let clients = receiver.borrow_and_update().iter().filter_map(address).collect();
         Some((ClientList { clients }, receiver))
     });
+
     lists.boxed()
 }
 
@@ -83,6 +86,7 @@ impl ClientTracker {
     async fn follow(mut self, leader: u64) {
         let mut last = ClientList::default();
         let watch_member = Arc::clone(&self.watch_member);
+
         let receive = async {
             loop {
                 let mut lists = watch_member(leader);
@@ -92,14 +96,17 @@ impl ClientTracker {
                 sleep(RETRY_DELAY).await;
             }
         };
+
         let replaced = async {
             let _ = self.leadership.wait_for(|now| now.leader.is_some_and(|other| other != leader)).await;
             sleep(TICKLE_DELAY).await;
         };
+
         tokio::select! {
             () = receive => {}
             () = replaced => {}
         }
+
         let connection = |ClientAddress { ip, port }| {
             Some(TcpConnection {
                 client: (Ipv4Addr::from_bits(ip), u16::try_from(port).ok()?).into(),

@@ -39,10 +39,12 @@ impl SynGate {
         } else {
             socket.set_freebind_v6(true)?;
         }
+
         // Earlier connections that linger in the kernel must not prevent the bind.
         socket.set_reuse_address(true)?;
         socket.set_nonblocking(true)?;
         socket.attach_filter(&NO_SYN)?;
+
         socket.bind(&address.into())?;
         socket.listen(BACKLOG)?;
         Ok(Self(socket.into()))
@@ -82,19 +84,23 @@ mod tests {
         let gate = SynGate::listen("127.0.0.1:0".parse().unwrap()).unwrap();
         let listener = gate.open().unwrap();
         let address = listener.local_addr().unwrap();
+
         let mut client = TcpStream::connect(address).await.unwrap();
         gate.close().unwrap();
         let (mut server, _) = listener.accept().await.unwrap();
         drop(listener);
+
         client.write_all(b"?").await.unwrap();
         let mut byte = [0];
         server.read_exact(&mut byte).await.unwrap();
         server.write_all(b"!").await.unwrap();
         client.read_exact(&mut byte).await.unwrap();
+
         // A new connection is neither accepted nor refused until the gate reopens.
         let new = tokio::spawn(TcpStream::connect(address));
         tokio::task::yield_now().await;
         assert!(!new.is_finished());
+
         let listener = gate.open().unwrap();
         new.await.unwrap().unwrap();
         listener.accept().await.unwrap();

@@ -72,12 +72,14 @@ impl VipListener {
         if state.transferring || state.handle.as_ref().is_some_and(is_serving) {
             return Ok(());
         }
+
         let running = TaskTracker::new();
         let closing = CancellationToken::new();
         let abort = CancellationToken::new();
         let server = serve(self.gate.open()?, closing.clone())?;
         running.spawn(abort.clone().run_until_cancelled_owned(server.running));
         running.close();
+
         state.handle = Some(ServerHandle { connections: server.connections, running, closing, abort });
         Ok(())
     }
@@ -145,11 +147,13 @@ mod tests {
         let respond = Arc::new(Notify::new());
         let signal = respond.clone();
         let served = std::sync::atomic::AtomicU8::new(0);
+
         let serve: ServeFn = Arc::new(move |listener, closing| {
             let signal = signal.clone();
             let connections = TaskTracker::new();
             let number = served.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             let tracker = connections.clone();
+
             let running = async move {
                 let mut tasks = JoinSet::new();
                 while let Some(Ok((mut stream, _))) = closing.run_until_cancelled(listener.accept()).await {
@@ -162,8 +166,10 @@ mod tests {
                 tracker.close();
                 while tasks.join_next().await.is_some() {}
             };
+
             Ok(Server { connections, running: running.boxed() })
         });
+
         TestServer { respond, serve }
     }
 
@@ -183,17 +189,21 @@ mod tests {
         let test_server = test_server();
         listener.open(&test_server.serve).unwrap();
         let client = TcpStream::connect(address).await.unwrap();
+
         let transferring = listener.clone();
         let transfer = tokio::spawn(async move { transferring.before_transfer().await });
         while !listener.state.lock().transferring {
             tokio::task::yield_now().await;
         }
+
         // Renewing the address does not reopen the listener.
         listener.open(&test_server.serve).unwrap();
         assert!(!transfer.is_finished());
+
         test_server.respond.notify_one();
         transfer.await.unwrap();
         assert_eq!(read_response(client).await, Some(0));
+
         // The transfer failed: the listener reopens, also for clients that connected in the meantime.
         let waiting = tokio::spawn(TcpStream::connect(address));
         tokio::task::yield_now().await;

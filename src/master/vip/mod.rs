@@ -34,11 +34,13 @@ pub async fn hold_while_leader(
     let mut leadership = store.leadership();
     let mut announcer = Announcer::default();
     let mut failing = false;
+
     'look: loop {
         // An iteration that began before shutdown may still have seen this member as leader; one more iteration
         // releases the address.
         let is_last = shutdown.is_cancelled();
         let leading = leadership.borrow_and_update().leading.filter(|_| !is_last);
+
         let requested_at = epoch.elapsed();
         let confirmed = leading.is_some()
             && timeout(CONFIRMATION_TTL, store.read()).await.is_ok_and(|read| read.is_ok())
@@ -48,6 +50,7 @@ pub async fn hold_while_leader(
             is_owner: leading.is_some(),
             confirmed_at: confirmed.then_some(requested_at),
         };
+
         let actions = announcer.next(ownership);
         for action in actions {
             let result = match action {
@@ -66,6 +69,7 @@ pub async fn hold_while_leader(
                             wait_for_successor(&*store).await;
                         }
                     };
+
                     tokio::select! {
                         biased;
                         () = drained => {}
@@ -74,9 +78,11 @@ pub async fn hold_while_leader(
                             continue 'look;
                         }
                     }
+
                     address.release().await.map_err(|error| error.to_string())
                 }
             };
+
             match result {
                 Ok(()) if action == VipAction::Hold && std::mem::take(&mut failing) => {
                     tracing::info!("the virtual address is held again");
@@ -91,9 +97,11 @@ pub async fn hold_while_leader(
                 }
             }
         }
+
         if is_last {
             return;
         }
+
         let wake = announcer.next_wakeup(Ownership { now: epoch.elapsed(), ..ownership });
         let pause = async {
             match wake {
@@ -192,22 +200,27 @@ mod tests {
         lead(&store, false);
         let (listener, serve) = idle_listener();
         let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
+
         sleep(Duration::from_secs(5)).await;
         assert!(!kernel.has_address());
+
         lead(&store, true);
         sleep(Duration::from_millis(10)).await;
         assert!(kernel.has_address(), "at once");
         sleep(Duration::from_secs(60)).await;
         assert!(kernel.has_address(), "renewed");
         assert_eq!(*kernel.announced.lock().unwrap(), 17);
+
         lead(&store, false);
         sleep(TAKEOVER_DELAY - Duration::from_millis(10)).await;
         assert!(kernel.has_address(), "until the next leader has it");
         sleep(Duration::from_millis(20)).await;
         assert!(!kernel.has_address());
+
         lead(&store, true);
         sleep(Duration::from_millis(10)).await;
         assert!(kernel.has_address());
+
         let end = Instant::now();
         shutdown.cancel();
         task.await.unwrap();
@@ -222,8 +235,10 @@ mod tests {
         let shutdown = CancellationToken::new();
         let (listener, serve) = idle_listener();
         let task = tokio::spawn(hold_while_leader(store.clone(), kernel.clone(), listener, serve, shutdown.clone()));
+
         sleep(Duration::from_millis(10)).await;
         assert!(kernel.has_address());
+
         store.block_reads(true);
         sleep(Duration::from_millis(600)).await;
         lead(&store, false);
@@ -239,6 +254,7 @@ mod tests {
         let clients = ConnectedClients::default();
         let led_by = |leader| Leadership { term: 3, leader, leading: None };
         let leadership = tokio::sync::watch::Sender::new(led_by(Some(2)));
+
         let clients_of_2 = clients.clone();
         let witness = conn_sync::ClientTracker {
             member_id: 1,
@@ -250,13 +266,16 @@ mod tests {
             leadership: leadership.subscribe(),
         };
         tokio::spawn(witness.run());
+
         let [gone, drained, _left] = [1, 2, 3].map(|port| clients.register(([198, 51, 100, 7], port).into()));
         let settle = || sleep(Duration::from_secs(10));
         settle().await;
+
         drop(gone);
         leadership.send_replace(led_by(None));
         settle().await;
         assert_eq!(*kernel.tickled.lock().unwrap(), [0; 0], "no master holds the address to reset them");
+
         leadership.send_replace(led_by(Some(3)));
         sleep(listener::RELEASE_DRAIN_TIMEOUT).await;
         drop(drained);

@@ -83,6 +83,7 @@ impl Cache {
         if let Some(entry) = self.old.remove(key) {
             self.insert(key.clone(), entry);
         }
+
         let Some(entry) = self.young.get_mut(key) else { return CacheLookup::Miss };
         let age = now.saturating_duration_since(entry.stored_at);
         let message = Message::from_vec(&entry.packet).ok().filter(|_| age < entry.lifetime + self.limits.stale);
@@ -90,6 +91,7 @@ impl Cache {
             self.remove(key);
             return CacheLookup::Miss;
         };
+
         if age >= entry.lifetime {
             records(&mut message).for_each(|record| record.ttl = STALE_TTL);
             let retry_due = entry
@@ -100,13 +102,16 @@ impl Cache {
             }
             return CacheLookup::Stale { message, refresh_failed: entry.last_refresh_attempt.is_some(), retry_due };
         }
+
         let seconds = u32::try_from(age.as_secs()).unwrap_or(u32::MAX);
         records(&mut message).for_each(|record| record.ttl = record.ttl.saturating_sub(seconds));
+
         entry.hits = entry.hits.saturating_add(1);
         let prefetch = entry.hits > PREFETCH_MIN_HITS && entry.lifetime - age <= entry.lifetime / 5;
         if prefetch {
             entry.hits = 0;
         }
+
         CacheLookup::Fresh { message, prefetch }
     }
 
@@ -116,6 +121,7 @@ impl Cache {
         records(message).for_each(|record| record.ttl = record.ttl.max(min).min(max));
         let is_negative = message.answers.is_empty();
         let lifetime = lifetime(message).map(|seconds| if is_negative { seconds.min(max_negative) } else { seconds });
+
         self.remove(key);
         self.old.remove(key);
         if let (Some(seconds @ 1..), Ok(packet)) = (lifetime, message.to_vec()) {
@@ -221,6 +227,7 @@ mod tests {
         cache.put(&key("short.example."), &mut response(10), start);
         cache.put(&key("LONG.example."), &mut response(86_400), start);
         cache.put(&key("never.example."), &mut response(0), start);
+
         assert_eq!(remaining_ttl(&mut cache, "short.example.", at(3)), Some(7));
         assert_eq!(remaining_ttl(&mut cache, "short.example.", at(10)), None);
         assert_eq!(
@@ -228,6 +235,7 @@ mod tests {
             (Some(1), None)
         );
         assert_eq!(cache.get(&key("never.example."), start), CacheLookup::Miss);
+
         let mut cache = Cache::new(CacheLimits { min: 5, max: 60, ..CacheLimits::default() });
         cache.put(&key("never.example."), &mut response(0), start);
         cache.put(&key("long.example."), &mut response(86_400), start);
@@ -243,14 +251,17 @@ mod tests {
         let now = Instant::now();
         let mut negative = Message::new(1, MessageType::Response, OpCode::Query);
         negative.metadata.response_code = ResponseCode::NXDomain;
+
         cache.put(&key("a."), &mut negative.clone(), now);
         assert_eq!(cache.get(&key("a."), now), CacheLookup::Miss, "not cacheable without an SOA");
+
         let soa = SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, 5);
         negative.add_authority(Record::from_rdata(Name::root(), 3600, RData::SOA(soa)));
         cache.put(&key("a."), &mut negative.clone(), now);
         assert_eq!(cache.entry_counts(), (0, 1));
         assert!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(4)).is_some());
         assert_eq!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(5)), None);
+
         negative.metadata.response_code = ResponseCode::ServFail;
         cache.put(&key("b."), &mut negative, now);
         assert_eq!(cache.get(&key("b."), now), CacheLookup::Miss);
@@ -264,9 +275,11 @@ mod tests {
         let mut prefetches =
             |name: &str, now| matches!(cache.get(&key(name), now), CacheLookup::Fresh { prefetch: true, .. });
         assert!(!prefetches("few.example.", start));
+
         for name in ["few.example.", "many.example."] {
             cache.put(&key(name), &mut response(10), start);
         }
+
         let mut prefetches =
             |name: &str, now| matches!(cache.get(&key(name), now), CacheLookup::Fresh { prefetch: true, .. });
         assert!((0..5).all(|_| !prefetches("many.example.", start)));
@@ -280,6 +293,7 @@ mod tests {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         cache.put(&key("a."), &mut response(10), start);
+
         let mut old = |now| match cache.get(&key("a."), now) {
             CacheLookup::Stale { message, refresh_failed, retry_due } => {
                 Some((message.answers[0].ttl, refresh_failed, retry_due))
@@ -287,6 +301,7 @@ mod tests {
             _ => None,
         };
         assert_eq!(old(at(10)), Some((STALE_TTL, false, false)));
+
         cache.mark_refresh_failed(&key("a."), at(11));
         let mut old = |now| match cache.get(&key("a."), now) {
             CacheLookup::Stale { message, refresh_failed, retry_due } => {
@@ -307,12 +322,15 @@ mod tests {
         let mut cache = Cache::new(limits);
         let now = Instant::now();
         cache.put(&key("first.example."), &mut response(30), now);
+
         for number in 0..10_000 {
             cache.put(&key(&format!("{number}.example.")), &mut response(30), now);
             assert!(remaining_ttl(&mut cache, "first.example.", now).is_some());
         }
+
         assert_eq!(remaining_ttl(&mut cache, "7.example.", now), None);
         assert_eq!(remaining_ttl(&mut cache, "9999.example.", now), Some(30));
+
         let all = cache.young.iter().chain(&cache.old);
         let bytes: usize = all.map(|(key, entry)| entry.size(key)).sum();
         assert!(bytes <= limits.bytes && bytes > limits.bytes / 4, "{bytes}");

@@ -29,6 +29,7 @@ async fn exchange_udp(server: SocketAddr, key: &QueryKey, id: u16, request: &[u8
     };
     let socket = UdpSocket::bind(SocketAddr::new(any, 0)).await?;
     socket.connect(server).await?;
+
     let mut buffer = vec![0; 4096];
     loop {
         socket.send(request).await?;
@@ -40,6 +41,7 @@ async fn exchange_udp(server: SocketAddr, key: &QueryKey, id: u16, request: &[u8
                 }
             }
         };
+
         if let Ok(response) = timeout(RETRANSMIT_INTERVAL, receive).await {
             return response;
         }

@@ -70,11 +70,13 @@ impl Forwarder {
         if routes.config == *config {
             return;
         }
+
         // Reuse existing servers to keep their health state.
         let stubs = routes.stubs.iter().map(|(_, upstream)| upstream);
         let all = stubs.chain([&routes.upstream]).flat_map(|upstream| &upstream.servers);
         let mut servers: HashMap<SocketAddr, Arc<Server>> =
             all.map(|server| (server.address, Arc::clone(server))).collect();
+
         let mut upstream = |addresses: &[SocketAddr]| {
             let server = |address: &SocketAddr| {
                 let new = || Arc::new(Server::new(*address, Arc::clone(&self.metrics)));
@@ -82,6 +84,7 @@ impl Forwarder {
             };
             Arc::new(Upstream { servers: addresses.iter().map(server).collect(), race: config.race })
         };
+
         let mut stubs = Vec::new();
         for (domain, addresses) in &config.stub_domains {
             match Name::from_ascii(domain) {
@@ -93,6 +96,7 @@ impl Forwarder {
             }
         }
         stubs.sort_by_key(|(domain, _)| std::cmp::Reverse(domain.num_labels()));
+
         let upstream = upstream(&config.upstreams);
         *routes = Routes { config: config.clone(), upstream, stubs };
         self.cache.lock().reset(config.cache);
@@ -101,14 +105,15 @@ impl Forwarder {
 
     /// Returns a cached response that can be served without waiting, and starts a background refresh if one is due.
     pub fn cached(self: &Arc<Self>, key: &QueryKey, client: IpAddr) -> Option<Message> {
-        let found = self.cache.lock().of(client).get(key, Instant::now());
-        match found {
+        let lookup = self.cache.lock().of(client).get(key, Instant::now());
+        match lookup {
             CacheLookup::Fresh { message, prefetch } => {
                 self.metrics.record_cache_outcome(if message.answers.is_empty() {
                     CacheOutcome::Denial
                 } else {
                     CacheOutcome::Success
                 });
+
                 if prefetch && self.start_query(key, client).is_some() {
                     self.metrics.record_cache_outcome(CacheOutcome::Prefetch);
                 }
@@ -128,18 +133,21 @@ impl Forwarder {
     /// Resolves through upstream; `None` if there is no response. Call it after [`Forwarder::cached`] returned `None`.
     pub async fn resolve(self: &Arc<Self>, key: &QueryKey, client: IpAddr) -> Option<Message> {
         self.metrics.record_cache_outcome(CacheOutcome::Miss);
-        let found = self.cache.lock().of(client).get(key, Instant::now());
-        let stale = match found {
+
+        let lookup = self.cache.lock().of(client).get(key, Instant::now());
+        let stale = match lookup {
             CacheLookup::Fresh { message, .. } => return Some(message),
             CacheLookup::Stale { message, .. } => Some(message),
             CacheLookup::Miss => None,
         };
+
         let Some((_slot, query)) =
             self.waiting.try_acquire(client).and_then(|slot| Some((slot, self.start_query(key, client)?)))
         else {
             self.metrics.record_cache_outcome(CacheOutcome::Rejected);
             return stale;
         };
+
         let Some(stale) = stale else { return query.await };
         match timeout(STALE_ANSWER_TIMEOUT, query).await {
             Ok(Some(new)) if is_usable(&new) => Some(new),
@@ -173,16 +181,18 @@ impl Forwarder {
 
     async fn query_upstream(self: Arc<Self>, key: QueryKey, client: IpAddr, _slot: Slot) -> Option<Message> {
         let upstream = self.routes.read().upstream_for(key.query.name());
-        let mut found = upstream.resolve(&key).await;
+        let mut response = upstream.resolve(&key).await;
+
         let now = Instant::now();
-        match &mut found {
+        match &mut response {
             // The upstreams were reconfigured meanwhile: do not cache the old ones' response.
             _ if !Arc::ptr_eq(&upstream, &self.routes.read().upstream_for(key.query.name())) => {}
             Some(message) if is_usable(message) => self.cache.lock().of(client).put(&key, message, now),
             _ => self.cache.lock().of(client).mark_refresh_failed(&key, now),
         }
+
         self.queries.lock().remove(&key);
-        found
+        response
     }
 }
 
@@ -204,10 +214,12 @@ mod tests {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let (sender, queries) = mpsc::unbounded_channel();
         let address = socket.local_addr().unwrap();
+
         tokio::spawn(async move {
             let mut buffer = [0; 1500];
             while let Ok((length, client)) = socket.recv_from(&mut buffer).await {
                 let request = Message::from_vec(&buffer[..length]).unwrap();
+
                 let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
                 response.add_queries(request.queries.clone());
                 let name = request.queries[0].name().clone();
@@ -216,6 +228,7 @@ mod tests {
                 socket.send_to(&response.to_vec().unwrap(), client).await.unwrap();
             }
         });
+
         (address, queries)
     }
 
@@ -231,8 +244,8 @@ mod tests {
     }
 
     async fn resolve(forwarder: &Arc<Forwarder>, name: &str) -> String {
-        let found = forwarder.resolve(&query_key(name), CLIENT).await;
-        found.map_or_else(|| "no response".to_owned(), |message| message.answers[0].data.to_string())
+        let response = forwarder.resolve(&query_key(name), CLIENT).await;
+        response.map_or_else(|| "no response".to_owned(), |message| message.answers[0].data.to_string())
     }
 
     #[tokio::test]
@@ -240,11 +253,13 @@ mod tests {
         let (all, _) = spawn_server(1).await;
         let (corp, _) = spawn_server(2).await;
         let (lab, _) = spawn_server(3).await;
+
         let stubs = [("corp.example", corp), ("Lab.Corp.Example.", lab)]
             .map(|(domain, address)| (domain.to_owned(), vec![address]));
         let mut names =
             ExternalDnsConfig { upstreams: vec![all], stub_domains: stubs.into(), ..ExternalDnsConfig::default() };
         let forwarder = forwarder(&names);
+
         for (name, address) in [
             ("www.example.", "192.0.2.1"),
             ("mycorp.example.", "192.0.2.1"),
@@ -254,6 +269,7 @@ mod tests {
         ] {
             assert_eq!(resolve(&forwarder, name).await, address, "{name}");
         }
+
         names.stub_domains.clear();
         forwarder.configure(&names);
         assert_eq!(resolve(&forwarder, "corp.example.").await, "192.0.2.1", "reconfiguration clears the cache");
@@ -264,7 +280,7 @@ mod tests {
         let (address, mut queries) = spawn_server(1).await;
         let forwarder = forwarder(&ExternalDnsConfig { upstreams: vec![address], ..ExternalDnsConfig::default() });
         let many = ["www.example.", "WWW.example."].into_iter().cycle().take(50).map(|name| resolve(&forwarder, name));
-        assert!(join_all(many).await.iter().all(|found| found == "192.0.2.1"));
+        assert!(join_all(many).await.iter().all(|answer| answer == "192.0.2.1"));
         assert!(forwarder.cached(&query_key("www.EXAMPLE."), CLIENT).is_some());
         assert_eq!(resolve(&forwarder, "other.example.").await, "192.0.2.1");
         assert_eq!((queries.recv().await.unwrap(), queries.recv().await.unwrap()).1, "other.example.");
@@ -278,13 +294,15 @@ mod tests {
         forwarder.in_flight = Slots::new(8);
         forwarder.configure(&ExternalDnsConfig { upstreams: vec![address], ..ExternalDnsConfig::default() });
         let forwarder = Arc::new(forwarder);
+
         // On this single-threaded runtime every request below is made before any query runs.
         let names: Vec<String> = (0..8).map(|number| format!("n{number}.example.")).collect();
         let greedy = join_all(names.iter().map(|name| resolve(&forwarder, name)));
         let other = query_key("other.example.");
         let (greedy, modest) =
             futures::future::join(greedy, forwarder.resolve(&other, IpAddr::from([10, 244, 0, 3]))).await;
-        assert_eq!(greedy.iter().filter(|found| *found == "192.0.2.1").count(), 4);
+
+        assert_eq!(greedy.iter().filter(|answer| *answer == "192.0.2.1").count(), 4);
         assert!(modest.is_some());
         assert_eq!(resolve(&forwarder, "later.example.").await, "192.0.2.1", "slots are freed");
     }
@@ -295,10 +313,12 @@ mod tests {
         let (second, mut second_queries) = spawn_server(1).await;
         let mut names = ExternalDnsConfig { upstreams: vec![first, second], ..ExternalDnsConfig::default() };
         let forwarder = forwarder(&names);
+
         resolve(&forwarder, "in.order.").await;
         names.race = true;
         forwarder.configure(&names);
         resolve(&forwarder, "in.a.race.").await;
+
         assert_eq!(first_queries.recv().await.unwrap(), "in.order.");
         assert_eq!(
             (first_queries.recv().await.unwrap(), second_queries.recv().await.unwrap()),
@@ -312,12 +332,14 @@ mod tests {
         let cache = CacheLimits { max: 60, ..CacheLimits::default() };
         let forwarder =
             forwarder(&ExternalDnsConfig { upstreams: vec![address], cache, ..ExternalDnsConfig::default() });
+
         let stored_at = Instant::now().checked_sub(Duration::from_secs(50)).unwrap();
         for name in ["few.example.", "many.example."] {
             let mut message = Message::new(1, MessageType::Response, OpCode::Query);
             message.add_answer(Record::from_rdata(Name::root(), 60, RData::A(A::new(192, 0, 2, 9))));
             forwarder.cache.lock().of(CLIENT).put(&query_key(name), &mut message, stored_at);
         }
+
         assert!(forwarder.cached(&query_key("few.example."), CLIENT).is_some());
         assert!(
             (0..9).all(|_| forwarder.cached(&query_key("many.example."), CLIENT).is_some()),
@@ -333,19 +355,23 @@ mod tests {
         let cache = CacheLimits { max: 10, ..CacheLimits::default() };
         let mut names = ExternalDnsConfig { upstreams: vec![closed_port], cache, ..ExternalDnsConfig::default() };
         let forwarder = forwarder(&names);
+
         let mut message = Message::new(1, MessageType::Response, OpCode::Query);
         let record = Record::from_rdata(Name::root(), 60, RData::A(A::new(192, 0, 2, 9)));
         message.add_answer(record);
         let stored_at = Instant::now().checked_sub(Duration::from_secs(11)).unwrap();
         forwarder.cache.lock().of(CLIENT).put(&query_key("old.example."), &mut message, stored_at);
+
         assert!(forwarder.cached(&query_key("old.example."), CLIENT).is_none(), "a refresh is tried first");
         assert_eq!(resolve(&forwarder, "old.example.").await, "192.0.2.9");
         assert!(
             forwarder.cached(&query_key("old.example."), CLIENT).is_some(),
             "served without waiting after a failed refresh"
         );
+
         assert_eq!(resolve(&forwarder, "new.example.").await, "no response");
         assert!(forwarder.metrics().contains("coredns_cache_served_stale_total{server=\"dns://:53\"} 2\n"));
+
         names.upstreams = vec![spawn_server(1).await.0];
         forwarder.configure(&names);
         assert_eq!(resolve(&forwarder, "old.example.").await, "192.0.2.1");

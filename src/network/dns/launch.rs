@@ -60,11 +60,13 @@ impl ResolverLauncher {
         if client.is_running(&self.program)? {
             return Ok(Some(client));
         }
+
         let request = ControlRequest::Become { program: self.program.clone(), arguments: self.arguments() };
         // A successful exec closes the connection.
         if let Ok(Err(reason)) = client.try_call(&request).await {
             return Err(io::Error::other(reason));
         }
+
         let client = ControlClient::open(&self.directory)?;
         if client.is_running(&self.program)? {
             Ok(Some(client))
@@ -79,6 +81,7 @@ impl ResolverLauncher {
         let directory = self.directory.clone();
         let arguments = self.arguments();
         let failed = |what: String| move |error: io::Error| NetworkError::Kernel { what, reason: error.to_string() };
+
         let start = move || {
             let (udp, tcp) = bind_dns_sockets_with_retry(address).map_err(|error| NetworkError::Kernel {
                 what: format!("listen on {address} for DNS"),
@@ -86,14 +89,17 @@ impl ResolverLauncher {
             })?;
             let control = bind_control_socket(&directory)
                 .map_err(failed(format!("create a socket in {}", directory.display())))?;
+
             let mut command = process::command(&program, &arguments);
             // In its own process group, so that Ctrl-C on the agent's terminal does not reach it.
             command.stdin(control).stdout(udp).stderr(tcp).process_group(0);
             let mut child = command.spawn().map_err(failed(format!("start the resolver {}", program.display())))?;
+
             // Reaped by this process while it lives, and by init afterwards.
             std::thread::spawn(move || child.wait());
             Ok(())
         };
+
         namespace.run(start).await?;
         ControlClient::open(&self.directory).map_err(failed("connect to the node's resolver".to_owned()))
     }
@@ -128,6 +134,7 @@ pub fn stop(directory: &Path) -> io::Result<()> {
     let Ok(dir) = File::open(directory) else {
         return Ok(());
     };
+
     if let Ok(mut stream) = StdStream::connect(protocol::socket_path(&dir)) {
         stream.set_read_timeout(Some(CONTROL_TIMEOUT))?;
         stream.write_all(&protocol::encode_frame(&ControlRequest::End)?)?;
@@ -137,6 +144,7 @@ pub fn stop(directory: &Path) -> io::Result<()> {
             _ => {}
         }
     }
+
     match std::fs::remove_dir_all(directory) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),

@@ -14,6 +14,7 @@ pub async fn detect(port: u16, is_alone: impl Fn() -> bool) -> bool {
         if seconds >= DETECTION_DELAY_SECS {
             return true;
         }
+
         tokio::time::sleep(Duration::from_secs(1)).await;
         let listens = ["tcp", "tcp6"].iter().any(|table| {
             let sockets = std::fs::read_to_string(format!("/proc/self/net/{table}")).unwrap_or_default();
@@ -21,6 +22,7 @@ pub async fn detect(port: u16, is_alone: impl Fn() -> bool) -> bool {
         });
         seconds = if listens { seconds + 1 } else { 0 };
     }
+
     false
 }
 

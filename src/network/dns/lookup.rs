@@ -49,15 +49,17 @@ enum NameLookup {
 pub fn resolve(table: &Table, name: &Name, record_type: RecordType) -> Resolution {
     let mut records: Vec<Record> = Vec::new();
     let mut current = name.clone();
+
     for _ in 0..MAX_CNAME_CHAIN {
-        let Some(found) = look_up(table, &current, record_type) else {
+        let Some(lookup) = look_up(table, &current, record_type) else {
             return Resolution::Forward { records, target: current };
         };
-        let NameLookup::Records(all) = found else {
+        let NameLookup::Records(all) = lookup else {
             // The CNAME exists, so the first name does.
             let code = if records.is_empty() { ResponseCode::NXDomain } else { ResponseCode::NoError };
             return local_resolution(table, name, code, records, Vec::new());
         };
+
         let alias =
             all.iter().find_map(|data| if let RData::CNAME(CNAME(to)) = data { Some(to.clone()) } else { None });
         if let (Some(to), true) = (alias, record_type != RecordType::CNAME) {
@@ -65,13 +67,15 @@ pub fn resolve(table: &Table, name: &Name, record_type: RecordType) -> Resolutio
             current = to;
             continue;
         }
+
         let matching =
             all.into_iter().filter(|data| record_type == RecordType::ANY || data.record_type() == record_type);
-        let found: Vec<Record> = matching.map(|data| Record::from_rdata(current.clone(), TTL, data)).collect();
-        let additionals = srv_additionals(table, &found);
-        records.extend(found);
+        let answers: Vec<Record> = matching.map(|data| Record::from_rdata(current.clone(), TTL, data)).collect();
+        let additionals = srv_additionals(table, &answers);
+        records.extend(answers);
         return local_resolution(table, name, ResponseCode::NoError, records, additionals);
     }
+
     local_resolution(table, name, ResponseCode::ServFail, Vec::new(), Vec::new())
 }
 
@@ -89,7 +93,8 @@ fn local_resolution(
 /// Returns the address records of the SRV targets, which saves the client further queries.
 fn srv_additionals(table: &Table, records: &[Record]) -> Vec<Record> {
     let mut seen = BTreeSet::new();
-    let mut found = Vec::new();
+    let mut additionals = Vec::new();
+
     for record in records {
         let RData::SRV(srv) = &record.data else {
             continue;
@@ -97,12 +102,14 @@ fn srv_additionals(table: &Table, records: &[Record]) -> Vec<Record> {
         if !seen.insert(srv.target.to_string()) {
             continue;
         }
+
         if let Some(NameLookup::Records(all)) = look_up(table, &srv.target, RecordType::A) {
             let addresses = all.into_iter().filter(|d| matches!(d, RData::A(_) | RData::AAAA(_)));
-            found.extend(addresses.map(|data| Record::from_rdata(srv.target.clone(), TTL, data)));
+            additionals.extend(addresses.map(|data| Record::from_rdata(srv.target.clone(), TTL, data)));
         }
     }
-    found
+
+    additionals
 }
 
 /// A zone that this resolver is authoritative for.
@@ -172,6 +179,7 @@ fn look_up(table: &Table, name: &Name, record_type: RecordType) -> Option<NameLo
     if let [.., "in-addr" | "ip6", "arpa"] = labels[..] {
         return reverse_lookup(table, name);
     }
+
     let static_host = || {
         let addresses = table.host(&labels)?;
         Some(NameLookup::Records(addresses.iter().copied().map(address_record).collect()))
@@ -179,6 +187,7 @@ fn look_up(table: &Table, name: &Name, record_type: RecordType) -> Option<NameLo
     let Some((zone, inner)) = Zone::find(table, &labels) else {
         return static_host();
     };
+
     Some(match forward_records(table, zone, inner, record_type) {
         Some(records) => NameLookup::Records(records),
         // A static entry must not depend on whether anything is imported.
@@ -204,8 +213,8 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
         [namespace, "svc" | "pod"] => table.has_namespace(namespace).then(Vec::new),
         [dashed, namespace, "pod"] => {
             // A namespace without Services is unknown here, but its pods still have names.
-            let is_known = |found: &IpAddr| table.has_namespace(namespace) || table.is_cluster_address(*found);
-            dashed_ip(dashed).filter(is_known).map(|found| vec![address_record(found)])
+            let is_known = |address: &IpAddr| table.has_namespace(namespace) || table.is_cluster_address(*address);
+            dashed_ip(dashed).filter(is_known).map(|address| vec![address_record(address)])
         }
         [service, namespace, "svc"] => {
             let entry = zone.service(table, namespace, service)?;
@@ -214,6 +223,7 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
                 // A headless Service without ready endpoints.
                 return None;
             }
+
             // SRV records of all ports, for clients that do not know a port name.
             if record_type == RecordType::SRV {
                 records.extend(srv_records(table, zone, service, entry, |_| true));
@@ -226,6 +236,7 @@ fn forward_records(table: &Table, zone: Zone, labels: &[&str], record_type: Reco
                 // The hostname of an imported endpoint is `HOST.CLUSTER`.
                 return host_records(entry, &format!("{first}.{second}"));
             };
+
             let protocol = second.strip_prefix('_')?;
             let named = |p: &ServicePort| p.name.eq_ignore_ascii_case(port) && protocol_name(p) == protocol;
             let records = srv_records(table, zone, service, entry, named);
@@ -258,6 +269,7 @@ fn service_records(entry: &ServiceEntry) -> Vec<RData> {
         });
         return alias.into_iter().collect();
     }
+
     if is_headless(entry) {
         return published_endpoints(entry)
             .map(|(_, endpoint)| endpoint.ip)
@@ -266,6 +278,7 @@ fn service_records(entry: &ServiceEntry) -> Vec<RData> {
             .map(address_record)
             .collect();
     }
+
     entry.cluster_ips.iter().copied().map(address_record).collect()
 }
 
@@ -319,16 +332,20 @@ fn srv_records(
 ) -> Vec<RData> {
     let namespace = entry.namespace.as_str();
     let srv = |port, target| RData::SRV(SRV::new(0, 100, port, target));
+
     if is_headless(entry) {
         // A Service without ports is represented by port 0.
-        let found = published_endpoints(entry).filter(|(port, endpoint)| matches_port(port) && endpoint.port != 0);
-        let hosts: BTreeSet<(String, u16)> = found.map(|(_, endpoint)| (host_label(endpoint), endpoint.port)).collect();
+        let endpoints = published_endpoints(entry).filter(|(port, endpoint)| matches_port(port) && endpoint.port != 0);
+        let hosts: BTreeSet<(String, u16)> =
+            endpoints.map(|(_, endpoint)| (host_label(endpoint), endpoint.port)).collect();
         let target = |host: &str| zone.name(table, &[host, name, namespace, "svc"]);
         return hosts.iter().filter_map(|(host, port)| Some(srv(*port, target(host)?))).collect();
     }
+
     let Some(target) = zone.name(table, &[name, namespace, "svc"]).filter(|_| entry.external_name.is_none()) else {
         return Vec::new();
     };
+
     // A TCP and a UDP port with the same number would give the same record twice.
     let mut seen = BTreeSet::new();
     let ports = entry.ports.iter().filter(|port| matches_port(port) && seen.insert(port.port));

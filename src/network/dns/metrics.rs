@@ -159,15 +159,19 @@ impl Counts {
         let requests = self.requests.iter().map(|(&(proto, kind), &count)| ([SERVER, ZONE, proto, kind], count));
         let help = "Counter of DNS requests made per protocol and type.";
         registry.const_counters("coredns_dns_requests_total", help, ["server", "zone", "proto", "type"], requests);
+
         let responses = self.responses.iter().map(|(&rcode, &count)| ([SERVER, ZONE, rcode], count));
         let help = "Counter of response status codes.";
         registry.const_counters("coredns_dns_responses_total", help, ["server", "zone", "rcode"], responses);
+
         let durations = [([SERVER, ZONE], self.durations.0.snapshot())];
         let help = "Histogram of the time (in seconds) each request took.";
         registry.const_histograms("coredns_dns_request_duration_seconds", help, ["server", "zone"], durations);
+
         let series = [([SERVER, ZONE], self.dnssec_ok_requests)];
         let help = "Queries that have the DNSSEC OK bit.";
         registry.const_counters("coredns_dns_do_requests_total", help, ["server", "zone"], series);
+
         let labels = ["server", "zone", "proto"];
         let sizes = self.sizes.iter().map(|(&proto, sizes)| ([SERVER, ZONE, proto], sizes.requests.snapshot()));
         registry.const_histograms("coredns_dns_request_size_bytes", "Size of each query.", labels, sizes);
@@ -179,10 +183,12 @@ impl Counts {
         let entries = [([SERVER, "success"], successes), ([SERVER, "denial"], denials)];
         let help = "The number of elements in the cache.";
         registry.const_gauges("coredns_cache_entries", help, ["server", "type"], entries);
+
         let count = |outcome: CacheOutcome| self.cache_outcomes.get(&outcome).copied().unwrap_or_default();
         let hits =
             [([SERVER, "success"], count(CacheOutcome::Success)), ([SERVER, "denial"], count(CacheOutcome::Denial))];
         registry.const_counters("coredns_cache_hits_total", "The count of cache hits.", ["server", "type"], hits);
+
         for (name, outcome, help) in [
             ("coredns_cache_misses_total", CacheOutcome::Miss, "The count of cache misses."),
             (
@@ -234,12 +240,14 @@ mod tests {
             response_bytes: 60,
             elapsed,
         };
+
         metrics.record_response(exchange);
         let record_type = Some(RecordType::Unknown(4711));
         metrics.record_response(Exchange { record_type, rcode: ResponseCode::NXDomain, ..exchange });
         metrics.record_cache_outcome(CacheOutcome::Stale);
         metrics.record_upstream_query(server, Some(ResponseCode::NoError), elapsed);
         metrics.record_upstream_query(server, None, elapsed);
+
         let text = metrics.render(7, 2);
         for line in [
             "coredns_dns_requests_total{server=\"dns://:53\",zone=\".\",proto=\"udp\",type=\"A\"} 1",

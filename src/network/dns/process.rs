@@ -76,6 +76,7 @@ async fn run(sockets: Arc<Sockets>, directory: &Path) -> io::Result<()> {
     // Peer credentials name the process that last called `listen`, which so far is the agent that created the socket.
     socket2::SockRef::from(&sockets.control).listen(128)?;
     let control = UnixListener::from_std(sockets.control.try_clone()?.into())?;
+
     let resolver = Arc::new(Resolver {
         sockets,
         state: Arc::default(),
@@ -84,6 +85,7 @@ async fn run(sockets: Arc<Sockets>, directory: &Path) -> io::Result<()> {
         agent_port: AtomicU16::new(0),
     });
     tracing::info!(directory = %directory.display(), "DNS resolver started; waiting for configuration");
+
     loop {
         match control.accept().await {
             Ok((agent, _)) => {
@@ -116,6 +118,7 @@ impl Resolver {
                 break;
             }
         }
+
         // The agent has disconnected; keep serving.
         let port = self.agent_port.load(Ordering::Relaxed);
         let is_alone = || self.agents.load(Ordering::Relaxed) == 0;
@@ -137,6 +140,7 @@ impl Resolver {
                 if address != names.address {
                     return Err(format!("the resolver listens on {address}"));
                 }
+
                 let hosts = &names.outside.hosts;
                 self.state.table.write().configure(&names.domain, names.address.ip(), names.ranges, hosts);
                 self.state.table.write().set_stub_domains(names.outside.stub_domains.keys().map(String::as_str));
@@ -153,6 +157,7 @@ impl Resolver {
             ControlRequest::Tenants(tenants) => self.state.set_tenants(&tenants),
             ControlRequest::Figures => return Ok(Some(self.state.forwarder.metrics())),
         }
+
         Ok(None)
     }
 

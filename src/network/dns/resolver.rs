@@ -54,6 +54,7 @@ impl Resolver {
         for servers in external_dns.stub_domains.values_mut().chain([&mut external_dns.upstreams]) {
             servers.retain(|server| server.ip() != node.dns_ip);
         }
+
         let config = ResolverConfig {
             address: SocketAddr::new(node.dns_ip, PORT),
             domain: node.cluster_domain.clone(),
@@ -113,6 +114,7 @@ impl ProcessSupervisor {
                     None => tokio::time::sleep(RESTART_DELAY).await,
                 }
             };
+
             tokio::select! {
                 biased; // Do not restart an exited process once the handle has been dropped.
                 command = commands.recv() => {
@@ -158,6 +160,7 @@ impl ProcessSupervisor {
                 return Ok(());
             }
         };
+
         if let Some(client) = &mut self.client {
             match client.call(&request).await {
                 Ok(_) => return Ok(()),
@@ -166,6 +169,7 @@ impl ProcessSupervisor {
             self.client = None;
             self.launcher.stop().await;
         }
+
         self.connect_or_start().await
     }
 
@@ -196,6 +200,7 @@ impl ProcessSupervisor {
                 .as_ref()
                 .map(|all| ControlRequest::Services(ServiceUpdate::All(all.values().cloned().collect()))),
         );
+
         match self.launcher.find().await {
             Ok(Some(client)) => match send_all(client, &requests).await {
                 Ok(client) => {
@@ -207,6 +212,7 @@ impl ProcessSupervisor {
             Ok(None) => {}
             Err(error) => tracing::warn!(%error, "replacing the running DNS resolver"),
         }
+
         self.launcher.stop().await;
         let client = self.launcher.start(&self.namespace, config.address).await?;
         let result = send_all(client, &requests).await;

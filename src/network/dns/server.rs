@@ -63,7 +63,7 @@ impl ServerState {
         let reply = wire::handle(packet, &self.table.read(), transport);
         match reply {
             Reply::Forward(pending) => match self.forwarder.cached(&pending.key, client) {
-                Some(found) => Reply::Send(pending.finish(Some(found))),
+                Some(cached) => Reply::Send(pending.finish(Some(cached))),
                 None => Reply::Forward(pending),
             },
             reply => reply,
@@ -76,8 +76,8 @@ impl ServerState {
             Reply::Ignore => None,
             Reply::Send(bytes) => Some(bytes),
             Reply::Forward(pending) => {
-                let found = self.forwarder.resolve(&pending.key, client).await;
-                Some(pending.finish(found))
+                let response = self.forwarder.resolve(&pending.key, client).await;
+                Some(pending.finish(response))
             }
         }
     }
@@ -108,6 +108,7 @@ pub async fn serve_udp(socket: Arc<UdpSocket>, state: Arc<ServerState>) {
                 continue;
             }
         };
+
         let start = Instant::now();
         match state.reply(&buffer[..length], Transport::Udp, state.client_of(client)) {
             Reply::Ignore => {}
@@ -145,11 +146,13 @@ async fn accept_connections(listener: TcpListener, state: Arc<ServerState>, limi
     let mut tasks = JoinSet::new();
     // Oldest first.
     let mut open: Vec<(IpAddr, AbortHandle)> = Vec::new();
+
     loop {
         match listener.accept().await {
             Ok((stream, client)) => {
                 while tasks.try_join_next().is_some() {}
                 open.retain(|(_, task)| !task.is_finished());
+
                 let client = state.client_of(client);
                 open.push((client, tasks.spawn_boxed(serve_stream(stream, client, Arc::clone(&state)))));
                 if open.len() > limit {
@@ -183,12 +186,14 @@ async fn serve_stream(mut stream: TcpStream, client: IpAddr, state: Arc<ServerSt
         let Ok(Ok(packet)) = timeout(TCP_IDLE_TIMEOUT, read_message(&mut stream)).await else {
             return;
         };
+
         let start = Instant::now();
         let reply = state.reply(&packet, Transport::Tcp, client);
         let Some(bytes) = state.finish(reply, client).await else {
             return;
         };
         state.record_metrics(Transport::Tcp, packet.len(), &bytes, start);
+
         let Ok(Ok(())) = timeout(TCP_IDLE_TIMEOUT, write_message(&mut stream, &bytes)).await else {
             return;
         };
@@ -220,6 +225,7 @@ mod tests {
         let state = Arc::new(ServerState::default());
         tokio::spawn(serve_tcp(listener, Arc::clone(&state)));
         let mut stream = connect([127, 0, 0, 1], server).await;
+
         let mut sent = 0;
         let mut received = 0;
         for dnssec_ok in [None, Some(false), Some(true)] {
@@ -233,11 +239,13 @@ mod tests {
                 edns.set_dnssec_ok(dnssec_ok);
                 message.set_edns(edns);
             }
+
             let packet = message.to_vec().unwrap();
             write_message(&mut stream, &packet).await.unwrap();
             sent += packet.len();
             received += read_message(&mut stream).await.unwrap().len();
         }
+
         let text = state.metrics.render(0, 0);
         let value = |name: &str| -> f64 {
             text.lines().find(|line| line.starts_with(name)).unwrap().rsplit_once(' ').unwrap().1.parse().unwrap()
@@ -272,6 +280,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let server = listener.local_addr().unwrap();
         tokio::spawn(accept_connections(listener, Arc::default(), 4));
+
         let modest = [127, 0, 0, 2];
         let greedy = [127, 0, 0, 3];
         let mut oldest = connect(modest, server).await;
@@ -281,6 +290,7 @@ mod tests {
             assert!(is_served(&mut stream).await);
             held.push(stream);
         }
+
         let mut newest = connect(modest, server).await;
         assert!(is_served(&mut newest).await && is_served(&mut oldest).await);
         assert!(!is_served(&mut held[0]).await, "the limit holds");

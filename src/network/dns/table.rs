@@ -82,6 +82,7 @@ impl Table {
                 self.namespaces.clear();
                 self.addresses.clear();
                 self.imports = 0;
+
                 all.into_iter().for_each(|service| self.insert(service.key(), service));
             }
             ServiceUpdate::Changed(changed) => {
@@ -132,6 +133,7 @@ impl Table {
         let Some(service) = self.services.remove(key) else {
             return;
         };
+
         self.imports -= usize::from(is_derived_name(&key.1));
         if let Some(count) = self.namespaces.get_mut(&key.0) {
             *count = count.saturating_sub(1);
@@ -139,6 +141,7 @@ impl Table {
                 self.namespaces.remove(&key.0);
             }
         }
+
         for ip in addresses(&service) {
             if let Some(owners) = self.addresses.get_mut(&ip) {
                 owners.retain(|owner| !Arc::ptr_eq(owner, &service));

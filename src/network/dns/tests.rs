@@ -55,20 +55,24 @@ fn table() -> Table {
     let mut early = headless.clone();
     early.name = "early".to_owned();
     early.publish_not_ready = true;
+
     let mut external = entry("outside", &[]);
     external.external_name = Some("www.example.org".to_owned());
     let mut alias = entry("alias", &[]);
     alias.external_name = Some("web.shop.svc.cluster.local".to_owned());
     let mut cyclic = entry("circle", &[]);
     cyclic.external_name = Some("circle.shop.svc.cluster.local".to_owned());
+
     let mut large = entry("large", &[]);
     large.ports[0].endpoints = (1..=200).map(|last| endpoint(last, None, true)).collect();
     let mut portless = entry("portless", &[]);
     portless.ports[0] = ServicePort { name: String::new(), port: 0, ..portless.ports[0].clone() };
     portless.ports[0].endpoints = vec![Endpoint { port: 0, ..endpoint(5, None, true) }];
+
     let dual = entry("dual", &["10.96.1.2", "fd00:96::2"]);
     let mut web = entry("web", &["10.96.1.1"]);
     web.ports[0].endpoints = vec![endpoint(6, Some("web-0"), true), endpoint(7, Some("web-1"), false)];
+
     let all = [web, headless, early, external, alias, cyclic, large, portless, dual];
     let mut table = Table::default();
     let ranges = ["10.96.0.0/16", "10.244.0.0/16", "fd00:96::/112"].map(|range| range.parse().unwrap()).to_vec();
@@ -96,6 +100,7 @@ fn summarize(table: &Table, name: &str, kind: RecordType) -> String {
 fn resolves_names_from_specification() {
     use RecordType::{A, AAAA, ANY, CNAME, NS, PTR, SRV, TXT};
     let table = table();
+
     for (name, kind, expected) in [
         ("web.shop.svc.cluster.local.", A, "NoError 10.96.1.1"),
         ("WEB.Shop.SVC.cluster.LOCAL.", A, "NoError 10.96.1.1"),
@@ -168,6 +173,7 @@ fn resolves_names_from_specification() {
     ] {
         assert_eq!(summarize(&table, name, kind), expected, "{name} {kind}");
     }
+
     let reverse = summarize(&table, "2.1.244.10.in-addr.arpa.", PTR);
     assert!(reverse.contains("db-0.db.shop.svc.cluster.local."), "{reverse}");
 }
@@ -205,6 +211,7 @@ fn query(name: &str, payload: Option<u16>, transport: Transport) -> Message {
         edns.set_max_payload(payload);
         request.set_edns(edns);
     }
+
     let Reply::Send(bytes) = handle(&request.to_vec().unwrap(), &table(), transport) else { panic!("no response") };
     if transport == Transport::Udp {
         assert!(bytes.len() <= usize::from(payload.unwrap_or(512).clamp(512, MAX_UDP_PAYLOAD)));
@@ -221,9 +228,11 @@ fn truncates_long_responses_only_over_udp() {
         assert!(short.answers.len() >= fit, "{payload:?}: {}", short.answers.len());
         assert_eq!(short.edns.is_some(), payload.is_some());
     }
+
     let full = query(name, None, Transport::Tcp);
     assert!(!full.metadata.truncation);
     assert_eq!(full.answers.len(), 200);
+
     let small = query("db.shop.svc.cluster.local.", None, Transport::Udp);
     assert_eq!((small.metadata.id, small.metadata.authoritative, small.answers.len()), (4711, true, 2));
     assert!(small.answers.iter().all(|record| record.ttl == 5));
@@ -237,10 +246,12 @@ fn preserves_case_of_query_name() {
     let Reply::Forward(pending) = handle(&request.to_vec().unwrap(), &table(), Transport::Udp) else {
         panic!("no question")
     };
+
     // The response cached for another client's query.
     let mut cached = Message::new(1, MessageType::Response, OpCode::Query);
     let address = RData::A(hickory_proto::rr::rdata::A::new(192, 0, 2, 1));
     cached.add_answer(Record::from_rdata(name("www.example.org."), 60, address));
+
     let response = Message::from_vec(&pending.finish(Some(cached))).unwrap();
     assert!(response.queries[0].name().eq_case(request.queries[0].name()));
     assert!(response.answers[0].name.eq_case(request.queries[0].name()));
@@ -256,6 +267,7 @@ fn accepts_only_matching_upstream_responses() {
         message.metadata.response_code = code;
         parse_response(&key, 7, &message.to_vec().unwrap()).is_some()
     };
+
     assert!(is_accepted(7, Some("www.example.org."), ResponseCode::NoError));
     assert!(!is_accepted(8, Some("www.example.org."), ResponseCode::NoError));
     assert!(!is_accepted(7, Some("other.example.org."), ResponseCode::NoError));
@@ -270,11 +282,13 @@ fn rejects_malformed_and_unsupported_queries() {
         Reply::Send(bytes) => Message::from_vec(&bytes).unwrap().metadata.response_code,
         other => panic!("{other:?}"),
     };
+
     let mut update = Message::new(1, MessageType::Query, OpCode::Update);
     update.add_query(Query::query(Name::from_ascii("web.shop.svc.cluster.local.").unwrap(), RecordType::A));
     assert_eq!(code(&update.to_vec().unwrap()), ResponseCode::NotImp);
     assert_eq!(code(&Message::new(1, MessageType::Query, OpCode::Query).to_vec().unwrap()), ResponseCode::FormErr);
     assert_eq!(code(&[0, 1, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, 200]), ResponseCode::FormErr);
+
     let response = Message::new(1, MessageType::Response, OpCode::Query).to_vec().unwrap();
     assert_eq!(handle(&response, &table(), Transport::Udp), Reply::Ignore);
     assert_eq!(handle(&[1, 2, 3], &table(), Transport::Udp), Reply::Ignore);
@@ -291,11 +305,13 @@ proptest! {
         let mut request = Message::new(7, MessageType::Query, OpCode::Query);
         request.add_query(Query::query(Name::from_ascii("db.shop.svc.cluster.local.").unwrap(), RecordType::A));
         request.set_edns(Edns::new());
+
         let mut packet = request.to_vec().unwrap();
         for (at, value) in flips {
             let at = at.index(packet.len());
             packet[at] = value;
         }
+
         if let Reply::Send(bytes) = handle(&packet, &table(), Transport::Udp) {
             prop_assert!(bytes.len() >= 12 && bytes.len() <= 1232);
             prop_assert_eq!(&bytes[..2], &packet[..2]);
@@ -306,16 +322,19 @@ proptest! {
 /// The Services of [`table`], and imports of `web`, `db` and `remote`.
 fn table_with_imports() -> Table {
     let import = |name: &str, ips: &[&str]| entry(&raftsman_api::clusterset::derived_name(name), ips);
+
     let mut headless = import("db", &[]);
     headless.ports[0].endpoints = vec![
         endpoint(2, Some("db-0.east"), true),
         endpoint(212, Some("db-0.west"), true),
         endpoint(213, Some("db-1.west"), false),
     ];
+
     let mut web = import("web", &["10.96.2.1", "fd00:96::21"]);
     web.ports.push(ServicePort { name: "udp".to_owned(), protocol: Protocol::Udp, ..web.ports[0].clone() });
     let mut unready = import("unready", &[]);
     unready.ports[0].endpoints = vec![endpoint(214, None, false)];
+
     let all = [web, import("remote", &["10.96.2.2"]), headless, unready];
     let mut table = table();
     table.update(ServiceUpdate::Changed(all.map(|service| (service.key(), Some(Arc::new(service)))).to_vec()));
@@ -328,6 +347,7 @@ fn resolves_clusterset_names() {
     let table = table_with_imports();
     let hosts = "NoError 0 100 33060 db-0.east.db.shop.svc.clusterset.local. \
                  0 100 33060 db-0.west.db.shop.svc.clusterset.local.";
+
     for (name, kind, expected) in [
         ("dns-version.clusterset.local.", TXT, "NoError 1.0.0"),
         ("Web.shop.svc.ClusterSet.local.", A, "NoError 10.96.2.1"),
@@ -354,6 +374,7 @@ fn resolves_clusterset_names() {
     ] {
         assert_eq!(summarize(&table, name, kind), expected, "{name} {kind}");
     }
+
     let missing = resolve(&table, &Name::from_ascii("x.shop.svc.clusterset.local.").unwrap(), A);
     let Resolution::Local { soa: Some(soa), .. } = missing else { panic!("{missing:?}") };
     assert_eq!(soa.name.to_string(), "clusterset.local.");

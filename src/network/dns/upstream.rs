@@ -47,10 +47,12 @@ impl Upstream {
                 task::spawn(Arc::clone(server).query(key.clone()));
             }
         }
+
         let mut next = healthy.into_iter().chain(unhealthy).peekable();
         // Queries are spawned and continue after a response arrives, so that unhealthy servers are detected.
         let mut in_flight = FuturesUnordered::new();
         let mut unusable = None;
+
         loop {
             match next.next() {
                 Some(server) => in_flight.push(task::spawn(server.query(key.clone()))),
@@ -60,6 +62,7 @@ impl Upstream {
             if self.race && next.peek().is_some_and(|server| server.is_healthy()) {
                 continue;
             }
+
             tokio::select! {
                 Some(response) = in_flight.next() => match response.ok().flatten() {
                     Some(message) if is_usable(&message) => return Some(message),
@@ -112,17 +115,20 @@ impl Server {
             }
             Err(_) => None,
         };
+
         self.metrics.record_upstream_query(
             address,
             response.as_ref().map(|message| message.metadata.response_code),
             start.elapsed(),
         );
+
         let before = std::mem::replace(&mut *self.last_probe.lock(), response.is_none().then(Instant::now));
         match (before, &response) {
             (None, None) => tracing::warn!(%address, "upstream DNS server is not responding; querying it last"),
             (Some(_), Some(_)) => tracing::info!(%address, "upstream DNS server is responding again"),
             _ => {}
         }
+
         response
     }
 }

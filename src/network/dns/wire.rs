@@ -53,6 +53,7 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
     let Ok(request) = Message::from_vec(packet) else {
         return Reply::Send(header_only(packet, ResponseCode::FormErr));
     };
+
     if request.metadata.op_code != OpCode::Query {
         return Reply::Send(header_only(packet, ResponseCode::NotImp));
     }
@@ -67,6 +68,7 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
     if question.query_class() != DNSClass::IN {
         return Reply::Send(encode(&request, respond(&request, ResponseCode::Refused), transport));
     }
+
     match resolve(table, question.name(), question.query_type()) {
         Resolution::Forward { records, target } => {
             let key = QueryKey {
@@ -81,12 +83,14 @@ pub fn handle(packet: &[u8], table: &Table, transport: Transport) -> Reply {
         Resolution::Local { code, mut records, additionals, soa } => {
             let mut response = respond(&request, code);
             response.metadata.authoritative = true;
+
             // Round-robin the records, because clients use the first.
             if let Some(offset) = usize::from(request.metadata.id).checked_rem(records.len())
                 && !records.iter().any(|r| r.record_type() == RecordType::CNAME)
             {
                 records.rotate_left(offset);
             }
+
             response.add_answers(records).add_additionals(additionals);
             if let Some(soa) = soa {
                 response.add_authority(*soa);
@@ -107,16 +111,19 @@ impl PendingResponse {
                 for record in message.answers.iter_mut().filter(|record| record.name == *name) {
                     record.name.clone_from(name);
                 }
+
                 self.response.metadata.response_code = message.metadata.response_code;
                 self.response.metadata.authentic_data =
                     message.metadata.authentic_data && self.response.answers.is_empty();
                 self.response.metadata.checking_disabled = self.key.checking_disabled;
+
                 self.response.add_answers(message.answers);
                 self.response.add_authorities(message.authorities);
                 self.response.add_additionals(message.additionals);
             }
             None => self.response.metadata.response_code = ResponseCode::ServFail,
         }
+
         encode(&self.request, self.response, self.transport)
     }
 }
@@ -205,12 +212,14 @@ fn encode(request: &Message, mut response: Message, transport: Transport) -> Vec
         response.to_vec().map_err(|error| tracing::debug!(%error, "failed to encode a DNS response")).ok()
     };
     let fits = |bytes: &Vec<u8>| transport == Transport::Tcp || bytes.len() <= usize::from(limit);
+
     let full = encode(&response);
     match full {
         Some(bytes) if fits(&bytes) => return bytes,
         None => return respond(request, ResponseCode::ServFail).to_vec().unwrap_or_default(),
         Some(_) => {}
     }
+
     response.additionals.clear();
     if !response.answers.is_empty() {
         response.authorities.clear();
@@ -218,6 +227,7 @@ fn encode(request: &Message, mut response: Message, transport: Transport) -> Vec
     if let Some(bytes) = encode(&response).filter(fits) {
         return bytes;
     }
+
     response.authorities.clear();
     response.answers.truncate(count_fitting_answers(&response, limit));
     response.metadata.truncation = true;

@@ -60,6 +60,7 @@ impl HealthTracker {
         if std::mem::replace(&mut history.responded_this_round, true) {
             return None;
         }
+
         history.failures = 0;
         history.successes = history.successes.saturating_add(1);
         match history.is_reachable {
@@ -79,12 +80,14 @@ impl HealthTracker {
             if std::mem::take(&mut history.responded_this_round) {
                 continue;
             }
+
             history.failures = history.failures.saturating_add(1);
             history.successes = 0;
             if history.failures >= FAILURE_THRESHOLD && history.is_reachable.replace(false) != Some(false) {
                 lost.push(target.clone());
             }
         }
+
         lost
     }
 }

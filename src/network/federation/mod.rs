@@ -87,11 +87,13 @@ impl FederationTunnel {
         self.health.send_if_modified(|health| {
             std::mem::replace(&mut health.cluster_cidrs, plan.cluster_cidrs.clone()) != plan.cluster_cidrs
         });
+
         // The tunnel never runs without its rules.
         if let Err(error) = self.sync_rules(local.families, &plan.cluster_cidrs).await {
             self.stop();
             return Err(error);
         }
+
         let running = self.ensure_running(host, namespace, local).await?;
         running.tunnel.set_peers(&plan.peers);
         let routed = sync_routes(host, running.link, local.families, &plan).await;
@@ -173,7 +175,9 @@ impl FederationTunnel {
 
 async fn local_networks<'a>(host: &RouteConn, local: &LocalNode<'a>) -> Result<LocalNetworks<'a>, NetworkError> {
     let addresses = host.addresses().await?;
-    let subnets = addresses.iter().filter_map(|found| IpNet::new(address_of(found)?, found.header.prefix_len).ok());
+    let subnets =
+        addresses.iter().filter_map(|message| IpNet::new(address_of(message)?, message.header.prefix_len).ok());
+
     Ok(LocalNetworks {
         families: local.families,
         nodes: local.peers,
@@ -195,10 +199,12 @@ async fn configure_link(host: &RouteConn, link: u32, mtu: u32, families: &[Famil
 
 async fn sync_routes(host: &RouteConn, link: u32, families: &[FamilyConfig], plan: &Plan) -> Result<(), NetworkError> {
     let existing: Vec<Route> = host.routes().await?.into_iter().filter(|route| route.link == link).collect();
+
     let mut errors = Vec::new();
     for stale in existing.iter().filter(|route| !plan.cluster_cidrs.contains(&route.destination)) {
         errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
     }
+
     for &destination in &plan.cluster_cidrs {
         let Some(config) = families.iter().find(|config| config.family == IpFamily::of_cidr(destination)) else {
             continue;
@@ -208,5 +214,6 @@ async fn sync_routes(host: &RouteConn, link: u32, families: &[FamilyConfig], pla
             errors.extend(host.replace_route(&route).await.err().map(|error| error.to_string()));
         }
     }
+
     host::join_errors(errors, "routes to other clusters")
 }

@@ -115,6 +115,7 @@ fn tunnel_address(
     if virtual_cidrs.iter().any(|cidr| cidr.contains(&node.address)) {
         return Err("its address is inside a pod or Service CIDR");
     }
+
     let cidr = node.pod_cidrs.iter().find(|cidr| IpFamily::of_cidr(**cidr) == primary);
     let cidr = cidr.filter(|_| IpFamily::of(node.address) == primary);
     cidr.map(IpNet::network).ok_or("its primary IP family differs from this cluster's")
@@ -160,6 +161,7 @@ mod tests {
             subnets: vec!["10.89.0.0/24".parse().unwrap()],
             routes: ["0.0.0.0/0", "10.0.0.0/8", "10.50.1.0/24"].map(|route| route.parse().unwrap()).into(),
         };
+
         let east = cluster("east", "10.1.0.0/16", vec![node(1, "192.0.2.1", "10.1.1.0/24")]);
         plan(&local, &RemoteClusters { clusters: vec![east, other], reserved_ips: vec!["10.60.0.53".parse().unwrap()] })
     }

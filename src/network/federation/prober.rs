@@ -109,6 +109,7 @@ async fn send_probes(state: Arc<State>) {
             state.targets_changed.notified().await;
             continue;
         }
+
         let pause = PROBE_INTERVAL / u32::try_from(addresses.len().div_ceil(BATCH_SIZE)).unwrap_or(u32::MAX);
         for batch in addresses.chunks(BATCH_SIZE) {
             for address in batch {
@@ -116,6 +117,7 @@ async fn send_probes(state: Arc<State>) {
             }
             tokio::time::sleep(pause).await;
         }
+
         state.end_round();
     }
 }

@@ -89,8 +89,10 @@ fn table_ops(config: &FamilyConfig, pod_prefix: &str, remote_cidrs: &BTreeSet<Ip
     let ranges = merge(remote_cidrs.iter().flat_map(|cidr| block_ranges(*cidr, &[], family)).collect());
     let elements = interval_elements(&ranges, usize::from(family.bits()) / 8);
     let set = Set { name: REMOTE_PODS.into(), key: vec![DataType::address(family)], kind: SetKind::Intervals };
+
     let mut ops = vec![Op::AddTable, Op::DeleteTable, Op::AddTable, Op::AddSet(set)];
     ops.extend((!elements.is_empty()).then(|| Op::AddElements { set: REMOTE_PODS.into(), elements }));
+
     let base = |kind, hook, priority| Some(BaseChain { kind, hook, priority });
     for (name, base, rules) in [
         (INBOUND, None, inbound(config)),
@@ -102,6 +104,7 @@ fn table_ops(config: &FamilyConfig, pod_prefix: &str, remote_cidrs: &BTreeSet<Ip
         ops.push(Op::AddChain { name: name.to_owned(), base });
         ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: name.to_owned(), exprs }));
     }
+
     ops
 }
 
@@ -130,6 +133,7 @@ fn inbound(config: &FamilyConfig) -> Vec<Rule> {
 fn forward(config: &FamilyConfig, pod_prefix: &str) -> Vec<Rule> {
     let from_tunnel = || tunnel(MetaKey::InName, true);
     let to_tunnel = || tunnel(MetaKey::OutName, true);
+
     vec![
         accept_established(),
         // An unused pod address would follow the host's default route.

@@ -42,6 +42,7 @@ impl Chain {
         let hook_number = attribute(body, 4).and_then(|hook| number(hook, 1));
         let is_filter = attribute(body, 7).map(parse_string).as_deref() == Some("filter");
         let policy = if number(body, 5) == Some(0) { ChainPolicy::Drop } else { ChainPolicy::Accept };
+
         Some(Self {
             family,
             table: parse_string(attribute(body, 1)?),

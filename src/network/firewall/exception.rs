@@ -38,6 +38,7 @@ impl FirewallException {
             data.resize(IFNAMSIZ, 0);
             vec![Expr::Meta { dreg: reg(0), key }, Expr::Cmp { sreg: reg(0), equal: true, data }]
         };
+
         let matcher = match self {
             Self::From(net) => source_in(*net, true),
             Self::To(net) => destination_in(*net, true),
@@ -45,6 +46,7 @@ impl FirewallException {
             Self::In(name) => match_interface(MetaKey::InName, name),
             Self::Out(name) => match_interface(MetaKey::OutName, name),
         };
+
         [matcher, vec![Expr::Counter, Expr::Verdict(Verdict::Accept)]].concat()
     }
 }

@@ -88,6 +88,7 @@ impl Firewall {
                     self.try_allow(family, base, tag, &exceptions).map_err(|error| firewall_error(&error))?.or(allowed);
             }
         }
+
         Ok(allowed)
     }
 
@@ -124,6 +125,7 @@ impl Firewall {
         if !iptables_chain(base).is_some_and(Chain::may_drop) {
             return Ok(None);
         }
+
         let chain = if base == FORWARD && iptables_chain(DOCKER_USER).is_some() { DOCKER_USER } else { base };
         let old = self.tagged_rules(family, tag)?;
         if old.len() != exceptions.len() || old.iter().any(|(rule_chain, _)| rule_chain != chain) {
@@ -135,6 +137,7 @@ impl Firewall {
             }));
             self.0.commit(family.into(), FILTER, &ops)?;
         }
+
         Ok(Some(chain.to_owned()))
     }
 
@@ -142,18 +145,20 @@ impl Firewall {
     fn tagged_rules(&mut self, family: IpFamily, tag: &str) -> Result<Vec<(String, u64)>, NftError> {
         let mut attrs = Attrs::default();
         attrs.text(1, FILTER);
-        let mut found = Vec::new();
+
+        let mut rules = Vec::new();
         let result = self.0.dump(family.into(), GET_RULES, &attrs, "list the firewall's rules", |_, rule| {
             let number = |kind| Some(u64::from_be_bytes(attribute(rule, kind)?.try_into().ok()?));
             if attribute(rule, 7).and_then(parse_comment).as_deref() == Some(tag)
                 && let (Some(chain), Some(handle)) = (attribute(rule, 2).map(chains::parse_string), number(3))
             {
-                found.push((chain, handle));
+                rules.push((chain, handle));
             }
         });
+
         match result {
             Err(error) if error.errno() != Some(libc::ENOENT) => Err(error),
-            _ => Ok(found),
+            _ => Ok(rules),
         }
     }
 }

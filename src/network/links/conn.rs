@@ -92,8 +92,8 @@ impl RouteConn {
     }
 
     pub async fn link(&self, name: &str) -> Result<Option<Link>, NetworkError> {
-        let mut found = self.handle.link().get().match_name(name.to_owned()).execute();
-        match found.try_next().await {
+        let mut links = self.handle.link().get().match_name(name.to_owned()).execute();
+        match links.try_next().await {
             Ok(message) => Ok(message.map(parse_link)),
             Err(e) if errno(&e) == Some(libc::ENODEV) => Ok(None),
             Err(e) => Err(netlink_error(&format!("look for interface {name}"), &e)),
@@ -152,6 +152,7 @@ impl RouteConn {
             request.message_mut().header.flags |= AddressHeaderFlags::Nodad;
         }
         request.message_mut().attributes.extend(label.map(|l| AddressAttribute::Label(l.to_owned())));
+
         request.execute().await.map_err(|e| netlink_error(&format!("add address {ip} to interface {index}"), &e))
     }
 
@@ -165,6 +166,7 @@ impl RouteConn {
     ) -> Result<(), NetworkError> {
         let mut request = self.handle.address().add(index, ip, IpFamily::of(ip).bits()).replace();
         request.message_mut().header.scope = scope;
+
         let mut times = CacheInfo::default();
         times.ifa_valid = u32::try_from(lifetime.as_secs()).unwrap_or(u32::MAX);
         if ip.is_ipv6() {
@@ -175,6 +177,7 @@ impl RouteConn {
             times.ifa_preferred = times.ifa_valid;
         }
         request.message_mut().attributes.push(AddressAttribute::CacheInfo(times));
+
         request.execute().await.map_err(|e| netlink_error(&format!("hold address {ip} on interface {index}"), &e))
     }
 
@@ -290,7 +293,7 @@ impl RouteConn {
     }
 
     async fn route_messages(&self, matches: impl Fn(&RouteHeader) -> bool) -> Result<Vec<RouteMessage>, NetworkError> {
-        let mut found = Vec::new();
+        let mut messages = Vec::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6] {
             let mut filter = RouteMessage::default();
             filter.header.address_family = family;
@@ -302,9 +305,10 @@ impl RouteConn {
                 .try_collect()
                 .await
                 .map_err(|e| netlink_error("list routes", &e))?;
-            found.extend(all.into_iter().filter(|message| matches(&message.header)));
+            messages.extend(all.into_iter().filter(|message| matches(&message.header)));
         }
-        Ok(found)
+
+        Ok(messages)
     }
 }
 
@@ -335,6 +339,7 @@ pub fn netlink_error(what: &str, error: &rtnetlink::Error) -> NetworkError {
 fn parse_link(message: LinkMessage) -> Link {
     let index = message.header.index;
     let mut link = Link { index, name: String::new(), alias: None, peer: None, mtu: 1500, operational: false };
+
     for attribute in message.attributes {
         match attribute {
             LinkAttribute::IfName(name) => link.name = name,
@@ -345,11 +350,13 @@ fn parse_link(message: LinkMessage) -> Link {
             _ => {}
         }
     }
+
     link
 }
 
 fn route_message(route: &Route) -> RouteMessage {
     let family = IpFamily::of_cidr(route.destination);
+
     let mut message = RouteMessage::default();
     message.header.address_family = match family {
         IpFamily::V4 => AddressFamily::Inet,
@@ -365,6 +372,7 @@ fn route_message(route: &Route) -> RouteMessage {
     if route.on_link {
         message.header.flags |= RouteFlags::Onlink;
     }
+
     if route.destination.prefix_len() > 0 {
         message.attributes.push(RouteAttribute::Destination(route.destination.network().into()));
     }
@@ -373,6 +381,7 @@ fn route_message(route: &Route) -> RouteMessage {
         message.attributes.push(RouteAttribute::Oif(route.link));
     }
     message.attributes.extend(route.source.map(|source| RouteAttribute::PrefSource(source.into())));
+
     message
 }
 
@@ -393,6 +402,7 @@ fn parse_route(message: &RouteMessage) -> Option<Route> {
         RouteAddress::Inet6(ip) => Some(IpAddr::V6(*ip)),
         _ => None,
     };
+
     let mut destination = family.unspecified();
     let mut gateway = None;
     let mut link = 0;
@@ -406,6 +416,7 @@ fn parse_route(message: &RouteMessage) -> Option<Route> {
             _ => {}
         }
     }
+
     let destination = IpNet::new(destination, message.header.destination_prefix_length).ok()?;
     let pod_traffic_only = message.header.table == POD_ROUTE_TABLE;
     let on_link = message.header.flags.contains(RouteFlags::Onlink);

@@ -46,12 +46,14 @@ impl Devices {
     ) -> Result<(), NetworkError> {
         let name = device.name();
         let alias = device.alias();
+
         let existing = links.iter().find(|link| link.name == name);
         let matching = existing.filter(|link| link.alias.as_ref() == Some(&alias));
         if let Some(other) = existing.filter(|_| matching.is_none()) {
             self.stop(device.backend);
             host.delete_link(other.index, &name).await?;
         }
+
         match &device.kind {
             DeviceKind::Vxlan { .. } if matching.is_some() => {}
             DeviceKind::Vxlan { vni, port, local, mac } => {
@@ -79,6 +81,7 @@ impl Devices {
                 let key = self.private_key()?;
                 // Drop the old tunnel first: it holds the port.
                 self.tunnel = None;
+
                 let interface = name.clone();
                 let local = *local;
                 let mtu = device.mtu;
@@ -91,6 +94,7 @@ impl Devices {
                 self.tunnel = Some(namespace.run(open).await?);
             }
         }
+
         let link = match matching {
             Some(link) => link.clone(),
             None => host.link(&name).await?.ok_or_else(|| vanished_error(&name))?,
@@ -98,6 +102,7 @@ impl Devices {
         if link.mtu != device.mtu {
             host.set_mtu(link.index, &name, device.mtu).await?;
         }
+
         if matching.is_none() {
             let interface = name.clone();
             namespace.run(move || sysctl::configure_overlay_interface(&interface)).await?;
@@ -106,6 +111,7 @@ impl Devices {
                 host.add_address(link.index, address, AddressScope::Host, None).await?;
             }
         }
+
         host.set_up(link.index, &name).await?;
         match matching {
             Some(_) => Ok(()),
@@ -132,6 +138,7 @@ impl Devices {
             }
             _ => {}
         }
+
         Ok(())
     }
 
@@ -149,6 +156,7 @@ impl Devices {
         if let Some(key) = &self.key {
             return Ok(key.clone());
         }
+
         let key = match &self.key_file {
             Some(file) => PrivateKey::load_or_create(file).map_err(|error| NetworkError::Kernel {
                 what: format!("load or create this node's network key in {}", file.display()),
@@ -156,6 +164,7 @@ impl Devices {
             })?,
             None => PrivateKey::generate(),
         };
+
         self.key = Some(key.clone());
         Ok(key)
     }
@@ -166,6 +175,7 @@ pub async fn check_backend_support(backend: BackendName) -> Result<(), NetworkEr
     let scratch = ScratchNamespace::new().await?;
     let namespace = Namespace::at(scratch.path());
     let host = RouteConn::open(&namespace).await?;
+
     let local = SocketAddr::from(([127, 0, 0, 1], 0));
     let kind = match backend {
         BackendName::HostGw | BackendName::Cloud => return Ok(()),
@@ -174,6 +184,7 @@ pub async fn check_backend_support(backend: BackendName) -> Result<(), NetworkEr
         BackendName::Tunnel => DeviceKind::Tunnel { local },
     };
     let device = Device { backend, mtu: 1400, address: None, kind };
+
     Devices::default().ensure(&host, &namespace, &[], &device).await
 }
 

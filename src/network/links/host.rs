@@ -17,29 +17,35 @@ pub async fn configure(
     let links = host.links().await?;
     let lo = links.iter().find(|l| l.name == "lo").ok_or_else(|| missing("interface lo"))?;
     host.set_up(lo.index, &lo.name).await?;
+
     let addresses = host.addresses().await?;
     ensure_resolver_address(host, lo, configs, &addresses).await?;
+
     let mut uplinks = Vec::new();
     for config in configs {
         let uplink_index = addresses.iter().find(|a| address_of(a) == Some(config.node_ip)).map(|a| a.header.index);
         let uplink = uplink_index
             .and_then(|index| links.iter().find(|l| l.index == index))
             .ok_or_else(|| missing(&format!("interface with the node's address {}", config.node_ip)))?;
+
         let family = config.family;
         let name = uplink.name.clone();
         namespace.run(move || enable_forwarding(family, &name)).await?;
+
         // Service addresses are translated on output, but the kernel needs a route and a source address before that.
         let destination = config.service_cidr;
         let source = Some(config.node_ip);
         host.replace_route(&Route { destination, link: uplink.index, source, ..Route::default() }).await?;
         uplinks.push(uplink);
     }
+
     let federation = links.iter().find(|link| link.name == crate::federation::DEVICE).map(|link| link.index);
     for stale in host.routes().await?.into_iter().filter(|route| Some(route.link) != federation) {
         if is_service_route(&stale, configs) && !configs.iter().any(|config| config.service_cidr == stale.destination) {
             host.delete_route(&stale).await?;
         }
     }
+
     uplinks.first().map(|uplink| (*uplink).clone()).ok_or_else(|| missing("address"))
 }
 
@@ -72,6 +78,7 @@ pub async fn reset_tcp_rto_max(namespace: &Namespace) -> Result<(), NetworkError
     const LEGACY_VALUE: &str = "1000";
     /// Two minutes (RFC 6298).
     const KERNEL_DEFAULT: &str = "120000";
+
     namespace
         .run(|| {
             if sysctl::has_value(SETTING, LEGACY_VALUE) {
@@ -104,6 +111,7 @@ async fn ensure_resolver_address(
     let Some(resolver) = configs.iter().find_map(|config| config.resolver) else {
         return Ok(());
     };
+
     let mut exists = false;
     for message in addresses.iter().filter(|a| a.header.index == lo.index) {
         match address_of(message) {
@@ -112,6 +120,7 @@ async fn ensure_resolver_address(
             _ => {}
         }
     }
+
     if exists {
         return Ok(());
     }
@@ -137,6 +146,7 @@ pub async fn teardown(host: &RouteConn, configs: &[FamilyConfig]) -> Result<(), 
     for route in host.routes().await? {
         errors.extend(host.delete_route(&route).await.err().map(|e| e.to_string()));
     }
+
     let links = host.links().await?;
     let lo = links.iter().find(|l| l.name == "lo").map(|l| l.index);
     for message in host.addresses().await?.into_iter().filter(|a| Some(a.header.index) == lo) {
@@ -144,6 +154,7 @@ pub async fn teardown(host: &RouteConn, configs: &[FamilyConfig]) -> Result<(), 
             errors.extend(host.delete_address(message).await.err().map(|e| e.to_string()));
         }
     }
+
     join_errors(errors, "teardown of routes and addresses")
 }
 

@@ -51,6 +51,7 @@ impl Ipam {
                 None => self.freed.iter().copied().find(free)?,
             },
         };
+
         self.freed.retain(|ip| *ip != chosen);
         Some(chosen)
     }
@@ -109,6 +110,7 @@ mod tests {
             while let Some(ip) = ipam.allocate(&taken, None) {
                 assert!(taken.insert(ip));
             }
+
             let first = first.parse().unwrap();
             let last = last.parse().unwrap();
             assert_eq!((taken.len(), taken.first(), taken.last()), (5, Some(&first), Some(&last)));
@@ -131,6 +133,7 @@ mod tests {
         assert_eq!(ipam.allocate(&BTreeSet::new(), Some(ip(9))), Some(ip(9)));
         assert_eq!(ipam.allocate(&BTreeSet::from([ip(9)]), Some(ip(9))), Some(ip(2)));
         assert_eq!(ipam.allocate(&BTreeSet::new(), Some("10.9.9.9".parse().unwrap())), Some(ip(3)));
+
         let mut seen = vec![ip(3)];
         for _ in 0..11 {
             ipam.free(*seen.last().unwrap());
@@ -138,6 +141,7 @@ mod tests {
             assert!(!seen.contains(&next), "{next} was just freed");
             seen.push(next);
         }
+
         ipam.free(*seen.last().unwrap());
         // All addresses have been used, so the one released longest ago comes first. Its previous owner may always
         // reclaim an address.
@@ -153,6 +157,7 @@ mod tests {
             let range: IpNet = format!("10.244.1.0/{prefix}").parse().unwrap();
             let mut ipam = Ipam::new(range);
             let mut taken = BTreeSet::new();
+
             for (take, pick) in steps {
                 if take {
                     match ipam.allocate(&taken, Some(ip(pick)).filter(|_| pick % 3 == 0)) {

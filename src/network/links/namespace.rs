@@ -35,6 +35,7 @@ impl Namespace {
                     reason: e.to_string(),
                 })
             };
+
             Ok(identity(&path)? == identity(Path::new("/proc/thread-self/ns/net"))?)
         })
         .await
@@ -56,6 +57,7 @@ impl Namespace {
         let path = self.0.clone();
         let runtime = tokio::runtime::Handle::current();
         let (sender, receiver) = tokio::sync::oneshot::channel();
+
         let body = move || {
             let _entered = runtime.enter();
             // The receiver may have been dropped.
@@ -65,6 +67,7 @@ impl Namespace {
             what: "start a thread for a network namespace".to_owned(),
             reason: e.to_string(),
         })?;
+
         receiver.await.map_err(|_| NetworkError::Kernel {
             what: format!("work in network namespace {self}"),
             reason: "the thread ended early".to_owned(),

@@ -24,6 +24,7 @@ impl RouteConn {
     pub async fn set_neighbours(&self, link: u32, desired: &[Neighbour]) -> Result<(), NetworkError> {
         let desired: BTreeSet<Entry> = desired.iter().flat_map(entries).collect();
         let existing = self.permanent_entries(link).await?;
+
         // An entry whose value changed is replaced below, not deleted.
         let replaced = |old: &Entry| desired.iter().any(|new| same_key(old, new));
         for (entry, message) in &existing {
@@ -36,6 +37,7 @@ impl RouteConn {
                 }
             }
         }
+
         for entry in desired.iter().filter(|entry| !existing.contains_key(*entry)) {
             let request = match entry {
                 Entry::Address(ip, mac) => self.handle.neighbours().add(link, *ip).link_layer_address(mac),
@@ -46,20 +48,23 @@ impl RouteConn {
             let added = request.replace().execute().await;
             added.map_err(|e| netlink_error(&format!("add {entry:?} to interface {link}"), &e))?;
         }
+
         Ok(())
     }
 
     async fn permanent_entries(&self, link: u32) -> Result<BTreeMap<Entry, NeighbourMessage>, NetworkError> {
-        let mut found = BTreeMap::new();
+        let mut permanent = BTreeMap::new();
         for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
             let all = self.handle.neighbours().get().set_address_family(family).execute();
             let all: Vec<NeighbourMessage> =
                 all.try_collect().await.map_err(|e| netlink_error("list neighbours", &e))?;
+
             let ours =
                 all.into_iter().filter(|m| m.header.ifindex == link && m.header.state == NeighbourState::Permanent);
-            found.extend(ours.filter_map(|message| Some((parse_entry(&message)?, message))));
+            permanent.extend(ours.filter_map(|message| Some((parse_entry(&message)?, message))));
         }
-        Ok(found)
+
+        Ok(permanent)
     }
 }
 
@@ -92,10 +97,12 @@ fn parse_entry(message: &NeighbourMessage) -> Option<Entry> {
         },
         _ => return None,
     };
+
     let mac = message.attributes.iter().find_map(|a| match a {
         NeighbourAttribute::LinkLayerAddress(mac) => <[u8; 6]>::try_from(mac.as_slice()).ok(),
         _ => None,
     })?;
+
     let is_fdb = message.header.family == AddressFamily::Bridge;
     Some(if is_fdb { Entry::Frame(mac, to) } else { Entry::Address(to, mac) })
 }

@@ -93,6 +93,7 @@ impl PodRouting {
         self.underlay = Some(underlay.clone());
         let context = self.context(configs);
         let links = host.links().await?;
+
         let mut active = match &self.active {
             Some(active) => active.clone(),
             None => {
@@ -104,6 +105,7 @@ impl PodRouting {
                 self.sends.clone()
             }
         };
+
         let name = self.desired.name;
         let result = match by_name(name) {
             Some(backend) => match backend.device(&context) {
@@ -112,20 +114,24 @@ impl PodRouting {
             },
             None => Err(NetworkError::Invalid(format!("this version has no backend {name}: upgrade raftsman"))),
         };
+
         let problem = result.err().map(|error| error.to_string());
         if problem.is_none() {
             active.insert(name);
         } else {
             active.remove(&name);
         }
+
         if let Some(problem) = problem.as_ref().filter(|problem| self.problem.as_ref() != Some(*problem)) {
             tracing::error!(backend = %name, problem, "failed to set up the configured network backend");
         }
         self.problem = problem;
+
         let devices: Vec<Device> = active.iter().filter_map(|name| by_name(*name)?.device(&context)).collect();
         for device in devices.iter().filter(|device| device.backend != name) {
             self.devices.ensure(host, namespace, &links, device).await?;
         }
+
         self.mtu = devices.iter().map(|device| device.mtu).min().unwrap_or(context.mtu);
         self.active = Some(active);
         Ok(())
@@ -142,11 +148,13 @@ impl PodRouting {
         let Some(active) = &self.active else { return Ok(()) };
         let plan = plan(&self.context(configs), self.desired.name, active, peers);
         self.set_loose_rp_filter(namespace, plan.accepts.len() > 1).await?;
+
         let links = host.links().await?;
         let index = |name: BackendName| {
             let device = plan.devices.iter().find(|device| device.backend == name)?.name();
             links.iter().find(|link| link.name == device).map(|link| link.index)
         };
+
         let mut errors = plan.problems.clone();
         for device in &plan.devices {
             let paths = plan.paths.values().filter(|(name, _)| *name == device.backend);
@@ -154,14 +162,17 @@ impl PodRouting {
             if let (DeviceKind::Vxlan { .. }, Some(index)) = (&device.kind, index(device.backend)) {
                 errors.extend(host.set_neighbours(index, &neighbours).await.err().map(|e| e.to_string()));
             }
+
             let encrypted_peers = plan.encrypted_peers.get(&device.backend).cloned().unwrap_or_default();
             errors
                 .extend(self.devices.set_peers(namespace, device, encrypted_peers).await.err().map(|e| e.to_string()));
         }
+
         errors.extend(sync_routes(host, configs, &plan, index).await?);
         let pod_traffic_only = plan.paths.values().any(|(_, path)| path.routes.iter().any(|hop| hop.pod_traffic_only));
         let pods: Vec<IpNet> = configs.iter().filter(|_| pod_traffic_only).map(|config| config.pod_cidr).collect();
         errors.extend(routing_rules::set(host, &pods).await.err().map(|e| e.to_string()));
+
         let unused = |link: &&Link| {
             link.name.starts_with(DEVICE_PREFIX)
                 && link.name != crate::federation::DEVICE
@@ -173,6 +184,7 @@ impl PodRouting {
         for link in links.iter().filter(unused) {
             errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
         }
+
         self.mtu = plan.mtu;
         self.sends = plan.sends;
         self.active = Some(plan.accepts);
@@ -249,6 +261,7 @@ async fn sync_routes(
         let link = index(*name).unwrap_or(0);
         desired.extend(path.routes.iter().map(|hop| (*name, route(hop, link), plan.across_nat.contains(node))));
     }
+
     let existing = host.routes().await?;
     let exists = |new: &Route| {
         let same = |old: &&Route| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only);
@@ -262,6 +275,7 @@ async fn sync_routes(
             errors.push(format!("{error}{hint}"));
         }
     }
+
     let is_desired = |old: &Route| {
         desired
             .iter()
@@ -270,6 +284,7 @@ async fn sync_routes(
     for stale in existing.iter().filter(|route| is_peer_route(route, configs) && !is_desired(route)) {
         errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
     }
+
     Ok(errors)
 }
 

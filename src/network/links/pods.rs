@@ -86,6 +86,7 @@ pub async fn attach(
 ) -> Result<(), NetworkError> {
     let name = host_veth_name(prefix, &pod.uid);
     create_veth(host, &name, pod, ips, uplink.mtu).await?;
+
     let result = configure(host, namespace, &name, pod, ips, uplink).await;
     if result.is_err()
         && let Ok(Some(link)) = host.link(&name).await
@@ -93,6 +94,7 @@ pub async fn attach(
     {
         tracing::warn!(interface = name, %error, "failed to remove a partially configured pod interface");
     }
+
     result
 }
 
@@ -106,6 +108,7 @@ async fn configure(
 ) -> Result<(), NetworkError> {
     let link = host.link(name).await?.ok_or_else(|| vanished_error(name, pod))?;
     host.set_alias(link.index, name, &alias(&pod.uid, ips)).await?;
+
     let attached = AttachedPod { uid: pod.uid.clone(), ips: ips.to_vec(), link };
     configure_host_side(host, namespace, &attached, uplink).await?;
     configure_pod_side(pod, ips).await?;
@@ -143,6 +146,7 @@ async fn create_veth(
         what: format!("open network namespace {} of pod {}", pod.netns.display(), pod.uid),
         reason: e.to_string(),
     })?;
+
     let mut peer = LinkMessage::default();
     peer.attributes = vec![
         LinkAttribute::IfName(POD_INTERFACE.to_owned()),
@@ -150,6 +154,7 @@ async fn create_veth(
         LinkAttribute::Mtu(mtu),
         LinkAttribute::NetNsFd(netns.as_raw_fd()),
     ];
+
     let mut message = LinkMessage::default();
     message.attributes = vec![
         LinkAttribute::IfName(name.to_owned()),
@@ -157,6 +162,7 @@ async fn create_veth(
         LinkAttribute::Mtu(mtu),
         veth(peer),
     ];
+
     host.handle.link().add(message).execute().await.map_err(|e| veth_error(&what, &e))
 }
 
@@ -164,11 +170,13 @@ async fn create_veth(
 async fn configure_pod_side(pod: &PodInterface, ips: &[IpAddr]) -> Result<(), NetworkError> {
     let conn = RouteConn::open(&Namespace::at(&pod.netns)).await?;
     conn.set_up(LOOPBACK_INDEX, "lo").await?;
+
     let end = conn.link(POD_INTERFACE).await?.ok_or_else(|| vanished_error(POD_INTERFACE, pod))?;
     for ip in ips {
         conn.add_address(end.index, *ip, AddressScope::Universe, None).await?;
     }
     conn.set_up(end.index, POD_INTERFACE).await?;
+
     for family in ips.iter().map(|ip| IpFamily::of(*ip)) {
         let gateway = gateway(family);
         conn.add_neighbour(end.index, gateway, &HOST_MAC).await?;
@@ -177,10 +185,12 @@ async fn configure_pod_side(pod: &PodInterface, ips: &[IpAddr]) -> Result<(), Ne
             let gateway_route = Route { destination: gateway.into(), link: end.index, ..Route::default() };
             conn.replace_route(&gateway_route).await?;
         }
+
         let anywhere = IpNet::new_assert(family.unspecified(), 0);
         let default = Route { destination: anywhere, gateway: Some(gateway), link: end.index, ..Route::default() };
         conn.replace_route(&default).await?;
     }
+
     Ok(())
 }
 
@@ -196,6 +206,7 @@ pub async fn configure_host_side(
     // A second line of defence against spoofed sources, while the nftables rule is missing.
     namespace.run_brief(move || sysctl::set_best_effort(&format!("net/ipv4/conf/{name}/rp_filter"), "1")).await?;
     host.set_up(link.index, &link.name).await?;
+
     for ip in &attached.ips {
         host.add_neighbour(link.index, *ip, &pod_mac(&attached.ips)).await?;
         let source =
@@ -203,6 +214,7 @@ pub async fn configure_host_side(
         let route = Route { destination: (*ip).into(), link: link.index, source, ..Route::default() };
         host.replace_route(&route).await?;
     }
+
     Ok(())
 }
 

@@ -21,17 +21,20 @@ pub async fn set(conn: &RouteConn, pods: &[IpNet]) -> Result<(), NetworkError> {
             Err(e) if desired.is_empty() && errno(&e).is_some() => continue,
             Err(e) => return Err(netlink_error("list routing rules", &e)),
         };
+
         let ours: Vec<&RuleMessage> = all.iter().filter(|rule| is_ours(rule)).collect();
         for stale in ours.iter().filter(|rule| !source_cidr(rule).is_some_and(|range| desired.contains(&range))) {
             let deleted = conn.handle.rule().del((*stale).clone()).execute().await;
             deleted.map_err(|e| netlink_error("delete a routing rule", &e))?;
         }
+
         for range in desired.iter().filter(|range| !ours.iter().any(|rule| source_cidr(rule) == Some(**range))) {
             add(conn, *range)
                 .await
                 .map_err(|e| netlink_error(&format!("add a routing rule for pods of {range}"), &e))?;
         }
     }
+
     Ok(())
 }
 
@@ -39,6 +42,7 @@ async fn add(conn: &RouteConn, range: IpNet) -> Result<(), rtnetlink::Error> {
     let request =
         conn.handle.rule().add().table_id(POD_ROUTE_TABLE.into()).priority(PRIORITY).action(RuleAction::ToTable);
     let protocol = RuleAttribute::Protocol(PROTOCOL);
+
     match range {
         IpNet::V4(range) => {
             let mut request = request.v4().source_prefix(range.network(), range.prefix_len());

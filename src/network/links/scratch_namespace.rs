@@ -20,6 +20,7 @@ impl ScratchNamespace {
         let failed = |reason: String| NetworkError::Kernel { what: "create a network namespace".to_owned(), reason };
         let (jobs, job_receiver) = mpsc::channel::<Job>();
         let (path_sender, path) = oneshot::channel();
+
         let body = move || {
             let thread = format!("/proc/{}/task/{}/ns/net", std::process::id(), nix::unistd::gettid());
             let result = unshare(CloneFlags::CLONE_NEWNET).map(|()| thread.into());
@@ -29,6 +30,7 @@ impl ScratchNamespace {
             }
         };
         std::thread::Builder::new().name("guest".to_owned()).spawn(body).map_err(|error| failed(error.to_string()))?;
+
         let path = path.await.map_err(|_| failed("the thread ended early".to_owned()))?;
         Ok(Self { path: path.map_err(|errno| failed(errno.desc().to_owned()))?, jobs })
     }

@@ -39,12 +39,14 @@ pub fn peer_messages(
     });
     let new = desired.iter().filter(|new| !before.contains(new)).map(peer);
     let all: Vec<WireguardPeer> = removed.chain(new).collect();
+
     let list = |all: &[WireguardPeer]| {
         let parts =
             all.chunks(MAX_PEERS_PER_MESSAGE).map(|chunk| message(name, [WireguardAttribute::Peers(chunk.to_vec())]));
         parts.collect::<Vec<_>>()
     };
     let mut messages = list(&all);
+
     if current.is_none() {
         let replace_peers = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
         match messages.first_mut() {
@@ -52,6 +54,7 @@ pub fn peer_messages(
             None => messages.push(message(name, [replace_peers])),
         }
     }
+
     // The keepalive was only needed for the handshake.
     let disable_keepalive = |new: &EncryptedPeer| {
         let flags = WireguardPeerAttribute::Flags(WireguardPeerFlags::UpdateOnly);
@@ -63,6 +66,7 @@ pub fn peer_messages(
     };
     messages
         .extend(list(&desired.iter().filter(|new| !before.contains(new)).map(disable_keepalive).collect::<Vec<_>>()));
+
     messages
 }
 
@@ -94,6 +98,7 @@ fn allowed_ip(range: &IpNet) -> WireguardAllowedIp {
 /// Sends the messages to the kernel.
 pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Result<(), NetworkError> {
     let failed = |reason: String| NetworkError::Kernel { what: "set up WireGuard".to_owned(), reason };
+
     let opened = namespace.run(|| {
         genetlink::new_connection().map_err(|error| NetworkError::Kernel {
             what: "open a generic netlink socket".to_owned(),
@@ -102,6 +107,7 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
     });
     let (connection, mut handle, _) = opened.await?;
     let task = task::spawn(connection);
+
     let work = async {
         for message in messages {
             let mut request = NetlinkMessage::from(netlink_packet_generic::GenlMessage::from_payload(message));
@@ -117,6 +123,7 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
         }
         Ok(())
     };
+
     let result = work.await;
     task.abort();
     result
@@ -155,8 +162,10 @@ mod tests {
         let replace_peers = WireguardAttribute::Flags(WireguardDeviceFlags::ReplacePeers);
         assert!(first[0].attributes.contains(&replace_peers), "unknown peers are replaced");
         assert!(peer_messages("raft-wireguard", None, &[])[0].attributes.contains(&replace_peers));
+
         let current = [node(2), node(3)];
         assert!(peer_messages("raft-wireguard", Some(&current), &current).is_empty());
+
         let moved = EncryptedPeer { endpoint: "10.89.0.9:51820".parse().unwrap(), ..node(3) };
         let next = peer_messages("raft-wireguard", Some(&current), &[moved, node(4)]);
         assert_eq!(peer_changes(&next), [(2, true), (3, false), (4, false), (3, false), (4, false)]);

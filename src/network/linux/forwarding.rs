@@ -42,10 +42,12 @@ impl LinuxNetwork {
         let mut passing_with = self.verified_chains.lock().await;
         let is_modified = self.monitor.take_firewall_modified();
         let (chains, legacy) = self.foreign_chains().await?;
+
         // The rules of iptables-legacy cannot be seen at all.
         if !legacy && !is_modified && passing_with.as_ref() == Some(&chains) {
             return Ok(());
         }
+
         *passing_with = None;
         let configs = self.pods.lock().await.configured()?.1.families;
         let mut outcome = self.probe(&configs).await?;
@@ -54,13 +56,16 @@ impl LinuxNetwork {
             *passing_with = outcome.is_complete.then_some(chains);
             return Ok(());
         }
+
         let opened = self.open_firewall(outcome, &configs).await?;
         if !opened.is_empty() {
             outcome = self.probe(&configs).await?;
         }
+
         if !outcome.passes() {
             return Err(NetworkError::Blocked(describe_blockage(outcome, &chains, legacy, &configs)));
         }
+
         tracing::info!(
             chains = opened.join(","),
             "the host's firewall dropped packets of pods; iptables accepts them now"
@@ -83,6 +88,7 @@ impl LinuxNetwork {
             let exceptions: Vec<FirewallException> = both_ways.collect();
             opened.extend(self.with_firewall(move |firewall| firewall.allow(TAG, &exceptions)).await?);
         }
+
         if !outcome.dns {
             // By address alone: older iptables programs misread native port matches. Our own table rejects the other ports.
             let to_resolver =
@@ -90,6 +96,7 @@ impl LinuxNetwork {
             let exceptions: Vec<FirewallException> = configs.iter().filter_map(to_resolver).collect();
             opened.extend(self.with_firewall(move |firewall| firewall.allow_input(DNS_TAG, &exceptions)).await?);
         }
+
         Ok(opened)
     }
 
@@ -119,6 +126,7 @@ impl LinuxNetwork {
         };
         self.attach(&interface(from, "a")).await?;
         let addresses = self.attach(&interface(to, "b")).await?;
+
         let failed = |reason: String| NetworkError::Kernel { what: "probe the host firewall".to_owned(), reason };
         let address = addresses.first().copied().ok_or_else(|| failed("no address".to_owned()))?;
         // With a listener, a refused connection can only be the firewall's doing.
@@ -126,15 +134,18 @@ impl LinuxNetwork {
             move || TcpListener::bind((address, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
         let listening = to.run(listen).await.ok_or_else(|| failed("the thread ended early".to_owned()))?;
         let (address, _listener) = listening.map_err(|error| failed(error.to_string()))?;
+
         let resolver = resolver.map(|ip| SocketAddr::new(ip, crate::dns::PORT));
         let serves = move || Ok(resolver.is_none_or(|resolver| responds_over_udp(resolver, SERVING_TIMEOUT)));
         let is_serving = self.namespace.run(serves).await?;
         let reaches_resolver = move || resolver.is_none_or(|resolver| reaches(resolver, is_serving));
+
         let (forwarding, dns) = tokio::join!(
             from.run(move || TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
             to.run(reaches_resolver),
         );
         let (forwarding, dns) = forwarding.zip(dns).ok_or_else(|| failed("the thread ended early".to_owned()))?;
+
         // A resolver that the host cannot reach either is restarting, which is not the firewall's doing.
         let dns = dns || !self.namespace.run(move || Ok(reaches_resolver())).await?;
         Ok(ProbeResult { forwarding, dns, is_complete: is_serving })
@@ -185,6 +196,7 @@ fn responds_over_udp(resolver: SocketAddr, timeout: Duration) -> bool {
 fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, configs: &[FamilyConfig]) -> String {
     let pods: Vec<String> = configs.iter().map(|config| config.cluster_cidr.to_string()).collect();
     let pods = pods.join(", ");
+
     let mut problems = Vec::new();
     if !outcome.forwarding {
         let suspects =
@@ -194,6 +206,7 @@ fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, confi
              and to {pods}"
         ));
     }
+
     if let Some(resolver) = configs.iter().find_map(|config| config.resolver).filter(|_| !outcome.dns) {
         let suspects = suspects(chains.iter().filter(|chain| chain.input_policy.is_some()), legacy.then_some("INPUT"));
         problems.push(format!(
@@ -201,6 +214,7 @@ fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, confi
              {resolver}"
         ));
     }
+
     problems.join("; ")
 }
 

@@ -72,6 +72,7 @@ impl PodNetworkState {
         else {
             return Ok(());
         };
+
         let (attached, _) = pods::list(&self.host, prefix).await?;
         for pod in attached.iter().filter(|pod| pod.link.mtu != mtu) {
             // A pod that an earlier process attached is updated when it is attached again.
@@ -80,6 +81,7 @@ impl PodNetworkState {
                 tracing::warn!(uid = pod.uid, %error, "failed to update a pod's MTU; it may have exited");
             }
         }
+
         self.applied_mtu = Some(mtu);
         Ok(())
     }

@@ -109,6 +109,7 @@ impl LinuxNetwork {
         if config.table.is_empty() || config.table.len() > 64 {
             return Err(NetworkError::Invalid("the nf_tables table's name must have 1 to 64 characters".to_owned()));
         }
+
         let namespace = Namespace::new(config.netns);
         let host = RouteConn::open(&namespace).await?;
         let sockets = namespace.run(|| {
@@ -120,6 +121,7 @@ impl LinuxNetwork {
             })
         });
         let (services, policies, [federation, guard]) = sockets.await?;
+
         let nftables = services.iter().chain(&policies).chain([&federation, &guard]).map(NftSocket::port).collect();
         let own_ports = OwnPorts { routes: host.port(), nftables };
         let tables = ServiceTables::new(&config.table, &config.prefix, services);
@@ -128,6 +130,7 @@ impl LinuxNetwork {
         let monitor = Monitor::start(&namespace, config.table.clone(), policy_tables, own_ports).await?;
         let (health, remote_health) = watch::channel(RemoteHealth::default());
         let federation = FederationTunnel::new(TunnelRules::new(&config.table, &config.prefix, federation), health);
+
         let network = Self {
             prefix: config.prefix,
             table_name: config.table,
@@ -140,6 +143,7 @@ impl LinuxNetwork {
             remote_health,
             namespace,
         };
+
         network.with_tables(ServiceTables::probe).await?;
         Ok(network)
     }
@@ -166,6 +170,7 @@ impl LinuxNetwork {
             what: "change of the nf_tables table".to_owned(),
             reason: e.to_string(),
         })?;
+
         if needs_cleanup {
             task::spawn(clean_up_half_open_flows(Arc::clone(&self.tables)));
         }
@@ -229,21 +234,26 @@ impl Network for LinuxNetwork {
         if self.with_tables(ServiceTables::is_legacy).await? {
             host::reset_tcp_rto_max(&self.namespace).await?;
         }
+
         {
             let mut pods = self.pods.lock().await;
             let addresses = pods.host.addresses().await?;
-            let link_of =
-                |ip| addresses.iter().find(|found| address_of(found) == Some(ip)).map(|found| found.header.index);
+            let link_of = |ip| {
+                addresses.iter().find(|message| address_of(message) == Some(ip)).map(|message| message.header.index)
+            };
             let uplinks = families.iter().map(|family| (family.node_ip, link_of(family.node_ip)));
             self.monitor.watch_addresses(uplinks.collect(), node.dns_ip);
+
             // Before forwarding is enabled.
             pods.sync_blackholes(&families).await?;
             let link = host::configure(&pods.host, &self.namespace, &families).await?;
             if !pods.ipams.iter().map(Ipam::range).eq(families.iter().map(|family| family.pod_cidr)) {
                 pods.ipams = families.iter().map(|family| Ipam::new(family.pod_cidr)).collect();
             }
+
             pods.prepare(&self.namespace, &self.prefix, &link, &families).await?;
             self.guard_vxlan_port(pods.routing.vxlan_port()).await?;
+
             let (attached, broken) = pods::list(&pods.host, &self.prefix).await?;
             for broken in broken {
                 pods.host.delete_link(broken.index, &broken.name).await?;
@@ -252,6 +262,7 @@ impl Network for LinuxNetwork {
                 self.isolate(&pod.uid, &pod.ips).await?;
             }
         }
+
         self.with_tables(move |tables| tables.configure(&families)).await?;
         self.resolver.configure(node).await
     }
@@ -301,6 +312,7 @@ impl Network for LinuxNetwork {
         let mut pods = self.pods.lock().await;
         pods.load_pod_ips(&self.prefix).await?;
         pods.netns.insert(pod.uid.clone(), pod.netns.clone());
+
         // Taken out of the cache, and restored only on success.
         let mut all = pods.pod_ips.take().unwrap_or_default();
         let (conn, uplink, ipams) = pods.configured()?;
@@ -309,6 +321,7 @@ impl Network for LinuxNetwork {
             let path = pod.netns.display();
             return Err(NetworkError::Invalid(format!("pod {uid}: {path} is the host's own network namespace")));
         }
+
         let mut previous = pod.previous.clone();
         if let Some(existing) = pods::find(conn, &self.prefix, &pod.uid).await? {
             let existing = &existing;
@@ -320,10 +333,12 @@ impl Network for LinuxNetwork {
                 pods.pod_ips = Some(all);
                 return Ok(existing.ips.clone());
             }
+
             // The pod's network namespace has been recreated.
             conn.delete_link(existing.link.index, &existing.link.name).await?;
             previous.extend(&existing.ips);
         }
+
         all.remove(&pod.uid);
         let taken: BTreeSet<_> = all.values().flatten().copied().collect();
         let mut ips = Vec::new();
@@ -336,6 +351,7 @@ impl Network for LinuxNetwork {
             };
             ips.push(ip);
         }
+
         // Apply network policies before the interface exists, so that no packet bypasses them.
         let attached = match self.isolate_new(&pod.uid, &ips).await {
             Ok(()) => pods::attach(conn, &self.namespace, &self.prefix, pod, &ips, &uplink).await,
@@ -348,6 +364,7 @@ impl Network for LinuxNetwork {
             free(ipams, &ips);
             return Err(error);
         }
+
         all.insert(pod.uid.clone(), ips.clone());
         pods.pod_ips = Some(all);
         Ok(ips)
@@ -355,15 +372,17 @@ impl Network for LinuxNetwork {
 
     async fn detach(&self, uid: &str) -> Result<(), NetworkError> {
         let mut pods = self.pods.lock().await;
-        let found = pods::find(&pods.host, &self.prefix, uid).await?;
-        if let Some(AttachedPod { link, .. }) = &found {
+        let attached = pods::find(&pods.host, &self.prefix, uid).await?;
+        if let Some(AttachedPod { link, .. }) = &attached {
             pods.host.delete_link(link.index, &link.name).await?;
         }
+
         // Remove the policy rules before another pod can get the address.
         let released = self.release(uid).await;
-        if let Some(AttachedPod { ips, .. }) = found {
+        if let Some(AttachedPod { ips, .. }) = attached {
             free(&mut pods.ipams, &ips);
         }
+
         if let Some(taken) = &mut pods.pod_ips {
             taken.remove(uid);
         }
@@ -406,6 +425,7 @@ impl Network for LinuxNetwork {
     async fn verify(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
         let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+
         let is_modified = self.monitor.take_tables_modified();
         if is_modified {
             tracing::warn!("another program modified raftsman's nftables tables; rebuilding them");
@@ -413,6 +433,7 @@ impl Network for LinuxNetwork {
         // Policies first: while their table is missing, isolated pods are open.
         record_error(self.with_policies(move |tables| tables.verify(is_modified)).await);
         record_error(self.with_tables(move |tables| tables.verify(is_modified)).await);
+
         let mut pods = self.pods.lock().await;
         if !pods.remote.clusters.is_empty() {
             if is_modified {
@@ -420,11 +441,13 @@ impl Network for LinuxNetwork {
             }
             record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
         }
+
         let families = pods.configured()?.1.families;
         match host::configure(&pods.host, &self.namespace, &families).await {
             Ok(link) => record_error(pods.prepare(&self.namespace, &self.prefix, &link, &families).await),
             Err(error) => record_error(Err(error)),
         }
+
         let (conn, uplink, _) = pods.configured()?;
         let routed: BTreeSet<_> = conn
             .routes()
@@ -433,12 +456,14 @@ impl Network for LinuxNetwork {
             .filter(|route| !route.pod_traffic_only)
             .map(|route| route.destination)
             .collect();
+
         let all = pods::list(conn, &self.prefix).await?.0;
         for attached in &all {
             if !attached.ips.iter().all(|ip| routed.contains(&(*ip).into())) {
                 record_error(pods::configure_host_side(conn, &self.namespace, attached, &uplink).await);
             }
         }
+
         record_error(pods.sync_peers(&self.namespace, &self.prefix).await);
         // Refresh the cache from the kernel, in case of external changes.
         pods.pod_ips = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
@@ -464,10 +489,12 @@ impl Network for LinuxNetwork {
     async fn teardown(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
         let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+
         record_error(self.resolver.stop().await);
         record_error(self.revoke_firewall_exceptions().await);
         record_error(self.with_tables(ServiceTables::teardown).await);
         record_error(self.with_policies(PolicyTables::teardown).await);
+
         let mut pods = self.pods.lock().await;
         match pods::list(&pods.host, &self.prefix).await {
             Ok((attached, broken)) => {
@@ -477,16 +504,19 @@ impl Network for LinuxNetwork {
             }
             Err(error) => record_error(Err(error)),
         }
+
         let families = pods.uplink.take().map(|uplink| uplink.families).unwrap_or_default();
         pods.remote = RemoteClusters::default();
         let PodNetworkState { host, routing, federation, .. } = &mut *pods;
         record_error(federation.remove(host).await);
         record_error(routing.teardown(host, &self.namespace).await);
         record_error(host::teardown(&pods.host, &families).await);
+
         pods.ipams = Vec::new();
         pods.peers = None;
         pods.pod_ips = None;
         pods.applied_mtu = None;
+
         host::join_errors(errors, "teardown of the node's network")
     }
 }

@@ -105,6 +105,7 @@ impl Monitor {
             reason: format!("{error}; run as root, or with CAP_NET_ADMIN"),
         };
         let (routes, nftables) = namespace.run(move || open().map_err(failed)).await?;
+
         let state = Arc::new(State { service_table, policy_tables, ..State::default() });
         let mut tasks = JoinSet::new();
         tasks.spawn_boxed(listen(routes, Arc::clone(&state), State::routing_impact));
@@ -167,8 +168,8 @@ async fn listen(socket: TokioSocket, state: Arc<State>, impact: fn(&State, &Netl
         bytes.clear();
         match socket.recv(&mut bytes).await {
             Ok(()) => {
-                for found in parse_messages(&bytes).filter_map(|message| impact(&state, &message)) {
-                    state.record(&found);
+                for change in parse_messages(&bytes).filter_map(|message| impact(&state, &message)) {
+                    state.record(&change);
                 }
             }
             Err(error) if error.raw_os_error() == Some(libc::ENOBUFS) => state.record(&Impact::Unknown),
@@ -227,12 +228,14 @@ impl State {
         let index = word(body, 4)?;
         let flags = word(body, 8)?;
         let changed_flags = word(body, 12)?;
+
         let up = libc::IFF_UP as u32;
         let is_deleted = message.kind == libc::RTM_DELLINK;
         // For a new link, all flags count as changed.
         if !is_deleted && (changed_flags & up == 0 || changed_flags == u32::MAX) {
             return Some(false);
         }
+
         let is_backend =
             attribute(body.get(LINK_HEADER_LEN..)?, libc::IFLA_IFNAME)?.starts_with(DEVICE_PREFIX.as_bytes());
         let is_uplink = self.addresses.lock().node.values().any(|link| *link == Some(index));
@@ -246,10 +249,12 @@ impl State {
         let is_deleted = message.kind == libc::RTM_DELADDR;
         let attributes = body.get(ADDRESS_HEADER_LEN..)?;
         let address = attribute(attributes, libc::IFA_LOCAL).or_else(|| attribute(attributes, libc::IFA_ADDRESS))?;
+
         let mut watched = self.addresses.lock();
         if watched.resolver.is_some_and(|resolver| octets(resolver) == address) {
             return Some(is_deleted);
         }
+
         let (_, link) = watched.node.iter_mut().find(|(ip, _)| octets(**ip) == address)?;
         // No route can use an IPv6 address until duplicate address detection has ended.
         let is_usable = !is_deleted && u32::from(*body.get(2)?) & libc::IFA_F_TENTATIVE == 0;

@@ -79,32 +79,34 @@ pub fn delete_flows(
         ..=MAX_FILTERED_DUMPS => destinations.iter().map(|to| dump_filter(Some(to), selection)).collect(),
         _ => vec![dump_filter(None, selection)],
     };
+
     let mut examined = 0;
-    let mut found = Vec::new();
+    let mut stale_keys = Vec::new();
     for filter in &filters {
         socket.dump(family, GET, filter, "list tracked connections", |_, body| {
             examined += 1;
             if parse_flow(body).is_some_and(|flow| is_stale(&flow)) {
-                found.push(entry_key(body));
+                stale_keys.push(entry_key(body));
             }
         })?;
     }
-    delete_entries(socket, family, &found)?;
+
+    delete_entries(socket, family, &stale_keys)?;
     Ok(examined)
 }
 
 /// Deletes every entry, of any protocol, that has `ip` at one end before or after NAT. Reads the whole table.
 pub fn delete_flows_of(socket: &mut NftSocket, ip: IpAddr) -> Result<(), NftError> {
     let family = IpFamily::of(ip).into();
-    let mut found = Vec::new();
+    let mut keys = Vec::new();
     socket.dump(family, GET, &Attrs::default(), "list tracked connections", |_, body| {
         // The source of the reply is the destination after DNAT.
         let source = |tuple| address(attribute(body, tuple)?, 1, 3);
         if source(TUPLE_ORIG).is_some_and(|client| client == ip || source(TUPLE_REPLY) == Some(ip)) {
-            found.push(entry_key(body));
+            keys.push(entry_key(body));
         }
     })?;
-    delete_entries(socket, family, &found)
+    delete_entries(socket, family, &keys)
 }
 
 /// The attributes that identify an entry in a deletion. The entry must have an original tuple: without one the kernel
@@ -134,6 +136,7 @@ fn dump_filter(to: Option<&Destination>, selection: FlowSelection) -> Attrs {
     if selection == FlowSelection::Unreplied {
         filter.bytes(STATUS, &0u32.to_be_bytes()).bytes(STATUS_MASK, &SEEN_REPLY.to_be_bytes());
     }
+
     if let Some(Destination { protocol, address, port }) = to {
         // For IPv6 the kernel's address filter is inverted, so filter by port only.
         let address = address.filter(IpAddr::is_ipv4);
@@ -147,11 +150,13 @@ fn dump_filter(to: Option<&Destination>, selection: FlowSelection) -> Attrs {
                 proto.bytes(PROTO_NUM, &[*protocol]).bytes(DESTINATION_PORT, &port.to_be_bytes());
             });
         });
+
         let flags = FILTER_BY_PORT | if address.is_some() { FILTER_BY_ADDRESS } else { 0 };
         filter.nest(FILTER, |a| {
             a.bytes(1, &flags.to_ne_bytes());
         });
     }
+
     filter
 }
 
@@ -198,6 +203,7 @@ mod tests {
                 let lo = conn.link("lo").await.unwrap().unwrap();
                 conn.set_up(lo.index, "lo").await.unwrap();
             });
+
             let mut socket = NftSocket::open().unwrap();
             // Conntrack is enabled only once a rule uses connection state.
             let output = BaseChain { kind: "filter", hook: Hook::Output, priority: 0 };
@@ -208,11 +214,13 @@ mod tests {
                 Op::AddRule { chain: "output".to_owned(), exprs: rule },
             ];
             socket.commit(Family::Ip, "tracking", &ops).unwrap();
+
             let client = UdpSocket::bind("127.0.0.1:0").unwrap();
             for port in 2000..2200 {
                 client.send_to(b"x", ("127.0.0.1", port)).ok();
                 client.send_to(b"x", ("127.0.0.2", port)).ok();
             }
+
             let to = |address: Option<&str>, port| Destination {
                 protocol: 17,
                 address: address.map(|address| address.parse().unwrap()),
@@ -220,9 +228,11 @@ mod tests {
             };
             let mut delete =
                 |to: &[Destination], selection| delete_flows(&mut socket, Family::Ip, to, selection, |_| true).unwrap();
+
             assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], FlowSelection::All), 1);
             assert_eq!(delete(&[to(Some("127.0.0.1"), 2001)], FlowSelection::All), 0, "it was deleted");
             assert_eq!(delete(&[to(None, 2002), to(Some("127.0.0.2"), 2001)], FlowSelection::Unreplied), 3);
+
             let many: Vec<_> = (2000..2200).map(|port| to(None, port)).collect();
             assert!(delete(&many, FlowSelection::All) >= 396);
             assert_eq!(delete(&many, FlowSelection::All), 0);

@@ -47,6 +47,7 @@ impl TcpEvents {
         let mut events = Vec::new();
         let mut bytes = Vec::with_capacity(RECEIVE_BUFFER_LEN);
         self.0.recv(&mut bytes).await?;
+
         for count in 1.. {
             events.extend(
                 parse_messages(&bytes)
@@ -55,12 +56,14 @@ impl TcpEvents {
             if count == MAX_BATCH {
                 break;
             }
+
             bytes.clear();
             match self.0.socket_ref().recv(&mut bytes, 0) {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
                 read => read?,
             };
         }
+
         Ok(events)
     }
 }
@@ -77,11 +80,11 @@ fn tcp_state(body: &[u8]) -> Option<u8> {
 
 /// Lists the established connections of both families that match `filter`.
 pub fn established_flows(socket: &mut NftSocket, filter: impl Fn(&Flow) -> bool) -> Result<Vec<Flow>, NftError> {
-    let mut found = Vec::new();
+    let mut flows = Vec::new();
     socket.dump(Family::Any, GET, &Attrs::default(), "list tracked connections", |_, body| {
-        found.extend(
+        flows.extend(
             parse_event(GET, body).filter(|event| event.established && filter(&event.flow)).map(|event| event.flow),
         );
     })?;
-    Ok(found)
+    Ok(flows)
 }

@@ -226,6 +226,7 @@ impl Op {
             fill(&mut attrs);
             vec![Message { kind, flags, attrs }]
         };
+
         match self {
             Self::AddTable => single(0, CREATE, &|a| {
                 a.bytes(6, &encode_comment(TABLE_COMMENT));
@@ -317,6 +318,7 @@ fn element_messages<F: Fn(&mut Attrs)>(
         });
         messages.push(Message { kind, flags, attrs });
     }
+
     messages
 }
 
@@ -326,6 +328,7 @@ impl Element {
             a.nest(1, |a| {
                 a.bytes(1, &self.key);
             });
+
             match &self.data {
                 Some(Data::Value(bytes)) => {
                     a.nest(2, |a| {
@@ -340,6 +343,7 @@ impl Element {
                 }
                 None => {}
             }
+
             if let Some((timeout, remaining)) = self.timeout_ms {
                 a.be64(4, timeout).be64(5, remaining);
             }
@@ -353,12 +357,14 @@ impl Set {
         const MAP: u32 = 0x8;
         const TIMEOUT: u32 = 0x10;
         const EVAL: u32 = 0x20;
+
         let flags = match self.kind {
             SetKind::Set => 0,
             SetKind::Intervals => INTERVAL,
             SetKind::Map(_) | SetKind::VerdictMap => MAP,
             SetKind::Dynamic { .. } => MAP | TIMEOUT | EVAL,
         };
+
         a.text(2, &self.name).be32(3, flags);
         a.be32(4, concat_type_id(&self.key)).be32(5, total_size(&self.key));
         match &self.kind {
@@ -376,6 +382,7 @@ impl Set {
                 });
             }
         }
+
         a.be32(10, self.name.bytes().fold(1, |id: u32, b| id.wrapping_mul(31).wrapping_add(u32::from(b))));
     }
 }

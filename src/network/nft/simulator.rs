@@ -89,6 +89,7 @@ impl TableSimulator {
                     {
                         return rejected();
                     }
+
                     let Some(set_state) = self.sets.get_mut(&**set) else { return rejected() };
                     let previous = set_state.elements.insert(element.key.clone(), element.data.clone());
                     if previous.is_some_and(|previous| previous != element.data) {
@@ -106,6 +107,7 @@ impl TableSimulator {
                 return Err(format!("not supported by the simulator: {op}"));
             }
         }
+
         Ok(())
     }
 
@@ -143,6 +145,7 @@ impl TableSimulator {
         if depth > MAX_JUMP_DEPTH {
             return Err("jump stack overflow".to_owned());
         }
+
         for rule in &chain.rules {
             let (passes, continues) = match self.eval_rule(rule, packet)? {
                 None => (None, true),
@@ -156,6 +159,7 @@ impl TableSimulator {
                 return Ok(passes);
             }
         }
+
         Ok(None)
     }
 
@@ -202,6 +206,7 @@ impl TableSimulator {
                 other => return Err(format!("not supported by the simulator: {}", other.name())),
             }
         }
+
         Ok(None)
     }
 

@@ -85,6 +85,7 @@ impl NftSocket {
         let Some(last) = messages.len().checked_sub(1) else {
             return Ok(());
         };
+
         let first = self.sequence.wrapping_add(1);
         let mut buffer = Vec::with_capacity(messages.iter().map(|(_, m)| m.attrs.0.len() + 32).sum::<usize>() + 64);
         self.append_message(&mut buffer, BATCH_BEGIN, REQUEST, Family::Any, NFTABLES, &[]);
@@ -95,6 +96,7 @@ impl NftSocket {
         }
         let acked = self.sequence;
         self.append_message(&mut buffer, BATCH_END, REQUEST, Family::Any, NFTABLES, &[]);
+
         self.send(&buffer)?;
         self.wait_for_ack(acked, |sequence| {
             // The batch-begin message takes one sequence number before the first operation.
@@ -125,6 +127,7 @@ impl NftSocket {
         self.append_message(&mut buffer, kind, REQUEST | DUMP, family, 0, &attrs.0);
         let sequence = self.sequence;
         self.send(&buffer)?;
+
         loop {
             let (bytes, _) = self.socket.recv_from_full()?;
             for message in parse_messages(&bytes) {
@@ -152,6 +155,7 @@ impl NftSocket {
     ) {
         self.sequence = self.sequence.wrapping_add(1);
         let length = (HEADER_LEN + NFGENMSG_LEN + body.len()) as u32;
+
         buffer.extend_from_slice(&length.to_ne_bytes());
         buffer.extend_from_slice(&kind.to_ne_bytes());
         buffer.extend_from_slice(&flags.to_ne_bytes());
@@ -197,6 +201,7 @@ impl NftSocket {
                     return Ok(());
                 }
             }
+
             bytes = self.socket.recv_from_full()?.0;
         }
     }
@@ -213,6 +218,7 @@ pub fn parse_messages(mut rest: &[u8]) -> impl Iterator<Item = NetlinkMessage<'_
             port: u32::from_ne_bytes([header[12], header[13], header[14], header[15]]),
             body: rest.get(HEADER_LEN..length)?,
         };
+
         rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
         Some(message)
     })

@@ -30,10 +30,10 @@ impl NftSocket {
     pub fn count_rules(&mut self, family: Family, table: &str) -> Result<usize, NftError> {
         let mut attrs = Attrs::default();
         attrs.text(1, table);
-        let mut found = 0;
-        match self.dump(family, GET_RULES, &attrs, "list rules", |_, _| found += 1) {
+        let mut count = 0;
+        match self.dump(family, GET_RULES, &attrs, "list rules", |_, _| count += 1) {
             Err(error) if error.errno() == Some(libc::ENOENT) => Ok(0),
-            read => read.map(|()| found),
+            read => read.map(|()| count),
         }
     }
 }

@@ -54,12 +54,14 @@ pub const BASE_RULES: usize = 8;
 pub fn base_ops(family: IpFamily) -> Vec<Op> {
     let address = DataType::address(family);
     let set = |name: &'static str, key, kind| Op::AddSet(Set { name: name.into(), key, kind });
+
     // Host traffic does not pass the forward hook, so the host and its pods can always reach each other.
     let hook = BaseChain { kind: "filter", hook: Hook::Forward, priority: 0 };
     let chain = || "forward".to_owned();
     let lookup = |address: Expr, direction| {
         vec![address, Expr::MapVerdict { map: verdict_map_name(direction).to_owned(), sreg: reg(0) }]
     };
+
     let accept_self = vec![
         load_source(family, 0),
         load_destination(family, address_registers(family)),
@@ -72,6 +74,7 @@ pub fn base_ops(family: IpFamily) -> Vec<Op> {
         lookup(load_source(family, 0), Direction::Egress),
         lookup(load_destination(family, 0), Direction::Ingress),
     ];
+
     let mut ops = vec![
         Op::AddTable,
         set(SELF, vec![address, address], SetKind::Set),
@@ -123,6 +126,7 @@ pub fn transaction(changes: &[Change], family: IpFamily) -> Vec<Op> {
             }
         }
     }
+
     ops
 }
 
@@ -169,6 +173,7 @@ fn new_set(lookup: &Lookup, number: u32, members: &[SetMember], family: IpFamily
         }
         Lookup::Ports(ranges) => (vec![DataType::InetService], SetKind::Intervals, interval_elements(ranges, 2)),
     };
+
     let name = set_name(lookup, number);
     [Op::AddSet(Set { name: name.clone().into(), key, kind }), Op::AddElements { set: name.into(), elements }]
 }
@@ -178,6 +183,7 @@ fn new_set(lookup: &Lookup, number: u32, members: &[SetMember], family: IpFamily
 pub fn interval_elements(ranges: &[Range], bytes: usize) -> Vec<Element> {
     let all = if bytes >= 16 { u128::MAX } else { (1 << (8 * bytes)) - 1 };
     let number = |number: u128| number.to_be_bytes()[16 - bytes..].to_vec();
+
     let mut markers = Vec::new();
     if ranges.first().is_some_and(|(first, _)| *first > 0) {
         markers.push(element(number(0), Some(Data::IntervalEnd)));
@@ -188,6 +194,7 @@ pub fn interval_elements(ranges: &[Range], bytes: usize) -> Vec<Element> {
             markers.push(element(number(last + 1), Some(Data::IntervalEnd)));
         }
     }
+
     markers
 }
 
@@ -213,6 +220,7 @@ fn encode_rule(
         let set = set_name(lookup, sets.next().unwrap_or_default());
         Expr::InSet { set, sreg: reg(0) }
     };
+
     if let Some(lookup) = &rule_match.peer {
         rule.push(match direction {
             Direction::Ingress => load_source(family, 0),
@@ -220,10 +228,12 @@ fn encode_rule(
         });
         rule.push(in_set(lookup));
     }
+
     if let Some(protocol) = rule_match.protocol {
         rule.push(Expr::Meta { dreg: reg(0), key: MetaKey::L4Proto });
         rule.push(Expr::Cmp { sreg: reg(0), equal: true, data: vec![protocol_number(protocol)] });
     }
+
     match &rule_match.port {
         Some(lookup @ Lookup::Endpoints(_)) => {
             rule.extend(load_frontend(family));
@@ -235,6 +245,7 @@ fn encode_rule(
         }
         None => {}
     }
+
     rule.push(Expr::Verdict(Verdict::Return));
     rule
 }

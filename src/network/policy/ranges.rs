@@ -30,6 +30,7 @@ pub fn block_ranges(cidr: IpNet, except: &[IpNet], family: IpFamily) -> Vec<Rang
     if IpFamily::of_cidr(cidr) != family {
         return Vec::new();
     }
+
     let (mut next, end) = range(&cidr);
     let mut remaining = Vec::new();
     let holes = except.iter().filter(|hole| IpFamily::of_cidr(**hole) == family).map(range).collect();
@@ -40,6 +41,7 @@ pub fn block_ranges(cidr: IpNet, except: &[IpNet], family: IpFamily) -> Vec<Rang
         if first > end {
             break;
         }
+
         if first > next {
             remaining.push((next, first - 1));
         }
@@ -48,6 +50,7 @@ pub fn block_ranges(cidr: IpNet, except: &[IpNet], family: IpFamily) -> Vec<Rang
         }
         next = last + 1;
     }
+
     remaining.push((next, end));
     remaining
 }
@@ -64,6 +67,7 @@ mod tests {
             block_ranges(cidr.parse().unwrap(), &except, IpFamily::V4)
         };
         let ip = |text: &str| to_number(text.parse().unwrap());
+
         assert_eq!(ranges_of("10.0.0.0/24", &[]), [(ip("10.0.0.0"), ip("10.0.0.255"))]);
         assert_eq!(
             ranges_of("10.0.0.0/24", &["10.0.0.128/30", "10.0.0.0/30", "10.0.0.132/30", "10.0.0.252/30"]),
@@ -72,6 +76,7 @@ mod tests {
         assert_eq!(ranges_of("10.0.0.0/24", &["10.0.0.0/24"]), []);
         assert_eq!(ranges_of("0.0.0.0/0", &["128.0.0.0/1"]), [(0, ip("127.255.255.255"))]);
         assert_eq!(ranges_of("fd00::/8", &[]), [], "the other family");
+
         let all = block_ranges("::/0".parse().unwrap(), &["8000::/1".parse().unwrap()], IpFamily::V6);
         assert_eq!(all, [(0, u128::MAX >> 1)]);
         assert_eq!(block_ranges("::/0".parse().unwrap(), &[], IpFamily::V6), [(0, u128::MAX)]);

@@ -21,6 +21,7 @@ fn allow_matches(allowed: &[AllowRule], family: IpFamily) -> Vec<AllowMatch> {
             all.extend(peers.iter().map(|peer| AllowMatch { peer: peer.clone(), protocol, port: port.clone() }));
         }
     }
+
     // Order is irrelevant, and pods with the same policies must get equal chains.
     all.sort();
     all.dedup();
@@ -28,6 +29,7 @@ fn allow_matches(allowed: &[AllowRule], family: IpFamily) -> Vec<AllowMatch> {
         // One rule allows everything.
         all = vec![AllowMatch::default()];
     }
+
     all
 }
 
@@ -36,18 +38,21 @@ fn peer_lookups(peers: &[Peer], family: IpFamily) -> Vec<Option<Lookup>> {
     if peers.is_empty() {
         return vec![None];
     }
-    let mut found = Vec::new();
+
+    let mut lookups = Vec::new();
     let mut blocks = Vec::new();
     for peer in peers {
         match peer {
-            Peer::Pods(set) => found.push(Some(Lookup::Pods(set.clone()))),
+            Peer::Pods(set) => lookups.push(Some(Lookup::Pods(set.clone()))),
             Peer::Block { cidr, except } => blocks.extend(block_ranges(*cidr, except, family)),
         }
     }
+
     if !blocks.is_empty() {
-        found.push(Some(Lookup::Blocks(merge(blocks))));
+        lookups.push(Some(Lookup::Blocks(merge(blocks))));
     }
-    found
+
+    lookups
 }
 
 fn port_lookups(ports: &Ports) -> Vec<(Option<Protocol>, Option<Lookup>)> {
@@ -59,6 +64,7 @@ fn port_lookups(ports: &Ports) -> Vec<(Option<Protocol>, Option<Lookup>)> {
             for (protocol, first, last) in ranges.iter().filter(|(_, first, last)| first <= last) {
                 by_protocol.entry(*protocol).or_default().push(((*first).into(), (*last).into()));
             }
+
             let lookup = |ranges: Vec<Range>| match merge(ranges) {
                 all if all.first().is_some_and(|(first, last)| *first <= 1 && *last == u16::MAX.into()) => None,
                 partial => Some(Lookup::Ports(partial)),

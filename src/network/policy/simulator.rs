@@ -112,8 +112,10 @@ mod tests {
         let passes = |simulator: &PolicySimulator, from, to, protocol, port| {
             simulator.forwards(&Connection { from, to, protocol, port }).unwrap()
         };
+
         simulator.attach("web", &[web]).unwrap();
         assert!(passes(&simulator, denied, web, Protocol::Tcp, 80), "no pod is isolated");
+
         let ports = Ports::Any(vec![(Protocol::Tcp, 80, 90), (Protocol::Sctp, 7, 7)]);
         let block =
             Peer::Block { cidr: "10.244.2.0/24".parse().unwrap(), except: vec!["10.244.2.3/32".parse().unwrap()] };
@@ -130,6 +132,7 @@ mod tests {
             pods: vec![("web".to_owned(), Some(Arc::new(isolation)))],
         };
         simulator.update(&update).unwrap();
+
         for (from, protocol, port, expected) in [
             (allowed, Protocol::Tcp, 80, true),
             (allowed, Protocol::Tcp, 90, true),
@@ -147,6 +150,7 @@ mod tests {
             !passes(&simulator, web, allowed, Protocol::Tcp, 80)
                 && passes(&simulator, denied, allowed, Protocol::Tcp, 80)
         );
+
         simulator.detach("web").unwrap();
         assert!(passes(&simulator, denied, web, Protocol::Tcp, 80));
     }

@@ -73,6 +73,7 @@ impl PolicyState {
                 self.set_slice(name, Some(Arc::clone(addresses)), &mut step);
             }
         }
+
         let absent = update.addresses.iter().filter(|(_, addresses)| addresses.is_none());
         let mut gone: Vec<String> = absent.map(|(name, _)| name.clone()).collect();
         let mut unknown = Vec::new();
@@ -82,6 +83,7 @@ impl PolicyState {
             let listed: HashSet<&str> = update.pods.iter().map(|(uid, _)| uid.as_str()).collect();
             unknown.extend(self.pods.keys().filter(|uid| !listed.contains(uid.as_str())).cloned());
         }
+
         for name in gone {
             self.set_slice(&name, None, &mut step);
         }
@@ -91,6 +93,7 @@ impl PolicyState {
         for (uid, isolation) in &update.pods {
             self.set_isolation(uid, isolation.as_ref(), &mut step);
         }
+
         step
     }
 
@@ -134,6 +137,7 @@ impl PolicyState {
                 closed.push((uid.clone(), isolation));
             }
         }
+
         for (uid, isolation) in closed {
             if let Some(pod) = self.pods.get_mut(&uid) {
                 pod.isolation = Some(Arc::new(isolation));
@@ -148,13 +152,16 @@ impl PolicyState {
         let mut sets: Vec<_> = self.sets.iter().collect();
         sets.sort_by_key(|(_, object)| object.id);
         step.prepare.extend(sets.into_iter().map(|(lookup, object)| self.new_set(lookup, object.id)));
+
         let mut chains: Vec<_> = self.chains.iter().collect();
         chains.sort_by_key(|(_, object)| object.id);
         step.prepare.extend(chains.into_iter().map(|(chain, object)| self.new_chain(chain, object.id)));
+
         let ips: BTreeSet<IpAddr> = self.bindings.keys().map(|(_, ip)| *ip).collect();
         step.prepare.extend(ips.into_iter().map(Change::AddSelf));
         let bindings = self.bindings.iter().filter_map(|(key, chain)| Some((key, self.chains.get(chain)?.id)));
         step.switch.extend(bindings.map(|((direction, ip), id)| Change::AddBinding(*direction, *ip, id)));
+
         step
     }
 
@@ -163,11 +170,13 @@ impl PolicyState {
             Some(new) => self.slices.insert(name.to_owned(), Arc::clone(new)),
             None => self.slices.remove(name),
         };
+
         let of_family = |slice: &AddressSet| -> Vec<SetMember> {
             slice.members.iter().copied().filter(|member| IpFamily::of(member.ip) == self.family).collect()
         };
         let added = new.as_deref().map(of_family);
         let removed = old.as_deref().map(of_family);
+
         if let (Some(slice), Some(added)) = (new, added) {
             let members = self.members.entry(slice.set.clone()).or_default();
             let mut newly_present = Vec::new();
@@ -180,6 +189,7 @@ impl PolicyState {
             }
             self.update_kernel_sets(&slice.set, newly_present, Change::AddKey, step);
         }
+
         if let (Some(slice), Some(removed)) = (old, removed) {
             let Some(members) = self.members.get_mut(&slice.set) else { return };
             let mut newly_absent = Vec::new();
@@ -192,6 +202,7 @@ impl PolicyState {
                     }
                 }
             }
+
             if members.is_empty() {
                 self.members.remove(&slice.set);
             }
@@ -225,6 +236,7 @@ impl PolicyState {
             }
             return;
         };
+
         let pod = self.pods.entry(uid.to_owned()).or_default();
         pod.deleted = false;
         if pod.isolation.as_ref() != Some(isolation) {
@@ -252,6 +264,7 @@ impl PolicyState {
                 if self.bindings.get(&key) == new {
                     continue;
                 }
+
                 let id = new.map(|chain| self.acquire_chain(chain, step));
                 let old = match new {
                     Some(chain) => self.bindings.insert(key, chain.clone()),
@@ -261,12 +274,14 @@ impl PolicyState {
                 step.switch.extend(id.map(|id| Change::AddBinding(direction, *ip, id)));
                 released.extend(old);
             }
+
             match (before, self.is_isolated(*ip)) {
                 (false, true) => step.prepare.push(Change::AddSelf(*ip)),
                 (true, false) => step.cleanup.push(Change::DeleteSelf(*ip)),
                 _ => {}
             }
         }
+
         released.iter().for_each(|chain| self.release_chain(chain, step));
     }
 
@@ -285,15 +300,18 @@ impl PolicyState {
             object.refcount = object.refcount.saturating_add(1);
             return object.id;
         }
+
         for lookup in chain.lookups() {
             if let Some(object) = self.sets.get_mut(lookup) {
                 object.refcount = object.refcount.saturating_add(1);
                 continue;
             }
+
             let id = self.allocate_id();
             self.sets.insert(lookup.clone(), KernelObject { id, refcount: 1 });
             step.prepare.push(self.new_set(lookup, id));
         }
+
         let id = self.allocate_id();
         self.chains.insert(chain.clone(), KernelObject { id, refcount: 1 });
         step.prepare.push(self.new_chain(chain, id));

@@ -71,6 +71,7 @@ impl PolicyTable {
         if self.initialized && self.state.is_unisolated() {
             return Ok(());
         }
+
         let Some(&ip) = ips.iter().find(|ip| IpFamily::of(**ip) == self.family) else { return Ok(()) };
         match delete_flows_of(&mut self.socket, ip) {
             // A kernel without ctnetlink, on which no pod could ever start otherwise.
@@ -96,14 +97,21 @@ impl PolicyTable {
         if self.initialized && (is_modified || !self.in_sync) {
             return self.rebuild();
         }
+
         let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else { return Ok(()) };
         let chains: usize = self.state.chains().map(|chain| chain.allows.len() + 1).sum();
-        let found = self.socket.count_rules(self.family.into(), name).map_err(|error| table_error(name, &error))?;
-        if found == BASE_RULES + chains {
+        let rule_count =
+            self.socket.count_rules(self.family.into(), name).map_err(|error| table_error(name, &error))?;
+        if rule_count == BASE_RULES + chains {
             return Ok(());
         }
-        tracing::warn!(table = name, found, "network policy rules were modified externally; rebuilding them");
+
+        tracing::warn!(
+            table = name,
+            found = rule_count,
+            "network policy rules were modified externally; rebuilding them"
+        );
         self.rebuild()
     }
 
@@ -119,7 +127,7 @@ impl PolicyTable {
 
     /// Reads from the kernel which addresses are isolated.
     fn read_isolated(&mut self) -> Vec<(Direction, IpAddr)> {
-        let mut found = Vec::new();
+        let mut isolated = Vec::new();
         for direction in [Direction::Ingress, Direction::Egress] {
             for name in &self.names {
                 let mut attrs = Attrs::default();
@@ -127,8 +135,10 @@ impl PolicyTable {
                 let result =
                     self.socket.dump(self.family.into(), GET_ELEMENTS, &attrs, "list isolated pods", |_, body| {
                         let elements = attributes(attribute(body, 3).unwrap_or_default());
-                        found.extend(elements.filter_map(|(_, element)| Some((direction, element_address(element)?))));
+                        isolated
+                            .extend(elements.filter_map(|(_, element)| Some((direction, element_address(element)?))));
                     });
+
                 match result {
                     Err(error) if error.errno() != Some(libc::ENOENT) => {
                         tracing::warn!(table = name, %error, "cannot read which pods were isolated");
@@ -137,7 +147,8 @@ impl PolicyTable {
                 }
             }
         }
-        found
+
+        isolated
     }
 
     /// Applies the changes to the kernel.
@@ -145,11 +156,13 @@ impl PolicyTable {
         if !self.initialized {
             return Ok(());
         }
+
         let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else {
             let unisolated = self.in_sync && self.state.is_unisolated();
             return if unisolated { Ok(()) } else { self.rebuild() };
         };
+
         for changes in [&step.prepare, &step.switch, &step.cleanup] {
             let ops = transaction(changes, self.family);
             if let Err(error) = self.socket.commit(self.family.into(), name, &ops) {
@@ -157,6 +170,7 @@ impl PolicyTable {
                 return self.rebuild();
             }
         }
+
         Ok(())
     }
 
@@ -165,10 +179,12 @@ impl PolicyTable {
         self.in_sync = false;
         let names = self.names.clone();
         let family = self.family.into();
+
         // The active table stays until the new one is in place. If both were left behind, either one is in force.
         let new =
             usize::from(self.socket.has_table(family, &names[0]).map_err(|error| table_error(&names[0], &error))?);
         self.current = None;
+
         if !self.state.is_unisolated() {
             let all = self.state.snapshot();
             // Adding first lets the deletion succeed when there is no table.
@@ -178,11 +194,13 @@ impl PolicyTable {
             self.socket.commit(family, &names[new], &ops).map_err(|error| table_error(&names[new], &error))?;
             self.current = Some(new);
         }
+
         for (index, name) in names.iter().enumerate() {
             if self.current != Some(index) {
                 self.delete(name)?;
             }
         }
+
         self.in_sync = true;
         Ok(())
     }

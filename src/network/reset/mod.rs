@@ -46,8 +46,10 @@ impl HostNetwork {
             lines.extend((links > 0).then(|| format!("network interfaces of pods and tunnels: {links}")));
             lines.extend((routes > 0).then(|| format!("routes with protocol 82, and their routing rules: {routes}")));
         }
+
         let addresses = self.addresses(&conn).await?;
         lines.extend(addresses.iter().filter_map(address_of).map(|ip| format!("address {ip}")));
+
         // A kernel without nf_tables has no rules either.
         let Some(mut socket) = open_nftables() else { return Ok(lines) };
         for (family, name) in [(Family::Ip, "ip"), (Family::Ip6, "ip6")] {
@@ -59,6 +61,7 @@ impl HostNetwork {
             let rules = self.firewall_rules(&mut socket, family).map_err(nft_error)?.len();
             lines.extend((rules > 0).then(|| format!("raftsman's rules in table {name} {FILTER}: {rules}")));
         }
+
         Ok(lines)
     }
 
@@ -82,6 +85,7 @@ impl HostNetwork {
         for address in or_record(self.addresses(conn).await, &mut errors) {
             errors.extend(conn.delete_address(address).await.err());
         }
+
         if self.is_node {
             for link in or_record(own_links(conn).await, &mut errors) {
                 errors.extend(conn.delete_link(link.index, &link.name).await.err());
@@ -91,6 +95,7 @@ impl HostNetwork {
         } else if self.is_master {
             errors.extend(conn.set_blackholes(&[]).await.err());
         }
+
         errors
     }
 
@@ -102,6 +107,7 @@ impl HostNetwork {
         let Some(ip) = address_of(message).filter(|ip| message.header.prefix_len == IpFamily::of(*ip).bits()) else {
             return false;
         };
+
         // The virtual IP and load balancer addresses have a lifetime that their holder keeps renewing.
         let is_held = message.attributes.iter().any(|attribute| {
             matches!(attribute, AddressAttribute::CacheInfo(times) if u64::from(times.ifa_valid) <= ADDRESS_TTL.as_secs())
@@ -109,6 +115,7 @@ impl HostNetwork {
         if Some(ip) == self.vip {
             return self.is_master && is_held;
         }
+
         // The kernel derives the scope of an IPv6 address itself.
         let is_resolver = Some(ip) == self.dns_ip && (ip.is_ipv6() || message.header.scope == AddressScope::Host);
         self.is_node && (is_held || is_resolver)
@@ -182,6 +189,7 @@ mod tests {
     fn each_role_owns_only_its_addresses() {
         let vip = "192.0.2.9".parse().ok();
         let dns_ip = "10.96.0.10".parse().ok();
+
         for (cidr, lifetime, scope, owners) in [
             ("192.0.2.9/32", 2, AddressScope::Universe, [true, false]),
             ("192.0.2.9/32", u32::MAX, AddressScope::Universe, [false, false]),
@@ -198,6 +206,7 @@ mod tests {
             message.header.scope = scope;
             times.ifa_valid = lifetime;
             message.attributes = vec![AddressAttribute::Local(cidr.addr()), AddressAttribute::CacheInfo(times)];
+
             let owns =
                 |is_master: bool| HostNetwork { is_master, is_node: !is_master, vip, dns_ip }.owns_address(&message);
             assert_eq!([owns(true), owns(false)], owners, "{cidr} {lifetime}");

@@ -100,10 +100,12 @@ fn affinity_rules(balancer: &Balancer, registers: &Registers, seconds: u32) -> [
     let map = maps.affinity.to_owned();
     let key = reg(registers.client);
     let data = reg(registers.index);
+
     let remember = Expr::MapUpdate { map: map.clone(), key, data, timeout_ms: u64::from(seconds) * 1000 };
     // An update alone would keep the old endpoint.
     let forget = Expr::MapDelete { map: map.clone(), key, data };
     let lookup_pinned = vec![Expr::MapValue { map, sreg: key, dreg: data }];
+
     // The ID is passed through the packet mark because nft 1.0.6, which users list the table with, crashes on a lookup
     // whose key comes from another lookup.
     let endpoint = || {
@@ -113,9 +115,11 @@ fn affinity_rules(balancer: &Balancer, registers: &Registers, seconds: u32) -> [
             Expr::MapValue { map: maps.pins.to_owned(), sreg: reg(registers.frontend), dreg: reg(registers.endpoint) },
         ]
     };
+
     let frontend = [vec![load_source(registers.family, registers.client)], registers.load_frontend()].concat();
     let choose = registers.choose(balancer, maps.choices, registers.index);
     let end = [registers.set_mark(balancer), registers.dnat()].concat();
+
     [
         [frontend.clone(), lookup_pinned, endpoint(), vec![remember.clone()], end.clone()].concat(),
         [frontend, choose, endpoint(), vec![forget, remember], end].concat(),

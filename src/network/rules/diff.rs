@@ -93,10 +93,12 @@ fn diff_targets(old: &Ruleset, new: &Ruleset, first: &mut Transaction, second: &
         if before == Some(target) {
             continue;
         }
+
         let transaction = if grows(before, target) { &mut *second } else { &mut *first };
         transaction.extend(before.map(|t| Change::DeleteTarget(frontend, side, t)));
         transaction.push(Change::AddTarget(frontend, side, target));
     }
+
     for (&(frontend, side), &target) in &old.targets {
         if !new.targets.contains_key(&(frontend, side)) {
             first.push(Change::DeleteTarget(frontend, side, target));

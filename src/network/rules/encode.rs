@@ -66,6 +66,7 @@ pub fn transaction(changes: &[Change], config: &FamilyConfig) -> Vec<Op> {
             }
         }
     }
+
     ops
 }
 
@@ -83,6 +84,7 @@ pub fn rebuild(
     for step in crate::rules::diff::diff(&Ruleset::default(), all, &BTreeSet::new()) {
         ops.extend(transaction(&step, config));
     }
+
     ops.extend(affinity_entries.into_iter().map(|(set, elements)| Op::AddElements { set: set.into(), elements }));
     ops
 }
@@ -115,6 +117,7 @@ fn target_element(frontend: Frontend, side: Side, target: Target) -> (&'static s
             return (if by_address { layout::NO_ENDPOINTS } else { layout::NODE_PORTS_NO_ENDPOINTS }, None);
         }
     };
+
     let map = match (by_address, side) {
         (true, Side::Inside) => layout::SERVICES,
         (true, Side::Outside) => layout::SERVICES_OUTSIDE,

@@ -43,6 +43,7 @@ impl FamilyConfig {
                 )));
             }
         }
+
         let pods = pod_cidr.trunc();
         let cluster = cluster_cidr.trunc();
         if !cluster.contains(&pods) {
@@ -56,6 +57,7 @@ impl FamilyConfig {
                 "the node's pod CIDR {pods} is too small: give it /{max_prefix_len} or more"
             )));
         }
+
         let resolver = Some(resolver).filter(|ip| IpFamily::of(*ip) == family);
         Ok(Self {
             family,
@@ -105,6 +107,7 @@ mod tests {
     #[test]
     fn errors_name_the_invalid_value() {
         assert!(FamilyConfig::from_node(&node()).is_ok());
+
         for (change, expected) in [
             ((|n| n.families.clear()) as fn(&mut NodeNetwork), "no address"),
             (|n| n.families.push(n.families[0]), "at most one"),

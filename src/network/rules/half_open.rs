@@ -88,14 +88,17 @@ mod tests {
         let mut half_open = HalfOpenQueue::default();
         half_open.add(StaleFlows::default());
         assert!(!half_open.start_ticking(), "nothing is queued");
+
         half_open.add(lost(1));
         assert!(half_open.start_ticking() && !half_open.start_ticking(), "only one ticker starts");
         assert_eq!(half_open.tick(), Some(StaleFlows::default()));
+
         half_open.add(lost(2));
         assert!(!half_open.start_ticking());
         assert_eq!(half_open.tick(), Some(lost(1)));
         assert_eq!(half_open.tick(), Some(lost(2)));
         assert_eq!(half_open.tick(), None);
+
         half_open.add(lost(3));
         assert!(half_open.start_ticking(), "the ticker restarts");
     }

@@ -12,6 +12,7 @@ pub fn entries(ports: &[HostPort]) -> Vec<Arc<ServiceEntry>> {
 fn entry(host: &HostPort) -> ServiceEntry {
     let HostPort { uid, protocol, port, address, to } = host;
     let host_ip = address.map(|address| address.to_string()).unwrap_or_default();
+
     ServiceEntry {
         namespace: String::new(),
         name: format!("{uid}/{protocol:?}/{host_ip}/{port}/{}", IpFamily::of(to.ip())),
@@ -74,6 +75,7 @@ mod tests {
             let address = frontend.address.map_or("*".to_owned(), |address| address.to_string());
             format!("{address} {:?} {}", frontend.protocol, frontend.port)
         };
+
         let targets = rules
             .targets
             .iter()
@@ -82,6 +84,7 @@ mod tests {
             let index = if *index >= LOCAL_BASE { format!("local {}", index - LOCAL_BASE) } else { index.to_string() };
             format!("{} {index} -> {to}", frontend(slot_frontend))
         });
+
         targets.chain(slots).chain(rules.members.iter().map(|member| format!("{member:?}"))).collect()
     }
 
@@ -113,6 +116,7 @@ mod tests {
             ],
             "the other family has a table of its own"
         );
+
         let names: std::collections::BTreeSet<_> = entries(&both).iter().map(|entry| entry.key()).collect();
         assert_eq!(names.len(), 2);
     }

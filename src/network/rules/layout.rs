@@ -60,6 +60,7 @@ pub fn base_ops(config: &FamilyConfig, pod_prefix: &str) -> Vec<Op> {
     let mut ops = vec![Op::AddTable];
     ops.extend(sets(config.family).into_iter().map(Op::AddSet));
     ops.extend(["reject", "services"].map(|name| Op::AddChain { name: name.to_owned(), base: None }));
+
     let nat = |hook, priority| Some(BaseChain { kind: "nat", hook, priority });
     let filter = |hook| Some(BaseChain { kind: "filter", hook, priority: 0 });
     let chains = [
@@ -73,6 +74,7 @@ pub fn base_ops(config: &FamilyConfig, pod_prefix: &str) -> Vec<Op> {
         ("filter-output", filter(Hook::Output)),
     ];
     ops.extend(chains.map(|(name, base)| Op::AddChain { name: name.to_owned(), base }));
+
     for (chain, rules) in [
         ("reject", reject(config.family)),
         ("services", services(config)),
@@ -86,6 +88,7 @@ pub fn base_ops(config: &FamilyConfig, pod_prefix: &str) -> Vec<Op> {
     ] {
         ops.extend(rules.into_iter().map(|exprs| Op::AddRule { chain: chain.to_owned(), exprs }));
     }
+
     ops
 }
 
@@ -98,6 +101,7 @@ pub fn probe(family: IpFamily) -> Vec<Op> {
     let node_ip = net.network();
     let resolver = Some(net.network());
     let config = FamilyConfig { family, node_ip, pod_cidr: net, cluster_cidr: net, service_cidr: net, resolver };
+
     let mut ops = base_ops(&config, "rm");
     // No base chains, so that no packet is affected even briefly.
     for op in &mut ops {
@@ -105,10 +109,12 @@ pub fn probe(family: IpFamily) -> Vec<Op> {
             *base = None;
         }
     }
+
     for mark in [false, true] {
         let balancer = Balancer { node_port: false, mark, affinity: Some(1), local: false, count: 1 };
         ops.extend(balancer_ops(&balancer, &config));
     }
+
     ops.push(Op::DeleteTable);
     ops
 }
@@ -119,6 +125,7 @@ fn sets(family: IpFamily) -> Vec<Set> {
     let frontend = || vec![address, InetProto, InetService];
     let port = || vec![InetProto, InetService];
     let set = |name: &'static str, key, kind| Set { name: name.into(), key, kind };
+
     let mut sets = vec![
         set(SERVICES, frontend(), SetKind::VerdictMap),
         set(SERVICES_OUTSIDE, frontend(), SetKind::VerdictMap),
@@ -130,6 +137,7 @@ fn sets(family: IpFamily) -> Vec<Set> {
         set(SOURCE_RANGES, frontend(), SetKind::VerdictMap),
         set(SERVICE_ONLY_IPS, vec![address], SetKind::Set),
     ];
+
     for (maps, frontend) in [(BY_ADDRESS, frontend()), (BY_PORT, port())] {
         let indexed = [frontend.clone(), vec![Mark]].concat();
         let endpoint = || SetKind::Map(vec![address, InetService]);
@@ -139,6 +147,7 @@ fn sets(family: IpFamily) -> Vec<Set> {
         let affinity = SetKind::Dynamic { data: vec![Mark], size: AFFINITY_SIZE };
         sets.push(set(maps.affinity, [vec![address], frontend].concat(), affinity));
     }
+
     sets
 }
 
@@ -186,12 +195,14 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
             compare(0, true, MASQUERADE_MARK),
         ]
     };
+
     // Pod interfaces have no host address, so masquerade would pick an arbitrary one.
     let family = config.family;
     let snat = || {
         let address = Expr::Immediate { dreg: reg(0), data: octets(config.node_ip) };
         vec![address, Expr::Snat { family: family.into(), addr: reg(0) }]
     };
+
     // The same holds for inter-node interfaces.
     let via_overlay = vec![
         Expr::Meta { dreg: reg(0), key: MetaKey::OutName },
@@ -199,6 +210,7 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     ];
     let in_set = Expr::InSet { set: HAIRPIN.to_owned(), sreg: reg(0) };
     let pair = vec![load_source(family, 0), load_destination(family, address_registers(family)), in_set];
+
     vec![
         [marked(), destination_in(config.cluster_cidr, true), snat()].concat(),
         [via_overlay, destination_in(config.cluster_cidr, false), snat()].concat(),

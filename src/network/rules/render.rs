@@ -23,18 +23,23 @@ pub fn render_service(service: &ServiceEntry, family: IpFamily, resolver: Option
     if service.foreign {
         return rules;
     }
+
     let affinity = match service.affinity {
         Affinity::None => None,
         Affinity::ClientIp(seconds) => Some(seconds.clamp(1, 86_400)),
     };
+
     let served = |ip: &&IpAddr| IpFamily::of(**ip) == family && !ip.is_unspecified() && Some(**ip) != resolver;
     let cluster: Vec<IpAddr> = service.cluster_ips.iter().filter(served).copied().collect();
     let external: Vec<IpAddr> = service.external_ips.iter().filter(served).copied().collect();
     let load_balancer: Vec<IpAddr> = service.balanced_ips.iter().filter(served).copied().collect();
+
     let from_additional_cidr = cluster.iter().filter(|_| service.grown);
     rules.members.extend(load_balancer.iter().chain(from_additional_cidr).map(|ip| AddressEntry::Served(*ip)));
+
     let sources = service.sources.iter().filter(|range| IpFamily::of_cidr(**range) == family);
     let sources: Arc<BTreeSet<_>> = Arc::new(sources.map(|range| range.trunc()).collect());
+
     for port in service.ports.iter().filter(|p| p.port != 0) {
         let ready = UsableEndpoints::new(&port.endpoints, family);
         let frontend = |address, port_number| Frontend { address, protocol: port.protocol, port: port_number };
@@ -45,6 +50,7 @@ pub fn render_service(service: &ServiceEntry, family: IpFamily, resolver: Option
             only_local: false,
             outside_local: service.external_local,
         };
+
         for ip in &cluster {
             let only_local = service.internal_local;
             let plan = FrontendPlan {
@@ -56,16 +62,20 @@ pub fn render_service(service: &ServiceEntry, family: IpFamily, resolver: Option
             };
             add_frontend(&mut rules, &plan, &ready);
         }
+
         for ip in external.iter().chain(&load_balancer) {
             add_frontend(&mut rules, &external_plan(frontend(Some(*ip), port.port)), &ready);
         }
+
         for ip in load_balancer.iter().filter(|_| !sources.is_empty()) {
             rules.source_ranges.insert(frontend(Some(*ip), port.port), Arc::clone(&sources));
         }
+
         if let Some(node_port) = port.node_port.filter(|p| *p != 0 && has_family(service, port, family)) {
             add_frontend(&mut rules, &external_plan(frontend(None, node_port)), &ready);
         }
     }
+
     rules
 }
 
@@ -113,12 +123,14 @@ fn add_frontend(rules: &mut Ruleset, plan: &FrontendPlan, ready: &UsableEndpoint
     if rules.targets.contains_key(&key) {
         return;
     }
+
     let inside = if plan.only_local { &ready.local } else { &ready.all };
     rules.targets.insert(key, target(plan, inside, false, ready));
     if plan.outside_local {
         rules.targets.insert((plan.front, Side::Outside), target(plan, &ready.local, true, ready));
         fill_slots(rules, plan, &ready.local, LOCAL_BASE);
     }
+
     fill_slots(rules, plan, inside, 0);
     rules.members.extend(ready.local.iter().map(|address| AddressEntry::Hairpin(address.ip())));
 }

@@ -46,11 +46,13 @@ impl ServiceMap {
             }
             ServiceUpdate::Changed(changed) => changed.into_iter().collect(),
         };
+
         next.retain(|key, entry| match (self.entries.get(key), entry) {
             (Some((old, _)), Some(new)) => !Arc::ptr_eq(old, new) && old != new,
             (None, None) => false,
             _ => true,
         });
+
         self.replace(next)
     }
 
@@ -90,6 +92,7 @@ impl ServiceMap {
             .into_iter()
             .map(|(key, entry)| (key, entry.map(|e| (Arc::clone(&e), render_service(&e, self.family, self.resolver)))))
             .collect();
+
         let mut touched: BTreeSet<ServiceKey> = rendered.keys().cloned().collect();
         // Services that wait for a frontend that is now released change too.
         for (key, rules) in &rendered {
@@ -103,6 +106,7 @@ impl ServiceMap {
                 }
             }
         }
+
         let mut change = RulesetChange::default();
         let mut members = BTreeSet::new();
         for key in &touched {
@@ -115,6 +119,7 @@ impl ServiceMap {
             members.extend(rules.1.members.iter().copied());
         }
         change.old.members = self.present(&members);
+
         self.swap(rendered, &touched);
         for key in &touched {
             if let Some((_, rules)) = self.entries.get(key) {
@@ -136,6 +141,7 @@ impl ServiceMap {
             for frontend in before.frontends().difference(&kept) {
                 self.release(frontend, &key);
             }
+
             for member in &before.members {
                 let count = self.members.entry(*member).or_default();
                 *count = count.saturating_sub(1);
@@ -143,6 +149,7 @@ impl ServiceMap {
                     self.members.remove(member);
                 }
             }
+
             if let Some((service, rules)) = entry {
                 for member in &rules.members {
                     *self.members.entry(*member).or_default() += 1;
@@ -150,6 +157,7 @@ impl ServiceMap {
                 self.entries.insert(key, (service, rules));
             }
         }
+
         for key in touched {
             let frontends = self.entries.get(key).map(|(_, rules)| rules.frontends()).unwrap_or_default();
             for frontend in frontends {

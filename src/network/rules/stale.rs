@@ -22,6 +22,7 @@ impl StaleFlows {
         let before = endpoints(old);
         let mut after = endpoints(new);
         let frontends: BTreeSet<Frontend> = before.keys().chain(after.keys()).copied().collect();
+
         let mut allowed = BTreeMap::new();
         for frontend in frontends {
             let old = before.get(&frontend);
@@ -35,6 +36,7 @@ impl StaleFlows {
                 allowed.insert(frontend, new.unwrap_or_default());
             }
         }
+
         (!allowed.is_empty()).then_some(Self { allowed, node: Some(node) })
     }
 
@@ -82,9 +84,11 @@ impl StaleFlows {
         let Some(protocol) = protocol.filter(|protocol| *protocol == Protocol::Udp || !flow.seen_reply) else {
             return false;
         };
+
         let frontend = |address| Frontend { address, protocol, port: flow.destination.port() };
         let is_disallowed =
             |frontend: Frontend| self.allowed.get(&frontend).is_some_and(|ok| !ok.contains(&flow.reply_source));
+
         let translated = flow.destination != flow.reply_source;
         let is_node_port_candidate = translated || Some(flow.destination.ip()) == self.node;
         is_disallowed(frontend(Some(flow.destination.ip())))
@@ -93,14 +97,14 @@ impl StaleFlows {
 }
 
 fn endpoints(rules: &Ruleset) -> BTreeMap<Frontend, BTreeSet<SocketAddr>> {
-    let mut found: BTreeMap<Frontend, BTreeSet<SocketAddr>> = BTreeMap::new();
+    let mut by_frontend: BTreeMap<Frontend, BTreeSet<SocketAddr>> = BTreeMap::new();
     for (frontend, _) in rules.targets.keys() {
-        found.entry(*frontend).or_default();
+        by_frontend.entry(*frontend).or_default();
     }
     for (slot, to) in &rules.slots {
-        found.entry(slot.frontend).or_default().insert(*to);
+        by_frontend.entry(slot.frontend).or_default().insert(*to);
     }
-    found
+    by_frontend
 }
 
 #[cfg(test)]
@@ -134,12 +138,14 @@ mod tests {
         let one = rules(web, &[a]);
         let both = rules(web, &[a, b]);
         assert_eq!(StaleFlows::between(&one, &both, node), None, "adding an endpoint makes no flow stale");
+
         let mut stale = StaleFlows::between(&both, &one, node).unwrap();
         assert!(stale.is_stale(&flow(6, "10.96.1.1:80", b)) && !stale.is_stale(&flow(6, "10.96.1.1:80", a)));
         assert!(
             !stale.is_stale(&Flow { seen_reply: true, ..flow(6, "10.96.1.1:80", b) }),
             "established connections are kept"
         );
+
         let connections = stale.take_connections();
         assert!(stale.is_empty() && connections.is_stale(&flow(6, "10.96.1.1:80", b)));
     }
@@ -151,11 +157,13 @@ mod tests {
         let port = Frontend { address: None, protocol: Protocol::Udp, port: 30053 };
         let a = "10.244.1.2:8053";
         let b = "10.244.1.3:8053";
+
         let mut old = rules(vip, &[a, b]);
         old.merge(&rules(port, &[a, b]));
         let mut new = rules(vip, &[b]);
         new.merge(&rules(port, &[b]));
         let stale = StaleFlows::between(&old, &new, node).unwrap();
+
         for (protocol, destination, reply_source, expected) in [
             (17, "10.96.1.1:53", a, true),
             (17, "10.96.1.1:53", b, false),
@@ -174,7 +182,9 @@ mod tests {
                 "{destination} {reply_source}"
             );
         }
+
         assert_eq!(StaleFlows::between(&new, &new, node), None);
+
         // A failed deletion is retried together with later changes.
         let mut pending = StaleFlows::default();
         assert!(!pending.is_stale(&flow(17, "10.96.1.1:53", a)));

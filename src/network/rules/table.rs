@@ -76,6 +76,7 @@ impl ServiceTable {
         let hint = |modules: &str, error: &NftError| {
             format!("load the kernel modules {modules}, or boot a kernel that has them ({error})")
         };
+
         self.exists().map_err(|error| match error.errno() {
             Some(libc::EPERM) => NetworkError::Kernel {
                 what: "use nf_tables".to_owned(),
@@ -86,6 +87,7 @@ impl ServiceTable {
                 hint: hint("nf_tables and nfnetlink", &error),
             },
         })?;
+
         let name = format!("{}-probe-{}", self.name, std::process::id());
         self.socket.commit(self.family.into(), &name, &layout::probe(self.family)).map_err(|error| {
             NetworkError::Unsupported {
@@ -107,14 +109,14 @@ impl ServiceTable {
 
     /// Whether the kernel's table was created by one of the earliest versions.
     pub fn is_legacy(&mut self) -> Result<bool, NetworkError> {
-        let mut found = None;
+        let mut table_comment = None;
         let result = self.socket.dump(self.family.into(), GET_TABLE, &Attrs::default(), "list tables", |_, table| {
             if attribute(table, 1).is_some_and(|name| name.strip_suffix(&[0]) == Some(self.name.as_bytes())) {
-                found = Some(attribute(table, 6).and_then(parse_comment));
+                table_comment = Some(attribute(table, 6).and_then(parse_comment));
             }
         });
         result.map_err(|error| self.error(&error))?;
-        Ok(found.is_some_and(|comment| comment.as_deref() != Some(TABLE_COMMENT)))
+        Ok(table_comment.is_some_and(|comment| comment.as_deref() != Some(TABLE_COMMENT)))
     }
 
     /// Installs the static rules. A table left by an earlier process keeps serving until the Services are known.
@@ -123,10 +125,12 @@ impl ServiceTable {
         if !exists {
             self.in_sync = false;
         }
+
         let same = self.config.is_none_or(|current| current == config);
         if self.service_map.is_none() || !same {
             self.in_sync = false;
         }
+
         let resolver_moved = self.config.is_some_and(|current| current.resolver != config.resolver);
         self.config = Some(config);
         if resolver_moved {
@@ -135,6 +139,7 @@ impl ServiceTable {
             service_map.update(ServiceUpdate::All(services));
             self.service_map = Some(service_map);
         }
+
         if self.in_sync || (exists && self.service_map.is_none()) {
             return Ok(());
         }
@@ -151,6 +156,7 @@ impl ServiceTable {
         let Some(config) = self.config.filter(|_| self.in_sync) else {
             return Ok(());
         };
+
         let expected = layout::base_ops(&config, &self.pod_prefix)
             .into_iter()
             .chain(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port))
@@ -159,13 +165,15 @@ impl ServiceTable {
         let source_range_rules =
             self.service_map.iter().flat_map(ServiceMap::source_ranges).map(|sources| sources.len() + 1).sum::<usize>();
         let expected = expected.filter(|op| matches!(op, Op::AddRule { .. })).count() + source_range_rules;
-        let found = self.socket.count_rules(self.family.into(), &self.name).map_err(|e| self.error(&e))?;
-        if found == expected {
+
+        let actual = self.socket.count_rules(self.family.into(), &self.name).map_err(|e| self.error(&e))?;
+        if actual == expected {
             return Ok(());
         }
+
         tracing::warn!(
             table = self.name,
-            found,
+            found = actual,
             expected,
             "Service rules were modified externally; rebuilding the table"
         );
@@ -231,6 +239,7 @@ impl ServiceTable {
                 "a Service update arrived before the node's network was configured".to_owned(),
             ));
         };
+
         let update = match update {
             ServiceUpdate::All(mut all) => {
                 all.extend(self.host_ports.iter().cloned());
@@ -243,6 +252,7 @@ impl ServiceTable {
                 ));
             }
         };
+
         self.update(config, update)
     }
 
@@ -293,6 +303,7 @@ impl ServiceTable {
         if self.chains.len() <= self.chain_gc_threshold {
             return;
         }
+
         let used = self.service_map.as_ref().map(ServiceMap::balancers).unwrap_or_default();
         // In descending order: a marked chain goes to the unmarked one that precedes it.
         let mut unused: Vec<Op> =
@@ -302,6 +313,7 @@ impl ServiceTable {
             Ok(()) => self.chains.retain(|chain| used.contains(chain)),
             Err(error) => tracing::debug!(%error, "failed to delete unused chains"),
         }
+
         self.chain_gc_threshold = 2 * self.chains.len() + CHAIN_GC_SLACK;
     }
 
@@ -332,6 +344,7 @@ impl ServiceTable {
         let Some(stale) = self.half_open.tick() else {
             return false;
         };
+
         if !stale.is_empty()
             && let Err(error) = delete_flows(
                 &mut self.socket,
@@ -343,6 +356,7 @@ impl ServiceTable {
         {
             tracing::warn!(%error, "failed to delete half-open flows to removed endpoints; their clients will time out");
         }
+
         true
     }
 
@@ -385,11 +399,13 @@ impl ServiceTable {
         let Some(config) = self.config else {
             return Ok(());
         };
+
         let all = self.service_map.as_ref().map(ServiceMap::snapshot).unwrap_or_default();
         let affinity_entries = self.read_affinity_entries();
         let mut ops = encode::rebuild(&all, &config, &self.pod_prefix, affinity_entries);
         ops.extend(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port));
         ops.extend(service_cidrs::ops(&config, &self.service_cidrs));
+
         self.socket.commit(self.family.into(), &self.name, &ops).map_err(|e| self.error(&e))?;
         self.chains = all.balancers();
         self.in_sync = self.service_map.is_some();
@@ -402,18 +418,21 @@ impl ServiceTable {
         for map in [layout::BY_ADDRESS.affinity, layout::BY_PORT.affinity] {
             let mut attrs = Attrs::default();
             attrs.text(1, &self.name).text(2, map);
-            let mut found = Vec::new();
+
+            let mut entries = Vec::new();
             let result = self.socket.dump(self.family.into(), GET_ELEMENTS, &attrs, "list affinities", |_, body| {
                 let elements = attribute(body, 3).unwrap_or_default();
-                found.extend(attributes(elements).filter_map(|(_, element)| parse_affinity_entry(element)));
+                entries.extend(attributes(elements).filter_map(|(_, element)| parse_affinity_entry(element)));
             });
+
             match result {
                 Err(error) if error.errno() != Some(libc::ENOENT) => {
                     tracing::warn!(map, %error, "failed to read session affinity entries; they are lost");
                 }
-                _ => all.push((map, found)),
+                _ => all.push((map, entries)),
             }
         }
+
         all
     }
 

@@ -84,11 +84,13 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
         lab.switch_backend(backend).await;
         let a = lab.pod(0, "a").await;
         let b = lab.pod(1, "b").await;
+
         for (pod, name) in [(&a, "a"), (&b, "b")] {
             tcp_server(&pod.netns, name, 8080);
             udp_server(&pod.netns, name, 8081);
         }
         tcp_server(&lab.hosts[1].netns, "host", 9000);
+
         for pod in [&old, &a] {
             assert_eq!(mtu(&pod.netns).await, Some(expected_mtu), "{backend}");
             for (own, to) in addresses(pod).into_iter().zip(addresses(&b)) {
@@ -96,6 +98,7 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
                 assert_full_mtu_passes(&pod.netns, to, expected_mtu);
             }
         }
+
         let host = &lab.hosts[0];
         let before = sent_bytes(&host.netns, backend);
         assert!(before > 0, "{backend}: traffic bypassed the backend's interface");
@@ -106,12 +109,15 @@ async fn encapsulated_traffic_reaches_pods_and_hosts_in_both_families() {
                 "{backend}: hosts keep their address"
             );
         }
+
         // A pod's replies to another node are encapsulated too: the underlay may not route pod addresses.
         let before = sent_bytes(&host.netns, backend);
         probe(&lab.hosts[1].netns, &socket_addr(a.ip.into(), 8080));
         assert!(sent_bytes(&host.netns, backend) > before, "{backend}");
+
         let seen = probe(&a.netns, &socket_addr(lab.hosts[1].ip.into(), 9000));
         assert_eq!(seen.client, host.ip.to_string(), "{backend}: pod traffic to other nodes is masqueraded");
+
         let mut web = service("web", "10.96.1.1", &[&b]);
         web.ports[0].node_port = Some(30001);
         lab.serve(&[web]).await;
@@ -133,12 +139,14 @@ async fn connections_survive_backend_migration() {
     for (pod, name) in [(&b, "b"), (&c, "c")] {
         tcp_server(&pod.netns, name, 8080);
     }
+
     let open = |to: IpAddr| {
         let mut stream = a.netns.run(move || connect(SocketAddr::new(to, 8080))).unwrap();
         read_greeting(&mut stream).unwrap();
         stream
     };
     let mut streams: Vec<TcpStream> = addresses(&b).into_iter().chain(addresses(&c)).map(open).collect();
+
     let mut assert_all_alive = |step: &str| {
         for stream in &mut streams {
             tokio::task::block_in_place(|| {
@@ -147,6 +155,7 @@ async fn connections_survive_backend_migration() {
             });
         }
     };
+
     let mut before = BackendName::HostGw;
     for (backend, _) in ENCAPSULATED.into_iter().chain([(BackendName::HostGw, 1500)]) {
         let wanted = Backend { name: backend, ..Backend::default() };
@@ -157,12 +166,14 @@ async fn connections_survive_backend_migration() {
             if backend != BackendName::Tunnel {
                 assert_all_alive(&format!("{backend}: n{} switched", host.number));
             }
+
             let published_peers = lab.published_peers().await;
             for host in &lab.hosts {
                 host.network.set_peers(&published_peers).await.unwrap();
                 assert_all_alive(&format!("{backend}: n{} learned its peers", host.number));
             }
         }
+
         lab.settle().await;
         assert_all_alive(&format!("{backend}: migration complete"));
         for host in &lab.hosts {
@@ -172,6 +183,7 @@ async fn connections_survive_backend_migration() {
         }
         before = backend;
     }
+
     assert_eq!(mtu(&a.netns).await, Some(1500));
 }
 
@@ -184,6 +196,7 @@ async fn restart_adopts_backend_and_teardown_removes_it() {
         tcp_server(&b.netns, "b", 8080);
         lab.switch_backend(backend).await;
         probe(&a.netns, &socket_addr(b.ip.into(), 8080));
+
         let before = lab.hosts[0].netns.inventory().await;
         lab.hosts[0].restart().await;
         lab.hosts[0].network.set_backend(&Backend { name: backend, ..Backend::default() }).await.unwrap();
@@ -192,9 +205,11 @@ async fn restart_adopts_backend_and_teardown_removes_it() {
         if backend != BackendName::Tunnel {
             probe(&a.netns, &socket_addr(b.ip.into(), 8080));
         }
+
         lab.settle().await;
         probe(&a.netns, &socket_addr(b.ip.into(), 8080));
         assert_eq!(lab.hosts[0].netns.inventory().await, before);
+
         lab.hosts[0].network.teardown().await.unwrap();
         let left = lab.hosts[0].netns.inventory().await;
         assert!(!left.iter().any(|item| item.contains("raft-") || item.contains("10.244")), "{left:?}");

@@ -43,6 +43,7 @@ fn query_tcp(from: &Netns, name: &str, kind: RecordType) -> Message {
         stream.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
         stream.write_all(&(packet.len() as u16).to_be_bytes()).unwrap();
         stream.write_all(&packet).unwrap();
+
         let mut length = [0; 2];
         stream.read_exact(&mut length).unwrap();
         let mut buffer = vec![0; usize::from(u16::from_be_bytes(length))];
@@ -52,13 +53,13 @@ fn query_tcp(from: &Netns, name: &str, kind: RecordType) -> Message {
 }
 
 pub fn addresses(message: &Message) -> Vec<String> {
-    let mut found: Vec<String> = message
+    let mut ips: Vec<String> = message
         .answers
         .iter()
         .filter_map(|record| if let RData::A(a) = &record.data { Some(a.0.to_string()) } else { None })
         .collect();
-    found.sort();
-    found
+    ips.sort();
+    ips
 }
 
 pub fn addresses6(message: &Message) -> Vec<String> {
@@ -71,21 +72,25 @@ pub fn spawn_upstream(netns: &Netns) -> Arc<AtomicUsize> {
     let query_count = Arc::new(AtomicUsize::new(0));
     let count = Arc::clone(&query_count);
     let socket = netns.run(|| UdpSocket::bind((OUTSIDE, 53)).unwrap());
+
     std::thread::spawn(move || {
         let mut buffer = [0; 1500];
         while let Ok((length, client)) = socket.recv_from(&mut buffer) {
             let Ok(request) = Message::from_vec(&buffer[..length]) else {
                 continue;
             };
+
             let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
             response.add_queries(request.queries.clone());
             let name = request.queries[0].name().clone();
             let data = RData::A(hickory_proto::rr::rdata::A(Ipv4Addr::new(198, 51, 100, 7)));
             response.add_answer(hickory_proto::rr::Record::from_rdata(name, 60, data));
+
             count.fetch_add(1, Ordering::Relaxed);
             let _ = socket.send_to(&response.to_vec().unwrap(), client);
         }
     });
+
     query_count
 }
 
@@ -95,6 +100,7 @@ async fn resolves_names_for_pods_and_hosts() {
     spawn_upstream(&lab.outside);
     let a = lab.pod(0, "a").await;
     let b = lab.pod(1, "b").await;
+
     let mut headless = service("db", "10.96.1.1", &[&a, &b]);
     headless.cluster_ips.clear();
     headless.ports[0].endpoints[0].hostname = Some("db-0".to_owned());
@@ -102,24 +108,30 @@ async fn resolves_names_for_pods_and_hosts() {
     alias.cluster_ips.clear();
     alias.external_name = Some("www.example.org".to_owned());
     lab.serve(&[service("web", "10.96.1.2", &[&a]), headless, alias]).await;
+
     let host = &lab.hosts[1];
     for from in [&a.netns, &b.netns, &lab.hosts[0].netns] {
         assert_eq!(addresses(&query_udp(from, "web.default.svc.cluster.local.", RecordType::A)), ["10.96.1.2"]);
         assert_eq!(addresses(&query_tcp(from, "web.default.svc.cluster.local.", RecordType::A)), ["10.96.1.2"]);
         assert_eq!(addresses(&query_udp(from, "www.example.org.", RecordType::A)), ["198.51.100.7"]);
     }
+
     let both = query_udp(&a.netns, "DB.default.svc.cluster.local.", RecordType::A);
     let mut expected = vec![a.ip.to_string(), b.ip.to_string()];
     expected.sort();
     assert_eq!(addresses(&both), expected);
+
     let named = query_udp(&a.netns, "db-0.db.default.svc.cluster.local.", RecordType::A);
     assert_eq!(addresses(&named), [a.ip.to_string()]);
+
     let missing = query_udp(&a.netns, "nothing.default.svc.cluster.local.", RecordType::A);
     assert_eq!(missing.metadata.response_code, ResponseCode::NXDomain);
     assert_eq!(missing.authorities.len(), 1);
+
     let chased = query_udp(&a.netns, "out.default.svc.cluster.local.", RecordType::A);
     assert_eq!(chased.answers.len(), 2);
     assert_eq!(addresses(&chased), ["198.51.100.7"]);
+
     // One service changes; the resolver follows.
     host.network.set_services(service_update(service("web", "10.96.7.7", &[]))).await.unwrap();
     assert_eq!(addresses(&query_udp(&b.netns, "web.default.svc.cluster.local.", RecordType::A)), ["10.96.7.7"]);
@@ -131,6 +143,7 @@ async fn answers_a_burst_of_queries() {
     let lab = Lab::new(1).await;
     let a = lab.pod(0, "a").await;
     lab.serve(&[service("web", "10.96.1.2", &[&a])]).await;
+
     let clients: Vec<_> = (0..8)
         .map(|_| {
             a.netns.spawn(|| {
@@ -138,6 +151,7 @@ async fn answers_a_burst_of_queries() {
                 let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).unwrap();
                 socket.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
                 socket.connect("10.96.0.10:53").unwrap();
+
                 let mut buffer = [0; 512];
                 for _ in 0..250 {
                     socket.send(&packet).unwrap();
@@ -146,6 +160,7 @@ async fn answers_a_burst_of_queries() {
             })
         })
         .collect();
+
     for client in clients {
         client.await.unwrap();
     }
@@ -157,6 +172,7 @@ fn spawn_truncating_upstream(netns: &Netns) {
         let udp = UdpSocket::bind((OUTSIDE, 53)).unwrap();
         (udp, std::net::TcpListener::bind((OUTSIDE, 53)).unwrap())
     });
+
     let reply = |request: &Message, count: u8| {
         let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
         response.add_queries(request.queries.clone());
@@ -168,6 +184,7 @@ fn spawn_truncating_upstream(netns: &Netns) {
         }
         response.to_vec().unwrap()
     };
+
     std::thread::spawn(move || {
         let mut buffer = [0; 1500];
         while let Ok((length, client)) = udp.recv_from(&mut buffer) {
@@ -175,6 +192,7 @@ fn spawn_truncating_upstream(netns: &Netns) {
             let _ = udp.send_to(&reply(&request, 0), client);
         }
     });
+
     std::thread::spawn(move || {
         for stream in tcp.incoming() {
             let mut stream = stream.unwrap();
@@ -182,6 +200,7 @@ fn spawn_truncating_upstream(netns: &Netns) {
             stream.read_exact(&mut length).unwrap();
             let mut buffer = vec![0; usize::from(u16::from_be_bytes(length))];
             stream.read_exact(&mut buffer).unwrap();
+
             let bytes = reply(&Message::from_vec(&buffer).unwrap(), 200);
             let _ = stream.write_all(&(bytes.len() as u16).to_be_bytes());
             let _ = stream.write_all(&bytes);
@@ -194,20 +213,24 @@ async fn retries_upstream_over_tcp_and_fails_over() {
     let lab = Lab::new(1).await;
     let a = lab.pod(0, "a").await;
     spawn_truncating_upstream(&lab.outside);
+
     let mut node = lab.hosts[0].node();
     // Nothing listens on the first; the second is the resolver itself and would loop.
     node.external_dns = external_dns_config(&["10.89.0.1:5353", "10.96.0.10:53", "10.89.0.1:53"]);
     lab.hosts[0].network.configure(&node).await.unwrap();
+
     let mut alias = service("out", "10.96.1.9", &[]);
     alias.cluster_ips.clear();
     alias.external_name = Some("many.example.org".to_owned());
     lab.serve(&[alias]).await;
+
     let short = query_udp(&a.netns, "many.example.org.", RecordType::A);
     assert!(short.metadata.truncation && !short.answers.is_empty(), "as many as fit");
     let full = query_tcp(&a.netns, "many.example.org.", RecordType::A);
     assert_eq!(full.answers.len(), 200);
     let chased = query_tcp(&a.netns, "out.default.svc.cluster.local.", RecordType::A);
     assert_eq!(chased.answers.len(), 201);
+
     node.external_dns.upstreams.truncate(1);
     lab.hosts[0].network.configure(&node).await.unwrap();
     let failed = query_udp(&a.netns, "many.example.org.", RecordType::A);

@@ -45,13 +45,13 @@ async fn restarts_exited_resolver_with_full_state() {
     kill(Pid::from_raw(resolvers[0]), Signal::SIGKILL).unwrap();
 
     let stopped_at = Instant::now();
-    let found = loop {
+    let response = loop {
         match try_query_udp(&a.netns, WEB, RecordType::A) {
             Ok(response) => break response,
             Err(error) => assert!(stopped_at.elapsed() < Duration::from_secs(30), "{error}"),
         }
     };
-    assert_eq!(addresses(&found), ["10.96.1.2"]);
+    assert_eq!(addresses(&response), ["10.96.1.2"]);
 }
 
 /// Returns the processes that serve this resolver directory.
@@ -76,6 +76,7 @@ async fn upgrade_loses_no_query() {
     let a = lab.pod(0, "a").await;
     let web = service("web", "10.96.1.2", &[]);
     lab.serve(std::slice::from_ref(&web)).await;
+
     let stop = Arc::new(AtomicBool::new(false));
     let query_count = Arc::new(AtomicUsize::new(0));
     let client = {
@@ -88,6 +89,7 @@ async fn upgrade_loses_no_query() {
             let socket = UdpSocket::bind("0.0.0.0:0").unwrap();
             socket.set_read_timeout(Some(Duration::from_secs(5))).unwrap();
             socket.connect("10.96.0.10:53").unwrap();
+
             while !stop.load(Ordering::Relaxed) {
                 socket.send(&packet).unwrap();
                 socket.recv(&mut [0; 512]).unwrap();
@@ -95,9 +97,11 @@ async fn upgrade_loses_no_query() {
             }
         })
     };
+
     let host = &mut lab.hosts[0];
     let before = host.resolver();
     assert_eq!(running_binaries(&before.directory), std::slice::from_ref(&before.program));
+
     // Keep it in the lab's temporary directory.
     let newer = before.directory.with_extension("newer");
     std::fs::copy(&before.program, &newer).unwrap();
@@ -107,6 +111,7 @@ async fn upgrade_loses_no_query() {
     host.configure_network().await;
     host.serve(&[web]).await;
     assert_eq!(running_binaries(&before.directory), [newer]);
+
     let taken_over = query_count.load(Ordering::Relaxed);
     while query_count.load(Ordering::Relaxed) < taken_over + 100 {
         assert!(!client.is_finished());
@@ -122,11 +127,13 @@ async fn skips_unresponsive_upstream_and_caches_responses() {
     let a = lab.pod(0, "a").await;
     lab.serve(&[]).await;
     let query_count = spawn_upstream(&lab.outside);
+
     // This server receives queries but never responds.
     let _unresponsive = lab.outside.run(|| UdpSocket::bind((OUTSIDE, 5353)).unwrap());
     let mut node = lab.hosts[0].node();
     node.external_dns = external_dns_config(&["10.89.0.1:5353", "10.89.0.1:53"]);
     lab.hosts[0].network.configure(&node).await.unwrap();
+
     let start = Instant::now();
     let mut number = 0;
     let timed_query = |name: &str| {
@@ -134,13 +141,16 @@ async fn skips_unresponsive_upstream_and_caches_responses() {
         assert_eq!(addresses(&query_udp(&a.netns, name, RecordType::A)), ["198.51.100.7"]);
         start.elapsed()
     };
+
     // Query until the first server is marked unhealthy.
     while start.elapsed() < Duration::from_secs(4) {
         number += 1;
         timed_query(&format!("n{number}.example.org."));
     }
+
     let quick = timed_query("new.example.org.");
     assert!(quick < Duration::from_millis(700), "{quick:?}");
+
     let before = query_count.load(Ordering::Relaxed);
     for _ in 0..5 {
         timed_query("NEW.example.org.");

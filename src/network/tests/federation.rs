@@ -72,13 +72,16 @@ async fn two_clusters() -> (Lab, Pod, Pod) {
         host.serve(&[]).await;
         lab.hosts.push(host);
     }
+
     for (host, other) in [(0, 1), (1, 0), (0, 1)] {
         federate(&lab.hosts[host], &lab.hosts[other]).await;
     }
+
     let a = lab.pod(0, "a").await;
     let b = lab.pod(1, "b").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
+
     wait_for_health(&lab.hosts[0], &b, true).await;
     wait_for_health(&lab.hosts[1], &a, true).await;
     (lab, a, b)

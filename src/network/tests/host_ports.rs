@@ -22,6 +22,7 @@ async fn a_host_port_is_served_by_its_node_alone() {
     tcp_server(&a.netns, "a", 8080);
     lab.serve(&[]).await;
     set(&lab.hosts[0], &[host_port(&a, Protocol::Tcp, 8000, None)]).await;
+
     let to = format!("{}:8000", lab.hosts[0].ip);
     let first = lab.hosts[0].ip.to_string();
     let second = lab.hosts[1].ip.to_string();
@@ -36,6 +37,7 @@ async fn a_host_port_is_served_by_its_node_alone() {
         let seen = probe(from, &to);
         assert_eq!((seen.server.as_str(), seen.client), ("a", client), "{what}");
     }
+
     assert!(try_probe(&lab.outside, &format!("{}:8000", lab.hosts[1].ip)).is_err(), "the other node has no such port");
     assert!(try_probe(&lab.outside, &format!("{first}:8001")).is_err());
 }
@@ -48,8 +50,10 @@ async fn host_ports_change_independently_of_services() {
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
     udp_server(&b.netns, "b", 8080);
+
     let mut web = service("web", "10.96.1.1", &[&b]);
     web.ports[0].node_port = Some(30001);
+
     // Host ports set before the Services are programmed together with them.
     let old = host_port(&a, Protocol::Tcp, 8000, None);
     set(&lab.hosts[0], std::slice::from_ref(&old)).await;
@@ -58,9 +62,11 @@ async fn host_ports_change_independently_of_services() {
     let at = |port: u16| format!("{node}:{port}");
     assert_eq!(probe(&lab.outside, &at(8000)).server, "a");
     assert_eq!(probe(&lab.outside, &at(30001)).server, "b");
+
     // A full Service update keeps the host ports.
     lab.serve(std::slice::from_ref(&web)).await;
     assert_eq!(probe(&lab.outside, &at(8000)).server, "a");
+
     // A second pod claims the port, and gets it only when the first releases it.
     let new = HostPort { to: SocketAddr::new(b.ip.into(), 8080), uid: b.uid.clone(), ..old.clone() };
     let udp = HostPort { protocol: Protocol::Udp, port: 8053, ..new.clone() };
@@ -68,10 +74,12 @@ async fn host_ports_change_independently_of_services() {
     assert_eq!(probe(&lab.outside, &at(8000)).server, "a", "the first claim wins");
     let client = udp_client(&lab.outside, &at(8053));
     assert_eq!(tokio::task::block_in_place(|| udp_probe(&client)).unwrap(), "b");
+
     set(&lab.hosts[0], &[new.clone(), udp]).await;
     assert_eq!(probe(&lab.outside, &at(8000)).server, "b");
     set(&lab.hosts[0], std::slice::from_ref(&new)).await;
     assert!(tokio::task::block_in_place(|| udp_probe(&client)).is_err(), "the flow ends with its port");
+
     // After a restart the old table keeps serving, and the first Service update removes no host port.
     lab.hosts[0].restart().await;
     lab.hosts[0].configure_network().await;
@@ -79,6 +87,7 @@ async fn host_ports_change_independently_of_services() {
     set(&lab.hosts[0], &[new]).await;
     lab.serve(std::slice::from_ref(&web)).await;
     assert_eq!(probe(&lab.outside, &at(8000)).server, "b");
+
     set(&lab.hosts[0], &[]).await;
     assert!(try_probe(&lab.outside, &at(8000)).is_err());
     assert_eq!(probe(&lab.outside, &at(30001)).server, "b");

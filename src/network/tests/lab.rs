@@ -69,20 +69,24 @@ impl Netns {
     /// Lists the namespace's interface names, main-table routes and /32 addresses.
     pub async fn inventory(&self) -> Vec<String> {
         let handle = self.handle();
-        let mut found = Vec::new();
+        let mut entries = Vec::new();
+
         let links: Vec<_> = handle.link().get().execute().try_collect().await.unwrap();
-        found.extend(links.iter().flat_map(|l| &l.attributes).filter_map(|a| match a {
+        entries.extend(links.iter().flat_map(|l| &l.attributes).filter_map(|a| match a {
             rtnetlink::packet_route::link::LinkAttribute::IfName(name) => Some(format!("link {name}")),
             _ => None,
         }));
+
         let mut filter = rtnetlink::packet_route::route::RouteMessage::default();
         filter.header.address_family = rtnetlink::packet_route::AddressFamily::Inet;
         let routes: Vec<_> = handle.route().get(filter).execute().try_collect().await.unwrap();
-        found.extend(routes.iter().filter(|r| r.header.table == 254).map(|r| format!("route {:?}", r.attributes)));
+        entries.extend(routes.iter().filter(|r| r.header.table == 254).map(|r| format!("route {:?}", r.attributes)));
+
         let addresses: Vec<_> = handle.address().get().execute().try_collect().await.unwrap();
-        found.extend(addresses.iter().filter(|a| a.header.prefix_len == 32).map(|a| format!("{:?}", a.attributes)));
-        found.sort();
-        found
+        entries.extend(addresses.iter().filter(|a| a.header.prefix_len == 32).map(|a| format!("{:?}", a.attributes)));
+
+        entries.sort();
+        entries
     }
 }
 
@@ -130,6 +134,7 @@ impl Host {
             cluster_cidr: "fd00:244::/32".parse().unwrap(),
             service_cidr: "fd00:96::/112".parse().unwrap(),
         }));
+
         NodeNetwork {
             families,
             dns_ip: "10.96.0.10".parse().unwrap(),
@@ -221,16 +226,19 @@ impl Lab {
         handle.link().add(LinkBridge::new("br0").up().build()).execute().await.unwrap();
         up(&handle, "lo", &[]).await;
         up(&handle, "br0", &addresses(OUTSIDE, dual.then_some(OUTSIDE6))).await;
+
         let mut lab = Self { hosts: Vec::new(), outside, dual, dir };
         for number in 1..=hosts {
             let host = lab.host(number).await;
             host.network.configure(&host.node()).await.unwrap();
             lab.hosts.push(host);
         }
+
         let peers = lab.peers();
         for host in &lab.hosts {
             host.network.set_peers(&peers).await.unwrap();
         }
+
         lab
     }
 
@@ -251,6 +259,7 @@ impl Lab {
         netns.run(|| std::fs::write("/proc/sys/net/ipv6/conf/default/dad_transmits", "0").unwrap());
         let ip = Ipv4Addr::new(10, 89, 0, 20 + number);
         let ip6 = self.dual.then_some(Ipv6Addr::new(0xfd00, 0x89, 0, 0, 0, 0, 0, 0x20 + u16::from(number)));
+
         let outer = self.outside.handle();
         let name = format!("v{number}");
         outer.link().add(LinkVeth::new(&name, "eth0x").build()).execute().await.unwrap();
@@ -260,6 +269,7 @@ impl Lab {
         let bridge = index(&outer, "br0").await;
         let port = LinkUnspec::new_with_index(index(&outer, &name).await).controller(bridge).up().build();
         outer.link().set(port).execute().await.unwrap();
+
         let handle = netns.handle();
         up(&handle, "lo", &[]).await;
         up(&handle, "eth0x", &addresses(ip, ip6)).await;
@@ -269,6 +279,7 @@ impl Lab {
             let default = rtnetlink::RouteMessageBuilder::<Ipv6Addr>::new().gateway(OUTSIDE6).build();
             handle.route().add(default).execute().await.unwrap();
         }
+
         let network = network(&netns).await;
         Host { ip, ip6, number, _resolver: ResolverGuard(resolver(&netns).directory), netns, network }
     }

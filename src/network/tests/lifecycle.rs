@@ -19,8 +19,10 @@ async fn attach_is_idempotent_and_survives_restart() {
     let a = lab.pod(0, "a").await;
     let b = lab.pod(0, "b").await;
     assert_ne!(a.ip, b.ip);
+
     let again = lab.hosts[0].network.attach(&a.interface()).await.unwrap();
     assert_eq!(again, [IpAddr::V4(a.ip)]);
+
     lab.hosts[0].restart().await;
     lab.hosts[0].configure_network().await;
     let network = &lab.hosts[0].network;
@@ -29,11 +31,13 @@ async fn attach_is_idempotent_and_survives_restart() {
     assert_eq!(attached, [(a.uid.clone(), vec![IpAddr::V4(a.ip)]), (b.uid.clone(), vec![IpAddr::V4(b.ip)])]);
     tcp_server(&b.netns, "b", 8080);
     assert_eq!(probe(&a.netns, &format!("{}:8080", b.ip)).server, "b");
+
     network.detach(&b.uid).await.unwrap();
     network.detach("never seen").await.unwrap();
     assert_eq!(network.attached().await.unwrap().len(), 1);
     let c = lab.pod(0, "c").await;
     assert_ne!(c.ip, b.ip, "an address is not reused immediately");
+
     // The same pod in a new namespace gets its address back.
     let fresh = lab.bare("fresh");
     let moved = PodInterface { uid: a.uid.clone(), netns: fresh.path().to_owned(), previous: vec![IpAddr::V4(a.ip)] };
@@ -46,20 +50,25 @@ async fn attach_is_idempotent_and_survives_restart() {
 async fn rejects_invalid_requests_with_a_reason() {
     let lab = Lab::new(1).await;
     let network = &lab.hosts[0].network;
+
     let missing_netns = PodInterface { uid: "u".to_owned(), netns: "/nonexistent/ns".into(), previous: Vec::new() };
     let error = network.attach(&missing_netns).await.unwrap_err().to_string();
     assert!(error.contains("/nonexistent/ns"), "{error}");
     assert!(network.attached().await.unwrap().is_empty());
+
     let first = lab.pod(0, "first").await;
     let taken = PodInterface { netns: first.netns.path().to_owned(), ..missing_netns.clone() };
     let error = network.attach(&taken).await.unwrap_err().to_string();
     assert!(error.contains("eth0") && error.contains("exists"), "{error}");
+
     let own = PodInterface { netns: lab.hosts[0].netns.path().to_owned(), ..missing_netns.clone() };
     assert!(matches!(network.attach(&own).await, Err(NetworkError::Invalid(_))), "the host's namespace is rejected");
+
     let mut node = lab.hosts[0].node();
     node.families[0].node_ip = "10.1.2.3".parse().unwrap();
     let error = network.configure(&node).await.unwrap_err();
     assert!(matches!(&error, NetworkError::Invalid(text) if text.contains("10.1.2.3")), "{error}");
+
     let fresh = lab.host(9).await;
     assert!(matches!(fresh.network.attach(&missing_netns).await, Err(NetworkError::Invalid(_))));
     assert!(matches!(fresh.network.set_services(ServiceUpdate::All(Vec::new())).await, Err(NetworkError::Invalid(_))));
@@ -74,6 +83,7 @@ async fn a_restart_breaks_no_connection_and_no_service() {
     let mut web = service("web", "10.96.1.1", &[&a]);
     web.ports[0].node_port = Some(30001);
     lab.serve(std::slice::from_ref(&web)).await;
+
     let node = format!("{}:30001", lab.hosts[0].ip);
     let open = |from: &crate::lab::Netns, to: &str| {
         let to = to.parse().unwrap();
@@ -85,9 +95,11 @@ async fn a_restart_breaks_no_connection_and_no_service() {
     };
     let mut streams = vec![open(&client.netns, "10.96.1.1:80"), open(&lab.hosts[0].netns, "10.96.1.1:80")];
     streams.push(open(&lab.outside, &node));
+
     lab.hosts[0].restart().await;
     lab.hosts[0].configure_network().await;
     assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a", "the old table serves until the services are known");
+
     lab.serve(&[web]).await;
     for stream in &mut streams {
         stream.write_all(b"ping").unwrap();
@@ -106,12 +118,14 @@ async fn restores_flushed_table() {
     tcp_server(&a.netns, "a", 8080);
     let web = service("web", "10.96.1.1", &[&a]);
     lab.serve(std::slice::from_ref(&web)).await;
+
     let other = lab.hosts[0].netns.path().to_owned();
     let config = raftsman_network::LinuxConfig { netns: Some(other), ..Default::default() };
     let other_process = raftsman_network::LinuxNetwork::new(config).await.unwrap();
     // Also removes the routes and the pods' interfaces.
     other_process.teardown().await.unwrap();
     assert!(try_probe(&client.netns, "10.96.1.1:80").is_err());
+
     lab.hosts[0].configure_network().await;
     for pod in [&a, &client] {
         assert_eq!(
@@ -124,12 +138,14 @@ async fn restores_flushed_table() {
         );
     }
     assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
+
     // This time only a Service update can notice that the table is gone.
     other_process.teardown().await.unwrap();
     let mut second = web.clone();
     second.name = "second".to_owned();
     second.cluster_ips = vec!["10.96.1.2".parse().unwrap()];
     lab.serve(&[web, second]).await;
+
     lab.hosts[0].configure_network().await;
     for pod in [&a, &client] {
         lab.hosts[0].network.attach(&PodInterface { previous: vec![pod.ip.into()], ..pod.interface() }).await.unwrap();
@@ -146,21 +162,25 @@ async fn verify_restores_removed_state() {
     let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
+
     let web = service("web", "10.96.1.1", &[&a]);
     let mut other = service("other", "10.96.1.2", &[&a, &b, &client]);
     other.affinity = raftsman_network::interface::Affinity::ClientIp(60);
     other.external_local = true;
     other.ports[0].node_port = Some(30001);
     lab.serve(&[web.clone(), other.clone()]).await;
+
     // Leaves chains that are no longer used.
     other.ports[0].endpoints.pop();
     lab.serve(&[web, other]).await;
+
     let host = &lab.hosts[0];
     let assert_intact = async || {
         assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
         assert_eq!(probe(&client.netns, &format!("{}:8080", b.ip)).server, "b");
         assert_eq!(probe(&host.netns, &format!("{}:8080", a.ip)).server, "a");
     };
+
     // Strip the addresses' timestamps.
     let inventory = async || {
         let mut all = host.netns.inventory().await;
@@ -172,11 +192,13 @@ async fn verify_restores_removed_state() {
             .run(|| run_optional_tool("nft", &["-a", "list", "table", "ip", "raftsman"]))
             .map(|output| output.stdout)
     };
+
     let before = inventory().await;
     let rules = handles();
     host.network.verify().await.unwrap();
     assert_eq!((inventory().await, handles() == rules), (before.clone(), true), "intact state is not touched");
     assert_intact().await;
+
     // Removes everything except the pods' interfaces, whose prefix differs.
     let netns = Some(host.netns.path().to_owned());
     let prefix = "zz".to_owned();
@@ -184,9 +206,11 @@ async fn verify_restores_removed_state() {
     let other_process = raftsman_network::LinuxNetwork::new(config).await.unwrap();
     other_process.teardown().await.unwrap();
     assert!(try_probe(&client.netns, "10.96.1.1:80").is_err());
+
     host.network.verify().await.unwrap();
     assert_eq!(inventory().await, before);
     assert_intact().await;
+
     // Flush the rules but keep the table.
     if host
         .netns
@@ -204,6 +228,7 @@ async fn teardown_leaves_nothing() {
     let lab = Lab::new(2).await;
     let spare = lab.host(7).await;
     let before = spare.netns.inventory().await;
+
     spare.configure_network().await;
     spare.network.set_peers(&lab.peers()).await.unwrap();
     let netns = lab.bare("pod");
@@ -211,8 +236,10 @@ async fn teardown_leaves_nothing() {
     spare.network.attach(&pod).await.unwrap();
     spare.serve(&[service("web", "10.96.1.1", &[])]).await;
     assert!(spare.netns.inventory().await.len() >= before.len() + 6);
+
     spare.network.teardown().await.unwrap();
     assert_eq!(spare.netns.inventory().await, before);
+
     spare.network.teardown().await.unwrap();
     if let Some(listing) = nft(&spare) {
         assert_eq!(listing.trim(), "");
@@ -238,11 +265,13 @@ async fn peers_that_left_lose_their_routes() {
     tcp_server(&b.netns, "b", 8080);
     tcp_server(&c.netns, "c", 8080);
     let network = &lab.hosts[0].network;
+
     let mut peers = lab.peers();
     peers.remove(1);
     network.set_peers(&peers).await.unwrap();
     assert!(try_probe(&a.netns, &format!("{}:8080", b.ip)).is_err());
     assert_eq!(probe(&a.netns, &format!("{}:8080", c.ip)).server, "c");
+
     let mut bad = lab.peers();
     bad[2].ips = vec!["203.0.113.9".parse().unwrap()];
     bad[2].name = "far".to_owned();
@@ -273,13 +302,16 @@ async fn many_pods_are_attached_at_once() {
             tokio::spawn(async move { lab.pod(0, &format!("p{n}")).await })
         })
         .collect();
+
     let mut pods = Vec::new();
     for task in tasks {
         pods.push(task.await.unwrap());
     }
     println!("20 pods: {:?}", start.elapsed());
+
     let ips: std::collections::BTreeSet<_> = pods.iter().map(|pod| pod.ip).collect();
     assert_eq!(ips.len(), 20);
+
     for pod in &pods {
         tcp_server(&pod.netns, &pod.uid, 8080);
     }
@@ -296,6 +328,7 @@ async fn a_process_inside_its_namespace_needs_no_path() {
     let spare = lab.host(1).await;
     let mut node = spare.node();
     node.families[0].node_ip = crate::lab::OUTSIDE.into();
+
     let before = lab.outside.inventory().await;
     let resolver = crate::lab::resolver(&lab.outside);
     let attached = lab.outside.run(|| {
@@ -311,6 +344,7 @@ async fn a_process_inside_its_namespace_needs_no_path() {
             (ip, attached)
         })
     });
+
     assert_eq!(attached.1, [("u".to_owned(), attached.0)]);
     assert_eq!(lab.outside.inventory().await, before);
 }
@@ -322,6 +356,7 @@ async fn resets_tcp_rto_max_only_if_left_by_old_version() {
     let read = |lab: &Lab| lab.hosts[0].netns.run(move || std::fs::read_to_string(path).ok());
     let Some(default) = read(&lab) else { return };
     assert_eq!(default.trim(), "120000", "the host keeps the kernel's default");
+
     let set = |lab: &Lab| lab.hosts[0].netns.run(move || std::fs::write(path, "1000").unwrap());
     // Simulate what an early version left: its sysctl value, and a table without a comment.
     lab.hosts[0].network.teardown().await.unwrap();
@@ -329,10 +364,12 @@ async fn resets_tcp_rto_max_only_if_left_by_old_version() {
     if lab.hosts[0].netns.run(move || run_optional_tool("nft", &table)).is_none() {
         return;
     }
+
     set(&lab);
     lab.hosts[0].configure_network().await;
     assert_eq!(read(&lab).unwrap(), default);
     lab.serve(&[]).await;
+
     // From now on, a changed value is deliberate and must be kept.
     set(&lab);
     lab.hosts[0].restart().await;

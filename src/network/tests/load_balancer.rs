@@ -52,17 +52,21 @@ async fn last_announcer_receives_traffic() {
     let pod = lab.pod(0, "a").await;
     tcp_server(&pod.netns, "a", 8080);
     lab.serve(&[load_balancer_service(&pod)]).await;
+
     let host_ips = |host: &Host| [host.ip.to_string(), host.ip6.unwrap().to_string()];
     let client_ips = || ["10.89.0.200:80", "[fd00:89::200]:80"].map(|to| probe(&lab.outside, to).client);
     assert_eq!(find_conflicts(&lab.hosts[1]), [] as [IpAddr; 0]);
+
     hold_and_announce(&lab.hosts[0]);
     assert_eq!(client_ips(), host_ips(&lab.hosts[0]));
     assert_eq!(find_conflicts(&lab.hosts[1]), ips());
     assert_eq!(find_conflicts(&lab.hosts[0]), [] as [IpAddr; 0], "a host does not conflict with itself");
+
     // The first host's agent is dead, but its kernel still has the addresses.
     hold_and_announce(&lab.hosts[1]);
     assert_eq!(client_ips(), host_ips(&lab.hosts[1]));
     assert_eq!(find_conflicts(&lab.hosts[0]), ips());
+
     with_addresses(&lab.hosts[1], async |addresses: LoadBalancerVips| {
         for ip in ips() {
             addresses.release(ip).await.unwrap();
@@ -101,15 +105,18 @@ async fn tickle_from_any_host_resets_only_clients_of_previous_announcer() {
     let pod = lab.pod(0, "a").await;
     tcp_server(&pod.netns, "a", 8080);
     lab.serve(&[load_balancer_service(&pod)]).await;
+
     hold_and_announce(&lab.hosts[0]);
     let [by_successor, by_third] = [(); 2].map(|()| lab.outside.run(idle_clients));
     hold_and_announce(&lab.hosts[1]);
     let live = lab.outside.run(idle_clients);
+
     for (host, lost) in [(1, by_successor), (2, by_third)] {
         let all = [connections_of(&lost), connections_of(&live)].concat();
         with_addresses(&lab.hosts[host], async |addresses: LoadBalancerVips| addresses.tickle(all).await.unwrap());
         assert_reset(lost);
     }
+
     for mut stream in live {
         stream.write_all(b"still there\n").unwrap();
         assert_eq!(read_greeting(&mut stream).unwrap().server, "still");
@@ -123,9 +130,11 @@ async fn announcer_tracks_connections_and_flushes_those_of_lost_pods() {
     tcp_server(&pod.netns, "a", 8080);
     lab.serve(&[load_balancer_service(&pod)]).await;
     hold_and_announce(&lab.hosts[0]);
+
     let early = lab.outside.run(idle_clients);
     let mut known = connections_of(&early);
     let outside = std::fs::File::open(lab.outside.path()).unwrap();
+
     with_addresses(&lab.hosts[0], async move |addresses: LoadBalancerVips| {
         let mut changes = addresses.connections(&ips()).await.unwrap().flat_map(futures::stream::iter);
         let mut expect = async |expected: &[TcpConnection], to_event: fn(TcpConnection) -> ConnectionEvent| {
@@ -137,6 +146,7 @@ async fn announcer_tracks_connections_and_flushes_those_of_lost_pods() {
             );
         };
         expect(&known, ConnectionEvent::Established).await;
+
         let from_outside = move || {
             nix::sched::setns(outside, nix::sched::CloneFlags::CLONE_NEWNET).unwrap();
             idle_clients()
@@ -156,6 +166,7 @@ async fn announcer_tracks_connections_and_flushes_those_of_lost_pods() {
         assert_eq!(lost, known);
         addresses.tickle(lost).await.unwrap();
     });
+
     assert_reset(early);
 }
 
@@ -169,11 +180,13 @@ async fn exposes_only_service_ports_to_allowed_sources() {
     let mut web = load_balancer_service(&pod);
     host.serve(&[web.clone()]).await;
     hold_and_announce(host);
+
     assert_eq!(probe(&lab.outside, &format!("{}:9000", host.ip)).server, "host");
     for to in ["10.89.0.200:9000", "[fd00:89::200]:9000"] {
         let error = try_probe(&lab.outside, to).unwrap_err();
         assert_eq!(error.kind(), std::io::ErrorKind::ConnectionRefused, "{to}: {error}");
     }
+
     for (sources, allowed) in [("10.89.0.0/24", true), ("198.51.100.0/24", false), ("10.89.0.1/32", true)] {
         web.sources = vec![sources.parse().unwrap(), "192.0.2.0/24".parse().unwrap()];
         host.network.set_services(crate::lab::service_update(crate::lab::with_local_endpoints(&web, 1))).await.unwrap();

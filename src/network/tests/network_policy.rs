@@ -64,6 +64,7 @@ impl PolicyModel {
     fn allows(&self, uid: &str, ingress: bool, other: IpAddr, to: SocketAddr) -> bool {
         let Some((_, isolation)) = self.pods.iter().find(|(known, _)| known == uid) else { return true };
         let allowed = if ingress { &isolation.ingress } else { &isolation.egress };
+
         let peer = |peer: &Peer| match peer {
             Peer::Pods(set) => self.contains(set, SetMember { ip: other, port: None }),
             Peer::Block { cidr, except } => cidr.contains(&other) && !except.iter().any(|hole| hole.contains(&other)),
@@ -77,6 +78,7 @@ impl PolicyModel {
                 self.contains(set, SetMember { ip: to.ip(), port: Some((Protocol::Tcp, to.port())) })
             }
         };
+
         let matches =
             |allow: &AllowRule| (allow.peers.is_empty() || allow.peers.iter().any(peer)) && port(&allow.ports);
         allowed.as_ref().is_none_or(|allowed| allowed.iter().any(matches))
@@ -91,6 +93,7 @@ async fn connections_need_both_egress_and_ingress_policies() {
     for pod in &all {
         [8080, 8081].into_iter().for_each(|port| tcp_server(&pod.netns, "it", port));
     }
+
     let model = PolicyModel {
         sets: vec![set("clients", &[c], None), set("web", &[a, d], Some(8081))],
         pods: vec![
@@ -132,15 +135,18 @@ async fn connections_need_both_egress_and_ingress_policies() {
             ),
         ],
     };
+
     for host in &lab.hosts {
         host.network.set_policies(model.full_update()).await.unwrap();
     }
+
     // Each client with its source addresses.
     let mut clients: Vec<(&str, Vec<IpAddr>, &Netns)> =
         all.iter().map(|pod| (pod.uid.as_str(), ips(pod), &pod.netns)).collect();
     for host in &lab.hosts {
         clients.push(("host", vec![host.ip.into(), host.ip6.unwrap().into()], &host.netns));
     }
+
     let mut attempts = Vec::new();
     for (index, server) in all.iter().enumerate() {
         for (to, port) in ips(server).into_iter().flat_map(|to| [(to, 8080), (to, 8081)]) {
@@ -159,9 +165,11 @@ async fn connections_need_both_egress_and_ingress_policies() {
             }
         }
     }
+
     let wrong: Vec<_> =
         join_all(attempts).await.into_iter().filter(|(_, expected, connected)| expected != connected).collect();
     assert!(wrong.is_empty(), "connection, expected, connected: {wrong:#?}");
+
     // A node can always reach its own pods.
     assert!(try_probe(&lab.hosts[1].netns, &format!("{}:8080", c.ip)).is_ok());
     if let Some(rules) = nft(&lab.hosts[0]) {
@@ -177,10 +185,12 @@ async fn changes_affect_only_new_connections_and_apply_after_dnat() {
     tcp_server(&web.netns, "web", 8080);
     udp_server(&web.netns, "web", 53);
     lab.serve(&[service("web", "10.96.1.1", &[&web])]).await;
+
     let network = &lab.hosts[0].network;
     network.set_policies(PolicyUpdate { is_full: true, ..PolicyUpdate::default() }).await.unwrap();
     let mut old = client.netns.run(|| connect("10.96.1.1:80".parse().unwrap()).unwrap());
     read_greeting(&mut old).unwrap();
+
     let to = |ports| Isolation { tenant: None, ingress: Some(vec![allow_rule(vec![pods("s")], ports)]), egress: None };
     let update = PolicyUpdate { pods: vec![isolated(&web, &to(tcp(8080, 8080)))], ..PolicyUpdate::default() };
     network.set_policies(update).await.unwrap();
@@ -189,6 +199,7 @@ async fn changes_affect_only_new_connections_and_apply_after_dnat() {
     let mut response = [0; 10];
     old.read_exact(&mut response).unwrap();
     assert_eq!(&response, b"still here", "established connections survive");
+
     // Allow the client by adding one set element.
     network
         .set_policies(PolicyUpdate { addresses: vec![set("s", &[&client], None)], ..PolicyUpdate::default() })
@@ -197,6 +208,7 @@ async fn changes_affect_only_new_connections_and_apply_after_dnat() {
     assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "web", "the pod's port counts, not the Service's");
     let udp = udp_client(&client.netns, &format!("{}:53", web.ip));
     assert!(udp_probe(&udp).is_err());
+
     let update = PolicyUpdate {
         pods: vec![isolated(&web, &to(Ports::Any(vec![(Protocol::Udp, 53, 53)])))],
         ..PolicyUpdate::default()
@@ -206,6 +218,7 @@ async fn changes_affect_only_new_connections_and_apply_after_dnat() {
     assert!(try_probe(&client.netns, "10.96.1.1:80").is_err());
     // A pod reaches itself, also by its Service.
     assert_eq!(probe(&web.netns, "10.96.1.1:80").server, "web");
+
     network
         .set_policies(PolicyUpdate { pods: vec![isolated(&web, &Isolation::default())], ..PolicyUpdate::default() })
         .await
@@ -217,6 +230,7 @@ async fn changes_affect_only_new_connections_and_apply_after_dnat() {
 async fn pods_stay_isolated_on_attach_and_across_restarts() {
     let mut lab = Lab::new(1).await;
     let client = lab.pod(0, "client").await;
+
     let closed = Isolation { tenant: None, ingress: Some(Vec::new()), egress: None };
     let known = |uid: &str| (uid.to_owned(), Some(Arc::new(closed.clone())));
     let all =
@@ -226,19 +240,23 @@ async fn pods_stay_isolated_on_attach_and_across_restarts() {
         nft(&lab.hosts[0]).is_none_or(|rules| !rules.contains("raftsman-policies")),
         "no table is created until an isolated pod is attached"
     );
+
     let web = lab.pod(0, "web").await;
     let old = lab.pod(0, "old").await;
     tcp_server(&web.netns, "web", 8080);
     tcp_server(&old.netns, "old", 8080);
     let reaches = |pod: &Pod| try_probe(&client.netns, &format!("{}:8080", pod.ip)).is_ok();
     assert!(!reaches(&web) && !reaches(&old));
+
     lab.hosts[0].restart().await;
     lab.hosts[0].configure_network().await;
     assert!(!reaches(&web), "an earlier process's rules stay");
+
     // The isolation of one pod is no longer known.
     let all = PolicyUpdate { pods: vec![known("uid-of-web")], ..all };
     lab.hosts[0].network.set_policies(all).await.unwrap();
     assert!(!reaches(&web) && !reaches(&old));
+
     // Another process deletes the tables.
     lab.hosts[0].netns.run(|| {
         for table in ["raftsman-policies-a", "raftsman-policies-b"] {
@@ -247,6 +265,7 @@ async fn pods_stay_isolated_on_attach_and_across_restarts() {
     });
     lab.hosts[0].network.verify().await.unwrap();
     assert!(!reaches(&web));
+
     // A later pod with this address must not inherit the rules.
     let network = &lab.hosts[0].network;
     network.detach(&web.uid).await.unwrap();
@@ -261,9 +280,11 @@ async fn a_pod_does_not_inherit_the_flows_of_its_address() {
     let old = lab.pod(0, "old").await;
     let peer = lab.pod(0, "peer").await;
     let network = &lab.hosts[0].network;
+
     let closed = Isolation { tenant: None, ingress: Some(Vec::new()), egress: Some(Vec::new()) };
     let pods = vec![("uid-of-new".to_owned(), Some(Arc::new(closed)))];
     network.set_policies(PolicyUpdate { is_full: true, pods, ..PolicyUpdate::default() }).await.unwrap();
+
     let to_peer = SocketAddr::from((peer.ip, 53));
     let client_in = |netns: &Netns| {
         let socket = netns.run(|| UdpSocket::bind("0.0.0.0:4000").unwrap());
@@ -271,6 +292,7 @@ async fn a_pod_does_not_inherit_the_flows_of_its_address() {
         socket.set_read_timeout(Some(IO_TIMEOUT)).unwrap();
         socket
     };
+
     udp_server(&old.netns, "old", 53);
     udp_server(&peer.netns, "peer", 53);
     let inbound = udp_client(&peer.netns, &format!("{}:53", old.ip));
@@ -293,6 +315,7 @@ async fn loads_and_updates_a_thousand_policies() {
     let web = lab.pod(0, "web").await;
     let client = lab.pod(0, "client").await;
     tcp_server(&web.netns, "web", 8080);
+
     // Slices of 100: set 0 has all 5,000 pods of a cluster, the other sets 100 each.
     let part = |set: usize, first: u32, more: Option<&Pod>| {
         let others = (first..first + 100).map(|n| IpAddr::from((0x0af5_0000 + n).to_be_bytes()));
@@ -303,13 +326,16 @@ async fn loads_and_updates_a_thousand_policies() {
     addresses.extend((1..50).map(|set| part(set, 0, None)));
     let allowed = (0..1000_u16).map(|n| allow_rule(vec![pods(&format!("s{}", n % 50))], tcp(8000 + n, 8000 + n)));
     let isolation = Isolation { tenant: None, ingress: Some(allowed.collect()), egress: None };
+
     let network = &lab.hosts[0].network;
     let start = Instant::now();
     let all = PolicyUpdate { is_full: true, addresses, pods: vec![isolated(&web, &isolation)] };
     network.set_policies(all).await.unwrap();
     println!("1,000 policies of one pod, 10,000 addresses: {:?}", start.elapsed());
+
     let reaches = || try_probe(&client.netns, &format!("{}:8080", web.ip)).is_ok();
     assert!(!reaches());
+
     // Port 8080 is open to set 30.
     let mut fastest = Duration::MAX;
     for round in 0..20 {

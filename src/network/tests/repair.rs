@@ -64,9 +64,11 @@ async fn a_table_with_the_right_rules_and_wrong_elements_is_rebuilt() {
     let client = lab.pod(0, "client").await;
     let server = lab.pod(0, "server").await;
     tcp_server(&server.netns, "server", 8080);
+
     let host = &lab.hosts[0];
     host.serve(&[service("web", "10.96.1.1", &[&server])]).await;
     while !is_quiet(host).await {}
+
     let flush = r#"nft list maps ip | awk '$1 == "map" { print "flush map ip raftsman " $2 }' | nft -f -"#;
     let Some(()) = run(host, flush) else { return };
     notice(host, flush).await;

@@ -64,15 +64,18 @@ async fn service_forwards_sctp_from_pods_and_hosts() {
     let lab = Lab::new(2).await;
     let server = lab.pod(0, "a").await;
     let client = lab.pod(1, "b").await;
+
     let mut web = service("web", "10.96.1.1", &[&server]);
     web.ports[0].protocol = Protocol::Sctp;
     web.ports[0].node_port = Some(30001);
     lab.serve(&[web]).await;
+
     let listener = socket(&server.netns);
     for from in [&client.netns, &lab.hosts[0].netns, &lab.hosts[1].netns] {
         send_init(from, Ipv4Addr::new(10, 96, 1, 1), 80);
         assert_eq!(receive_init(&listener).1, 8080);
     }
+
     send_init(&lab.outside, lab.hosts[1].ip, 30001);
     assert_eq!(receive_init(&listener).1, 8080, "a node port");
 }
@@ -82,6 +85,7 @@ async fn host_port_forwards_sctp() {
     let lab = Lab::new(1).await;
     let pod = lab.pod(0, "a").await;
     lab.serve(&[]).await;
+
     let port = |protocol, to| HostPort {
         uid: pod.uid.clone(),
         protocol,
@@ -92,6 +96,7 @@ async fn host_port_forwards_sctp() {
     // The same port number may map elsewhere for another protocol.
     let ports = [port(Protocol::Tcp, 8080), port(Protocol::Sctp, 7001)];
     lab.hosts[0].network.set_host_ports(&ports).await.unwrap();
+
     let listener = socket(&pod.netns);
     send_init(&lab.outside, lab.hosts[0].ip, 7000);
     assert_eq!(receive_init(&listener), (OUTSIDE, 7001));
@@ -103,11 +108,13 @@ async fn network_policies_filter_sctp() {
     let server = lab.pod(0, "a").await;
     let allowed = lab.pod(1, "b").await;
     let denied = lab.pod(1, "c").await;
+
     let peers = vec![Peer::Block { cidr: IpNet::from(IpAddr::from(allowed.ip)), except: Vec::new() }];
     let allow = AllowRule { peers, ports: Ports::Any(vec![(Protocol::Sctp, 7000, 7001), (Protocol::Tcp, 7002, 7002)]) };
     let isolation = Isolation { tenant: None, ingress: Some(vec![allow]), egress: None };
     let pods = vec![(server.uid.clone(), Some(Arc::new(isolation)))];
     lab.hosts[0].network.set_policies(PolicyUpdate { is_full: true, addresses: Vec::new(), pods }).await.unwrap();
+
     let listener = socket(&server.netns);
     send_init(&denied.netns, server.ip, 7000);
     send_init(&allowed.netns, server.ip, 7002);

@@ -11,6 +11,7 @@ pub const IO_TIMEOUT: Duration = Duration::from_millis(1500);
 pub fn tcp_server(netns: &Netns, name: &str, port: u16) {
     let name = name.to_owned();
     let listener = netns.run(move || TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).unwrap());
+
     std::thread::spawn(move || {
         for stream in listener.incoming() {
             let (Ok(mut stream), name) = (stream, name.clone()) else {
@@ -19,6 +20,7 @@ pub fn tcp_server(netns: &Netns, name: &str, port: u16) {
             std::thread::spawn(move || {
                 let peer = stream.peer_addr().map(|a| a.ip().to_canonical().to_string()).unwrap_or_default();
                 let _ = stream.write_all(format!("{name} {peer}\n").as_bytes());
+
                 let mut buffer = [0; 64];
                 while let Ok(length @ 1..) = stream.read(&mut buffer) {
                     let _ = stream.write_all(&buffer[..length]);

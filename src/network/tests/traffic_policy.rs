@@ -13,19 +13,23 @@ async fn affinity_sticks_until_endpoint_is_removed() {
     for (pod, name) in [(&a, "a"), (&b, "b"), (&c, "c")] {
         tcp_server(&pod.netns, name, 8080);
     }
+
     let mut web = service("web", "10.96.1.1", &[&a, &b, &c]);
     web.affinity = Affinity::ClientIp(600);
     web.ports[0].node_port = Some(30001);
     lab.serve(std::slice::from_ref(&web)).await;
+
     let node = format!("{}:30001", lab.hosts[0].ip);
     let first = distinct(probe_many(&lab.hosts[0].netns, "10.96.1.1:80", 30));
     assert_eq!(first.len(), 1, "{first:?}");
     assert_eq!(distinct(probe_many(&lab.outside, &node, 30)).len(), 1);
+
     // Affinity survives an agent restart.
     lab.hosts[0].restart().await;
     lab.hosts[0].configure_network().await;
     lab.serve(std::slice::from_ref(&web)).await;
     assert_eq!(distinct(probe_many(&lab.hosts[0].netns, "10.96.1.1:80", 10)), first);
+
     let gone = [&a, &b, &c].into_iter().find(|p| p.uid.ends_with(&first[0])).unwrap().ip;
     web.ports[0].endpoints.retain(|e| e.ip != gone);
     lab.serve(&[web]).await;
@@ -43,15 +47,18 @@ async fn local_policies_keep_traffic_on_its_node() {
     let on_third = lab.pod(2, "y").await;
     tcp_server(&a.netns, "a", 8080);
     tcp_server(&b.netns, "b", 8080);
+
     let mut inner = service("inner", "10.96.1.1", &[&a, &b]);
     inner.internal_local = true;
     let mut outer = service("outer", "10.96.1.2", &[&a, &b]);
     outer.external_local = true;
     outer.ports[0].node_port = Some(30001);
     lab.serve(&[inner, outer]).await;
+
     assert_eq!(distinct(probe_many(&on_first.netns, "10.96.1.1:80", 20)), ["a"]);
     let error = try_probe(&on_third.netns, "10.96.1.1:80").unwrap_err();
     assert!(matches!(error.kind(), std::io::ErrorKind::TimedOut | std::io::ErrorKind::WouldBlock), "{error}");
+
     // From outside, each node uses its local endpoints and preserves the client IP. A node without any drops the
     // traffic.
     for (host, name) in [(0, "a"), (1, "b")] {
@@ -61,6 +68,7 @@ async fn local_policies_keep_traffic_on_its_node() {
     }
     let third = format!("{}:30001", lab.hosts[2].ip);
     assert!(try_probe(&lab.outside, &third).is_err());
+
     // From inside, all endpoints.
     assert_eq!(distinct(probe_many(&on_third.netns, &third, 40)), ["a", "b"]);
     assert_eq!(distinct(probe_many(&lab.hosts[2].netns, &third, 40)), ["a", "b"]);

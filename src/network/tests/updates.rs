@@ -19,12 +19,14 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
         pods.push(pod);
     }
     let client = lab.pod(0, "client").await;
+
     let with_endpoints = |mask: usize| {
         let chosen: Vec<_> = pods.iter().enumerate().filter(|(i, _)| mask & (1 << i) != 0).map(|(_, p)| p).collect();
         service("web", "10.96.1.1", &chosen)
     };
     let host = &lab.hosts[0];
     host.network.set_services(ServiceUpdate::All(vec![Arc::new(with_endpoints(15))])).await.unwrap();
+
     let stop = Arc::new(AtomicBool::new(false));
     let connections = Arc::new(AtomicUsize::new(0));
     let clients: Vec<_> = (0..3)
@@ -48,6 +50,7 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
             })
         })
         .collect();
+
     let mut round = 0usize;
     while connections.load(Ordering::Relaxed) < 8000 {
         // Never empty, and every size from 1 to 4.
@@ -55,6 +58,7 @@ async fn endpoints_come_and_go_without_a_failed_connection() {
         host.network.set_services(service_update(with_endpoints(mask))).await.unwrap();
         round += 1;
     }
+
     stop.store(true, Ordering::Relaxed);
     for client in clients {
         assert_eq!(client.await.unwrap(), Vec::<String>::new(), "after {round} changes");
@@ -69,11 +73,13 @@ async fn pending_connection_moves_off_removed_endpoint() {
     let healthy = lab.pod(0, "well").await;
     let client = lab.pod(0, "client").await;
     tcp_server(&healthy.netns, "well", 8080);
+
     // The pod receives packets, but its replies are dropped.
     lost.netns.run(|| {
         let blackhole = ["route", "replace", "blackhole", "default"];
         assert!(std::process::Command::new("ip").args(blackhole).status().unwrap().success());
     });
+
     let host = &lab.hosts[0];
     host.serve(&[service("web", "10.96.1.1", &[&lost])]).await;
     let connecting = client.netns.spawn(|| {
@@ -84,6 +90,7 @@ async fn pending_connection_moves_off_removed_endpoint() {
     while !client.netns.run(|| std::fs::read_to_string("/proc/thread-self/net/tcp").unwrap().contains(":0050 02 ")) {
         assert!(!connecting.is_finished());
     }
+
     host.network.set_services(service_update(service("web", "10.96.1.1", &[&healthy]))).await.unwrap();
     assert_eq!(connecting.await.unwrap().server, "well");
 }
@@ -94,6 +101,7 @@ async fn a_thousand_services_load_and_change() {
     let a = lab.pod(0, "a").await;
     let client = lab.pod(0, "client").await;
     tcp_server(&a.netns, "a", 8080);
+
     let services: Vec<_> = (0..1000u16)
         .map(|i| {
             let mut entry = service(&format!("s{i}"), &format!("10.96.{}.{}", 10 + i / 250, 1 + i % 250), &[&a]);
@@ -102,11 +110,13 @@ async fn a_thousand_services_load_and_change() {
             Arc::new(entry)
         })
         .collect();
+
     let start = std::time::Instant::now();
     lab.hosts[0].network.set_services(ServiceUpdate::All(services.clone())).await.unwrap();
     println!("1,000 services: {:?}", start.elapsed());
     assert_eq!(probe(&client.netns, "10.96.10.1:80").server, "a");
     assert_eq!(probe(&lab.outside, &format!("{}:30000", lab.hosts[0].ip)).server, "a");
+
     let mut changed = (*services[0]).clone();
     changed.cluster_ips = vec!["10.96.99.99".parse().unwrap()];
     let start = std::time::Instant::now();
@@ -114,6 +124,7 @@ async fn a_thousand_services_load_and_change() {
     println!("one change: {:?}", start.elapsed());
     assert_eq!(probe(&client.netns, "10.96.99.99:80").server, "a");
     assert_eq!(probe(&client.netns, "10.96.13.1:80").server, "a");
+
     let start = std::time::Instant::now();
     lab.hosts[0].network.set_services(ServiceUpdate::All(Vec::new())).await.unwrap();
     println!("all gone: {:?}", start.elapsed());
@@ -125,18 +136,23 @@ async fn nft_lists_the_table() {
     let a = lab.pod(0, "a").await;
     let b = lab.pod(0, "b").await;
     tcp_server(&a.netns, "a", 8080);
+
     let mut sticky = service("sticky", "10.96.1.1", &[&a, &b]);
     sticky.affinity = Affinity::ClientIp(10_800);
     sticky.ports[0].node_port = Some(30001);
     sticky.ports[0].endpoints.truncate(1);
+
     let mut outer = service("outer", "10.96.1.2", &[&a, &b]);
     outer.external_local = true;
     outer.external_ips = vec!["10.99.0.1".parse().unwrap()];
+
     let mut udp = service("udp", "10.96.1.3", &[]);
     udp.ports[0].protocol = Protocol::Udp;
+
     lab.serve(&[sticky, outer, udp]).await;
     assert_eq!(probe(&b.netns, "10.96.1.1:80").server, "a");
     assert_eq!(probe(&lab.outside, &format!("{}:30001", lab.hosts[0].ip)).server, "a");
+
     if let Some(listing) = nft(&lab.hosts[0]) {
         for part in ["10.96.1.1 . tcp . 80 : goto lb-aff10800-1", "10.96.1.3 . udp . 80", "random mod 2"] {
             assert!(listing.contains(part), "no {part:?} in\n{listing}");
@@ -153,16 +169,19 @@ async fn resizing_a_service_leaks_no_chains() {
     tcp_server(&a.netns, "a", 8080);
     let host = &lab.hosts[0];
     lab.serve(&[service("web", "10.96.1.1", &[&a])]).await;
+
     for size in (1..300u16).chain([0]) {
         let mut web = service("web", "10.96.1.1", &[&a]);
         web.affinity = Affinity::ClientIp(u32::from(size % 7));
         web.ports[0].endpoints.extend((0..size).map(|n| endpoint(Ipv4Addr::new(10, 244, 1, 250), 9000 + n)));
         host.network.set_services(service_update(web)).await.unwrap();
     }
+
     assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
     if let Some(listing) = nft(host) {
         assert!(listing.matches("chain lb").count() < 150, "{}", listing.matches("chain lb").count());
     }
+
     host.network.verify().await.unwrap();
     assert_eq!(probe(&client.netns, "10.96.1.1:80").server, "a");
 }

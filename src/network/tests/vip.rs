@@ -34,8 +34,8 @@ async fn vip_link(handle: &rtnetlink::Handle) -> Option<u32> {
 }
 
 async fn mac(handle: &rtnetlink::Handle, link: u32) -> Vec<u8> {
-    let found = handle.link().get().match_index(link).execute().try_next().await.unwrap().unwrap();
-    let mac = found.attributes.iter().find_map(|attribute| match attribute {
+    let message = handle.link().get().match_index(link).execute().try_next().await.unwrap().unwrap();
+    let mac = message.attributes.iter().find_map(|attribute| match attribute {
         LinkAttribute::Address(mac) => Some(mac.clone()),
         _ => None,
     });
@@ -47,8 +47,10 @@ async fn check_vip_lifecycle() {
     tokio::spawn(connection);
     let vip = ControlPlaneVip::new((VIP, PORT).into(), OUTSIDE.into(), record_frame).await.unwrap();
     assert_eq!(vip_link(&handle).await, None, "nothing is changed yet");
+
     vip.hold(LIFETIME).await.unwrap();
     let link = vip_link(&handle).await.expect("the address is held");
+
     // Renewal keeps the address beyond its first lifetime.
     let mut held = Instant::now();
     for _ in 0..3 {
@@ -57,6 +59,7 @@ async fn check_vip_lifecycle() {
         vip.hold(LIFETIME).await.unwrap();
         assert_eq!(vip_link(&handle).await, Some(link));
     }
+
     // Without renewal the address expires, but not early.
     while vip_link(&handle).await.is_some() {
         assert!(held.elapsed() < LIFETIME + SLACK, "the address did not expire");
@@ -67,6 +70,7 @@ async fn check_vip_lifecycle() {
         "the address expired after only {:?}",
         held.elapsed()
     );
+
     // The announcement uses the link's MAC address, and a release is immediate.
     vip.hold(LIFETIME * 30).await.unwrap();
     vip.announce().await.unwrap();
@@ -75,9 +79,11 @@ async fn check_vip_lifecycle() {
     let mac = mac(&handle, link).await;
     assert_eq!((*sent_link, &frame[..6], &frame[6..12]), (link, &[0xff; 6][..], &mac[..]));
     assert_eq!((&frame[28..32], &frame[38..42]), (&VIP.octets()[..], &VIP.octets()[..]));
+
     vip.release().await.unwrap();
     assert_eq!(vip_link(&handle).await, None);
     vip.release().await.unwrap();
+
     vip.hold(LIFETIME).await.unwrap();
     assert_eq!(vip_link(&handle).await, Some(link), "the address can be held again");
 }
@@ -104,6 +110,7 @@ async fn rejects_unsupported_addresses_with_a_reason() {
             other => panic!("{other:?}"),
         }
     }
+
     let lab = Lab::new(0).await;
     let error = lab.outside.run(|| {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();

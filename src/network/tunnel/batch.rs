@@ -46,6 +46,7 @@ impl Batch {
             self.send(udp);
             self.destination = Some(to);
         }
+
         let Some(length) = self.bytes.get_mut(self.end..).and_then(write) else { return };
         if self.count > 0 && length > self.segment_len {
             let start = self.end;
@@ -53,11 +54,13 @@ impl Batch {
             self.bytes.copy_within(start..start + length, 0);
             self.destination = Some(to);
         }
+
         if self.count == 0 {
             self.segment_len = length;
         }
         self.end = self.end + length;
         self.count = self.count + 1;
+
         if length < self.segment_len {
             self.send(udp);
         }
@@ -71,16 +74,19 @@ impl Batch {
         if count == 0 {
             return;
         }
+
         let segment_size = (count > 1).then_some(self.segment_len);
         let transmit = Transmit { destination, ecn: None, contents, segment_size, src_ip: None };
         let would_block = |sent: &std::io::Result<()>| {
             sent.as_ref().is_err_and(|error| error.kind() == std::io::ErrorKind::WouldBlock)
         };
+
         let mut sent = state.try_send(socket.into(), &transmit);
         if would_block(&sent) {
             let _ = poll(&mut [PollFd::new(socket.as_fd(), PollFlags::POLLOUT)], SEND_TIMEOUT_MS);
             sent = state.try_send(socket.into(), &transmit);
         }
+
         if let Err(error) = sent {
             // The original senders will retransmit.
             tracing::debug!(%destination, %error, "failed to send tunnel packets");

@@ -28,10 +28,12 @@ impl PrivateKey {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(error),
         }
+
         let key = Self::generate();
         let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
         file.write_all(&key.0)?;
         file.sync_all()?;
+
         Ok(key)
     }
 

@@ -62,12 +62,14 @@ impl Tunnel {
             queues.push((first.try_clone()?, bind_socket(listen_addr)?));
         }
         queues.push((first, bind_socket(listen_addr)?));
+
         let shared = Arc::new(Shared {
             local: LocalNode::new(key, HANDSHAKE_RATE_LIMIT)?,
             peers: RwLock::default(),
             stop: EventFd::from_flags(EfdFlags::EFD_CLOEXEC | EfdFlags::EFD_NONBLOCK)?,
             broken: AtomicBool::new(false),
         });
+
         let mut workers = Vec::new();
         for (index, (device, socket)) in queues.into_iter().enumerate() {
             device.set_nonblocking(true)?;
@@ -75,6 +77,7 @@ impl Tunnel {
             let thread = std::thread::Builder::new().name(format!("tunnel-{index}"));
             workers.push(thread.spawn(move || worker.run())?);
         }
+
         Ok(Self { shared, workers, mtu })
     }
 

@@ -74,6 +74,7 @@ impl Peer {
         let tunn = Tunn::new(local.private.clone(), public, None, None, index, None);
         let live = AtomicBool::new(false);
         let waker = Arc::clone(&local.waker);
+
         Self {
             config,
             tunn: Mutex::new(tunn),
@@ -118,6 +119,7 @@ impl Peer {
     /// Decrypts a datagram into `out`. Datagrams for the peer are passed to `send`.
     pub fn decrypt(&self, from: IpAddr, datagram: &[u8], out: &mut [u8], mut send: impl FnMut(&[u8])) -> Decrypted {
         self.wake();
+
         let mut tunn = self.tunn.lock();
         let (length, sender) = match tunn.decapsulate(Some(from), datagram, out) {
             TunnResult::WriteToTunnelV4(packet, sender) => (packet.len(), IpAddr::V4(sender)),
@@ -128,6 +130,7 @@ impl Peer {
                 if let TunnResult::WriteToNetwork(reply) = control {
                     send(reply);
                 }
+
                 // Send the packets that were queued for the new session key.
                 while let TunnResult::WriteToNetwork(queued) = tunn.decapsulate(None, &[], out) {
                     send(queued);
@@ -135,6 +138,7 @@ impl Peer {
                 return Decrypted::NoPacket;
             }
         };
+
         let is_allowed = self.config.allowed_ips.iter().any(|range| range.contains(&sender));
         if is_allowed { Decrypted::Packet(length) } else { Decrypted::NoPacket }
     }

@@ -24,6 +24,7 @@ impl Peers {
     /// Builds the table for a new peer list. Unchanged peers keep their sessions.
     pub fn updated(&self, peers: &[EncryptedPeer], local: &LocalNode) -> Self {
         let mut updated = Self::default();
+
         // Start at a random ID, so that packets of an earlier session are not attributed to a new one.
         let mut index = rand::random::<u32>() >> (32 - INDEX_BITS);
         for peer in peers {
@@ -37,6 +38,7 @@ impl Peers {
                     (index, Arc::new(Peer::new(peer.clone(), index, local)))
                 }
             };
+
             updated
                 .ranges
                 .extend(peer.config.allowed_ips.iter().map(|range| (range.network(), (*range, Arc::clone(&peer)))));
@@ -44,6 +46,7 @@ impl Peers {
             updated.addresses.insert(peer.config.endpoint.ip(), Arc::clone(&peer));
             updated.keys.insert(peer.config.key, (session_index, peer));
         }
+
         updated
     }
 
@@ -103,6 +106,7 @@ mod tests {
         let mut waiting = vec![first];
         let mut out = vec![0; 2048];
         let mut arrived = Vec::new();
+
         while !waiting.is_empty() {
             let mut replies = Vec::new();
             for datagram in waiting {
@@ -113,9 +117,11 @@ mod tests {
                     Decrypted::UnknownSession => panic!("failed to decrypt"),
                 }
             }
+
             waiting = replies;
             to = 1 - to;
         }
+
         arrived
     }
 
@@ -127,18 +133,23 @@ mod tests {
         let to_b = a.by_allowed_ip("10.244.2.7".parse().unwrap()).unwrap();
         let to_a = b.by_allowed_ip("10.244.1.7".parse().unwrap()).unwrap();
         assert!(a.by_allowed_ip("10.244.3.1".parse().unwrap()).is_none());
+
         let first = packet([10, 244, 1, 7], [10, 244, 2, 7]);
         let second = packet([10, 89, 0, 1], [10, 244, 2, 7]);
         let mut out = vec![0; 60 + MAX_OVERHEAD];
+
         // The first packet is queued until the handshake completes.
         let handshake_len = to_b.encrypt(&first, &mut out).unwrap();
         assert_eq!(deliver([to_b, to_a], 1, out[..handshake_len].to_vec()), [(1, first)]);
+
         let length = to_b.encrypt(&second, &mut out).unwrap();
         let datagram = out[..length].to_vec();
         assert!(!datagram.windows(4).any(|part| part == [10, 244, 2, 7]), "the packet is not encrypted");
         assert_eq!(deliver([to_b, to_a], 1, datagram.clone()), [(1, second)]);
+
         let replayed = to_a.decrypt("10.89.0.9".parse().unwrap(), &datagram, &mut vec![0; 2048], |_| {});
         assert!(matches!(replayed, Decrypted::NoPacket), "a replay was accepted");
+
         let length = to_b.encrypt(&packet([10, 244, 9, 9], [10, 244, 2, 7]), &mut out).unwrap();
         assert!(
             deliver([to_b, to_a], 1, out[..length].to_vec()).is_empty(),
@@ -150,6 +161,7 @@ mod tests {
     fn handshake_responses_from_all_peers_are_not_rate_limited() {
         let key = PrivateKey::generate();
         let own = LocalNode::new(&key, 2).unwrap();
+
         for number in 1..=5 {
             let other = PrivateKey::generate();
             let config = EncryptedPeer {
@@ -159,6 +171,7 @@ mod tests {
             };
             let to_other = Peer::new(config, number, &own);
             let remote = node(&other, &key, "10.244.1.0/24");
+
             let first = packet([10, 244, 1, 7], [10, 244, 2, 7]);
             let mut out = vec![0; 60 + MAX_OVERHEAD];
             let handshake_len = to_other.encrypt(&first, &mut out).unwrap();

@@ -62,6 +62,7 @@ impl Worker {
         let mut outbound = OutboundBuffers::new(self.mtu);
         let mut inbound = InboundBuffers::new();
         let mut last_tick = Instant::now();
+
         loop {
             let live = self.runs_timers && self.shared.peers.read().iter().any(|peer| peer.is_live());
             let timeout = if live { PollTimeout::from(1000_u16) } else { PollTimeout::NONE };
@@ -73,17 +74,21 @@ impl Worker {
             ];
             // Only the timer thread polls the waker.
             let fd_count = if self.runs_timers { 4 } else { 3 };
+
             match poll(fds.get_mut(..fd_count).unwrap_or_default(), timeout) {
                 Err(nix::Error::EINTR) => continue,
                 polled => drop(polled?),
             }
+
             let [packets, datagrams, stop, woken] = fds.map(|fd| fd.any().unwrap_or(true));
             if stop {
                 return Ok(());
             }
+
             if woken && self.runs_timers {
                 let _ = self.shared.local.waker.read();
             }
+
             let peers = Arc::clone(&self.shared.peers.read());
             if woken && self.runs_timers {
                 self.send_initial_handshakes(&peers);
@@ -94,6 +99,7 @@ impl Worker {
             if datagrams {
                 self.process_inbound(&peers, &mut inbound)?;
             }
+
             if self.runs_timers && last_tick.elapsed() >= TIMER_INTERVAL {
                 last_tick = Instant::now();
                 self.tick(&peers);
@@ -104,6 +110,7 @@ impl Worker {
     /// Encrypts packets from the TUN interface and sends them to peers.
     fn process_outbound(&mut self, peers: &Peers, buffers: &mut OutboundBuffers) -> io::Result<()> {
         let udp = (&self.socket, &self.state);
+
         for _ in 0..MAX_READS_PER_POLL {
             let OutboundBuffers { raw, packets, sizes } = buffers;
             let count = match self.device.recv_multiple(raw, packets, sizes, 0) {
@@ -114,6 +121,7 @@ impl Worker {
                 // Drop a malformed packet from the kernel.
                 Err(_) => continue,
             };
+
             for (packet, size) in packets.iter().zip(sizes.iter()).take(count) {
                 let Some(packet) = packet.get(..*size) else { continue };
                 let peer = Tunn::dst_address(packet).and_then(|to| peers.by_allowed_ip(to));
@@ -122,6 +130,7 @@ impl Worker {
                 }
             }
         }
+
         self.batch.send(udp);
         Ok(())
     }
@@ -129,6 +138,7 @@ impl Worker {
     /// Decrypts datagrams from peers and writes them to the TUN interface.
     fn process_inbound(&mut self, peers: &Peers, buffers: &mut InboundBuffers) -> io::Result<()> {
         let udp = (&self.socket, &self.state);
+
         for _ in 0..MAX_READS_PER_POLL {
             let received = {
                 let mut slices: Vec<_> = buffers.datagrams.iter_mut().map(|buffer| IoSliceMut::new(buffer)).collect();
@@ -140,6 +150,7 @@ impl Worker {
                 // For example an ICMP error from a node whose agent is restarting.
                 Err(_) => continue,
             };
+
             for (bytes, meta) in buffers.datagrams.iter().zip(&buffers.metas).take(count) {
                 let datagrams = bytes.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1));
                 for datagram in datagrams {
@@ -147,12 +158,14 @@ impl Worker {
                     let Some(packet) = packet else { continue };
                     packet.resize(VIRTIO_NET_HDR_LEN + datagram.len() + MAX_OVERHEAD, 0);
                     let Some(out) = packet.get_mut(VIRTIO_NET_HDR_LEN..) else { continue };
+
                     if let Some(length) =
                         handle_datagram(&self.shared, peers, udp, &mut self.batch, meta.addr, datagram, out)
                     {
                         packet.truncate(VIRTIO_NET_HDR_LEN + length);
                         buffers.ready += 1;
                     }
+
                     if buffers.ready == buffers.decrypted.len() {
                         write_to_tun(&self.device, buffers.ready, &mut buffers.decrypted, &mut buffers.table)?;
                         buffers.ready = 0;
@@ -160,6 +173,7 @@ impl Worker {
                 }
             }
         }
+
         write_to_tun(&self.device, buffers.ready, &mut buffers.decrypted, &mut buffers.table)?;
         buffers.ready = 0;
         self.batch.send(udp);
@@ -199,6 +213,7 @@ fn handle_datagram(
             shared.local.limiter.reset_count();
             let mut cookie = [0; MAX_OVERHEAD];
             let verified = shared.local.limiter.verify_packet(Some(from.ip()), datagram, &mut cookie);
+
             let initiation = match verified {
                 Ok(Packet::HandshakeInit(initiation)) => initiation,
                 // Under load: send a cookie challenge, so that the sender proves its address first.
@@ -208,6 +223,7 @@ fn handle_datagram(
                 }
                 _ => return None,
             };
+
             let handshake = parse_handshake_anon(&shared.local.private, &shared.local.public, &initiation).ok()?;
             peers.by_key(PublicKey(handshake.peer_static_public))?
         }
@@ -221,15 +237,18 @@ fn handle_datagram(
             }
         },
     };
+
     let endpoint = peer.config.endpoint;
     let mut replies = Vec::new();
     let decrypted = peer.decrypt(from.ip(), datagram, out, |response| replies.push(response.to_vec()));
+
     for response in replies {
         batch.add(udp, endpoint, |out| {
             out.get_mut(..response.len())?.copy_from_slice(&response);
             Some(response.len())
         });
     }
+
     match decrypted {
         Decrypted::Packet(length) => Some(length),
         Decrypted::NoPacket => None,

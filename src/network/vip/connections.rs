@@ -41,8 +41,10 @@ fn connection(flow: &Flow) -> TcpConnection {
 pub(super) fn watch(addresses: Vec<IpAddr>) -> Result<BoxStream<'static, Vec<ConnectionEvent>>, NftError> {
     let events = TcpEvents::open()?;
     let existing = established_flows(&mut NftSocket::open()?, |flow| addresses.contains(&flow.destination.ip()))?;
+
     let mut connections = ConnectionTracker { addresses, open: HashSet::new() };
     let first = connections.apply(existing.into_iter().map(|flow| TcpEvent { flow, established: true }));
+
     let changes = stream::unfold((events, connections), |(events, mut connections)| async move {
         loop {
             let batch = connections.apply(events.next().await.ok()?);
@@ -51,6 +53,7 @@ pub(super) fn watch(addresses: Vec<IpAddr>) -> Result<BoxStream<'static, Vec<Con
             }
         }
     });
+
     Ok(stream::iter([first]).chain(changes).boxed())
 }
 
@@ -62,6 +65,7 @@ pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec
             && backend_cidrs.iter().any(|range| range.contains(&flow.reply_source.ip()))
     };
     let flows = established_flows(&mut socket, is_lost)?;
+
     for family in IpFamily::BOTH {
         let mut destinations = Vec::new();
         for flow in flows.iter().filter(|flow| IpFamily::of(flow.destination.ip()) == family) {
@@ -72,7 +76,9 @@ pub(super) fn flush(addresses: &[IpAddr], backend_cidrs: &[IpNet]) -> Result<Vec
                 destinations.push(to);
             }
         }
+
         delete_flows(&mut socket, family.into(), &destinations, FlowSelection::All, is_lost)?;
     }
+
     Ok(flows.iter().map(connection).collect())
 }

@@ -74,10 +74,12 @@ impl ControlPlaneVip {
                 )));
             }
         }
+
         let reset_filter = ResetFilter::open(server).inspect_err(|error| {
             tracing::warn!(%error, "cannot use nftables; if this process is killed, clients of the virtual address are refused until it moves");
         });
         let reset_filter = reset_filter.ok().map(|filter| Arc::new(Mutex::new(filter)));
+
         Ok(Self { address, uplinks: Uplinks::new(vec![host_ip], send).await?, reset_filter })
     }
 }
@@ -137,12 +139,13 @@ impl SharedAddresses for LoadBalancerVips {
     }
 
     async fn find_conflicts(&self, addresses: &[IpAddr]) -> Result<Vec<IpAddr>, NetworkError> {
-        let mut found = Vec::new();
+        let mut in_use = Vec::new();
         for family in IpFamily::BOTH {
             let probed: Vec<IpAddr> = addresses.iter().copied().filter(|ip| IpFamily::of(*ip) == family).collect();
             let Some(&first) = probed.first() else { continue };
             let link = self.uplinks.uplink_for(first).await?;
             let Some(mac) = link.mac else { continue };
+
             let frames: Vec<Vec<u8>> = probed
                 .iter()
                 .map(|ip| match ip {
@@ -150,6 +153,7 @@ impl SharedAddresses for LoadBalancerVips {
                     IpAddr::V6(ip) => ndp::probe(mac, *ip),
                 })
                 .collect();
+
             let listen = move || {
                 let mut conflicts = Vec::new();
                 let mut on_frame = |frame: &[u8]| {
@@ -160,11 +164,12 @@ impl SharedAddresses for LoadBalancerVips {
                 };
                 raftsman_sys::exchange_frames(link.index, &frames, PROBE_TIMEOUT, &mut on_frame).map(|()| conflicts)
             };
-            found.extend(blocking("probe the link for address conflicts", listen).await?);
+            in_use.extend(blocking("probe the link for address conflicts", listen).await?);
         }
-        found.sort_unstable();
-        found.dedup();
-        Ok(found)
+
+        in_use.sort_unstable();
+        in_use.dedup();
+        Ok(in_use)
     }
 
     async fn connections(

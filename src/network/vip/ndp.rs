@@ -22,16 +22,19 @@ fn frame(mac: [u8; 6], from: Ipv6Addr, to: Ipv6Addr, mut message: Vec<u8>) -> Ve
     if let Some(field) = message.get_mut(2..4) {
         field.copy_from_slice(&sum);
     }
+
     let [.., a, b, c, d] = to.octets();
     let mut frame = vec![0x33, 0x33, a, b, c, d];
     frame.extend(mac);
     frame.extend(ETHERTYPE);
+
     frame.extend([0x60, 0, 0, 0]);
     frame.extend(length.to_be_bytes());
     // Hop limit 255: neighbours ignore messages that a router has forwarded.
     frame.extend([ICMP, 255]);
     frame.extend(from.octets());
     frame.extend(to.octets());
+
     frame.extend(message);
     frame
 }
@@ -82,12 +85,14 @@ mod tests {
              ff020000000000000000000000000001"
         );
         assert_eq!(hex(&message[4..]), "20000000fd000010008900000000000000000200020102000a590015");
+
         let solicitation = probe([2, 0, 10, 89, 0, 21], IP);
         assert_eq!(hex(&solicitation[..6]), "3333ff000200");
         assert_eq!(
             hex(&solicitation[22..HEADERS_LEN]),
             "00000000000000000000000000000000ff0200000000000000000001ff000200"
         );
+
         // With the checksum in its place the sum is all ones.
         assert_eq!(checksum(IP.into(), ALL_NODES.into(), ICMP, message), 0);
     }

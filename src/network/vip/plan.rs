@@ -54,11 +54,13 @@ impl Announcer {
             self.held_since = None;
             return if std::mem::replace(&mut self.released, true) { Vec::new() } else { vec![VipAction::Release] };
         }
+
         let fresh = confirmed_at.is_some_and(|requested_at| now < requested_at + CONFIRMATION_TTL);
         if !fresh {
             // Without a fresh confirmation, let the address expire in the kernel.
             return Vec::new();
         }
+
         self.released = false;
         // After a gap in the renewals the address may have expired or been taken over.
         let since = match self.held_since.filter(|_| now < self.renewed_at + ADDRESS_TTL) {
@@ -69,17 +71,20 @@ impl Announcer {
             }
         };
         self.held_since = Some(since);
+
         let mut actions = Vec::new();
         if since == now || now >= self.renewed_at + RENEW_INTERVAL {
             self.renewed_at = now;
             actions.push(VipAction::Hold);
         }
+
         if self.next_announcement(since).is_some_and(|at| now >= at) {
             while self.next_announcement(since).is_some_and(|at| now >= at) {
                 self.announcements += 1;
             }
             actions.push(VipAction::Announce);
         }
+
         actions
     }
 
@@ -150,6 +155,7 @@ mod tests {
             (at(3650, false, None), &[Release]),
             (at(9999, false, None), &[]),
         ];
+
         for (ownership, actions) in table {
             assert_eq!(announcer.next(ownership), actions, "{ownership:?}");
         }
@@ -162,15 +168,19 @@ mod tests {
         assert_eq!(announcer.next_wakeup(ownership), Some(RENEW_INTERVAL), "a release is due");
         announcer.next(ownership);
         assert_eq!(announcer.next_wakeup(ownership), None);
+
         let ownership = at(1000, true, Some(1000));
         announcer.next(ownership);
         assert_eq!(announcer.next_wakeup(ownership), Some(ms(250)));
+
         announcer.on_failure(Hold);
         assert_eq!(announcer.next(at(1100, true, Some(1100))), [Hold, Announce]);
+
         for now in (1200..9000).step_by(100) {
             announcer.next(at(now, true, Some(now)));
         }
         assert_eq!(announcer.next_wakeup(at(8950, true, None)), Some(ms(150)), "only renewals are left");
+
         announcer.next(at(9000, false, None));
         announcer.on_failure(Release);
         assert_eq!(announcer.next(at(9500, false, None)), [Release]);
@@ -196,6 +206,7 @@ mod tests {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             (seed >> 33) % bound
         };
+
         let mut announcer = Announcer::default();
         let mut now = 0;
         for _ in 0..20_000 {

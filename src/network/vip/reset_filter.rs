@@ -55,6 +55,7 @@ impl ResetFilter {
         if self.socket.count_rules(Family::Ip, &self.table)? > 0 {
             return Ok(());
         }
+
         // After connection tracking, which must see the reset: it then forgets the attempt, and a local pod's retransmission is
         // masqueraded like a new connection.
         let base = BaseChain { kind: "filter", hook: Hook::Output, priority: 0 };
@@ -74,6 +75,7 @@ fn rule(server: SocketAddr) -> Rule {
     let field = |offset, data: &[u8]| {
         vec![Expr::Payload { dreg: reg(0), header: Header::Transport, offset, len: data.len() as u32 }, equals(data)]
     };
+
     [
         source_in(server.ip().into(), true),
         destination_is(server.ip(), false),

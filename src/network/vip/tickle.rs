@@ -37,6 +37,7 @@ fn send(connections: &[TcpConnection]) -> io::Result<()> {
         if in_family.peek().is_none() {
             continue;
         }
+
         // `IPPROTO_RAW` sends the IP header as given, so the source need not be an address of this host.
         let socket = Socket::new(domain, Type::RAW, Some(Protocol::from(libc::IPPROTO_RAW)))?;
         for connection in in_family {
@@ -44,6 +45,7 @@ fn send(connections: &[TcpConnection]) -> io::Result<()> {
             let _ = socket.send_to(&ack_packet(connection), &SocketAddr::new(connection.client.ip(), 0).into());
         }
     }
+
     Ok(())
 }
 

@@ -32,9 +32,9 @@ impl Uplinks {
         Ok(Self { host_ips, conn, send, cache: Mutex::default() })
     }
 
-    fn update_cache(&self, family: IpFamily, found: Option<Uplink>) {
+    fn update_cache(&self, family: IpFamily, current: Option<Uplink>) {
         if let Ok(mut cache) = self.cache.lock() {
-            match found {
+            match current {
                 Some(uplink) => drop(cache.insert(family, uplink)),
                 None => drop(cache.remove(&family)),
             }
@@ -47,26 +47,30 @@ impl Uplinks {
         if let Some(uplink) = self.cache.lock().ok().and_then(|cache| cache.get(&family).copied()) {
             return Ok(uplink);
         }
+
         let host_ip = self.host_ips.iter().copied().find(|own| IpFamily::of(*own) == family);
         let host_ip = host_ip.ok_or_else(|| {
             NetworkError::Invalid(format!(
                 "address {ip}: this host has no {family} address, so there is no interface to add it to"
             ))
         })?;
+
         let addresses = self.conn.addresses().await?;
-        let host_address = addresses.iter().find(|found| address_of(found) == Some(host_ip));
-        let index = host_address.map(|found| found.header.index).ok_or_else(|| {
+        let host_address = addresses.iter().find(|message| address_of(message) == Some(host_ip));
+        let index = host_address.map(|message| message.header.index).ok_or_else(|| {
             NetworkError::Invalid(format!("address {ip}: no interface has this host's address {host_ip}"))
         })?;
+
         let failed = |error: rtnetlink::Error| crate::links::netlink_error(&format!("query interface {index}"), &error);
         let link = self.conn.handle.link().get().match_index(index).execute().try_next().await.map_err(failed)?;
         let mac = link.iter().flat_map(|link| &link.attributes).find_map(|attribute| match attribute {
             LinkAttribute::Address(mac) => mac.as_slice().try_into().ok(),
             _ => None,
         });
-        let found = Uplink { index, mac };
-        self.update_cache(family, Some(found));
-        Ok(found)
+
+        let uplink = Uplink { index, mac };
+        self.update_cache(family, Some(uplink));
+        Ok(uplink)
     }
 
     pub async fn hold(&self, ip: IpAddr, lifetime: Duration) -> Result<(), NetworkError> {

@@ -71,6 +71,7 @@ pub(super) fn shared(
         Arc::clone(&client.known_masters),
         Arc::clone(&metrics.operations),
     );
+
     Shared {
         machine: MachineInfo::detect(&state_dir(&config)),
         metrics,
@@ -123,6 +124,7 @@ pub(super) fn services(
         Arc::clone(&rendezvous),
     );
     deps.images.set_peers(Arc::new(peers));
+
     Services {
         fencing,
         kubelet_api: KubeletApi::for_node(shared, client),

@@ -33,29 +33,35 @@ impl Dependencies {
         if !problems.is_empty() {
             return Err(AgentError::Preflight(problems.join("; ")));
         }
+
         let root = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
         let registries = registries(config)?;
         let parallel_pulls = config.kubelet.parallel_pulls();
         let images = ImageStore::open(ImageStoreConfig { root, registries, parallel_pulls })?;
         register_own_image(images.clone()).await;
+
         let group = config.pods_cgroup().to_owned();
         let lease_page = lease_page_path(&state);
         let mut resolver = ResolverLauncher::new(state.join("names"));
         // Run in the cgroup of the pod supervisors, so that it too outlives this process.
         resolver.arguments.push(format!("{}/supervisors", group.trim_end_matches('/')));
         resolver.agent_port = Some(config.ports.node);
+
         // Shared propagation: CSI drivers mount below this directory from inside containers.
         let kubelet = KubeletDir::new(config.kubelet_dir.clone());
         create_dir(kubelet.root())?;
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
+
         let log_dir = crate::logs::log_dir(config);
         let seccomp_dir = kubelet.root().join("seccomp");
         let pods = PodsConfig { lease_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
         let pods = LocalPods::new(pods, images.clone()).await?;
+
         let key_file = Some(config.data_dir.join("node/network-key"));
         let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;
         let host_ips = config.addresses().iter().copied().collect();
         let addresses = LoadBalancerVips::new(host_ips).await?;
+
         Ok(Self {
             pods: Arc::new(pods),
             images: Arc::new(images),

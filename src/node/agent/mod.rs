@@ -79,6 +79,7 @@ impl Agent {
         let sources = components::static_pod_sources(&config);
         let static_pods = sources.load();
         cache.write().set_static_pods(static_pods.pods());
+
         let desired = DesiredState::new(Cache::open(state.join("desired"))?, Arc::clone(&cache), event_tx.clone());
         let fencing = FencingService::new(&config.name);
         let lease = Arc::new(LeaseState::open(&config, Arc::clone(&deps.pods), fencing.ledger()));
@@ -90,6 +91,7 @@ impl Agent {
         let history = Arc::<UsageHistory>::default();
         let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
         let kubelet_api = Arc::clone(&services.kubelet_api);
+
         let stop = CancellationToken::new();
         let tunnels = client.tunnel_requests.tunnels(identity.clone());
         let server = serve(services, &identity, address, tunnels, stop.clone()).await?;
@@ -109,6 +111,7 @@ impl Agent {
         tasks.start_logs(&client);
         tasks.start_resource_management(history);
         on_event(AgentEvent::Started);
+
         tasks.start_graceful_shutdown(shutdown, stop.clone(), on_event);
         tasks.start_status_reporter(identity);
         tasks.start_certificate_renewal(&client);
@@ -117,6 +120,7 @@ impl Agent {
         if stop.run_until_cancelled(monitor.wait_unless_own_cache()).await.is_some() {
             MainLoop::new(shared, events, network_tx).run(stop.clone()).await;
         }
+
         // Let the stream persist its position first.
         stop.cancel();
         let _ = stream.await;

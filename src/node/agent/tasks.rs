@@ -91,6 +91,7 @@ impl Tasks {
             acked_heartbeat: client.last_acked_heartbeat.subscribe(),
         };
         self.supervise("node-announcer", Arc::new(announcer), |announcer| async move { announcer.run().await });
+
         let conn_sync = ConnSyncSender {
             node: client.node.clone(),
             identity: client.identity.clone(),
@@ -174,6 +175,7 @@ impl Tasks {
     ) {
         let shared = self.shared();
         let events = self.events.clone();
+
         self.spawn(async move {
             shutdown.cancelled().await;
             let on_begin = |timeout| on_event(AgentEvent::StoppingPods { timeout });

@@ -97,6 +97,7 @@ impl ConnSyncSender {
         let endpoint = self.identity.endpoint(&address.to_string()).map_err(|error| error.to_string())?;
         let mut client = WitnessClient::new(connect_channel(&endpoint).await?);
         let mut connections = self.addresses.connections(own_addresses).await.map_err(|error| error.to_string())?;
+
         let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
         let send_changes = async {
             while let Some(events) = connections.next().await {
@@ -106,6 +107,7 @@ impl ConnSyncSender {
                 }
             }
         };
+
         tokio::select! {
             result = client.follow(ReceiverStream::new(receiver)) => match result {
                 Ok(_) => Ok(RETRY_DELAY),
@@ -120,14 +122,17 @@ impl ConnSyncSender {
         let mut unresponsive = self.unresponsive.clone();
         let mut tickling = JoinSet::new();
         let mut previous = unresponsive.borrow_and_update().clone();
+
         while unresponsive.changed().await.is_ok() {
             let current = unresponsive.borrow_and_update().clone();
             let lost = self.pod_ranges(current.difference(&previous).filter(|name| **name != self.node));
             previous = current;
+
             let own_addresses = self.own_addresses(&self.announcers.borrow());
             if own_addresses.is_empty() || lost.is_empty() {
                 continue;
             }
+
             while tickling.try_join_next().is_some() {}
             let addresses = Arc::clone(&self.addresses);
             tickling.spawn_boxed(async move {

@@ -33,6 +33,7 @@ impl ConnSyncService {
         let Some(Ok(ConnectionChanges { node, changes })) = updates.next().await else { return };
         let mut open = HashSet::new();
         apply_changes(&mut open, changes);
+
         let receive = async {
             while let Some(Ok(next)) = updates.next().await {
                 apply_changes(&mut open, next.changes);
@@ -44,6 +45,7 @@ impl ConnSyncService {
             unresponsive = self.unresponsive.wait_for(|unresponsive| unresponsive.contains(&node)).map(|result| result.is_ok()) => unresponsive,
             () = receive => false,
         };
+
         if became_unresponsive && !open.is_empty() {
             tracing::info!(
                 node,

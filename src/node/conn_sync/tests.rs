@@ -34,6 +34,7 @@ fn cache_with_nodes(ready: &[&str]) -> ObjectCache {
         });
         cache.put("nodes", &(String::new(), format!("n{number}")), node.to_string().as_bytes()).unwrap();
     }
+
     cache
 }
 
@@ -60,13 +61,16 @@ async fn open_connections_are_tickled_when_announcer_becomes_unresponsive() {
         let network = Arc::new(FakeNetwork::default());
         let silent = watch::Sender::new(UnresponsiveNodes::new());
         let service = ConnSyncService { addresses: network.clone(), unresponsive: silent.subscribe() };
+
         let first = messages("n1", &[ConnectionEvent::Established(client(1)), ConnectionEvent::Established(client(2))]);
         let updates = stream::iter([first, messages("n1", &[ConnectionEvent::Closed(client(1))])].concat()).map(Ok);
         let updates = if ends { updates.boxed() } else { updates.chain(stream::pending()).boxed() };
         let tracking = tokio::spawn(service.track(updates));
+
         silent.send_replace(names(&["n3"]));
         sleep(Duration::from_secs(after)).await;
         assert_eq!(*network.tickled.lock(), [], "only another node is unresponsive");
+
         silent.send_replace(names(&["n1", "n3"]));
         tracking.await.unwrap();
         assert_eq!(*network.tickled.lock(), Vec::from_iter(tickled.then(|| client(2))), "{ends} {after}");
@@ -80,6 +84,7 @@ async fn announcer_resets_connections_to_unresponsive_node() {
     let connections = [(1, "10.244.1.5"), (2, "10.244.2.5"), (3, "192.0.2.2"), (4, "10.244.3.5")];
     *network.tracked_connections.lock() = connections.map(|(port, to)| (client(port), to.parse().unwrap())).into();
     let announcers = watch::Sender::new([(client(1).server.ip(), "n1".to_owned())].into());
+
     let dir = tempfile::tempdir().unwrap();
     TestPki::new().write(dir.path());
     let sender = ConnSyncSender {
@@ -92,6 +97,7 @@ async fn announcer_resets_connections_to_unresponsive_node() {
     };
     tokio::spawn(async move { sender.reset_unresponsive().await });
     sleep(Duration::from_secs(1)).await;
+
     silent.send_replace(names(&["n1", "n2"]));
     sleep(Duration::from_secs(1)).await;
     assert_eq!(*network.tickled.lock(), [client(2), client(3)]);

@@ -90,11 +90,13 @@ pub(super) fn resolve(
     let mut edits = Edits::default();
     for Injection { env, mounts, device_nodes, cdi_ids } in injections {
         edits.default_env.extend(env);
+
         for (source, path, permissions) in device_nodes {
             let host_path = Some(source);
             let permissions = Some(permissions);
             edits.add_node(&NodeSpec { path, host_path, permissions, ..NodeSpec::default() })?;
         }
+
         for (source, target, read_only) in mounts {
             // As containerd does, on which plugins rely.
             if source.is_absolute() && !source.exists() {
@@ -102,9 +104,11 @@ pub(super) fn resolve(
             }
             edits.mount(MountSource::Bind(source), &target, &[if read_only { "ro" } else { "rw" }.to_owned()])?;
         }
+
         let new: Vec<String> = cdi_ids.into_iter().filter(|id| !ids.contains(id)).collect();
         ids.extend(new);
     }
+
     if ids.is_empty() { Ok(edits) } else { add_cdi_devices(directories, &ids, edits) }
 }
 
@@ -113,24 +117,27 @@ fn add_cdi_devices(directories: &[PathBuf], ids: &[String], mut edits: Edits) ->
     let mut read_errors = Vec::new();
     let specs: Vec<Vec<(PathBuf, Spec)>> =
         directories.iter().rev().map(|dir| read_specs(dir, &mut read_errors)).collect();
+
     let mut used = BTreeSet::new();
     for id in ids {
         let (kind, name) = id.split_once('=').unwrap_or((id, ""));
-        let found = specs.iter().map(|dir| {
+        let mut matches_by_dir = specs.iter().map(|dir| {
             let of_kind = dir.iter().filter(|(_, spec)| spec.kind == kind);
             of_kind
                 .filter_map(|(path, spec)| Some((path, spec, spec.devices.iter().find(|first| first.name == name)?)))
                 .collect()
         });
-        let found: Vec<_> = found.into_iter().find(|found: &Vec<_>| !found.is_empty()).unwrap_or_default();
+        let matches: Vec<_> = matches_by_dir.find(|matches: &Vec<_>| !matches.is_empty()).unwrap_or_default();
+
         let failed = |reason: String| Err(DeviceError(format!("CDI device injection failed: {reason}")));
-        let (path, spec, device) = match found[..] {
+        let (path, spec, device) = match matches[..] {
             [first] => first,
             [] => return failed(format!("unresolvable CDI devices {id}{}", read_errors.concat())),
             [(first, ..), (other, ..), ..] => {
                 return failed(format!("device {id} is defined in both {} and {}", first.display(), other.display()));
             }
         };
+
         let common = spec.container_edits.iter().filter(|_| used.insert(path));
         for spec_edits in common.chain(&device.container_edits) {
             edits
@@ -138,6 +145,7 @@ fn add_cdi_devices(directories: &[PathBuf], ids: &[String], mut edits: Edits) ->
                 .map_err(|error| DeviceError(format!("CDI device {id} of {}: {error}", path.display())))?;
         }
     }
+
     Ok(edits)
 }
 
@@ -150,11 +158,13 @@ fn read_specs(dir: &Path, read_errors: &mut Vec<String>) -> Vec<(PathBuf, Spec)>
             Some("yaml") => |text| serde_yaml::from_slice(text).map_err(|error| error.to_string()),
             _ => continue,
         };
+
         match fs::read(&path).map_err(|error| error.to_string()).and_then(|text| parse(&text)) {
             Ok(spec) => specs.push((path, spec)),
             Err(error) => read_errors.push(format!("; {} cannot be read: {error}", path.display())),
         }
     }
+
     specs
 }
 
@@ -165,15 +175,18 @@ impl Edits {
                 variable.split_once('=').ok_or_else(|| DeviceError(format!("env {variable:?} is not NAME=VALUE")))?;
             self.env.push((name.to_owned(), value.to_owned()));
         }
+
         spec_edits.device_nodes.iter().flatten().try_for_each(|node| self.add_node(node))?;
         spec_edits.mounts.iter().flatten().try_for_each(|mount| self.add_mount(mount))?;
         spec_edits.hooks.iter().flatten().try_for_each(|hook| self.add_hook(hook))?;
         self.groups.extend(spec_edits.additional_gids.iter().flatten().filter(|group| **group != 0));
+
         let unsupported = [
             ("netDevices", spec_edits.net_devices.as_ref().is_some_and(|items| !items.is_empty())),
             ("intelRdt", spec_edits.intel_rdt.is_some()),
         ];
         self.skipped.extend(unsupported.into_iter().filter(|(_, is_set)| *is_set).map(|(field, _)| field));
+
         Ok(())
     }
 
@@ -189,11 +202,13 @@ impl Edits {
             }
             other => return Err(DeviceError(format!("hookName {other:?} is not an OCI hook"))),
         };
+
         if !hook.path.is_absolute() {
             return Err(DeviceError::io(&hook.path, "hook path must be absolute"));
         }
         // libcontainer's error for a missing hook does not name it.
         fs::metadata(&hook.path).map_err(|error| DeviceError::io(&hook.path, error))?;
+
         let args = hook.args.clone().unwrap_or_default();
         let env = hook.env.clone().unwrap_or_default();
         let timeout = hook.timeout.filter(|seconds| *seconds > 0).or(Some(HOOK_TIMEOUT_SECONDS));
@@ -225,6 +240,7 @@ impl Edits {
         if !target.is_absolute() {
             return Err(DeviceError::io(target, "container path must be absolute"));
         }
+
         let has = |names: &[&str]| options.iter().any(|option| names.contains(&option.as_str()));
         let propagation = if has(&["shared", "rshared"]) {
             MountPropagation::Bidirectional
@@ -233,6 +249,7 @@ impl Edits {
         } else {
             MountPropagation::None
         };
+
         let read_only = has(&["ro", "rro"]);
         let all_read_only = has(&["rro"]);
         self.mounts.push(Mount { source, target: target.to_owned(), read_only, all_read_only, propagation });
@@ -249,11 +266,13 @@ impl Edits {
             let source = source.map_err(|error| DeviceError::io(&node.path, format!("cannot create it: {error}")))?;
             self.mount(MountSource::Bind(source), &node.path, &[])?;
         }
+
         spec.env = [self.default_env, std::mem::take(&mut spec.env)].concat();
         for (name, value) in self.env {
             spec.env.retain(|(existing, _)| *existing != name);
             spec.env.push((name, value));
         }
+
         if !self.mounts.is_empty() {
             for mount in self.mounts {
                 spec.mounts.retain(|existing| existing.target != mount.target);
@@ -262,11 +281,13 @@ impl Edits {
             // Mount parents first, so that no mount hides one below it.
             spec.mounts.sort_by_key(|mount| mount.target.components().count());
         }
+
         for (stage, hook) in self.hooks {
             spec.hooks.entry(stage).or_default().push(hook);
         }
         spec.devices.extend(self.devices);
         spec.security.supplemental_groups.extend(self.groups);
+
         Ok(())
     }
 }

@@ -46,6 +46,7 @@ impl CheckpointStore {
     /// Loads the checkpoints in `dir`. An unreadable file is logged and left in place. Blocks.
     pub fn load(dir: PathBuf) -> Self {
         let boot = boot_id();
+
         let mut by_pod = BTreeMap::new();
         for path in fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path()) {
             let Some(uid) = path.file_name().and_then(|name| name.to_str()?.strip_suffix(".json")) else { continue };
@@ -61,6 +62,7 @@ impl CheckpointStore {
                 Err(error) => tracing::warn!(path = %path.display(), %error, "failed to read DRA checkpoint"),
             }
         }
+
         Self { dir, boot, by_pod: Mutex::new(by_pod) }
     }
 
@@ -102,15 +104,18 @@ impl CheckpointStore {
         if self.claims(pod) == claims {
             return Ok(());
         }
+
         let path = self.dir.join(format!("{pod}.json"));
         let checkpoint = Checkpoint { boot: self.boot.clone(), claims };
         let json = serde_json::to_vec(&checkpoint).map_err(|error| DeviceError::io(&path, error))?;
         let json = (!checkpoint.claims.is_empty()).then_some(json);
+
         let to = path.clone();
         let written = try_catch_blocking(move || write_or_remove(&to, json.as_deref()))
             .await
             .map_err(|panic| DeviceError::io(&path, panic))?;
         written.map_err(|error| DeviceError::io(&path, error))?;
+
         match checkpoint.claims.is_empty() {
             true => self.by_pod.lock().remove(pod),
             false => self.by_pod.lock().insert(pod.to_owned(), checkpoint.claims),

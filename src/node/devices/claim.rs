@@ -51,6 +51,7 @@ impl Claim {
         let namespace = text(&pod.metadata.namespace);
         let pod_name = text(&pod.metadata.name);
         let uid = text(&pod.metadata.uid);
+
         let mut claims: Vec<Self> = Vec::new();
         for (entry, source) in devices::pod_claims(pod) {
             let name = source.claim();
@@ -58,17 +59,20 @@ impl Claim {
                 .ok_or_else(|| DeviceError(format!("pod \"{namespace}/{pod_name}\": ResourceClaim not created yet")))?;
             let claim = cache.device_claim(&namespace, name);
             let claim = claim.ok_or_else(|| DeviceError(format!("fetch ResourceClaim {name}: not found")))?;
+
             if !devices::is_reserved_for(claim, &uid) {
                 let claim_uid = text(&claim.metadata.uid);
                 return Err(DeviceError(format!(
                     "pod {pod_name} ({uid}) is not allowed to use ResourceClaim {name} ({claim_uid})"
                 )));
             }
+
             match claims.iter_mut().find(|existing| existing.name == name) {
                 Some(existing) => existing.entries.push(entry.to_owned()),
                 None => claims.push(Self::new(entry, claim)),
             }
         }
+
         Ok(claims)
     }
 
@@ -107,7 +111,7 @@ pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
 
 /// Returns the deduplicated devices that a container gets from its pod's claims.
 pub(super) fn container_devices<'a>(claims: &'a [Claim], container: &Container) -> Vec<&'a PreparedDevice> {
-    let mut found: Vec<&PreparedDevice> = Vec::new();
+    let mut selected: Vec<&PreparedDevice> = Vec::new();
     for claim_ref in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
         let request = claim_ref.request.as_deref().filter(|request| !request.is_empty());
         // A subrequest (`request/subrequest`) serves its parent request.
@@ -115,11 +119,13 @@ pub(super) fn container_devices<'a>(claims: &'a [Claim], container: &Container) 
         let claims = claims.iter().filter(|claim| claim.entries.contains(&claim_ref.name));
         let devices = claims.flat_map(|claim| claim.prepared.iter().flatten());
         let devices = devices.filter(|device| device.requests.is_empty() || device.requests.iter().any(is_wanted));
+
         for device in devices {
-            if !found.contains(&device) {
-                found.push(device);
+            if !selected.contains(&device) {
+                selected.push(device);
             }
         }
     }
-    found
+
+    selected
 }

@@ -61,10 +61,12 @@ impl NodeSpec {
             (.., Ok(file)) if file.file_type().is_fifo() => return Ok(None),
             (.., Ok(file)) => identify(file).ok_or_else(|| DeviceError::io(source, "not a device node"))?,
         };
+
         let on_host = on_host.ok().filter(|file| identify(file) == Some(identity));
         let (mode, uid, gid) = on_host.map_or((DEFAULT_MODE, 0, 0), |file| (file.mode(), file.uid(), file.gid()));
         let read_only = self.permissions.as_deref().is_some_and(|given| !given.is_empty() && !given.contains('w'));
         let (character, major, minor) = identity;
+
         Ok(Some(DeviceNode {
             path: self.path.clone(),
             device: BlockDevice { major, minor, read_only, character },
@@ -84,12 +86,14 @@ impl DeviceNode {
             let flags = MsFlags::MS_NOSUID | MsFlags::MS_NOEXEC;
             mount(Some("tmpfs"), &dir, Some("tmpfs"), flags, Some("mode=700,size=4k"))?;
         }
+
         let path = dir.join(name);
         let BlockDevice { major, minor, character, .. } = self.device;
         let _ = fs::remove_file(&path);
         mknod(&path, if character { SFlag::S_IFCHR } else { SFlag::S_IFBLK }, Mode::empty(), makedev(major, minor))?;
         chown(&path, Some(self.owner.0), Some(self.owner.1))?;
         fs::set_permissions(&path, Permissions::from_mode(self.mode))?;
+
         Ok(path)
     }
 }

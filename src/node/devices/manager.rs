@@ -82,6 +82,7 @@ impl DeviceManager {
         if devices::pod_claims(pod).all(|(entry, _)| is_ready(entry)) {
             return Ok(true);
         }
+
         let claims = match Claim::claims(pod, cache) {
             Ok(claims) => claims,
             // The pod was started by a version without DRA and continues without devices. Current versions write the
@@ -89,6 +90,7 @@ impl DeviceManager {
             Err(_) if has_started && stored.is_empty() => return Ok(true),
             Err(error) => return Err(error),
         };
+
         let mut operations = self.operations.lock();
         match operations.get_mut(&uid) {
             Some(Operation::Preparing { retry }) => *retry = true,
@@ -102,6 +104,7 @@ impl DeviceManager {
                 });
             }
         }
+
         Ok(false)
     }
 
@@ -111,6 +114,7 @@ impl DeviceManager {
             let result = result.unwrap_or_else(|panic| {
                 Err(DeviceError(panic.record("pod-worker", "preparing its devices").to_string()))
             });
+
             let mut operations = self.operations.lock();
             match operations.get_mut(pod) {
                 Some(Operation::Preparing { retry }) if *retry && result.is_err() => *retry = false,
@@ -129,10 +133,12 @@ impl DeviceManager {
             if !matches!(self.operations.lock().get(pod), Some(Operation::Preparing { .. })) {
                 return Err(DeviceError("the pod has terminated".to_owned()));
             }
+
             let _claim = self.locks.lock(&claim.uid).await;
             if self.checkpoints.claims(pod).iter().any(|stored| stored.uid == claim.uid && stored.prepared.is_some()) {
                 continue;
             }
+
             if let Some(other) = self.checkpoints.find_in_other_pods(pod, |other| other.conflicts_with(claim)) {
                 let name = &claim.name;
                 let other = format!("{}/{}", other.namespace, other.name);
@@ -140,6 +146,7 @@ impl DeviceManager {
                     "ResourceClaim {name}: its devices are not yet unprepared for {other}"
                 )));
             }
+
             let shared = self
                 .checkpoints
                 .find_in_other_pods(pod, |other| other.is_same_allocation(claim) && other.prepared.is_some());
@@ -156,8 +163,10 @@ impl DeviceManager {
                     devices
                 }
             };
+
             self.checkpoints.save(pod, &Claim { prepared: Some(prepared), ..claim.clone() }).await?;
         }
+
         Ok(())
     }
 
@@ -175,6 +184,7 @@ impl DeviceManager {
         if ids.is_empty() && injections.is_empty() {
             return Ok(Edits::default());
         }
+
         let spec_dirs = self.spec_dirs.clone();
         try_catch_blocking(move || cdi::resolve(&spec_dirs, ids, injections))
             .await

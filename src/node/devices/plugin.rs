@@ -76,8 +76,10 @@ impl Plugin {
                 false => v1::dra_plugin_client::DraPluginClient::new(channel).node_prepare_resources(request).await,
             }
         };
+
         let response = call_with_timeout(CALL, call).await?.claims.remove(&claim.uid);
         check_claim_result(CALL, claim, response.as_ref().map(|response| response.error.as_str()))?;
+
         let devices = response.into_iter().flat_map(|response| response.devices);
         Ok(devices
             .map(|device| PreparedDevice {
@@ -102,6 +104,7 @@ impl Plugin {
                 false => v1::dra_plugin_client::DraPluginClient::new(channel).node_unprepare_resources(request).await,
             }
         };
+
         let response = call_with_timeout(CALL, call).await?.claims.remove(&claim.uid);
         check_claim_result(CALL, claim, response.as_ref().map(|response| response.error.as_str()))
     }

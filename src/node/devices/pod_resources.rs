@@ -50,6 +50,7 @@ fn dynamic_resource(claim: &Claim, container: &Container) -> Option<DynamicResou
             device_name: device.name.clone(),
         })
         .collect();
+
     let claim_name = claim.name.clone();
     let claim_namespace = claim.namespace.clone();
     (!claim_resources.is_empty()).then_some(DynamicResource { claim_name, claim_namespace, claim_resources })
@@ -69,6 +70,7 @@ impl PodResourcesService {
     fn describe(&self, pod: &Pod) -> PodResources {
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         let claims = self.devices.claims(uid);
+
         let containers = Containers::iter(pod)
             .filter(|(kind, _)| matches!(kind, ContainerKind::Sidecar | ContainerKind::Main))
             .map(|(_, container)| {
@@ -79,6 +81,7 @@ impl PodResourcesService {
                     dynamic_resources: claims.iter().filter_map(|claim| dynamic_resource(claim, container)).collect(),
                 }
             });
+
         PodResources {
             name: pod.metadata.name.clone().unwrap_or_default(),
             namespace: pod.metadata.namespace.clone().unwrap_or_default(),
@@ -144,6 +147,7 @@ mod tests {
             let container = json!({"name": "c", "resources": {"claims": [reference]}});
             dynamic_resource(&claim, &serde_json::from_value::<Container>(container).unwrap())
         };
+
         let [driver_name, pool_name, device_name, name] = ["x.io", "n1", "d0", "x.io/gpu=0"].map(str::to_owned);
         let expected = ClaimResource { cdi_devices: vec![CdiDevice { name }], driver_name, pool_name, device_name };
         assert_eq!(listed(json!({"name": "gpus", "request": "one"})).unwrap().claim_resources, [expected]);

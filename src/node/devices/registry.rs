@@ -54,15 +54,16 @@ impl PluginRegistry {
     }
 
     pub(super) fn get(&self, name: &str) -> Result<Plugin, DeviceError> {
-        let found =
+        let latest =
             self.plugins.lock().iter().rev().find(|(_, plugin)| plugin.name == name).map(|(_, plugin)| plugin.clone());
-        found.ok_or_else(|| DeviceError(format!("DRA driver {name} is not registered")))
+        latest.ok_or_else(|| DeviceError(format!("DRA driver {name} is not registered")))
     }
 
     /// Reports the node's drivers whenever one may be gone for good: one grace period after startup and after each
     /// deregistration. Also reports on registration, because an earlier report may still be in flight. Never returns.
     pub async fn report(&self, send: impl Fn(Vec<String>)) {
         sleep(DEREGISTRATION_GRACE_PERIOD).await;
+
         loop {
             let mut registered = std::pin::pin!(self.registered.notified());
             let mut names: BTreeSet<String> =
@@ -73,6 +74,7 @@ impl PluginRegistry {
                 names.extend(grace_deadlines.keys().cloned());
             }
             send(names.into_iter().collect());
+
             loop {
                 let next = self.grace_deadlines.lock().values().min().copied();
                 tokio::select! {

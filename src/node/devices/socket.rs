@@ -105,6 +105,7 @@ async fn forward_requests(mut from: OwnedReadHalf, mut to: WriteHalf<DuplexStrea
     let mut preface = [0; PREFACE_BYTES];
     from.read_exact(&mut preface).await?;
     to.write_all(&preface).await?;
+
     loop {
         let mut frame = Frame::read(&mut from).await?;
         // gRPC clients set neither flag.
@@ -130,6 +131,7 @@ fn find_authority(block: &[u8]) -> Option<Range<usize>> {
             0x20..0x40 => (5, false),
             _ => (4, true),
         };
+
         let index = take_integer(&mut rest, prefix_bits)?;
         if is_literal {
             let is_authority = index == AUTHORITY_INDEX || (index == 0 && take_string(&mut rest)? == b":authority");
@@ -147,6 +149,7 @@ fn take_integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
     if value < limit {
         return Some(value);
     }
+
     for shift in [0, 7, 14] {
         let byte = usize::from(*rest.split_off_first()?);
         value += (byte & 0x7f) << shift;
@@ -154,6 +157,7 @@ fn take_integer(rest: &mut &[u8], prefix_bits: u32) -> Option<usize> {
             return Some(value);
         }
     }
+
     None
 }
 
@@ -191,6 +195,7 @@ mod tests {
         let (mut from, mut to) = connect(dir.path()).await.into_split();
         to.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await.unwrap();
         to.write_all(&Frame { kind: SETTINGS, flags: 0, stream: 0, payload: Vec::new() }.encode()).await.unwrap();
+
         let authorities = [
             // As Go encodes it: added to the dynamic table, and then referenced.
             b"\x41\x18%2Fvar%2Flib%2Fkubelet.s".to_vec(),
@@ -203,6 +208,7 @@ mod tests {
             let payload = [b"\x83\x86\x04\x04/a/b".as_slice(), &authority].concat();
             let request = Frame { kind: HEADERS, flags: END_STREAM_AND_HEADERS, stream, payload };
             to.write_all(&request.encode()).await.unwrap();
+
             let response = loop {
                 let frame = Frame::read(&mut from).await.unwrap();
                 if frame.stream == stream && [HEADERS, RST_STREAM].contains(&frame.kind) {

@@ -31,6 +31,7 @@ impl v1beta1::dra_plugin_server::DraPlugin for FakePlugin {
             std::future::pending::<()>().await;
         }
         self.0.lock().push(format!("prepare {}", claim.name));
+
         let device = |request: &str, name: &str| v1::Device {
             request_names: vec![request.to_owned()],
             cdi_device_ids: vec![format!("x.io/gpu={name}")],
@@ -136,12 +137,15 @@ async fn prepares_for_first_pod_and_unprepares_after_last_across_restart() {
     let mut fixture = Fixture::new();
     fixture.allocate("c", "d0", &["a", "b"]);
     assert!(fixture.prepare("stranger", "c").await.unwrap_err().contains("is not allowed to use ResourceClaim c"));
+
     fixture.prepare("a", "c").await.unwrap();
     fixture.prepare("b", "c").await.unwrap();
+
     fixture.devices = Fixture::new_manager(&fixture.dir);
     fixture.prepare("a", "c").await.unwrap(); // An already prepared claim needs no driver.
     fixture.devices.release("a").await.unwrap();
     assert_eq!(fixture.calls(), ["prepare c"]);
+
     fixture.register();
     fixture.devices.release("b").await.unwrap();
     assert_eq!(fixture.calls(), ["unprepare c"]);
@@ -184,11 +188,13 @@ async fn hanging_or_failing_call_blocks_only_its_pod() {
     [("hangs", "a"), ("refused", "b"), ("fine", "c")]
         .iter()
         .for_each(|(claim, pod)| fixture.allocate(claim, claim, &[pod]));
+
     assert_eq!(fixture.devices.ensure_prepared(&pod("a", "hangs"), false, &fixture.cache, drop), Ok(false));
     assert_eq!(
         fixture.prepare("b", "refused").await.unwrap_err(),
         "NodePrepareResources failed for ResourceClaim refused: too hot"
     );
+
     fixture.prepare("c", "fine").await.unwrap();
     fixture.devices.release("b").await.unwrap();
     assert_eq!(
@@ -213,12 +219,14 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     fixture.prepare("a", "c").await.unwrap();
     let all = container(json!([{"name": "d"}]));
     let second = container(json!([{"name": "d", "request": "two"}]));
+
     fixture.write_spec("run/broken.json", "{");
     let error = fixture.devices.edits("a", &all, Vec::new()).await.unwrap_err().0;
     assert!(
         error.contains("unresolvable CDI devices x.io/gpu=0") && error.contains("broken.json cannot be read"),
         "{error}"
     );
+
     let older = json!({"kind": "x.io/gpu", "devices": [{"name": "1", "containerEdits": {"env": ["OLD=1"]}}]});
     fixture.write_spec("etc/x.json", &older.to_string());
     fixture.write_spec(
@@ -228,9 +236,11 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
                 hooks: [{hookName: createContainer, path: /bin/sh, args: [sh]}, {hookName: startContainer, path: /x}]}},
             {name: '1', containerEdits: {env: [GPU=1], mounts: [{hostPath: /lib, containerPath: /opt/lib, options: [ro]}]}}]}",
     );
+
     let edits = fixture.devices.edits("a", &all, Vec::new()).await.unwrap();
     assert_eq!(edits.env, [("DRIVER", "a=b"), ("GPU", "1")].map(|(name, value)| (name.to_owned(), value.to_owned())));
     assert_eq!(edits.devices, [BlockDevice { major: 1, minor: 3, read_only: true, character: true }]);
+
     let mounts: Vec<_> = edits
         .mounts
         .iter()
@@ -239,9 +249,11 @@ async fn a_container_gets_the_edits_of_the_requests_that_it_names() {
     let bound = |path: &str| MountSource::Bind(path.into());
     assert_eq!(mounts, [(bound("/lib"), "/opt/lib", true)]);
     assert_eq!(edits.nodes[0].path.to_str(), Some("/dev/gpu0"));
+
     let hook = Hook { path: "/bin/sh".into(), args: vec!["sh".to_owned()], env: Vec::new(), timeout: Some(30) };
     assert_eq!(edits.hooks, [(HookStage::CreateContainer, hook)]);
     assert_eq!(edits.skipped, ["startContainer hooks"].into());
+
     let edits = fixture.devices.edits("a", &second, Vec::new()).await.unwrap();
     assert!(edits.devices.is_empty() && edits.env.len() == 2);
     assert_eq!(fixture.devices.edits("a", &container(json!([])), Vec::new()).await.unwrap(), Default::default());
@@ -252,6 +264,7 @@ async fn invalid_hook_is_an_error() {
     let fixture = Fixture::new();
     let main = container(json!([]));
     let injection = device_plugin::Injection { cdi_ids: ["x.io/gpu=0".to_owned()].into(), ..Default::default() };
+
     for (name, path, expected) in [
         ("create", "/bin/sh", "is not an OCI hook"),
         ("createContainer", "sh", "hook path must be absolute"),
@@ -260,6 +273,7 @@ async fn invalid_hook_is_an_error() {
         let edits = json!({"hooks": [{"hookName": name, "path": path}]});
         let spec = json!({"kind": "x.io/gpu", "devices": [{"name": "0", "containerEdits": edits}]});
         fixture.write_spec("run/x.json", &spec.to_string());
+
         let error = fixture.devices.edits("a", &main, vec![injection.clone()]).await.unwrap_err().0;
         assert!(error.contains(expected), "{error}");
     }
@@ -294,16 +308,19 @@ async fn driver_is_reported_gone_only_after_grace_period() {
     let (sender, mut receiver) = mpsc::unbounded_channel();
     tokio::spawn(async move { devices.plugins.report(move |names| sender.send(names).unwrap()).await });
     assert_eq!(receiver.recv().await.unwrap(), ["x.io"]);
+
     fixture.devices.plugins.deregister(&fixture.dir.path().join("sock"));
     tokio::time::sleep(std::time::Duration::from_secs(20)).await;
     fixture.register();
     assert_eq!(receiver.recv().await.unwrap(), ["x.io"]);
+
     fixture.devices.plugins.deregister(&fixture.dir.path().join("sock"));
     let mut names = receiver.recv().await.unwrap();
     while names == ["x.io"] {
         names = receiver.recv().await.unwrap();
     }
     assert_eq!(names, [""; 0]);
+
     fixture.register();
     assert_eq!(receiver.recv().await.unwrap(), ["x.io"]);
 }

@@ -31,12 +31,14 @@ pub fn pressure_rejection(pod: &Pod, conditions: &[Condition]) -> Option<Rejecti
     if conditions.is_empty() || is_critical(pod) {
         return None;
     }
+
     let tolerations = pod.spec.iter().flat_map(|spec| spec.tolerations.iter().flatten());
     let is_tolerant =
         || resources::qos(pod) != QosClass::BestEffort || tolerations.into_iter().any(tolerates_memory_pressure);
     if conditions == [Condition::MemoryPressure] && is_tolerant() {
         return None;
     }
+
     let names: Vec<&str> = conditions.iter().map(|condition| condition.name()).collect();
     let message = format!("The node had condition: [{}]. ", names.join(" "));
     Some(Rejection { reason: EVICTED.to_owned(), message })

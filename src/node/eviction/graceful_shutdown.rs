@@ -50,16 +50,19 @@ pub async fn shut_down_pods(
     if !try_catch_blocking(is_system_stopping).await.unwrap_or(false) {
         return;
     }
+
     tracing::info!("node is shutting down; terminating pods");
     let overhead = 2 * (STOP_TOLERANCE_PERIOD + FINAL_REPORT_TIMEOUT) + SUPERVISOR_STOP_TIMEOUT;
     let has_fenced_volumes = !shared.volumes.drivers.fenced_mount_points(shared.pods.as_ref()).is_empty();
     let overhead = if has_fenced_volumes { overhead + VOLUME_FLUSH_TIMEOUT } else { overhead };
     on_begin(ordinary.saturating_add(critical).saturating_add(overhead));
     shared.shutting_down.send_replace(true);
+
     for (critical_phase, period) in [(false, ordinary), (true, critical)] {
         let mut names = Vec::new();
         let mut uids = Vec::new();
         let mut longest = Duration::ZERO;
+
         for (name, pod) in shared.cache.read().pods() {
             let (Some(uid), finished) = (&pod.metadata.uid, pod.status.as_ref().is_some_and(is_terminal)) else {
                 continue;
@@ -67,6 +70,7 @@ pub async fn shut_down_pods(
             if finished || is_critical(pod) != critical_phase {
                 continue;
             }
+
             let termination = termination(pod, &shared.config.kubelet, period);
             longest = longest.max(termination.grace);
             if sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_ok() {
@@ -74,12 +78,14 @@ pub async fn shut_down_pods(
                 uids.push(uid.clone());
             }
         }
+
         if timeout(longest.saturating_add(STOP_TOLERANCE_PERIOD), wait_for_exit(shared, &uids)).await.is_err() {
             tracing::warn!(critical = critical_phase, "some pods did not terminate within the shutdown grace period");
         }
         // The masters may be down already.
         let _ = timeout(FINAL_REPORT_TIMEOUT, wait_for_reports(shared, &names)).await;
     }
+
     if timeout(VOLUME_FLUSH_TIMEOUT, flush_fenced_volumes(shared)).await.is_err() {
         tracing::warn!("some fenced volumes were not flushed in time");
     }
@@ -138,11 +144,13 @@ async fn wait_for_reports(shared: &Shared, names: &[Name]) {
         let Some(status) = pod.status.as_ref().filter(|_| pod.metadata.deletion_timestamp.is_none()) else {
             return false;
         };
+
         let mut containers =
             [&status.init_container_statuses, &status.container_statuses].into_iter().flatten().flatten();
         let runs = containers.any(|container| container.state.as_ref().is_some_and(|state| state.running.is_some()));
         is_terminal(status) || !(runs || is_final(&pod, &shared.config.kubelet))
     };
+
     while !names.iter().all(is_reported) {
         sleep(REPORT_CHECK_INTERVAL).await;
     }

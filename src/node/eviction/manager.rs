@@ -53,17 +53,20 @@ impl EvictionManager {
     pub async fn run(&self) {
         let mut tracker = ThresholdTracker::new(&self.shared.config.kubelet);
         let start = Instant::now();
+
         while !tracker.is_empty() && !self.sender.is_closed() {
             let evaluation = self.poll(&mut tracker, start).await;
             let Some(shortage) = evaluation.shortage else {
                 sleep(if evaluation.near_threshold { FAST_POLL_INTERVAL } else { POLL_INTERVAL }).await;
                 continue;
             };
+
             if self.reclaim_node_resources(shortage.signal).await
                 && self.poll(&mut tracker, start).await.shortage.is_none()
             {
                 continue;
             }
+
             if !self.evict(&shortage).await {
                 sleep(POLL_INTERVAL).await;
             }
@@ -102,10 +105,12 @@ impl EvictionManager {
         if signal.condition() != Condition::DiskPressure {
             return false;
         }
+
         let logs = Arc::clone(&self.shared.logs.store);
         let images = image_dir(&self.shared.config);
         let release = move || relieves(signal, logs.directory(), &images) && logs.release_space();
         let has_removed_logs = try_catch_blocking(release).await.unwrap_or_default();
+
         match self.shared.images.prune().await {
             Ok(removed) => has_removed_logs || removed > 0,
             Err(error) => {
@@ -121,6 +126,7 @@ impl EvictionManager {
             tracing::error!(resource = shortage.signal.resource(), "eviction threshold met, but no pod can be evicted");
             return false;
         };
+
         let uid = candidate.pod.metadata.uid.clone().unwrap_or_default();
         let max_grace = Duration::from_secs(self.shared.config.kubelet.eviction_max_pod_grace_period.into());
         let termination = Termination {
@@ -130,9 +136,11 @@ impl EvictionManager {
             is_disruption: true,
             is_final: true,
         };
+
         if self.sender.send(SyncEvent::Terminate(uid.clone(), termination)).is_err() {
             return false;
         }
+
         self.shared.metrics.operations.record_eviction(shortage.signal);
         // If the pod does not stop in time, the next one is evicted.
         let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(&self.shared, &[uid])).await;
@@ -147,6 +155,7 @@ impl EvictionManager {
                 pods.push(Arc::clone(pod));
             }
         }
+
         let measured = match signal.condition() {
             Condition::DiskPressure => HashMap::new(),
             _ => self
@@ -160,6 +169,7 @@ impl EvictionManager {
                 .map(|pod| (pod.uid.clone(), pod))
                 .collect(),
         };
+
         let mut candidates = Vec::new();
         for pod in pods {
             let uid = pod.metadata.uid.clone().unwrap_or_default();
@@ -169,6 +179,7 @@ impl EvictionManager {
             };
             candidates.push(Candidate { pod, used, containers });
         }
+
         candidates
     }
 
@@ -178,13 +189,14 @@ impl EvictionManager {
         let volumes = crate::volumes::shared_writable_paths(&self.shared.pods.pod_dir(uid));
         let work = move || {
             let count = |dirs: &[PathBuf]| -> u64 {
-                let found = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
-                found.map(|found| if signal.is_bytes() { found.bytes } else { found.entries }).sum()
+                let usages = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
+                usages.map(|used| if signal.is_bytes() { used.bytes } else { used.entries }).sum()
             };
             let containers: Vec<(String, u64)> = written.into_iter().map(|(name, dirs)| (name, count(&dirs))).collect();
             let total = containers.iter().map(|(_, used)| used).sum::<u64>();
             (Some(total.saturating_add(count(&volumes))), containers)
         };
+
         try_catch_blocking(work).await.unwrap_or_default()
     }
 }
@@ -203,11 +215,12 @@ pub(super) async fn wait_for_exit(shared: &Shared, uids: &[String]) {
     let mut events = shared.pods.events();
     for uid in uids {
         loop {
-            let found = shared.pods.pod(uid).await;
+            let status = shared.pods.pod(uid).await;
             let is_running = |phase: &ContainerPhase| matches!(phase, ContainerPhase::Running { .. });
-            if !found.is_ok_and(|pod| pod.containers.iter().any(|container| is_running(&container.phase))) {
+            if !status.is_ok_and(|pod| pod.containers.iter().any(|container| is_running(&container.phase))) {
                 break;
             }
+
             // Wake on any pod's event, and poll in case none arrives.
             let _ = timeout(FAST_POLL_INTERVAL, events.recv()).await;
         }

@@ -28,18 +28,25 @@ pub fn observe(pods: &Path, images: &Path) -> Observations {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let mut observations = Observations::new();
     observations.extend(parse_memory(&read("/proc/meminfo")).map(|memory| (Signal::Memory, memory)));
+
     for (path, disk, inodes) in
         [(pods, Signal::NodeFs, Signal::NodeFsInodes), (images, Signal::ImageFs, Signal::ImageFsInodes)]
     {
-        let Ok(found) = statvfs(path) else { continue };
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        observations
-            .insert(disk, Observation { available: bytes(found.blocks_available()), capacity: bytes(found.blocks()) });
+        let Ok(file_system) = statvfs(path) else { continue };
+        let bytes = |blocks: u64| blocks.saturating_mul(file_system.fragment_size());
+        observations.insert(
+            disk,
+            Observation { available: bytes(file_system.blocks_available()), capacity: bytes(file_system.blocks()) },
+        );
         // Some filesystems have no fixed inode count.
-        if found.files() > 0 {
-            observations.insert(inodes, Observation { available: found.files_available(), capacity: found.files() });
+        if file_system.files() > 0 {
+            observations.insert(
+                inodes,
+                Observation { available: file_system.files_available(), capacity: file_system.files() },
+            );
         }
     }
+
     observations.extend(observe_pids().map(|processes| (Signal::Pids, processes)));
     observations
 }

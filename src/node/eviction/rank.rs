@@ -47,12 +47,14 @@ pub fn eviction_message(candidate: &Candidate, shortage: &Shortage) -> String {
     let available = to_quantity(signal, shortage.available);
     let mut text =
         format!("The node was low on resource: {resource}. Threshold quantity: {threshold}, available: {available}. ");
+
     let spec = candidate.pod.spec.as_ref();
     let containers = spec.into_iter().flat_map(|spec| spec.init_containers.iter().flatten().chain(&spec.containers));
     for container in containers {
         let Some((name, used)) = candidate.containers.iter().find(|(name, _)| *name == container.name) else {
             continue;
         };
+
         let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
         let requested = requests.and_then(|all| all.get(resource)?.0.parse::<Quantity>().ok()).unwrap_or_default();
         let used = to_quantity(signal, *used);
@@ -61,5 +63,6 @@ pub fn eviction_message(candidate: &Candidate, shortage: &Shortage) -> String {
             text.push_str(&format!("Container {name} was using {used}, request is {requested}, {suffix}"));
         }
     }
+
     text
 }

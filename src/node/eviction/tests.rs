@@ -31,6 +31,7 @@ fn hard_threshold_applies_at_once_and_condition_lingers() {
             evaluation.near_threshold,
         )
     };
+
     assert_eq!(evaluate(900, 0), (0, None, false));
     assert_eq!(evaluate(150, 10), (0, None, true), "near the threshold");
     assert_eq!(evaluate(99, 11), (1, Some(99), true));
@@ -50,10 +51,12 @@ fn soft_threshold_has_grace_period_and_minimum_reclaim() {
     };
     let mut tracker = ThresholdTracker::new(&config);
     let mut evaluate = |available, second| tracker.evaluate(&memory(available), Duration::from_secs(second)).shortage;
+
     assert_eq!((evaluate(199, 0), evaluate(199, 29)), (None, None));
     let shortage = Shortage { signal: Signal::Memory, threshold: 200 * MI, available: 250 * MI, soft: true };
     assert_eq!(evaluate(250, 30), Some(shortage), "minimum reclaim not reached yet");
     assert_eq!((evaluate(300, 31), evaluate(250, 32)), (None, None));
+
     assert!(
         ThresholdTracker::new(&KubeletConfig { eviction_hard: Some(Default::default()), ..KubeletConfig::default() })
             .is_empty()
@@ -77,6 +80,7 @@ fn memory_comes_before_disk() {
 fn evicts_on_inode_and_pid_thresholds() {
     let hard = string_map(&[("nodefs.inodesFree", "5%"), ("pid.available", "10")]);
     let config = KubeletConfig { eviction_hard: Some(hard), ..KubeletConfig::default() };
+
     for (signal, threshold, condition, resource) in [
         (Signal::NodeFsInodes, 50, Condition::DiskPressure, "inodes"),
         (Signal::Pids, 10, Condition::PIDPressure, "pids"),
@@ -84,9 +88,11 @@ fn evicts_on_inode_and_pid_thresholds() {
         let mut tracker = ThresholdTracker::new(&config);
         let mut evaluate =
             |available| tracker.evaluate(&[(signal, Observation { available, capacity: 1000 })].into(), Duration::ZERO);
+
         assert_eq!(evaluate(threshold).shortage, None);
         let evaluation = evaluate(threshold - 1);
         assert_eq!(evaluation.conditions.into_iter().collect::<Vec<_>>(), [condition]);
+
         let uses = |name, used| Candidate { pod: pod(name, 0, json!({})), used: Some(used), containers: Vec::new() };
         let chosen = select_victim(vec![uses("few", 3), uses("many", 300)], signal).unwrap();
         assert_eq!(chosen.pod.metadata.name.as_deref(), Some("many"));
@@ -110,16 +116,19 @@ fn pod_exceeding_requests_is_evicted_first() {
     };
     let chosen =
         |all: Vec<Candidate>, signal| select_victim(all, signal).and_then(|chosen| chosen.pod.metadata.name.clone());
+
     let modest = candidate("modest", -5, "100Mi", Some(90));
     let important = candidate("important", 10, "0", Some(900));
     let small = candidate("small", 0, "10Mi", Some(50));
     let large = candidate("large", 0, "200Mi", Some(250));
+
     let all = vec![modest.clone(), important.clone(), small.clone(), large.clone()];
     assert_eq!(chosen(all, Signal::Memory).unwrap(), "large");
     assert_eq!(chosen(vec![modest.clone(), important.clone()], Signal::Memory).unwrap(), "important");
     assert_eq!(chosen(vec![modest.clone(), important], Signal::Pids).unwrap(), "modest", "PIDs have no requests");
     assert_eq!(chosen(vec![large, candidate("unknown", 0, "1Gi", None)], Signal::Memory).unwrap(), "unknown");
     assert_eq!(chosen(vec![], Signal::Memory), None);
+
     let shortage = Shortage { signal: Signal::Memory, threshold: 100 * MI, available: 52 * MI, soft: false };
     assert_eq!(
         eviction_message(&small, &shortage),
@@ -137,10 +146,12 @@ fn node_under_pressure_rejects_pods() {
     let mut tolerant = Pod::clone(&best_effort);
     let toleration = json!([{"key": "node.kubernetes.io/memory-pressure", "operator": "Exists"}]);
     tolerant.spec.as_mut().unwrap().tolerations = Some(serde_json::from_value(toleration).unwrap());
+
     let rejection_of =
         |pod: &Pod, conditions: &[Condition]| pressure_rejection(pod, conditions).map(|rejection| rejection.message);
     let memory = [Condition::MemoryPressure];
     let disk = [Condition::DiskPressure];
+
     assert_eq!(rejection_of(&best_effort, &[]), None);
     assert_eq!(rejection_of(&best_effort, &memory).unwrap(), "The node had condition: [MemoryPressure]. ");
     assert_eq!((rejection_of(&burstable, &memory), rejection_of(&tolerant, &memory)), (None, None));

@@ -59,11 +59,13 @@ impl ThresholdTracker {
         };
         let grace =
             |signal: &String| config.eviction_soft_grace_period.get(signal).and_then(|text| duration::parse(text));
+
         let hard = config.hard_thresholds();
         let mut limits: Vec<TrackedThreshold> =
             hard.iter().filter_map(|(signal, text)| limit(signal, text, None)).collect();
         let soft = config.eviction_soft.iter();
         limits.extend(soft.filter_map(|(signal, text)| limit(signal, text, Some(grace(signal).unwrap_or_default()))));
+
         // Memory first: nothing else can be reclaimed without it.
         limits.sort_by_key(|limit| (limit.signal, limit.grace.is_some()));
         Self { limits, transition_period: config.pressure_transition_period(), last_met: BTreeMap::new() }
@@ -79,6 +81,7 @@ impl ThresholdTracker {
         let mut evaluation = Evaluation::default();
         for limit in &mut self.limits {
             let Some(observed) = observed.get(&limit.signal) else { continue };
+
             let threshold = limit.threshold.resolve(observed.capacity);
             let extra = limit
                 .min_reclaim
@@ -87,6 +90,7 @@ impl ThresholdTracker {
             let is_met = threshold > 0 && observed.available < threshold.saturating_add(extra);
             evaluation.near_threshold |= observed.available / 2 < threshold;
             limit.met_since = is_met.then(|| limit.met_since.unwrap_or(now));
+
             let Some(met_since) = limit.met_since else { continue };
             self.last_met.insert(limit.signal.condition(), now);
             if now.saturating_sub(met_since) >= limit.grace.unwrap_or_default() {
@@ -96,6 +100,7 @@ impl ThresholdTracker {
                 evaluation.shortage = evaluation.shortage.or(Some(Shortage { signal, threshold, available, soft }));
             }
         }
+
         self.last_met.retain(|_, last_met| now.saturating_sub(*last_met) < self.transition_period || *last_met == now);
         evaluation.conditions = self.last_met.keys().copied().collect();
         evaluation

@@ -111,6 +111,7 @@ impl Faults {
         if !self.allowed {
             return Err(FaultError::Disabled);
         }
+
         rules::validate(&request)?;
 
         match request {
@@ -122,6 +123,7 @@ impl Faults {
                     journal_dir: &self.journal_dir,
                     duration: Duration::from_millis(duration_ms),
                 };
+
                 target.require_disks(&required_disks)?;
                 self.start(target, id, fault, lease_ms.map(Duration::from_millis)).await?;
             }

@@ -113,6 +113,7 @@ mod tests {
             let mut ledger = VouchLedger::new(Duration::ZERO);
             ledger.leader_responded(Duration::ZERO);
             ledger.set_interval(Duration::from_secs(interval));
+
             let now = Duration::from_secs(age);
             assert_eq!((ledger.has_leader(now), ledger.time_until_fallback(now).is_some()), (has_leader, is_renewed));
             assert_eq!(ledger.vouch("n2", now), !has_leader);

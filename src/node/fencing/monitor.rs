@@ -43,9 +43,11 @@ impl FencingMonitor {
     pub async fn run(self) {
         let request = thaw_request_path(&self.shared.config.data_dir);
         let mut published: Option<FrozenReport> = None;
+
         loop {
             // Sleep before the first check too: a new agent needs time to reach a leader before it reports frozen pods.
             tokio::time::sleep(CHECK_INTERVAL).await;
+
             let requested = tokio::fs::remove_file(&request).await.is_ok();
             // `raftsman thaw` creates the request file. It counts only while this agent reports frozen pods, so that a
             // file left from an earlier outage thaws nothing.
@@ -55,6 +57,7 @@ impl FencingMonitor {
                 );
                 self.lease.update(|tracker, now| tracker.thaw(now));
             }
+
             let lease_epoch = *self.shared.lease_epoch.borrow();
             if lease_epoch.thawed {
                 // Pod workers wait for a full sync in each new epoch. No master will send one during a thaw, so mark
@@ -63,6 +66,7 @@ impl FencingMonitor {
                     .synced_epoch
                     .send_if_modified(|synced| std::mem::replace(synced, lease_epoch.epoch) != lease_epoch.epoch);
             }
+
             self.adopt_witnesses().await;
             let report = FrozenReport { pods: self.frozen_pods().await, thawed: lease_epoch.thawed };
             if published.as_ref() != Some(&report) {
@@ -79,6 +83,7 @@ impl FencingMonitor {
             let newest = node.and_then(|node| witness_sets(&node).pop());
             self.lease.update(|tracker, now| tracker.adopt(newest, now));
         }
+
         // Save the set before reporting it. The leader then stops asking the previous set, so a restarted agent must
         // not go back to that one.
         match self.lease.save().await {
@@ -94,10 +99,12 @@ impl FencingMonitor {
         if self.lease.has_leader() {
             return Vec::new();
         }
+
         let pods = self.shared.pods.pods().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list pods to find the frozen ones");
             Vec::new()
         });
+
         let lease = self.shared.pods.lease();
         let now = raftsman_sys::boottime();
         let cache = self.shared.cache.read();
@@ -109,6 +116,7 @@ impl FencingMonitor {
             // The runtime keeps only the records and logs of a `released` pod, so it has nothing to freeze.
             had_grant && !pod.released && pod.fence.is_some_and(|fence| !lease.admits(fence.epoch, now))
         };
+
         let mut names: Vec<String> =
             pods.iter().filter(is_frozen).map(|pod| format!("{}/{}", pod.spec.namespace, pod.spec.name)).collect();
         names.sort();
@@ -124,6 +132,7 @@ impl FencingMonitor {
                  if the masters are down, `raftsman thaw` on this host resumes those without fenced volumes"
             );
         }
+
         let path = FrozenReport::path(&self.shared.config.data_dir);
         let written = if *report == FrozenReport::default() {
             tokio::fs::remove_file(&path).await

@@ -122,11 +122,13 @@ impl NodeFencing {
         let declared = self.is_declared(&cache);
         let all = FencingPolicy { freeze: true, ..policy };
         let all_started = cache.pods().all(|(_, pod)| !all.fences(pod) || has_started(pod));
+
         if policy.freeze || declared {
             self.active.store(true, Ordering::SeqCst);
         } else if all_started {
             self.active.store(false, Ordering::SeqCst);
         }
+
         let freeze = policy.freeze && (declared || all_started);
         (FencingPolicy { freeze, ..policy }, freeze == self.active.load(Ordering::SeqCst))
     }

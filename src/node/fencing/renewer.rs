@@ -50,6 +50,7 @@ impl LeaseRenewer {
         let failed =
             |error: std::io::Error| AgentError::Preflight(format!("failed to start the lease renewal thread: {error}"));
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(failed)?;
+
         let work = move || {
             raise_thread_priority();
             runtime.block_on(async {
@@ -62,6 +63,7 @@ impl LeaseRenewer {
                 }
             });
         };
+
         std::thread::Builder::new().name("renewals".to_owned()).spawn(work).map(drop).map_err(failed)
     }
 
@@ -106,6 +108,7 @@ impl LeaseRenewer {
                 address: self.address.to_string(),
                 lineage: self.lineage.followed(),
             };
+
             let attempt = || {
                 let mut client = client.clone();
                 let request = request.clone();
@@ -114,13 +117,16 @@ impl LeaseRenewer {
                     Some((sent, client.renew(request).await.ok()?.into_inner()))
                 }
             };
+
             let Some((sent, RenewResponse { term, valid_ms, interval_ms, .. })) = until_renewed(attempt).await else {
                 return;
             };
+
             self.state.renewed(sent, Duration::from_millis(valid_ms), term, heartbeat::from_millis(interval_ms));
             if self.state.time_until_fallback().is_some() {
                 return;
             }
+
             sleep(RENEW_INTERVAL.saturating_sub(boottime().saturating_sub(sent))).await;
         }
     }

@@ -54,12 +54,14 @@ impl LeaseState {
     pub fn open(config: &HostConfig, pods: Arc<dyn Pods>, ledger: Arc<Mutex<VouchLedger>>) -> Self {
         let path = config.data_dir.join("node/fencing.json");
         let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
-        let found = std::fs::read(&path).ok().and_then(|json| serde_json::from_slice::<PersistedState>(&json).ok());
-        let found = found.filter(|record| !boot_id.is_empty() && record.boot_id == boot_id);
-        let saved = found.unwrap_or(PersistedState { boot_id, ..PersistedState::default() });
+        let persisted = std::fs::read(&path).ok().and_then(|json| serde_json::from_slice::<PersistedState>(&json).ok());
+        let persisted = persisted.filter(|record| !boot_id.is_empty() && record.boot_id == boot_id);
+        let saved = persisted.unwrap_or(PersistedState { boot_id, ..PersistedState::default() });
+
         let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
         let tracker = LeaseTracker::new(pods.lease(), deadline).resuming(saved.witnesses.clone(), saved.thawed_epoch);
         let tracker = tracker.with_granted_ttl(saved.granted);
+
         let lease_epoch =
             watch::Sender::new(LeaseEpoch { epoch: tracker.lease().epoch, term: 0, thawed: tracker.is_thawed() });
         let max_interval = heartbeat::max_interval(deadline, None);

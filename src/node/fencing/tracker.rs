@@ -86,9 +86,11 @@ impl LeaseTracker {
             // The renewal has already expired.
             return self.lease;
         }
+
         if std::mem::take(&mut self.thawed) || !self.is_valid(now) {
             self.begin_epoch(until);
         }
+
         self.granted_ttl = ttl.min(self.max_ttl);
         self.leader_until = self.leader_until.max(until);
         self.lease.until = self.lease.until.max(until);

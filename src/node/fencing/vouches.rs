@@ -21,22 +21,26 @@ pub(super) async fn collect(identity: &Identity, state: &LeaseState) {
     let mut channels: BTreeMap<Witness, Channel> = BTreeMap::new();
     let mut rounds = interval(ROUND_INTERVAL);
     rounds.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
     loop {
         rounds.tick().await;
         let mut open = std::mem::take(&mut channels);
         if state.has_leader() {
             continue;
         }
+
         let round = state.update(|tracker, now| {
             tracker.extend_thaw(now);
             tracker.witnesses().filter(|_| tracker.is_valid(now)).map(|set| (set.clone(), now))
         });
         let Some((set, sent)) = round else { continue };
+
         let mut responses = FuturesUnordered::new();
         for witness in &set.members {
             let response = timeout(REQUEST_TIMEOUT, request(identity, witness, open.remove(witness)));
             responses.push(async move { (witness, response.await.unwrap_or_else(|_| Err("timed out".to_owned()))) });
         }
+
         let mut vouches = 0;
         loop {
             // After each response, so that an unreachable witness delays nothing; and before the first, for an empty set.

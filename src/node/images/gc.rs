@@ -17,6 +17,7 @@ impl ImageGc {
     /// Runs until the agent stops.
     pub async fn run(&self) {
         let policy = gc_policy(&self.shared.config);
+
         loop {
             tokio::time::sleep(GC_INTERVAL).await;
             match self.shared.images.collect(policy).await {

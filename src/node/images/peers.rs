@@ -95,6 +95,7 @@ impl NodePeers {
                 return None;
             }
         };
+
         tracing::debug!(digest, from, node = peer.name, "fetching blob from peer");
         let chunks = tokio_stream::StreamExt::timeout(response.into_inner(), READ_TIMEOUT);
         let chunks = chunks.map(|item| match item {
@@ -112,14 +113,17 @@ impl NodePeers {
             let Some(peer) = peers.iter().find(|peer| peer.name == candidate) else {
                 return self.rendezvous.lock().join(digest, &self.node_name, Instant::now());
             };
+
             let request = MeetRequest { digest: digest.to_owned(), node: self.node_name.clone() };
             let response =
                 timeout(REQUEST_TIMEOUT, async { self.client(peer.address).await?.meet(request).await.ok() }).await;
             if let Ok(Some(response)) = response {
                 return response.into_inner().nodes;
             }
+
             self.mark_unresponsive(peer);
         }
+
         Vec::new()
     }
 
@@ -139,6 +143,7 @@ impl NodePeers {
                 image,
             )
         };
+
         let mut unresponsive = self.unresponsive.lock();
         unresponsive.retain(|_, since| since.elapsed() < UNRESPONSIVE_BACKOFF_PERIOD);
         peers.retain(|peer| !unresponsive.contains_key(&peer.address));
@@ -153,6 +158,7 @@ impl ImagePeers for NodePeers {
         if peers.is_empty() {
             return None;
         }
+
         let mut holders: Vec<&Peer> = peers.iter().filter(|peer| peer.has_image).collect();
         holders.shuffle(&mut rand::rng());
         for peer in holders.into_iter().take(MAX_ATTEMPTS) {
@@ -160,6 +166,7 @@ impl ImagePeers for NodePeers {
                 return Some(content);
             }
         }
+
         let earlier = self.join_rendezvous(digest, &peers).await;
         let mut downloading: Vec<&Peer> =
             peers.iter().filter(|peer| !peer.has_image && earlier.contains(&peer.name)).collect();
@@ -170,6 +177,7 @@ impl ImagePeers for NodePeers {
                 return Some(content);
             }
         }
+
         None
     }
 }
@@ -188,6 +196,7 @@ mod tests {
                 "daemonEndpoints": { "kubeletEndpoint": { "Port": 6445 } }, "images": [{ "names": images }] } });
             Arc::new(serde_json::from_value::<Node>(node).unwrap())
         };
+
         let nodes = [
             ("n1", "True", vec!["a:1"]),
             ("n2", "True", vec!["b:1", "a:1"]),
@@ -196,10 +205,11 @@ mod tests {
         ];
         let nodes: HashMap<String, Arc<Node>> =
             nodes.iter().map(|(name, ready, images)| ((*name).to_owned(), node(ready, images))).collect();
-        let mut found = ready_peers(nodes.iter(), "n1", "a:1");
-        found.sort_by(|a, b| a.name.cmp(&b.name));
+
+        let mut peers = ready_peers(nodes.iter(), "n1", "a:1");
+        peers.sort_by(|a, b| a.name.cmp(&b.name));
         let address = "10.0.0.2:6445".parse().unwrap();
         let peer = |name: &str, has_image| Peer { name: name.to_owned(), address, has_image };
-        assert_eq!(found, [peer("n2", true), peer("n4", false)]);
+        assert_eq!(peers, [peer("n2", true), peer("n4", false)]);
     }
 }

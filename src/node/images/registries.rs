@@ -28,6 +28,7 @@ pub fn registries(config: &HostConfig) -> Result<Registries, AgentError> {
         (registry.clone(), Mirror { endpoints: mirror.endpoint.clone(), rewrite })
     });
     let hosts = settings.configs.iter().map(|(host, config)| (host.clone(), registry_host(config)));
+
     let credential_files = match &settings.credentials_file {
         Some(file) => vec![file.clone()],
         // `HOME` is not set for system services.
@@ -36,6 +37,7 @@ pub fn registries(config: &HostConfig) -> Result<Registries, AgentError> {
             vec![PathBuf::from(KUBELET_DOCKER_CONFIG), home.join(".docker/config.json")]
         }
     };
+
     Ok(Registries {
         mirrors: mirrors.collect(),
         hosts: hosts.collect(),
@@ -88,17 +90,21 @@ struct EnvVar {
 fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, AgentError> {
     let field = format!("registries.credentialProviders.config, {}", settings.config.display());
     let invalid = |reason: String| AgentError::Config(format!("{field}: {reason}"));
+
     let text = std::fs::read_to_string(&settings.config)
         .map_err(|error| AgentError::Preflight(format!("{field}: {error}")))?;
     let file: ProviderFile = serde_yaml::from_str(&text).map_err(|error| invalid(error.to_string()))?;
+
     let provider = |entry: Provider| {
         if entry.name.contains('/') || entry.name.starts_with('.') {
             return Err(invalid(format!("provider {:?}: name must be that of an executable in binDir", entry.name)));
         }
+
         let default_cache_ttl = duration::parse(&entry.default_cache_duration);
         let default_cache_ttl = default_cache_ttl.ok_or_else(|| {
             invalid(format!("provider {:?}: defaultCacheDuration is not a valid duration", entry.name))
         })?;
+
         Ok(CredentialProvider {
             program: settings.bin_dir.join(entry.name),
             match_images: entry.match_images,
@@ -108,6 +114,7 @@ fn providers(settings: &CredentialProviders) -> Result<Vec<CredentialProvider>, 
             env: entry.env.into_iter().map(|variable| (variable.name, variable.value)).collect(),
         })
     };
+
     file.providers.into_iter().map(provider).collect()
 }
 
@@ -130,10 +137,12 @@ providers:
   apiVersion: credentialprovider.kubelet.k8s.io/v1
   env: [{ name: AWS_PROFILE, value: x }]
 "#;
+
         std::fs::write(&file, text).unwrap();
-        let found = providers(&settings).unwrap().remove(0);
-        assert_eq!(found.program, PathBuf::from("/opt/bin/ecr-credential-provider"));
-        assert_eq!((found.default_cache_ttl.as_secs(), found.env.len()), (43_200, 1));
+        let provider = providers(&settings).unwrap().remove(0);
+        assert_eq!(provider.program, PathBuf::from("/opt/bin/ecr-credential-provider"));
+        assert_eq!((provider.default_cache_ttl.as_secs(), provider.env.len()), (43_200, 1));
+
         std::fs::write(&file, format!("{text}  tokenAttributes: {{}}\n")).unwrap();
         let error = providers(&settings).unwrap_err().to_string();
         assert!(error.contains("tokenAttributes") && error.contains("config.yaml"), "{error}");

@@ -22,8 +22,10 @@ impl Rendezvous {
                 return Vec::new();
             }
         }
+
         let nodes = self.0.entry(digest.to_owned()).or_default();
         nodes.retain(|(_, since)| now.duration_since(*since) < ENTRY_TTL);
+
         let earlier: Vec<String> = nodes.iter().map(|(name, _)| name.clone()).take_while(|name| name != node).collect();
         if earlier.len() == nodes.len() && nodes.len() < MAX_NODES_PER_DIGEST {
             nodes.push((node.to_owned(), now));
@@ -66,12 +68,15 @@ mod tests {
     fn memory_is_bounded() {
         let mut rendezvous = Rendezvous::default();
         let now = Instant::now();
+
         for number in 0..MAX_DIGESTS + 10 {
             rendezvous.join(&number.to_string(), "n1", now);
         }
         assert_eq!(rendezvous.0.len(), MAX_DIGESTS);
+
         rendezvous.join("new", "n1", now + ENTRY_TTL);
         assert_eq!(rendezvous.0.len(), 1);
+
         for number in 0..MAX_NODES_PER_DIGEST + 10 {
             rendezvous.join("new", &number.to_string(), now + ENTRY_TTL);
         }

@@ -18,6 +18,7 @@ pub fn pull_secrets(pod: &Pod, cache: &ObjectCache) -> PullSecrets {
     let mut secrets = PullSecrets::default();
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let named = pod.spec.iter().flat_map(|spec| spec.image_pull_secrets.iter().flatten());
+
     for name in named.map(|reference| reference.name.as_str()).filter(|name| !name.is_empty()) {
         match cache.secret(namespace, name) {
             Some(secret) => secrets.found.extend(docker_config(secret).map(|config| PullSecret {
@@ -28,6 +29,7 @@ pub fn pull_secrets(pod: &Pod, cache: &ObjectCache) -> PullSecrets {
             None => secrets.missing.push(name.to_owned()),
         }
     }
+
     secrets
 }
 
@@ -57,19 +59,22 @@ mod tests {
             let secret = json!({ "metadata": { "name": name, "uid": name }, "type": kind, "data": { key: text } });
             cache.put("secrets", &("default".to_owned(), name.to_owned()), secret.to_string().as_bytes()).unwrap();
         };
+
         put("new", "kubernetes.io/dockerconfigjson", ".dockerconfigjson", r#"{"auths":{"a":{}}}"#);
         put("old", "kubernetes.io/dockercfg", ".dockercfg", r#"{"b":{}}"#);
         put("other", "Opaque", ".dockercfg", r#"{"c":{}}"#);
+
         let names = ["new", "old", "other", "none", ""].map(|name| json!({ "name": name }));
         let pod =
             json!({ "metadata": { "namespace": "default" }, "spec": { "containers": [], "imagePullSecrets": names } });
+
         let secrets = pull_secrets(&serde_json::from_value(pod).unwrap(), &cache);
-        let found: Vec<String> = secrets
+        let described: Vec<String> = secrets
             .found
             .iter()
             .map(|secret| format!("{} {} {}", secret.name, secret.uid, String::from_utf8_lossy(&secret.config)))
             .collect();
-        assert_eq!(found, [r#"default/new new {"auths":{"a":{}}}"#, r#"default/old old {"auths":{"b":{}}}"#]);
+        assert_eq!(described, [r#"default/new new {"auths":{"a":{}}}"#, r#"default/old old {"auths":{"b":{}}}"#]);
         assert_eq!(secrets.missing, ["none"]);
     }
 }

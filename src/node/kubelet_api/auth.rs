@@ -85,16 +85,19 @@ impl Authorizer {
             },
             Credential::Token(token) => (Sha256::new_with_prefix("token:").chain_update(token), None),
         };
+
         let key = (<[u8; 32]>::from(hash.finalize()), subresources);
         let cached = || self.decisions.lock().get(&key, Instant::now());
         if let Some(decision) = cached() {
             return decision;
         }
+
         let _turn = timeout(QUEUE_TIMEOUT, self.queue.enter(source)).await.map_err(|_| Denial::Overloaded)?;
         // An earlier request in the queue may have had the same credential.
         if let Some(decision) = cached() {
             return decision;
         }
+
         let now = Instant::now();
         let user = match credential {
             Credential::Certificate(_) => certified,
@@ -104,6 +107,7 @@ impl Authorizer {
             Some(user) => self.review_access(user, subresources).await,
             None => Err(Denial::Unauthenticated),
         };
+
         if decision != Err(Denial::Unavailable) {
             self.decisions.lock().insert(key, decision.clone(), now);
         }
@@ -125,9 +129,11 @@ impl Authorizer {
         if !certificate.validity().is_valid() {
             return None;
         }
+
         let subject = certificate.subject();
         let name = subject.iter_common_name().find_map(|name| name.as_str().ok())?;
         let mut groups: Vec<&str> = subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
+
         if let Some(host) = HostIdentity::from_der(der) {
             let objects = self.objects.read();
             if objects.revocations.check(&host, Role::Master).is_ok() {
@@ -136,9 +142,11 @@ impl Authorizer {
             objects.revocations.check(&host, Role::Node).ok()?;
             groups.retain(|group| *group != MASTERS_GROUP);
         }
+
         if groups.contains(&ADMINISTRATORS_GROUP) {
             return Some(Holder::Privileged);
         }
+
         let groups = groups.into_iter().chain([AUTHENTICATED_GROUP]).map(str::to_owned).collect();
         Some(Holder::User(UserInfo { username: Some(name.to_owned()), groups: Some(groups), ..UserInfo::default() }))
     }

@@ -8,6 +8,7 @@ pub(super) fn configz(shared: &Shared) -> Value {
     let config = &shared.config;
     let kubelet = &shared.config.kubelet;
     let images = kubelet.image_gc_policy();
+
     let mut settings = json!(kubelet);
     let effective = json!({
         "kind": "KubeletConfiguration",
@@ -33,6 +34,7 @@ pub(super) fn configz(shared: &Shared) -> Value {
         "serializeImagePulls": kubelet.parallel_pulls() == Some(1),
         "staticPodPath": config.static_pod_path.as_ref().map(|path| path.to_string_lossy()).unwrap_or_default(),
     });
+
     if let (Some(settings), Value::Object(effective)) = (settings.as_object_mut(), effective) {
         settings.extend(effective);
     }

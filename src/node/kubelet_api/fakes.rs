@@ -115,15 +115,18 @@ pub async fn request_on(
         Login::Token(token) => request = request.header("authorization", format!("Bearer {token}")),
         Login::Certificate(issuer, organization) => issued = Some(issuer.host(organization)),
     }
+
     let identity = issued
         .as_ref()
         .map(|(_, certificate, key)| Identity { certificate: certificate.as_bytes(), key: key.as_bytes() });
     let (ca, ..) = pki.host("any");
     let config = client_config(Trust::CaBundle(ca.as_bytes()), identity, &[b"h2".as_slice(), b"http/1.1"]).unwrap();
+
     let address = stream.peer_addr().ok()?;
     let stream = TlsConnector::from(Arc::new(config)).connect(ServerName::from(address.ip()), stream).await.ok()?;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.ok()?;
     tokio::spawn(connection);
+
     let (head, body) = sender.send_request(request.body(Empty::<Bytes>::new()).unwrap()).await.ok()?.into_parts();
     let body = String::from_utf8(body.collect().await.ok()?.to_bytes().to_vec()).unwrap();
     Some(((head.status.as_u16(), body), sender))

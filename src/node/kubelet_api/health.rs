@@ -42,6 +42,7 @@ impl Health {
                 (("network", "error", "healthz"), self.errors.load(Relaxed)),
             ],
         );
+
         registry.encode()
     }
 }
@@ -55,8 +56,10 @@ mod tests {
         let (ready, receiver) = watch::channel(false);
         let health = Health::new(receiver);
         assert!(health.check().is_err());
+
         ready.send_replace(true);
         assert_eq!((health.check(), health.check()), (Ok(()), Ok(())));
+
         let metrics = health.metrics();
         for series in [
             r#"kubernetes_healthcheck{name="network",type="healthz"} 1"#,

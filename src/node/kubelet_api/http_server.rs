@@ -40,6 +40,7 @@ pub(super) async fn serve_http(transport: Box<dyn Transport>, handler: Arc<dyn H
             Ok::<_, Infallible>(response.unwrap_or_else(|| text(StatusCode::INTERNAL_SERVER_ERROR, "internal error")))
         }
     });
+
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(IDLE_TIMEOUT).max_buf_size(MAX_HEAD_BYTES);
     if let Err(error) = builder.serve_connection(TokioIo::new(transport), service).await {

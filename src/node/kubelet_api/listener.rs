@@ -48,6 +48,7 @@ async fn accept(shared: &Shared, setting: &str, address: SocketAddr, handler: Co
 async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
     let slots = Slots::new(MAX_CONNECTIONS);
     let mut connections = JoinSet::new();
+
     loop {
         while connections.try_join_next().is_some() {}
         match listener.accept().await {
@@ -78,6 +79,7 @@ async fn bind(shared: &Shared, setting: &str, address: SocketAddr) -> TcpListene
             }
             Err(_) => {}
         }
+
         tokio::time::sleep(BIND_RETRY_DELAY).await;
     }
 }
@@ -103,12 +105,14 @@ mod tests {
             };
             serve(listener, &greet).await;
         });
+
         let mut idle = Vec::new();
         for index in 0..=MAX_CONNECTIONS {
             let mut stream = connect_from([127, 0, 0, 2], address).await;
             assert_eq!(stream.read_u8().await.is_ok(), index < MAX_CONNECTIONS, "connection {index}");
             idle.push(stream);
         }
+
         assert_eq!(connect_from([127, 0, 0, 1], address).await.read_u8().await.unwrap(), 1);
         assert!(idle[MAX_CONNECTIONS - 1].read_u8().await.is_err(), "the newest idle connection is closed");
     }

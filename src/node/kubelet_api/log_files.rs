@@ -38,6 +38,7 @@ enum Entry {
 pub(super) async fn respond(root: PathBuf, path: &str) -> Response<Body> {
     let relative: Vec<u8> = percent_decode_str(path.trim_start_matches('/')).collect();
     let opened = try_catch_blocking(move || open(&root, Path::new(OsStr::from_bytes(&relative)))).await;
+
     match opened.unwrap_or_else(|_| Err(io::Error::other("internal error"))) {
         Ok(Entry::File(file, length)) => {
             let chunks = ReaderStream::with_capacity(tokio::fs::File::from_std(file).take(length), CHUNK_SIZE);
@@ -72,6 +73,7 @@ fn open(root: &Path, relative: &Path) -> io::Result<Entry> {
     if !relative.components().all(|part| matches!(part, Component::Normal(_) | Component::CurDir)) {
         return Err(outside());
     }
+
     // Any other `logDir` may be the root of a data disk, with keys and volumes next to the pods' logs.
     let is_system_log_dir = root.ends_with("var/log");
     let root = root.canonicalize()?;
@@ -82,16 +84,19 @@ fn open(root: &Path, relative: &Path) -> io::Result<Entry> {
     if !is_served(&root.join(relative)) {
         return Err(outside());
     }
+
     // `O_PATH` neither blocks on a FIFO nor opens a device. With musl, `custom_flags` may mask it as an access mode.
     let flags = libc::O_PATH | libc::O_NONBLOCK | libc::O_NOCTTY;
     let handle = OpenOptions::new().read(true).custom_flags(flags).open(root.join(relative))?;
     let pinned = PathBuf::from(format!("/proc/self/fd/{}", handle.as_raw_fd()));
+
     // The kernel names a file of another mount namespace by its path there, so the name must lead to the same file.
     let resolved = fs::read_link(&pinned)?;
     let metadata = handle.metadata()?;
     if !is_served(&resolved) || !is_same_file(&resolved, &metadata) {
         return Err(outside());
     }
+
     if metadata.is_dir() {
         listing(&pinned, &|name| is_served(&resolved.join(name))).map(Entry::Directory)
     } else if metadata.is_file() {
@@ -112,10 +117,12 @@ fn listing(directory: &Path, is_listed: &dyn Fn(&OsStr) -> bool) -> io::Result<S
         if !is_listed(&entry.file_name()) {
             continue;
         }
+
         let slash = if entry.file_type().is_ok_and(|kind| kind.is_dir()) { "/" } else { "" };
         let name = percent_encode(entry.file_name().as_bytes(), ENCODED).to_string();
         links.push(format!("<a href=\"{name}{slash}\">{name}{slash}</a>\n"));
     }
+
     links.sort();
     Ok(format!("<!doctype html>\n<pre>\n{}</pre>\n", links.concat()))
 }
@@ -134,6 +141,7 @@ mod tests {
         {
             fs::write(dir.path().join("var").join(path), content).unwrap();
         }
+
         symlink(log.join("pods/0.log"), log.join("inside")).unwrap();
         symlink(dir.path().join("var"), log.join("parent")).unwrap();
         symlink("../log-other", log.join("sibling")).unwrap();
@@ -180,11 +188,13 @@ mod tests {
         fs::rename(dir.path().join("var/log"), &root).unwrap();
         fs::write(root.join("ca.key"), "no").unwrap();
         symlink("../ca.key", root.join("pods/link")).unwrap();
+
         for (path, code) in
             [("/pods/0.log", 200), ("/pods/", 200), ("/ca.key", 403), ("/none", 403), ("/pods/link", 403)]
         {
             assert_eq!(get_below(root.clone(), path).await.0, code, "{path}");
         }
+
         let (_, page) = get_below(root, "/").await;
         assert_eq!(page, "<!doctype html>\n<pre>\n<a href=\"pods/\">pods/</a>\n</pre>\n");
     }

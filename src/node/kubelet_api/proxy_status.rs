@@ -60,6 +60,7 @@ impl Default for ServiceSyncs {
             "kubeproxy_sync_proxy_rules_last_timestamp_seconds",
             "When the Service rules were last programmed, in Unix time.",
         );
+
         Self {
             registry,
             duration,
@@ -132,6 +133,7 @@ impl Handler for StatusHandler {
         if let Some(response) = reject_method(request) {
             return response;
         }
+
         let shared = &self.shared;
         let syncs = &self.shared.service_syncs;
         match (self.port, request.uri.path()) {

@@ -76,6 +76,7 @@ impl MasterReviews {
         let body = Bytes::from(json!({ "spec": spec }).to_string());
         let masters: Vec<SocketAddr> = self.masters.read().iter().filter_map(|peer| peer.parse().ok()).collect();
         let first = self.preferred.load(Relaxed);
+
         let mut last_error = "no master is known yet".to_owned();
         for attempt in 0..masters.len() {
             let index = (first + attempt) % masters.len();
@@ -90,6 +91,7 @@ impl MasterReviews {
                 Err(_) => last_error = format!("{master}: timed out"),
             }
         }
+
         if !self.is_failing.swap(true, Relaxed) {
             tracing::warn!(error = last_error, "failed to review a kubelet API request; rejecting it");
         }
@@ -101,20 +103,25 @@ impl MasterReviews {
         let stream = TcpStream::connect(master).await?;
         stream.set_nodelay(true)?;
         let stream = tls.connect(ServerName::IpAddress(master.ip().into()), stream).await?;
+
         // Nodes have server certificates from the same CA. One must neither see the token nor decide.
         let leaf = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         if !leaf.and_then(|leaf| HostIdentity::from_der(leaf)).is_some_and(|host| host.roles.contains(&Role::Master)) {
             return Err("the server's certificate is not a master's".into());
         }
+
         let (mut sender, connection) = http1::handshake(stream).await?;
         let _connection = AbortOnDropHandle::new(task::spawn(connection));
+
         let request = Request::post(path)
             .header(header::HOST, master.to_string())
             .header(header::CONTENT_TYPE, "application/json")
             .body(Full::new(body))?;
+
         let (head, body) = sender.send_request(request).await?.into_parts();
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
         let review: Value = serde_json::from_slice(&body).unwrap_or_default();
+
         if !head.status.is_success() || !review["status"].is_object() {
             return Err(format!("{}: {}", head.status, review["message"].as_str().unwrap_or_default()).into());
         }
@@ -173,16 +180,19 @@ mod tests {
             let (ca, certificate, key) = pki.host(organization);
             Pems { ca, certificate, key }
         });
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let masters = Arc::new(RwLock::new(vec!["127.0.0.2:1".to_owned(), "127.0.0.1:1".to_owned()]));
         let reviews = MasterReviews::new("n1".to_owned(), masters, listener.local_addr().unwrap().port(), node.into());
         reviews.preferred.store(0, Relaxed);
+
         tokio::spawn(async move {
             let acceptor = TlsAcceptor::from(server.grpc_server_config().unwrap());
             if let Ok(stream) = acceptor.accept(listener.accept().await.unwrap().0).await {
                 serve_http(Box::new(stream), Arc::new(response)).await;
             }
         });
+
         reviews.may_get(&UserInfo::default(), "log").await.ok()
     }
 

@@ -90,8 +90,10 @@ impl KubeletApi {
     ) -> io::Result<()> {
         let config = self.tls.get(|pems| tls_config(pems, self.accepts_tokens))?;
         let stream = timeout(HANDSHAKE_TIMEOUT, hello.into_stream(config)).await??;
+
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|leaf| leaf.to_vec());
         let is_privileged = certificate.as_ref().is_some_and(|der| self.authorizer.is_privileged(der));
+
         let stream = Box::new(RetirementGuard::new(stream, &self.credentials));
         let serving = serve_http(stream, Arc::new(Connection { api: Arc::clone(&self), source, certificate }));
         if is_privileged {
@@ -132,9 +134,11 @@ impl Handler for Connection {
         let Some(credential) = certificate.or_else(|| bearer_token(&request.headers).map(Credential::Token)) else {
             return denied(&Denial::Unauthenticated);
         };
+
         if let Some(response) = reject_method(request) {
             return response;
         }
+
         let route = Route::parse(request.uri.path());
         match self.api.authorizer.authorize(self.source, credential, route.subresources()).await {
             Ok(()) => self.api.endpoints.respond(route, request.uri.query().unwrap_or_default()).await,

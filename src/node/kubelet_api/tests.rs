@@ -57,6 +57,7 @@ async fn a_token_reaches_only_its_subresources() {
     ] {
         assert_eq!(server.code(Login::Token(token), line).await, Some(code), "{token}: {line}");
     }
+
     let (_, message) = request(&server.pki, server.address, Login::Token("in-log"), "GET /pods").await.unwrap();
     assert_eq!(message, "Forbidden (user=u, verb=get, resource=nodes, subresource(s)=[pods proxy])");
 }
@@ -129,6 +130,7 @@ async fn decisions_are_cached_until_they_expire() {
 async fn invalid_tokens_neither_flood_the_masters_nor_delay_another_address() {
     let reviews = Arc::new(FakeReviews::default());
     let authorizer = Arc::new(Authorizer::new(reviews.clone(), Arc::default()));
+
     for number in 0..100 {
         let authorizer = Arc::clone(&authorizer);
         let token = format!("invalid-{number}");
@@ -136,6 +138,7 @@ async fn invalid_tokens_neither_flood_the_masters_nor_delay_another_address() {
             async move { authorizer.authorize([192, 0, 2, 1].into(), Credential::Token(&token), &["log"]).await },
         );
     }
+
     tokio::time::sleep(10 * DECISION_INTERVAL).await;
     assert_eq!(authorizer.authorize(CLIENT, Credential::Token("in-log"), &["log"]).await, Ok(()));
     let count = reviews.count.load(Relaxed);

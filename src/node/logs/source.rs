@@ -20,15 +20,19 @@ pub(super) fn describe_pod(cache: &ObjectCache, pod: &Pod, instance: &ContainerI
     let namespace = pod.metadata.namespace.as_ref()?;
     let name = pod.metadata.name.as_ref()?;
     let spec = pod.spec.as_ref()?;
+
     let regular = spec.containers.iter().chain(spec.init_containers.iter().flatten());
     let ephemeral = spec.ephemeral_containers.iter().flatten().map(|container| (&container.name, &container.image));
     let mut images = regular.map(|container| (&container.name, &container.image)).chain(ephemeral);
+
     let annotated = pod.metadata.annotations.as_ref().and_then(|all| all.get(DEFAULT_CONTAINER_ANNOTATION));
     let annotated = annotated.filter(|annotated| images.clone().any(|(name, _)| name == *annotated));
     let default = annotated.or(spec.containers.first().map(|container| &container.name));
+
     let image = images.find(|(name, _)| **name == instance.container).and_then(|(_, image)| image.clone());
     let labels = pod.metadata.labels.iter().flatten().take(MAX_LABELS);
     let uid = cache.namespace_uids.borrow().get(namespace).cloned();
+
     Some(ContainerSource {
         namespace: NamespaceRef { name: namespace.clone(), uid },
         pod: name.clone(),
@@ -77,15 +81,18 @@ mod tests {
             "metadata": {"namespace": "shop", "name": "web-abc-x", "uid": "u", "labels": {"pod-template-hash": "abc"}, "ownerReferences": [owner]},
             "spec": {"containers": [{"name": "app", "image": "app:1"}, {"name": "proxy", "image": "proxy:1"}]},
         });
+
         let mut cache = ObjectCache::default();
         cache.put("pods", &("shop".to_owned(), "web-abc-x".to_owned()), pod.to_string().as_bytes()).unwrap();
         cache.put("namespaces", &(String::new(), "shop".to_owned()), br#"{"metadata": {"uid": "n"}}"#).unwrap();
+
         let describe = |pod_uid: &str, container: &str| {
             describe(
                 &cache,
                 &ContainerInstance { pod_uid: pod_uid.into(), container: container.into(), restart_count: 0 },
             )
         };
+
         let proxy = describe("u", "proxy").unwrap();
         assert_eq!(
             (proxy.namespace.uid.as_deref(), proxy.image.as_str(), proxy.is_default),
@@ -101,8 +108,8 @@ mod tests {
         let workload_of = |job: &str| {
             let owner = json!({"apiVersion": "batch/v1", "kind": "Job", "name": job, "uid": "j", "controller": true});
             let metadata = json!({"creationTimestamp": "2026-01-01T00:00:05Z", "ownerReferences": [owner]});
-            let found = workload(&serde_json::from_value(json!({ "metadata": metadata })).unwrap()).unwrap();
-            format!("{}/{}", found.kind, found.name)
+            let reference = workload(&serde_json::from_value(json!({ "metadata": metadata })).unwrap()).unwrap();
+            format!("{}/{}", reference.kind, reference.name)
         };
         assert_eq!(workload_of("backup-29453760"), "CronJob/backup");
         assert_eq!(workload_of("backup-20260101"), "Job/backup-20260101");

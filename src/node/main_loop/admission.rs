@@ -22,20 +22,24 @@ impl MainLoop {
             let message = "Pod was rejected as the node is shutting down.".to_owned();
             return Err(Rejection { reason: "NodeShutdown".to_owned(), message });
         }
+
         if let Some(rejection) = needs_app_armor(pod).filter(|_| !self.shared.machine.app_armor && !is_finished(pod)) {
             return Err(rejection);
         }
         if let Some(rejection) = unlisted_sysctl(pod, &self.shared.config.kubelet).filter(|_| !is_finished(pod)) {
             return Err(rejection);
         }
+
         let conditions: Vec<_> = self.shared.pressure.borrow().keys().copied().collect();
         if let Some(rejection) = pressure_rejection(pod, &conditions).filter(|_| !is_finished(pod)) {
             return Err(rejection);
         }
+
         let cache = self.shared.cache.read();
         if tenant::is_tenant_pod(pod, &cache) && !is_finished(pod) {
             self.admit_for_tenant(pod)?;
         }
+
         let Some(node) = cache.node(&self.shared.config.name).filter(|_| !is_finished(pod)) else {
             return Ok(());
         };
@@ -62,10 +66,12 @@ impl MainLoop {
     /// Sends the updated pod to its worker. A resize is passed on only if the node has capacity for it.
     pub(super) fn update_worker(&mut self, uid: &str, pod: &Arc<Pod>) {
         let Some(handle) = self.workers.get(uid) else { return };
+
         let requested = Allocation::from_spec(pod);
         let mut resizing = handle.desired.borrow().resizing.clone();
         resizing.pending = None;
         let deferred_since = self.deferred.remove(uid);
+
         let mut allocation = None;
         let mut footprint = None;
         if let Some(current) = handle.footprint.as_ref().filter(|_| requested != handle.allocation && !is_finished(pod))
@@ -85,11 +91,13 @@ impl MainLoop {
                 }
             }
         }
+
         let Some(handle) = self.workers.get_mut(uid) else { return };
         if let Some(allocation) = allocation {
             handle.allocation = allocation;
             handle.footprint = footprint;
         }
+
         let pod = if handle.footprint.is_some() { handle.allocation.apply_to(pod) } else { Arc::clone(pod) };
         let unsynced = handle.desired.borrow().unsynced;
         handle.desired.send_replace(DesiredPod { pod, orphan: false, unsynced, resizing });

@@ -29,6 +29,7 @@ impl MainLoop {
         if !self.adopted_all || self.has_worker(&uid) {
             return;
         }
+
         let (namespace, name) = key.clone();
         if !pod.status.as_ref().is_some_and(is_terminal) {
             let node = &self.shared.config.name;
@@ -43,6 +44,7 @@ impl MainLoop {
                 sequence: 0,
             });
         }
+
         if pod.metadata.deletion_timestamp.is_some() {
             self.shared.outbox.gone(PodGone { namespace, name, uid, sequence: 0 });
         }
@@ -52,10 +54,12 @@ impl MainLoop {
     /// until its containers have exited.
     pub(super) fn reconcile_mirror(&self, name: &Name) {
         self.reject_displaced(name);
+
         let Some(due) = self.shared.cache.read().pending_mirror_update(name) else { return };
         if due.is_none() && self.has_worker_named(name) {
             return;
         }
+
         match due.as_ref().map_or(Ok(Vec::new()), serde_json::to_vec) {
             Ok(json) => {
                 let (namespace, name) = name.clone();

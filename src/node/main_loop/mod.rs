@@ -103,6 +103,7 @@ impl MainLoop {
         // Subscribe before listing pods, so that no event is missed.
         let mut events = self.shared.pods.events();
         self.start_cached_pods().await;
+
         loop {
             let remaining = self.pending_epoch.as_ref().map_or(ORPHAN_REMOVAL_TIMEOUT, |pending_epoch| {
                 ORPHAN_REMOVAL_TIMEOUT.saturating_sub(pending_epoch.since.elapsed())
@@ -126,6 +127,7 @@ impl MainLoop {
                 }
             }
         }
+
         self.tasks.shutdown().await;
     }
 

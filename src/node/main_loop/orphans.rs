@@ -20,10 +20,12 @@ impl MainLoop {
                 return HashSet::new();
             }
         };
+
         for observed in &running {
             if !self.workers.contains_key(&observed.spec.uid) {
                 let spec = &observed.spec;
                 tracing::info!(uid = spec.uid, namespace = spec.namespace, name = spec.name, "removing orphaned pod");
+
                 let name = (spec.namespace.clone(), spec.name.clone());
                 let desired = DesiredPod {
                     pod: Arc::new(pod_from_runtime(observed)),
@@ -35,6 +37,7 @@ impl MainLoop {
             }
         }
         self.adopted_all = true;
+
         let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
         match self.shared.network.attached().await {
             Ok(attached) => {
@@ -50,12 +53,14 @@ impl MainLoop {
             }
             Err(error) => tracing::warn!(%error, "failed to list pod interfaces"),
         }
+
         let kubelet = &self.shared.volumes.kubelet;
         for uid in kubelet.exposed_pods().into_iter().filter(|uid| !self.workers.contains_key(uid)) {
             kubelet.unexpose_in_background(uid);
         }
         self.shared.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
         self.shared.volumes.drivers.devices.release_orphans(|uid| self.workers.contains_key(uid));
+
         let orphan = |uid: &String| self.workers.get(uid).is_some_and(|handle| handle.desired.borrow().orphan);
         let fenced = running.iter().filter(|pod| pod.spec.fenced).map(|pod| &pod.spec.uid);
         fenced.filter(|uid| orphan(uid)).cloned().collect()

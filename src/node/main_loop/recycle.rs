@@ -17,6 +17,7 @@ impl MainLoop {
             self.scrubbed.remove(name);
             return;
         };
+
         let uid = volume.metadata.uid.clone().unwrap_or_default();
         // A request that is not current now is delivered again by the next full sync.
         if !cache.has_current_recycle_order(name)
@@ -24,12 +25,14 @@ impl MainLoop {
         {
             return;
         }
+
         if cache.freshness.void_orders.contains(&uid) {
             let name = name.to_owned();
             let error = RECYCLE_PREDATES_RESTORE.to_owned();
             self.shared.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
             return;
         }
+
         let shared = Arc::clone(&self.shared);
         let name = name.to_owned();
         task::spawn(async move {
@@ -40,6 +43,7 @@ impl MainLoop {
                 Ok(Err(error)) => error.to_string(),
                 Err(panic) => panic.record("node", "scrubbing a released volume").to_string(),
             };
+
             let scrubbed = error.is_empty();
             shared.outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });
         });

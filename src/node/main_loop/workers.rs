@@ -25,15 +25,18 @@ impl MainLoop {
             Vec::new()
         });
         let local: HashSet<String> = local.into_iter().map(|pod| pod.spec.uid).collect();
+
         let mut cached: Vec<(bool, Option<Timestamp>, Name)> = Vec::new();
         for (name, pod) in self.shared.cache.read().pods() {
             let started = has_started(pod) || pod.metadata.uid.as_ref().is_some_and(|uid| local.contains(uid));
             cached.push((!started, pod.metadata.creation_timestamp.as_ref().map(|time| time.0), name.clone()));
         }
         cached.sort();
+
         for (new, _, name) in &cached {
             self.sync_pod(name, *new);
         }
+
         // Resizes requested since the last agent ran are checked once all pods are known.
         for (_, _, name) in cached.iter().filter(|(new, ..)| !new) {
             self.sync_pod(name, false);
@@ -54,9 +57,11 @@ impl MainLoop {
                 handle.desired.send_if_modified(|desired| !std::mem::replace(&mut desired.orphan, true));
             }
         }
+
         let Some(pod) = pod.filter(|_| !uid.is_empty()) else {
             return;
         };
+
         match self.workers.get(&uid) {
             Some(_) => self.update_worker(&uid, &pod),
             // A static pod waits for its predecessor of the same name. An API pod waits in its volume setup.
@@ -68,6 +73,7 @@ impl MainLoop {
                 let footprint = PodFootprint::from_pod(&pod);
                 let rejected = if needs_admission { self.admit(&pod, &footprint).err() } else { None };
                 let footprint = Some(footprint).filter(|_| rejected.is_none());
+
                 let unsynced = !self.has_synced && !is_static(&pod);
                 self.spawn_worker(
                     uid,
@@ -105,12 +111,14 @@ impl MainLoop {
         rejected: Option<Rejection>,
     ) {
         let from_api = !desired.orphan && !is_static(&desired.pod);
+
         let (sender, receiver) = watch::channel(desired);
         let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
         let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
         let finished = Arc::clone(&worker.finished);
         let allocation = Allocation::from_spec(&sender.borrow().pod);
         let task = self.tasks.spawn(worker.run().instrument(pod_span(&name.0, &name.1, &uid))).id();
+
         self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
         self.workers.insert(
             uid,

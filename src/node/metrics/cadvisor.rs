@@ -275,11 +275,13 @@ pub(super) fn render(machine: &MachineInfo, host: &Cgroup, pods: &[Arc<PodSnapsh
     for pod in pods {
         rows.add_pod(pod, &interfaces);
     }
+
     let machine_labels = Labels::new(&[
         ("boot_id", machine.boot_id.as_str()),
         ("machine_id", machine.machine_id.as_str()),
         ("system_uuid", machine.system_uuid.as_str()),
     ]);
+
     let mut exposition = Exposition::new(buffer, rows.cgroups.len() * BYTES_PER_CONTAINER, None);
     exposition.write(CPU, &rows.cpu);
     exposition.write(CGROUP, &rows.cgroups);

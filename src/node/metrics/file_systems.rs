@@ -37,23 +37,24 @@ pub(super) struct FileSystemUsage {
 impl FileSystemUsage {
     /// The file system that holds a directory. `None` for anything else, such as a block volume. Blocks.
     pub fn read(directory: &Path) -> Option<Self> {
-        let found = statvfs(directory).ok().filter(|_| directory.is_dir())?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
+        let stats = statvfs(directory).ok().filter(|_| directory.is_dir())?;
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+
         Some(Self {
-            available_bytes: bytes(found.blocks_available()),
-            capacity_bytes: bytes(found.blocks()),
-            used_bytes: bytes(found.blocks().saturating_sub(found.blocks_free())),
-            inodes_free: found.files_free(),
-            inodes: found.files(),
-            inodes_used: found.files().saturating_sub(found.files_free()),
+            available_bytes: bytes(stats.blocks_available()),
+            capacity_bytes: bytes(stats.blocks()),
+            used_bytes: bytes(stats.blocks().saturating_sub(stats.blocks_free())),
+            inodes_free: stats.files_free(),
+            inodes: stats.files(),
+            inodes_used: stats.files().saturating_sub(stats.files_free()),
         })
     }
 
     /// A CSI driver's response. `None` if it has no size.
     fn from_driver(usage: &[VolumeUsage]) -> Option<Self> {
         let amounts = |unit: Unit| {
-            let found = usage.iter().find(|usage| usage.unit() == unit)?;
-            Some([found.available, found.total, found.used].map(|amount| u64::try_from(amount).unwrap_or(0)))
+            let of_unit = usage.iter().find(|usage| usage.unit() == unit)?;
+            Some([of_unit.available, of_unit.total, of_unit.used].map(|amount| u64::try_from(amount).unwrap_or(0)))
         };
         let [available_bytes, capacity_bytes, used_bytes] = amounts(Unit::Bytes)?;
         let [inodes_free, inodes, inodes_used] = amounts(Unit::Inodes).unwrap_or_default();
@@ -94,6 +95,7 @@ pub(super) async fn claim_usage(pods: &[Arc<PodSnapshot>], drivers: &Arc<CsiDriv
             }
         }
     }
+
     let (names, measurements): (Vec<_>, Vec<_>) = claims.into_iter().unzip();
     let measured = join_all(measurements).await;
     names.into_iter().zip(measured).filter_map(|(name, usage)| Some((name, usage?))).collect()
@@ -159,11 +161,13 @@ impl DiskScanner {
     ) -> Option<PodDiskUsage> {
         let permit = self.permits.acquire().await.ok()?;
         let written = paths.get_or_try_init(|| self.runtime.writable_paths(&uid)).await.ok()?.clone();
+
         let log_dir = self.log_dir.clone();
         let mut walk = pin!(on_own_thread(move || measure_pod(written, empty_dirs, &log_dir)));
         if let Ok(usage) = tokio::time::timeout(SCAN_PERMIT_TIMEOUT, &mut walk).await {
             return usage;
         }
+
         drop(permit);
         walk.await
     }
@@ -173,6 +177,7 @@ impl DiskScanner {
 pub(super) fn measure_pod(written: WritablePaths, empty_dirs: Vec<(String, PathBuf)>, log_dir: &Path) -> PodDiskUsage {
     let mut usage = PodDiskUsage::default();
     let mut on_disk = Vec::new();
+
     for (name, directories) in written {
         let measure = |is_log: bool| -> Vec<Option<FileSystemUsage>> {
             let selected = directories.iter().filter(|directory| directory.starts_with(log_dir) == is_log);
@@ -183,6 +188,7 @@ pub(super) fn measure_pod(written: WritablePaths, empty_dirs: Vec<(String, PathB
         usage.containers.insert(name, ContainerDiskUsage { rootfs: sum(&rootfs), logs: sum(&logs) });
         on_disk.extend(rootfs.into_iter().chain(logs));
     }
+
     for (name, directory) in empty_dirs {
         let volume = if is_mount_point(&directory) {
             FileSystemUsage::read(&directory)
@@ -193,6 +199,7 @@ pub(super) fn measure_pod(written: WritablePaths, empty_dirs: Vec<(String, PathB
         };
         usage.empty_dirs.extend(volume.map(|volume| (name, volume)));
     }
+
     usage.total = sum(&on_disk);
     usage
 }

@@ -31,7 +31,8 @@ impl HostInterfaces {
 
     fn new(all: Vec<InterfaceCounters>) -> Self {
         let prefix = LinuxConfig::default().prefix;
-        let (veths, own): (Vec<_>, Vec<_>) = all.into_iter().partition(|found| is_host_veth(&found.name, &prefix));
+        let (veths, own): (Vec<_>, Vec<_>) =
+            all.into_iter().partition(|interface| is_host_veth(&interface.name, &prefix));
         Self { own, veths: veths.into_iter().map(|veth| (veth.name.clone(), veth)).collect() }
     }
 }
@@ -60,10 +61,12 @@ impl PodInterfaces {
     ) -> Vec<InterfaceCounters> {
         let name = self.veth_name.get_or_init(|| host_veth_name(&LinuxConfig::default().prefix, uid));
         let Some(host_end) = host.veths.get(name) else { return read() };
+
         let mut last = self.last.lock();
         if let Some(last) = last.as_ref().filter(|last| last.host_end == *host_end && last.at.elapsed() < MAX_AGE) {
             return vec![last.pod_end.clone()];
         }
+
         let interfaces = read();
         *last = match interfaces.as_slice() {
             [only] => Some(Reading { at: Instant::now(), host_end: host_end.clone(), pod_end: only.clone() }),
@@ -91,10 +94,12 @@ mod tests {
         let report = |host: HostInterfaces, count: usize, bytes: u64| {
             pod.get("u", &host, || vec![interface("eth0", bytes); count])[0].received.bytes
         };
+
         assert_eq!(host(0).own, [interface("eth0", 0)]);
         assert_eq!([report(host(0), 1, 1), report(host(0), 1, 2)], [1, 1], "no traffic");
         assert_eq!(report(host(9), 1, 3), 3, "traffic");
         assert_eq!(report(HostInterfaces::default(), 1, 4), 4, "no veth");
+
         tokio::time::advance(MAX_AGE).await;
         assert_eq!([report(host(9), 2, 5), report(host(9), 2, 6)], [5, 6], "a second interface");
     }

@@ -35,6 +35,7 @@ pub(super) fn render(shared: &Shared, pods: &[Arc<PodSnapshot>], claims: &ClaimU
 fn add_node(registry: &mut Registry, shared: &Shared) {
     let node = [([shared.config.name.as_str()], 1_u64)];
     registry.const_gauges("kubelet_node_name", "The node's name. Always 1.", ["node"], node);
+
     let platform = format!("linux/{}", shared.machine.arch);
     registry.const_gauges(
         "kubernetes_build_info",
@@ -47,6 +48,7 @@ fn add_node(registry: &mut Registry, shared: &Shared) {
         "Always 0, because an agent with an invalid configuration does not start.",
         0_u64,
     );
+
     if let Some(expiry) = shared.metrics.identity.not_after() {
         let ttl = expiry.as_second() - Timestamp::now().as_second();
         registry.const_gauge(
@@ -66,12 +68,14 @@ pub(super) fn add_pods(registry: &mut Registry, pods: &[Arc<PodSnapshot>]) {
     let sum = |count: fn(&PodSnapshot) -> usize| pods.iter().map(|pod| count(pod) as u64).sum::<u64>();
     let running_pods = sum(|pod| usize::from(pod.has_sandbox));
     registry.const_gauge("kubelet_running_pods", "Number of pods that have a running sandbox.", running_pods);
+
     let containers = [
         (["created"], sum(|pod| pod.created_containers)),
         (["exited"], sum(|pod| pod.exited_containers)),
         (["running"], sum(|pod| pod.containers.len())),
     ];
     registry.const_gauges("kubelet_running_containers", "Number of containers.", ["container_state"], containers);
+
     let mut volumes: BTreeMap<[&str; 2], u64> = BTreeMap::new();
     for volume in pods.iter().flat_map(|pod| &pod.volumes) {
         *volumes.entry([volume.plugin, "desired_state_of_world"]).or_default() += 1;

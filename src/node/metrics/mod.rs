@@ -89,6 +89,7 @@ impl NodeMetrics {
         let shared = Arc::clone(&self.shared);
         let host = Arc::clone(&self.host);
         let pods = shared.metrics.pods.snapshots();
+
         match path {
             MetricsPath::Kubelet => {
                 let claims = file_systems::claim_usage(&pods, &shared.volumes.drivers);

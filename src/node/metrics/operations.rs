@@ -100,6 +100,7 @@ impl Default for OperationMetrics {
             registry,
             client_registry,
         };
+
         // `rate()` misses the event that creates a series.
         for signal in Signal::ALL {
             metrics.evictions.get([signal.name()]);
@@ -203,6 +204,7 @@ impl OperationMetrics {
         if was_pending && new.phase.as_deref() == Some("Running") {
             self.pod_start_duration.observe_duration(until(Timestamp::now(), first_seen));
         }
+
         let known = previous.map(terminations).unwrap_or_default();
         for (container, exit) in terminations(new) {
             let is_known = known.iter().any(|(name, old)| {
@@ -254,6 +256,7 @@ impl OperationMetrics {
             Some(_) => "500",
             None => "<error>",
         };
+
         for expected in EXPECTED_ERRORS {
             self.requests.get((expected, master.to_owned(), method));
         }
@@ -277,12 +280,12 @@ fn container_type(pod: &Pod, container: &str) -> &'static str {
 /// Includes last states, because a container that restarts at once is never reported as terminated.
 fn terminations(status: &PodStatus) -> Vec<(&str, &ContainerStateTerminated)> {
     let lists = [&status.init_container_statuses, &status.container_statuses, &status.ephemeral_container_statuses];
-    let mut found = Vec::new();
+    let mut terminated_containers = Vec::new();
     for ContainerStatus { name, state, last_state, .. } in lists.into_iter().flatten().flatten() {
         let exits = state.iter().chain(last_state).filter_map(|state| state.terminated.as_ref());
-        found.extend(exits.map(|exit| (name.as_str(), exit)));
+        terminated_containers.extend(exits.map(|exit| (name.as_str(), exit)));
     }
-    found
+    terminated_containers
 }
 
 #[cfg(test)]
@@ -295,6 +298,7 @@ mod tests {
         metrics.record_request("m1", Some(Code::Ok), Duration::ZERO);
         metrics.record_stream_request("m1", Some(Code::Ok), Duration::ZERO);
         metrics.record_stream_request("m1", Some(Code::Unavailable), Duration::ZERO);
+
         let text = metrics.encode_requests();
         for expected in [
             r#"rest_client_requests_total{code="201",host="m1",method="POST"} 1"#,

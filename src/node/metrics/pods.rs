@@ -125,6 +125,7 @@ impl PodMetrics {
     ) {
         let previous = self.snapshot();
         let previous = previous.as_deref();
+
         let containers = observed.map(|observed| running_containers(runtime, observed, previous)).unwrap_or_default();
         let cgroup = containers.first().map(|first| {
             previous.and_then(|previous| previous.cgroup.clone()).unwrap_or_else(|| {
@@ -133,13 +134,15 @@ impl PodMetrics {
                 Arc::new(Cgroup::new(source, created_at.unwrap_or(first.cgroup.started_at)))
             })
         });
+
         let count = |is_counted: fn(&ContainerPhase) -> bool| {
-            observed.map_or(0, |observed| observed.containers.iter().filter(|found| is_counted(&found.phase)).count())
+            observed.map_or(0, |observed| observed.containers.iter().filter(|status| is_counted(&status.phase)).count())
         };
         let volumes = match observed.is_some_and(|observed| observed.released) {
             true => Vec::new(),
             false => volumes(pod, &cache.read(), volume_paths, previous),
         };
+
         let snapshot = PodSnapshot {
             uid: uid.to_owned(),
             pod: Arc::clone(pod),
@@ -201,6 +204,7 @@ fn running_containers(
             let scope = CounterScope::Container { uid: &observed.spec.uid, id: &status.id, pid: status.pid };
             Arc::new(Cgroup::new(runtime.counter_source(scope), started_at))
         });
+
         // Queries select containers by a non-empty image.
         let image = if status.image.is_empty() { &status.image_id } else { &status.image };
         running.push(RunningContainer {
@@ -212,6 +216,7 @@ fn running_containers(
             labels: OnceLock::new(),
         });
     }
+
     running
 }
 
@@ -224,6 +229,7 @@ fn volumes(
     let used = used_volume_names(pod);
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+
     let mut volumes = Vec::new();
     for volume in declared.filter(|volume| used.contains(&volume.name)) {
         let claim = claim_name(pod, volume);
@@ -239,6 +245,7 @@ fn volumes(
             usage: known.map(|known| Arc::clone(&known.usage)).unwrap_or_default(),
         });
     }
+
     volumes
 }
 

@@ -37,6 +37,7 @@ impl ProbeCounters {
 pub(super) fn render(pods: &[Arc<PodSnapshot>]) -> String {
     // Of two series with the same labels the last is kept, which must be that of the newer pod.
     let probes: Vec<_> = pods.iter().rev().map(|pod| (pod, pod.probes.0.lock().clone())).collect();
+
     let mut results = Vec::new();
     let mut durations = Vec::new();
     for (pod, probes) in &probes {
@@ -51,6 +52,7 @@ pub(super) fn render(pods: &[Arc<PodSnapshot>]) -> String {
             durations.push(([container, namespace, name, kind], series.duration.snapshot()));
         }
     }
+
     let mut registry = Registry::default();
     registry.const_counters(
         "prober_probe_total",
@@ -64,5 +66,6 @@ pub(super) fn render(pods: &[Arc<PodSnapshot>]) -> String {
         ["container", "namespace", "pod", "probe_type"],
         durations,
     );
+
     registry.encode()
 }

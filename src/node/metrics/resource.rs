@@ -74,6 +74,7 @@ const SCRAPE: &[Metric<bool>] = &[Metric {
 /// Blocks.
 pub(super) fn render(host: &Cgroup, pods: &[Arc<PodSnapshot>], now: SystemTime) -> String {
     let node_rows: Vec<_> = host.resources().map(|counters| (Labels::default(), counters)).into_iter().collect();
+
     let mut pod_rows = Vec::new();
     let mut container_rows = Vec::new();
     for pod in running_by_name(pods) {
@@ -82,12 +83,14 @@ pub(super) fn render(host: &Cgroup, pods: &[Arc<PodSnapshot>], now: SystemTime) 
         if let Some(counters) = pod.cgroup.as_ref().and_then(|cgroup| cgroup.resources()) {
             pod_rows.push((Labels::new(&[namespace, name]), counters));
         }
+
         for container in &pod.containers {
             let Some(counters) = container.cgroup.resources() else { continue };
             let labels = Labels::new(&[("container", container.name.as_str()), namespace, name]);
             container_rows.push((labels, (counters, container.cgroup.started_at)));
         }
     }
+
     let mut exposition = Exposition::new(Vec::new(), (container_rows.len() + 2) * BYTES_PER_CONTAINER, Some(now));
     exposition.write(NODE, &node_rows);
     exposition.write(POD, &pod_rows);

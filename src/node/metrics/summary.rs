@@ -248,6 +248,7 @@ async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
     let image_bytes = shared.images.list().await.ok().map(|images| images.iter().map(|image| image.size).sum::<u64>());
     let pods = shared.config.data_dir.join("node");
     let images = image_dir(&shared.config);
+
     let measure = move || {
         let pids = observe(&pods, &images).remove(&Signal::Pids);
         NodeUsage {
@@ -257,6 +258,7 @@ async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
             rlimit: pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available }),
         }
     };
+
     on_own_thread(measure).await
 }
 
@@ -268,10 +270,12 @@ fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: O
         usage: cgroup_stats(host, Some(shared.machine.memory)),
         details: storage.map(|storage| node_details(&interfaces, storage.node)),
     };
+
     let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
         let details =
             storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref), &interfaces));
         let mut stats = pod_stats(pod, details)?;
+
         // Clients know a static pod by the UID of its mirror.
         let name = (pod.namespace().to_owned(), pod.name().to_owned());
         if let Some(uid) = shared.cache.read().api_uid(&name, &pod.uid) {
@@ -279,6 +283,7 @@ fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: O
         }
         Some(stats)
     });
+
     Summary { node, pods: pods.collect() }
 }
 
@@ -300,6 +305,7 @@ pub(super) fn pod_stats(
     let disk = details.and_then(|(_, disk, _)| disk);
     let name = pod.name().to_owned();
     let namespace = pod.namespace().to_owned();
+
     Some(PodStats {
         reference: PodReference { name, namespace, uid: pod.uid.clone() },
         usage: cgroup_stats(cgroup, pod.memory_limit.and_then(|limit| u64::try_from(limit).ok()))?,
@@ -325,6 +331,7 @@ fn cgroup_stats(cgroup: &Cgroup, memory_limit: Option<u64>) -> Option<CgroupStat
     let counters = cgroup.resources()?;
     let cpu = counters.cpu;
     let memory = counters.memory;
+
     Some(CgroupStats {
         start_time: meta_time(cgroup.started_at),
         cpu: timed(CpuStats {
@@ -351,8 +358,10 @@ fn network_stats(interfaces: Vec<InterfaceCounters>) -> Option<Timed<NetworkStat
         tx_bytes: transmitted.bytes,
         tx_errors: transmitted.errors,
     };
+
     let interfaces: Vec<InterfaceStats> = interfaces.into_iter().map(convert).collect();
-    let default = interfaces.iter().find(|found| found.name == DEFAULT_INTERFACE).or(interfaces.first())?.clone();
+    let default =
+        interfaces.iter().find(|interface| interface.name == DEFAULT_INTERFACE).or(interfaces.first())?.clone();
     Some(timed(NetworkStats { default, interfaces }))
 }
 

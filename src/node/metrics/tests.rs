@@ -79,7 +79,7 @@ impl Fixture {
 #[track_caller]
 fn assert_has_lines(text: &str, expected: &[&str]) {
     for line in expected {
-        assert!(text.lines().any(|found| found == *line), "missing {line} in:\n{text}");
+        assert!(text.lines().any(|actual| actual == *line), "missing {line} in:\n{text}");
     }
 }
 
@@ -91,6 +91,7 @@ fn count_lines(text: &str, prefix: &str) -> usize {
 async fn cadvisor_series_have_the_labels_that_stock_queries_select() {
     let fixture = Fixture::new();
     let _pod = fixture.start("u", pod(json!({})), Limits { cpu_quota: Some(50_000), ..Limits::default() }).await;
+
     let container = r#"container="c",id="/podu/u-c-0",image="app:1",name="u-c-0",namespace="ns",pod="web""#;
     let sandbox = r#"container="",id="/podu",image="sandbox",name="u",namespace="ns",pod="web""#;
     assert_has_lines(
@@ -139,6 +140,7 @@ async fn resource_samples_have_timestamps_and_no_duplicates() {
     let fixture = Fixture::new();
     let _terminating = fixture.start("old", pod(json!({})), Limits::default()).await;
     let _successor = fixture.start("new", pod(json!({})), Limits::default()).await;
+
     let text = fixture.resource();
     assert_has_lines(
         &text,
@@ -157,11 +159,13 @@ async fn counts_pods_and_volumes_and_reports_a_shared_claim_once() {
     let fixture = Fixture::new();
     let _first = fixture.start("a", pod(json!({})), Limits::default()).await;
     let _second = fixture.start("b", pod(json!({})), Limits::default()).await;
+
     let pods = fixture.inventory.snapshots();
     let mut registry = Registry::default();
     kubelet::add_pods(&mut registry, &pods);
     kubelet::add_claims(&mut registry, &fixture.claims().await);
     let text = registry.encode();
+
     assert_has_lines(
         &text,
         &[
@@ -183,6 +187,7 @@ async fn counts_probes_by_result() {
         let duration = Duration::from_millis(20);
         metrics.record_probe(&ProbeEvent { container: "c".into(), attempt: 0, kind, outcome, duration, health: None });
     }
+
     let labels = r#"container="c",namespace="ns",pod="web""#;
     assert_has_lines(
         &probes::render(&fixture.inventory.snapshots()),
@@ -200,6 +205,7 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
     let _pod = fixture.start("u", pod(json!({})), Limits { memory: Some(5000), ..Limits::default() }).await;
     let pods = fixture.inventory.snapshots();
     let claims = fixture.claims().await;
+
     let full = json!(summary::pod_stats(&pods[0], Some((&claims, None, &HostInterfaces::default()))));
     assert_eq!(full["podRef"], json!({"name": "web", "namespace": "ns", "uid": "u"}));
     assert_eq!(full["cpu"]["usageCoreNanoSeconds"], 1_015_000_000);
@@ -208,6 +214,7 @@ async fn summary_of_a_pod_has_the_kubelets_fields() {
     assert_eq!(full["process_stats"]["process_count"], 3);
     assert_eq!(full["volume"][0]["pvcRef"], json!({"name": "data", "namespace": "ns"}));
     assert!(full["volume"][0]["capacityBytes"].as_u64().unwrap() > 0 && full["memory"]["time"].is_string());
+
     let brief = json!(summary::pod_stats(&pods[0], None));
     assert_eq!(brief["memory"]["workingSetBytes"], 4096);
     assert!(brief.get("network").is_none() && brief.get("volume").is_none(), "{brief}");
@@ -269,15 +276,18 @@ fn counts_each_termination_once() {
     // The second instance is never reported as terminated.
     let history =
         [status(exit("first"), json!({})), status(running(), exit("first")), status(running(), exit("second"))];
+
     let metrics = OperationMetrics::default();
     let mut pod = pod(json!({}));
     let mut previous = None;
     for status in &history {
         metrics.record_status(&pod, previous.replace(status), status, Timestamp::now());
     }
+
     // After an agent restart, only the stored status is known.
     pod.status = previous.cloned();
     metrics.record_status(&pod, None, &history[2], Timestamp::now());
+
     assert_has_lines(
         &metrics.encode(),
         &[
@@ -297,6 +307,7 @@ async fn counts_starts_and_failed_runtime_calls() {
     for result in [Ok(()), Err("refused")] {
         assert_eq!(metrics.runtime_call("run_podsandbox", async { result }).await, result);
     }
+
     assert_has_lines(
         &metrics.encode(),
         &[
@@ -318,9 +329,10 @@ async fn resources_are_those_of_running_pods_by_uid() {
     let pending = fixture.inventory.register();
     let cache = RwLock::new(ObjectCache::default());
     pending.update(&fixture.runtime, &cache, ("pending", &Arc::new(pod(json!({})))), None, &BTreeMap::new());
+
     let resources = fixture.inventory.resources();
-    let found: Vec<_> = resources.iter().map(|(uid, used)| (uid.as_str(), used.memory.working_set)).collect();
-    assert_eq!(found, [("b", 4096), ("a", 4096)]);
+    let working_sets: Vec<_> = resources.iter().map(|(uid, used)| (uid.as_str(), used.memory.working_set)).collect();
+    assert_eq!(working_sets, [("b", 4096), ("a", 4096)]);
 }
 
 #[test]

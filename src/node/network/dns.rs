@@ -30,11 +30,13 @@ impl UpstreamDns {
         if self.last_seen == map {
             return Ok(());
         }
+
         self.last_seen.clone_from(&map);
         let Some(map) = map else {
             self.config = DnsConfig::default();
             return Ok(());
         };
+
         let text = map.data.as_ref().and_then(|data| data.get(DNS_CONFIG_KEY)).map(String::as_str);
         match DnsConfig::from_yaml(text.unwrap_or_default()) {
             Ok(config) => {
@@ -51,6 +53,7 @@ impl UpstreamDns {
         let DnsConfig { upstreams, race, stub_domains, hosts, cache } = self.config.clone();
         let addresses =
             |servers: Vec<NameServer>| servers.into_iter().map(|server| server.0).collect::<Vec<SocketAddr>>();
+
         let mut upstreams = addresses(upstreams);
         if upstreams.is_empty() {
             upstreams.clone_from(&host.upstream_dns);
@@ -58,6 +61,7 @@ impl UpstreamDns {
         if upstreams.is_empty() {
             upstreams = host_resolvers(&host_resolv_conf());
         }
+
         ExternalDnsConfig {
             upstreams,
             race,
@@ -97,8 +101,10 @@ mod tests {
         let host = NetworkConfig { upstream_dns: vec!["10.9.9.9:53".parse().unwrap()], ..NetworkConfig::default() };
         let mut cache = ObjectCache::default();
         let mut dns = UpstreamDns::default();
+
         dns.update(&cache).unwrap();
         assert_eq!(dns.resolver_config(&host).upstreams, host.upstream_dns);
+
         put_config(
             &mut cache,
             "{ upstreams: [10.0.0.1], stubDomains: { corp.example: [10.1.0.1] }, cache: { megabytes: 1 } }",
@@ -108,11 +114,13 @@ mod tests {
         assert_eq!(config.upstreams, ["10.0.0.1:53".parse::<SocketAddr>().unwrap()]);
         assert_eq!(config.stub_domains["corp.example"], ["10.1.0.1:53".parse::<SocketAddr>().unwrap()]);
         assert_eq!(config.cache.bytes, 1 << 20);
+
         put_config(&mut cache, "upstreams: nobody");
         let (_, problem) = dns.update(&cache).unwrap_err();
         assert!(problem.starts_with("dns.yaml: upstreams"), "{problem}");
         assert_eq!(dns.resolver_config(&host), config, "the previous configuration is kept");
         dns.update(&cache).unwrap();
+
         let name = (DNS_CONFIG_MAP.0.to_owned(), DNS_CONFIG_MAP.1.to_owned());
         cache.delete("configmaps", &name);
         dns.update(&cache).unwrap();

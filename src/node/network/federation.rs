@@ -28,13 +28,16 @@ pub fn remove_unreachable_endpoints(
     let is_import = is_derived_name(&service.name);
     let is_remote =
         |endpoint: &Endpoint| health.is_remote(endpoint.ip) || (is_import && !own_pods.contains(&endpoint.ip));
+
     let mut has_remote = false;
     for port in &mut service.ports {
         if !port.endpoints.iter().any(is_remote) {
             continue;
         }
+
         has_remote = true;
         port.endpoints.retain(|endpoint| !is_remote(endpoint) || health.is_reachable(endpoint.ip));
+
         // If all preferred endpoints of an IP family are gone, the others take their place.
         for is_ipv4 in [true, false] {
             let is_candidate = |endpoint: &Endpoint| endpoint.ready && endpoint.ip.is_ipv4() == is_ipv4;
@@ -45,6 +48,7 @@ pub fn remove_unreachable_endpoints(
             }
         }
     }
+
     has_remote
 }
 
@@ -72,6 +76,7 @@ mod tests {
             .iter()
             .map(|(ip, node)| json!({ "addresses": [ip], "hints": { "forNodes": [{ "name": node }] } }))
             .collect();
+
         let slice = json!({
             "metadata": { "labels": { "kubernetes.io/service-name": service_name } },
             "addressType": "IPv4",
@@ -80,6 +85,7 @@ mod tests {
         });
         cache.put("services", &name, service.to_string().as_bytes()).unwrap();
         cache.put("discovery.k8s.io/endpointslices", &name, slice.to_string().as_bytes()).unwrap();
+
         let health = RemoteHealth {
             cluster_cidrs: ["10.1.0.0/16".parse().unwrap()].into(),
             reachable_cidrs: ["10.1.1.0/24".parse().unwrap()].into(),
@@ -87,6 +93,7 @@ mod tests {
         let mut entry = service_entry(&cache, &name, "n1").unwrap();
         let own_pods = "10.244.0.0/16".parse::<IpNet>().unwrap().into();
         let has_remote = remove_unreachable_endpoints(&mut entry, &own_pods, &health);
+
         let used = entry.ports[0].endpoints.iter().filter(|endpoint| !endpoint.far);
         (has_remote, used.map(|endpoint| endpoint.ip.to_string()).collect())
     }

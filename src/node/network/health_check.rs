@@ -57,10 +57,12 @@ impl HealthCheckServers {
             self.0.remove(name);
             return;
         };
+
         if let Some((_, count, _)) = self.0.get(name).filter(|(served, ..)| *served == port) {
             count.send_replace(local_endpoints);
             return;
         }
+
         // Stop the old server first, since it may hold the same port.
         self.0.remove(name);
         let (count, counted) = watch::channel(local_endpoints);
@@ -92,22 +94,26 @@ async fn serve(name: Name, port: u16, count: watch::Receiver<usize>) {
         }
         tokio::time::sleep(BIND_RETRY_DELAY).await;
     };
+
     let mut connections = JoinSet::new();
     loop {
         while connections.len() >= MAX_CONNECTIONS {
             connections.join_next().await;
         }
         while connections.try_join_next().is_some() {}
+
         let Ok((stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
+
         let name = name.clone();
         let count = count.clone();
         let reply = service_fn(move |_: Request<Incoming>| {
             let reply = health_response(&name, *count.borrow());
             async move { Ok::<_, Infallible>(reply) }
         });
+
         connections.spawn_boxed(async move {
             let mut server = http1::Builder::new();
             server.timer(TokioTimer::new()).header_read_timeout(REQUEST_TIMEOUT).keep_alive(false);
@@ -124,10 +130,12 @@ fn health_response((namespace, name): &Name, local_endpoints: usize) -> Response
         "localEndpoints": local_endpoints,
         "serviceProxyHealthy": true,
     });
+
     let mut response = Response::new(Full::new(Bytes::from(body.to_string())));
     if local_endpoints == 0 {
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
     }
+
     for (header, value) in [
         ("content-type", "application/json".to_owned()),
         ("x-content-type-options", "nosniff".to_owned()),
@@ -137,6 +145,7 @@ fn health_response((namespace, name): &Name, local_endpoints: usize) -> Response
             response.headers_mut().insert(header, value);
         }
     }
+
     response
 }
 
@@ -159,6 +168,7 @@ mod tests {
         let port = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let mut checks = HealthCheckServers::default();
         let name = ("ns".to_owned(), "web".to_owned());
+
         checks.set(&name, Some(HealthCheck { port, local_endpoints: 0 }));
         let response = loop {
             match get(port).await {
@@ -167,6 +177,7 @@ mod tests {
             }
         };
         assert!(response.starts_with("HTTP/1.1 503") && response.contains(r#""localEndpoints":0"#), "{response}");
+
         checks.set(&name, Some(HealthCheck { port, local_endpoints: 2 }));
         let response = get(port).await.unwrap();
         assert!(
@@ -174,6 +185,7 @@ mod tests {
             "{response}"
         );
         assert!(response.contains(r#""name":"web""#) && response.contains(r#""namespace":"ns""#), "{response}");
+
         checks.set(&name, None);
         while get(port).await.is_some() {
             tokio::task::yield_now().await;

@@ -26,18 +26,22 @@ pub fn host_ports(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
     if pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false) {
         return Vec::new();
     }
+
     let uid = pod.metadata.uid.clone().unwrap_or_default();
     let number = |port: i32| u16::try_from(port).ok().filter(|port| *port != 0);
     let containers = Containers::iter(pod).filter(|(kind, _)| *kind != ContainerKind::Init);
     let ports = containers.flat_map(|(_, container)| container.ports.iter().flatten());
+
     let host = ports.filter_map(|port| {
         let address = port.host_ip.as_deref().and_then(|ip| ip.parse::<IpAddr>().ok());
         let from = number(port.host_port?)?;
         let to = number(port.container_port)?;
+
         let same_family_ips: Vec<IpAddr> =
             ips.iter().copied().filter(|ip| address.is_none_or(|address| same_family(address, *ip))).collect();
         // Keep a port that has no matching IP, so that a warning is emitted for it.
         let ips = if same_family_ips.is_empty() { ips.first().copied().into_iter().collect() } else { same_family_ips };
+
         let all = ips.into_iter().map(|ip| HostPort {
             uid: uid.clone(),
             protocol: protocol(port.protocol.as_deref()),
@@ -47,6 +51,7 @@ pub fn host_ports(pod: &Pod, ips: &[IpAddr]) -> Vec<HostPort> {
         });
         Some(all.collect::<Vec<_>>())
     });
+
     host.flatten().collect()
 }
 
@@ -76,6 +81,7 @@ pub async fn existing_host_ports(pods: &dyn Pods, cache: &parking_lot::RwLock<Ob
             return HostPorts::new();
         }
     };
+
     let cache = cache.read();
     let entry = |observed: &ObservedPod| {
         let spec = &observed.spec;
@@ -85,6 +91,7 @@ pub async fn existing_host_ports(pods: &dyn Pods, cache: &parking_lot::RwLock<Ob
         let ports = host_ports(pod, &observed.addresses);
         (same && !ports.is_empty()).then(|| (spec.uid.clone(), ports))
     };
+
     observed.iter().filter_map(entry).collect()
 }
 
@@ -113,10 +120,12 @@ mod tests {
                 {"containerPort": 53, "hostPort": 53, "protocol": "UDP", "hostIP": "0.0.0.0"},
             ]}],
         });
+
         assert_eq!(
             describe(spec.clone()),
             ["10.0.0.9 Tcp 9001 -> 10.244.1.7:9000", "* Tcp 8080 -> 10.244.1.7:80", "* Udp 53 -> 10.244.1.7:53",]
         );
+
         let mut host = spec;
         host["hostNetwork"] = json!(true);
         assert_eq!(describe(host), Vec::<String>::new(), "hostNetwork pods need no mapping");
@@ -146,6 +155,7 @@ mod tests {
             address: address.map(|address| address.parse().unwrap()),
             to: "10.244.1.7:80".parse().unwrap(),
         };
+
         let loopback = port(Some("127.0.0.1"));
         assert_eq!(unserved_reason(&loopback), None);
         assert!(unserved_reason(&HostPort { protocol: Protocol::Sctp, ..loopback }).unwrap().contains("loopback"));

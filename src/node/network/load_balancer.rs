@@ -31,6 +31,7 @@ impl LoadBalancerAnnouncer {
         let mut assignments = self.assignments.clone();
         let mut acked_heartbeat = self.acked_heartbeat.clone();
         let mut announcers: BTreeMap<IpAddr, Announcer> = BTreeMap::new();
+
         loop {
             let own: BTreeSet<IpAddr> = {
                 let all = assignments.borrow_and_update();
@@ -39,6 +40,7 @@ impl LoadBalancerAnnouncer {
             for address in &own {
                 announcers.entry(*address).or_default();
             }
+
             let acked_at = *acked_heartbeat.borrow_and_update();
             let acked_at =
                 acked_at.filter(|at| at.elapsed() < CONFIRMATION_TTL).map(|at| at.saturating_duration_since(origin));
@@ -46,17 +48,20 @@ impl LoadBalancerAnnouncer {
                 Some(at) => (Some(at), Vec::new()),
                 None => self.probe_conflicts(&own, origin).await,
             };
+
             let mut wake: Option<Duration> = None;
             for (address, announcer) in &mut announcers {
                 let is_owner = own.contains(address) && !lost.contains(address);
                 let ownership = Ownership { now: origin.elapsed(), is_owner, confirmed_at };
                 self.apply(*address, announcer, ownership).await;
+
                 let next = announcer.next_wakeup(Ownership { now: origin.elapsed(), ..ownership });
                 // Keep polling a lost address, since it may become free again.
                 let next = if own.contains(address) { next.or(Some(RENEW_INTERVAL)) } else { next };
                 wake = wake.into_iter().chain(next).min();
             }
             announcers.retain(|address, announcer| own.contains(address) || !announcer.is_released());
+
             let pause = async {
                 match wake {
                     Some(wake) => sleep(wake).await,
@@ -79,6 +84,7 @@ impl LoadBalancerAnnouncer {
         if all.is_empty() {
             return (None, Vec::new());
         }
+
         let probed_at = origin.elapsed();
         match self.addresses.find_conflicts(&all).await {
             Ok(conflicts) => (Some(probed_at), conflicts),
@@ -96,6 +102,7 @@ impl LoadBalancerAnnouncer {
                 VipAction::Announce => self.addresses.announce(address).await,
                 VipAction::Release => self.addresses.release(address).await,
             };
+
             if let Err(error) = result {
                 tracing::warn!(%address, %error, "failed to update load balancer address");
                 announcer.on_failure(action);
@@ -122,25 +129,31 @@ mod tests {
             acked_heartbeat: acked_heartbeat.subscribe(),
         };
         tokio::spawn(async move { announcer.run().await });
+
         let ip: IpAddr = "192.0.2.200".parse().unwrap();
         let assign = |node: &str| assignments.send_replace([(ip, node.to_owned())].into());
         let second = || sleep(Duration::from_secs(1));
+
         acked_heartbeat.send_replace(Some(Instant::now()));
         assign("n1");
         sleep(Duration::from_millis(10)).await;
         assert!(network.holds_address(ip), "at once");
+
         // No master responds, and no other node has the address.
         for _ in 0..20 {
             second().await;
             assert!(network.holds_address(ip));
         }
+
         // Another node has taken it over.
         network.conflicts.lock().insert(ip);
         second().await;
         assert!(!network.holds_address(ip));
+
         network.conflicts.lock().clear();
         second().await;
         assert!(network.holds_address(ip), "the other node has released it");
+
         acked_heartbeat.send_replace(Some(Instant::now()));
         assign("n2");
         sleep(Duration::from_millis(10)).await;

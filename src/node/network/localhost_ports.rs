@@ -104,11 +104,13 @@ async fn serve(protocol: Protocol, local: SocketAddr, mut target: watch::Receive
 async fn serve_tcp(local: SocketAddr, target: &watch::Receiver<SocketAddr>) -> io::Result<()> {
     let listener = TcpListener::bind(local).await?;
     let mut connections = JoinSet::new();
+
     loop {
         while connections.try_join_next().is_some() {}
         if connections.len() >= MAX_CLIENTS {
             connections.join_next().await;
         }
+
         match listener.accept().await {
             Ok((client, _)) => drop(connections.spawn_boxed(relay_tcp(client, *target.borrow()))),
             // Out of file descriptors.
@@ -129,15 +131,18 @@ async fn serve_udp(local: SocketAddr, target: &mut watch::Receiver<SocketAddr>) 
     let mut clients: HashMap<SocketAddr, Arc<UdpSocket>> = HashMap::new();
     let mut relays = JoinSet::new();
     let mut datagram = Vec::with_capacity(MAX_DATAGRAM);
+
     loop {
         datagram.clear();
         let (_, client) = listener.recv_buf_from(&mut datagram).await?;
+
         if target.has_changed().unwrap_or_default() {
             (clients, relays) = Default::default();
         }
         while let Some(Ok(expired)) = relays.try_join_next() {
             clients.remove(&expired);
         }
+
         let to = *target.borrow_and_update();
         if !clients.contains_key(&client) {
             let Ok(server) = connect_udp(to).await.map(Arc::new) else { continue };
@@ -149,6 +154,7 @@ async fn serve_udp(local: SocketAddr, target: &mut watch::Receiver<SocketAddr>) 
             relays.spawn_boxed(relay_responses(Arc::clone(&server), Arc::clone(&listener), client));
             clients.insert(client, server);
         }
+
         if let Some(server) = clients.get(&client) {
             let _ = server.send(&datagram).await;
         }
@@ -191,8 +197,8 @@ mod tests {
         let second = "10.244.1.8:80".parse().unwrap();
         let ports = [(1, None, first), (1, None, second), (2, Some("127.0.0.2"), first), (3, Some("10.0.0.9"), first)];
         let forwards = host_port_forwards(&ports.map(|(port, ip, to)| host_port(Protocol::Tcp, port, ip, to)));
-        let found: Vec<_> = forwards.iter().map(|((_, local), to)| format!("{local} {to}")).collect();
-        assert_eq!(found, ["127.0.0.1:1 10.244.1.7:80", "127.0.0.2:2 10.244.1.7:80"]);
+        let described: Vec<_> = forwards.iter().map(|((_, local), to)| format!("{local} {to}")).collect();
+        assert_eq!(described, ["127.0.0.1:1 10.244.1.7:80", "127.0.0.2:2 10.244.1.7:80"]);
     }
 
     #[tokio::test]
@@ -203,10 +209,12 @@ mod tests {
         ports.set_host_ports(&[host_port(Protocol::Tcp, port, None, pod.local_addr().unwrap())]);
         // On this single-threaded runtime, the proxy binds its port now.
         tokio::task::yield_now().await;
+
         let mut client = TcpStream::connect(localhost(port)).await.unwrap();
         let mut server = pod.accept().await.unwrap().0;
         server.write_u8(7).await.unwrap();
         assert_eq!(client.read_u8().await.unwrap(), 7);
+
         ports.set_host_ports(&[]);
         assert!(client.read_u8().await.is_err());
         assert!(TcpStream::connect(localhost(port)).await.is_err());
@@ -217,11 +225,13 @@ mod tests {
         let client = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let port = free_port();
         let mut ports = LocalhostPorts::new("192.0.2.1".parse().unwrap());
+
         for byte in [1, 2] {
             let pod = UdpSocket::bind("127.0.0.1:0").await.unwrap();
             let mut received = [0];
             ports.set_host_ports(&[host_port(Protocol::Udp, port, None, pod.local_addr().unwrap())]);
             tokio::task::yield_now().await;
+
             client.send_to(&[byte], localhost(port)).await.unwrap();
             let (_, proxy) = pod.recv_from(&mut received).await.unwrap();
             pod.send_to(&[received[0] + 10], proxy).await.unwrap();

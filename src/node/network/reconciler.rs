@@ -92,6 +92,7 @@ impl NetworkReconciler {
             let cache = shared.cache.read();
             cache.nodes().filter_map(|(name, node)| Some((name.clone(), private_network(node)?.to_owned()))).collect()
         };
+
         Self {
             desired_ports: shared.host_ports.subscribe(),
             remote_health_updates: shared.network.remote_health(),
@@ -129,6 +130,7 @@ impl NetworkReconciler {
         let mut used_ports = self.shared.used_ports.subscribe();
         let mut resync = tokio::time::interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+
         loop {
             let succeeded = self.reconcile().await;
             tokio::select! {
@@ -148,6 +150,7 @@ impl NetworkReconciler {
                 // After a failure, retry following a delay or on the next change.
                 () = tokio::time::sleep(RETRY_DELAY), if !succeeded => {}
             }
+
             // A rollout arrives as many messages; batch them into one transaction.
             tokio::time::sleep(BATCH_DELAY).await;
             while let Ok(batch) = changes.try_recv() {
@@ -257,6 +260,7 @@ impl NetworkReconciler {
         if self.backend.as_ref() == Some(&desired) {
             return true;
         }
+
         match self.shared.network.set_backend(&desired).await {
             Ok(()) => {
                 self.backend = Some(desired);
@@ -284,6 +288,7 @@ impl NetworkReconciler {
         if self.configured.is_none() || self.peers.as_ref() == Some(&peers) {
             return true;
         }
+
         match self.shared.network.set_peers(&peers).await {
             Ok(()) => {
                 self.peers = Some(peers);
@@ -304,13 +309,16 @@ impl NetworkReconciler {
         if self.remote_clusters.as_ref() == Some(&clusters) {
             return true;
         }
+
         let result = self.shared.network.set_remote_clusters(&clusters).await;
         self.remote_clusters = result.is_ok().then_some(clusters);
+
         let problems = result.unwrap_or_else(|error| vec![error.to_string()]);
         for problem in problems.iter().filter(|problem| !self.remote_problems.contains(problem)) {
             tracing::error!(problem, "cannot connect to pods of other clusters");
             self.shared.emit_node_warning("RemoteClusterUnreachable", problem.clone());
         }
+
         self.remote_problems = problems;
         self.remote_clusters.is_some()
     }
@@ -367,30 +375,36 @@ impl NetworkReconciler {
         else {
             return true;
         };
+
         let updated = self.dns.update(&self.shared.cache.read());
         if let Err((map, problem)) = updated {
             tracing::error!(problem, "invalid cluster DNS configuration");
             let regarding = reference("ConfigMap", &map.metadata);
             self.shared.emit_warning(&regarding, "InvalidDNSConfig", problem);
         }
+
         let external_dns = self.dns.resolver_config(&config.network);
         let desired = NodeNetwork { families, dns_ip, cluster_domain: config.network.domain.clone(), external_dns };
         if self.configured.as_ref() == Some(&desired) {
             return true;
         }
+
         let configured = match self.shared.network.configure(&desired).await {
             // Before any pod is attached.
             Ok(()) => self.shared.apply_network_policies().await,
             failed => failed,
         };
+
         match configured {
             Ok(()) => {
                 let ranges: Vec<String> = desired.families.iter().map(|item| item.pod_cidr.to_string()).collect();
                 tracing::info!(podCIDRs = ranges.join(","), "network is configured");
+
                 self.configured = Some(desired);
                 self.remote_clusters = None;
                 self.needs_full_sync = true;
                 self.shared.network_problem.send_replace(None);
+
                 // Check before the node becomes Ready, so that no pod is scheduled to a blocked node.
                 check_forwarding(&self.shared).await;
                 self.publish_reachability().await;
@@ -414,6 +428,7 @@ impl NetworkReconciler {
         if self.configured.is_none() {
             return true;
         }
+
         self.update_remote_health();
         let changed = self.changed_services();
         let update = match self.needs_full_sync {
@@ -421,9 +436,11 @@ impl NetworkReconciler {
             false if changed.is_empty() => return true,
             false => ServiceUpdate::Changed(changed),
         };
+
         let started = tokio::time::Instant::now();
         let result = self.shared.network.set_services(update).await;
         self.shared.service_syncs.record(started, result.is_ok());
+
         match result {
             Ok(()) => {
                 self.needs_full_sync = false;

@@ -25,6 +25,7 @@ async fn repair(network: &dyn Network, repaired: &Notify) {
     let mut delay = RESYNC_INTERVAL;
     loop {
         let is_notified = timeout(delay, network.changed_externally()).await.is_ok();
+
         let start = Instant::now();
         delay = match network.verify().await {
             Ok(()) => RESYNC_INTERVAL,
@@ -34,6 +35,7 @@ async fn repair(network: &dyn Network, repaired: &Notify) {
                 if is_notified { Duration::ZERO } else { (delay * 2).clamp(MIN_PAUSE, RESYNC_INTERVAL) }
             }
         };
+
         repaired.notify_one();
         sleep(MIN_PAUSE.max(start.elapsed())).await;
     }
@@ -61,6 +63,7 @@ pub(super) async fn check_forwarding(shared: &Shared) {
             return;
         }
     };
+
     shared.network_blocked.send_if_modified(|current| {
         let changed = *current != blocked;
         match &blocked {

@@ -27,9 +27,9 @@ fn protocol(name: Option<&str>) -> Protocol {
 }
 
 fn addresses<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<IpAddr> {
-    let mut found: Vec<IpAddr> = texts.into_iter().filter_map(|text| text.parse().ok()).collect();
-    found.dedup();
-    found
+    let mut ips: Vec<IpAddr> = texts.into_iter().filter_map(|text| text.parse().ok()).collect();
+    ips.dedup();
+    ips
 }
 
 fn port(number: i32) -> Option<u16> {
@@ -39,19 +39,20 @@ fn port(number: i32) -> Option<u16> {
 /// The endpoints of one service port: those slice ports that have its name.
 fn endpoints(declared: &DeclaredPort, slices: &[Arc<EndpointSlice>], topology: &Topology<'_>) -> Vec<Endpoint> {
     let name = declared.name.as_deref().unwrap_or_default();
-    let mut found = Vec::new();
+    let mut candidates = Vec::new();
     for slice in slices {
         let ports = slice.ports.as_deref().unwrap_or_default();
         let matching = ports.iter().filter(|port| {
             port.name.as_deref().unwrap_or_default() == name
                 && protocol(port.protocol.as_deref()) == protocol(declared.protocol.as_deref())
         });
-        for number in matching.filter_map(|found| port(found.port?)) {
-            found.extend(slice_endpoints(slice, number, topology));
+        for number in matching.filter_map(|slice_port| port(slice_port.port?)) {
+            candidates.extend(slice_endpoints(slice, number, topology));
         }
     }
-    topology.apply_hints(&mut found);
-    sorted(found.into_iter().map(|hinted| hinted.endpoint).collect())
+
+    topology.apply_hints(&mut candidates);
+    sorted(candidates.into_iter().map(|hinted| hinted.endpoint).collect())
 }
 
 /// All endpoints, with port 0.
@@ -77,7 +78,8 @@ fn hostname(declared: Option<&str>, ip: IpAddr, cluster: Option<&str>) -> Option
 fn slice_endpoints(slice: &EndpointSlice, number: u16, topology: &Topology<'_>) -> Vec<HintedEndpoint> {
     let labels = slice.metadata.labels.as_ref().filter(|_| topology.is_import);
     let cluster = labels.and_then(|labels| labels.get(SOURCE_CLUSTER_LABEL)).map(String::as_str);
-    let mut found = Vec::new();
+
+    let mut hinted = Vec::new();
     let is_fqdn = slice.address_type == "FQDN";
     for endpoint in slice.endpoints.iter().flatten().filter(|_| !is_fqdn) {
         let conditions = endpoint.conditions.as_ref();
@@ -86,6 +88,7 @@ fn slice_endpoints(slice: &EndpointSlice, number: u16, topology: &Topology<'_>) 
         let hints = endpoint.hints.clone().unwrap_or_default();
         let zones: Vec<String> = hints.for_zones.into_iter().flatten().map(|zone| zone.name).collect();
         let nodes: Vec<String> = hints.for_nodes.into_iter().flatten().map(|node| node.name).collect();
+
         let endpoints = addresses(&endpoint.addresses).into_iter().map(|ip| Endpoint {
             ip,
             port: number,
@@ -97,15 +100,17 @@ fn slice_endpoints(slice: &EndpointSlice, number: u16, topology: &Topology<'_>) 
             serving: conditions.and_then(|conditions| conditions.serving).unwrap_or(ready),
             terminating: conditions.and_then(|conditions| conditions.terminating).unwrap_or(false),
         });
+
         let node_name = endpoint.node_name.as_deref().unwrap_or_default();
-        found.extend(endpoints.map(|endpoint| HintedEndpoint {
+        hinted.extend(endpoints.map(|endpoint| HintedEndpoint {
             endpoint,
             node_name: node_name.to_owned(),
             zones: zones.clone(),
             nodes: nodes.clone(),
         }));
     }
-    found
+
+    hinted
 }
 
 /// An endpoint with its topology hints.
@@ -148,9 +153,11 @@ impl Topology<'_> {
             let silent = |hinted: &HintedEndpoint| !hinted.endpoint.local && self.is_unreachable(&hinted.node_name);
             let any_responsive = all.iter().any(|hinted| family(hinted) && !silent(hinted));
             let usable = |hinted: &HintedEndpoint| family(hinted) && !(any_responsive && silent(hinted));
+
             let remote = |hinted: &HintedEndpoint| hinted.node_name.is_empty();
             let skip_remote = self.prefers_own_cluster && all.iter().any(|hinted| usable(hinted) && !remote(hinted));
             let counts = |hinted: &HintedEndpoint| usable(hinted) && !(skip_remote && remote(hinted));
+
             let node = |hinted: &HintedEndpoint| hinted.nodes.iter().any(|node| node == self.node);
             let zone = |hinted: &HintedEndpoint| hinted.zones.iter().any(|zone| Some(zone.as_str()) == self.zone);
             let ready: Vec<&HintedEndpoint> = all.iter().filter(|hinted| counts(hinted)).collect();
@@ -158,6 +165,7 @@ impl Topology<'_> {
                 ready.iter().all(|hinted| !hinted.nodes.is_empty()) && ready.iter().any(|hinted| node(hinted));
             let by_zone =
                 ready.iter().all(|hinted| !hinted.zones.is_empty()) && ready.iter().any(|hinted| zone(hinted));
+
             for hinted in all.iter_mut().filter(|hinted| family(hinted)) {
                 hinted.endpoint.far = !counts(hinted) || if by_node { !node(hinted) } else { by_zone && !zone(hinted) };
             }
@@ -190,6 +198,7 @@ fn source_ranges(service: &Service) -> Vec<IpNet> {
         let annotation = service.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_RANGES_ANNOTATION));
         texts.extend(annotation.iter().flat_map(|text| text.split(',')).filter(|text| !text.trim().is_empty()));
     }
+
     let deny_all = [IpAddr::V4(Ipv4Addr::UNSPECIFIED), IpAddr::V6(Ipv6Addr::UNSPECIFIED)].map(IpNet::from);
     let parse = |text: &str| match text.trim().parse::<IpNet>() {
         Ok(range) => vec![range],
@@ -205,6 +214,7 @@ fn source_ranges(service: &Service) -> Vec<IpNet> {
             deny_all.to_vec()
         }
     };
+
     texts.into_iter().flat_map(parse).collect()
 }
 
@@ -212,24 +222,29 @@ fn source_ranges(service: &Service) -> Vec<IpNet> {
 pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<ServiceEntry> {
     let service = cache.service(name)?;
     let spec = service.spec.as_ref()?;
+
     let headless = spec.cluster_ip.as_deref() == Some("None");
     let for_dns_only =
         |slice: &EndpointSlice| slice.metadata.labels.iter().any(|labels| labels.contains_key(HEADLESS_LABEL));
     let slices: Vec<Arc<EndpointSlice>> =
         cache.slices(name).filter(|slice| headless || !for_dns_only(slice)).cloned().collect();
+
     let mut ips: Vec<&String> = spec.cluster_ips.iter().flatten().collect();
     ips.extend(spec.cluster_ip.iter().filter(|_| spec.cluster_ips.is_none()));
+
     let load_balancer = service.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     // Traffic from a `Proxy` mode load balancer arrives at the node ports.
     let ingresses = load_balancer.into_iter().flat_map(|status| status.ingress.iter().flatten());
     let load_balancer = ingresses
         .filter(|ingress| ingress.ip_mode.as_deref() != Some("Proxy"))
         .filter_map(|ingress| ingress.ip.as_ref());
+
     let network = cache.node(node).and_then(|own| private_network(own));
     let is_import = is_derived_name(&name.1);
     let prefers_own_cluster = is_import && spec.traffic_distribution.is_some();
     let topology = Topology { cache, node, zone: zone(cache, node), network, is_import, prefers_own_cluster };
     let local = |policy: &Option<String>| policy.as_deref() == Some("Local");
+
     let ports = spec.ports.as_deref().unwrap_or_default().iter().filter_map(|declared| {
         Some(ServicePort {
             name: declared.name.clone().unwrap_or_default(),
@@ -240,12 +255,14 @@ pub fn service_entry(cache: &ObjectCache, name: &Name, node: &str) -> Option<Ser
         })
     });
     let mut ports: Vec<ServicePort> = ports.collect();
+
     if headless && (ports.is_empty() || is_import) {
         // A headless Service needs no ports; its endpoints still get DNS names. So do those of a cluster that has none
         // of an import's ports.
         let endpoints = portless_endpoints(&slices, &topology);
         ports.push(ServicePort { name: String::new(), protocol: Protocol::Tcp, port: 0, node_port: None, endpoints });
     }
+
     Some(ServiceEntry {
         namespace: name.0.clone(),
         name: name.1.clone(),

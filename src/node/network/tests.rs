@@ -73,6 +73,7 @@ fn merges_endpoints_from_all_slices() {
         "externalIPs": ["192.0.2.1"], "externalTrafficPolicy": "Local",
         "ports": [{"name": "web", "port": 80, "nodePort": 30001}, {"name": "dns", "port": 53, "protocol": "UDP"}]}}),
     );
+
     let changes = slice(
         &mut cache,
         "s-1",
@@ -82,6 +83,7 @@ fn merges_endpoints_from_all_slices() {
         {"addresses": ["10.244.1.3"], "nodeName": "n1", "conditions": {"ready": true}}]),
     );
     assert_eq!(changes, [Change::Service(name("s"))]);
+
     slice(
         &mut cache,
         "s-2",
@@ -89,6 +91,7 @@ fn merges_endpoints_from_all_slices() {
         json!([{"addresses": ["10.244.1.2"], "nodeName": "n1", "conditions": {"ready": false}}]),
     );
     slice(&mut cache, "other", "t", json!([{"addresses": ["10.244.1.7"]}]));
+
     let entry = service_entry(&cache, &name("s"), "n1").unwrap();
     assert_eq!(endpoints(&entry, 0), ["10.244.1.2:8080 local unready", "10.244.1.3:8080 local", "10.244.2.9:8080"]);
     assert_eq!(endpoints(&entry, 1).len(), 3);
@@ -126,12 +129,15 @@ fn moved_or_deleted_slice_updates_affected_services() {
     let endpoint_count = |cache: &ObjectCache, service: &str| {
         service_entry(cache, &name(service), "n1").unwrap().ports[0].endpoints.len()
     };
+
     slice(&mut cache, "x", "s", json!([{"addresses": ["10.244.1.2"]}]));
     let changes = slice(&mut cache, "x", "t", json!([{"addresses": ["10.244.1.2"]}]));
     assert_eq!(changes, [Change::Service(name("s")), Change::Service(name("t"))]);
     assert_eq!((endpoint_count(&cache, "s"), endpoint_count(&cache, "t")), (0, 1));
+
     assert_eq!(cache.delete("discovery.k8s.io/endpointslices", &name("x")), [Change::Service(name("t"))]);
     assert_eq!(endpoint_count(&cache, "t"), 0);
+
     assert!(service_entry(&cache, &name("s"), "n1").unwrap().cluster_ips.is_empty());
     assert!(service_entry(&cache, &name("none"), "n1").is_none());
 }
@@ -155,9 +161,10 @@ fn other_nodes_become_peers_once_they_have_a_pod_cidr() {
     put(&mut cache, "nodes", "n1", node(Some("10.244.1.0/24"), "10.89.0.11"));
     put(&mut cache, "nodes", "n2", node(Some("10.244.2.0/24"), "10.89.0.12"));
     put(&mut cache, "nodes", "n3", node(None, "10.89.0.13"));
-    let found = peers(&cache, "n1");
-    assert_eq!(found.len(), 1);
-    assert_eq!((found[0].name.as_str(), found[0].ips[0].to_string()), ("n2", "10.89.0.12".to_owned()));
+
+    let other_nodes = peers(&cache, "n1");
+    assert_eq!(other_nodes.len(), 1);
+    assert_eq!((other_nodes[0].name.as_str(), other_nodes[0].ips[0].to_string()), ("n2", "10.89.0.12".to_owned()));
 }
 
 #[test]
@@ -167,15 +174,15 @@ fn peers_have_addresses_of_both_families() {
         json!([{"type": "InternalIP", "address": "10.89.0.12"}, {"type": "InternalIP", "address": "fd00::12"}]);
     let spec = json!({"podCIDR": "10.244.2.0/24", "podCIDRs": ["10.244.2.0/24", "fd00:10:244:2::/64"]});
     put(&mut cache, "nodes", "n2", json!({"spec": spec, "status": {"addresses": addresses}}));
-    let found = peers(&cache, "n1");
-    assert_eq!((found[0].ips.len(), found[0].pod_cidrs.len()), (2, 2));
+    let other_nodes = peers(&cache, "n1");
+    assert_eq!((other_nodes[0].ips.len(), other_nodes[0].pod_cidrs.len()), (2, 2));
 }
 
 #[test]
 fn parses_host_resolvers() {
     let text = "nameserver 1.1.1.1 # near\n# nameserver 2.2.2.2\nnameserver fe80::1\nnameserver x\n";
-    let found: Vec<String> = host_resolvers(text).iter().map(ToString::to_string).collect();
-    assert_eq!(found, ["1.1.1.1:53", "[fe80::1]:53"]);
+    let resolvers: Vec<String> = host_resolvers(text).iter().map(ToString::to_string).collect();
+    assert_eq!(resolvers, ["1.1.1.1:53", "[fe80::1]:53"]);
 }
 
 #[test]
@@ -184,6 +191,7 @@ fn topology_hints_select_nearby_endpoints() {
     let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"name": "web", "port": 80}]});
     put(&mut cache, "services", "s", json!({ "spec": spec }));
     put(&mut cache, "nodes", "n1", json!({"metadata": {"labels": {"topology.kubernetes.io/zone": "a"}}}));
+
     let endpoint = |last: u8, zone: &str, node: &str| {
         let hints = json!({"forZones": [{"name": zone}], "forNodes": if node.is_empty() { json!(null) } else { json!([{"name": node}]) }});
         json!({"addresses": [format!("10.244.1.{last}")], "hints": hints})
@@ -196,10 +204,13 @@ fn topology_hints_select_nearby_endpoints() {
             .map(|endpoint| endpoint.ip.to_string().pop().unwrap())
             .collect::<String>()
     };
+
     slice(&mut cache, "x", "s", json!([endpoint(2, "a", ""), endpoint(3, "b", ""), endpoint(4, "a", "")]));
     assert_eq!(near(&cache), "24");
+
     slice(&mut cache, "x", "s", json!([endpoint(2, "a", "n1"), endpoint(3, "b", "n2"), endpoint(4, "a", "n3")]));
     assert_eq!(near(&cache), "2");
+
     // No endpoint is nearby, or one has no hints: all are used.
     slice(&mut cache, "x", "s", json!([endpoint(2, "b", "n2"), endpoint(3, "c", "n3")]));
     assert_eq!(near(&cache), "23");
@@ -214,6 +225,7 @@ fn avoids_endpoints_on_silent_nodes_while_others_exist() {
     put(&mut cache, "services", "s", json!({ "spec": spec }));
     let on = |last: u8, node: &str| json!({"addresses": [format!("10.244.1.{last}")], "nodeName": node});
     slice(&mut cache, "x", "s", json!([on(1, "n1"), on(2, "n2"), on(3, "n3")]));
+
     let mut silent = |node: &str| {
         let key = (String::new(), node.to_owned());
         assert_eq!(cache.put("raftsman/silent", &key, b"{}").unwrap(), [Change::UnresponsiveNodes]);
@@ -224,9 +236,11 @@ fn avoids_endpoints_on_silent_nodes_while_others_exist() {
             .map(|endpoint| endpoint.ip.to_string().pop().unwrap())
             .collect::<String>()
     };
+
     assert_eq!(silent("n2"), "13");
     assert_eq!(silent("n1"), "3");
     assert_eq!(silent("n3"), "123", "falls back to all endpoints");
+
     let own = &service_entry(&cache, &name("s"), "n1").unwrap().ports[0].endpoints;
     assert_eq!(own.iter().filter(|endpoint| !endpoint.far).count(), 1, "a node keeps using its local endpoints");
     assert_eq!(cache.delete("raftsman/silent", &(String::new(), "n2".to_owned())), [Change::UnresponsiveNodes]);
@@ -239,6 +253,7 @@ fn avoids_endpoints_across_nat_while_others_exist() {
     for (node, nat) in [("n2", "203.0.113.1"), ("n3", "203.0.113.1"), ("n4", "203.0.113.2")] {
         put(&mut cache, "nodes", node, json!({"metadata": {"annotations": {raftsman_api::nat::NAT_ANNOTATION: nat}}}));
     }
+
     put(
         &mut cache,
         "services",
@@ -247,6 +262,7 @@ fn avoids_endpoints_across_nat_while_others_exist() {
     );
     let on = |last: u8, node: &str| json!({"addresses": [format!("10.244.1.{last}")], "nodeName": node});
     slice(&mut cache, "x", "s", json!([on(1, "n1"), on(2, "n2")]));
+
     let used_by = |node: &str| {
         let entry = service_entry(&cache, &name("s"), node).unwrap();
         let near = entry.ports[0].endpoints.iter().filter(|endpoint| !endpoint.far);
@@ -288,6 +304,7 @@ fn used_hostnames(service: &str, distribution: Option<&str>, is_local_ready: boo
     let mut cache = ObjectCache::default();
     let spec = json!({"clusterIP": "10.96.0.5", "ports": [{"port": 80}], "trafficDistribution": distribution});
     put(&mut cache, "services", service, json!({"spec": spec}));
+
     let local = json!({
         "addresses": ["10.244.1.2"], "hostname": "web-0", "nodeName": "n2", "conditions": {"ready": is_local_ready},
     });
@@ -299,6 +316,7 @@ fn used_hostnames(service: &str, distribution: Option<&str>, is_local_ready: boo
         });
         put(&mut cache, "discovery.k8s.io/endpointslices", cluster, json);
     }
+
     let entry = service_entry(&cache, &name(service), "n1").unwrap();
     let used = entry.ports[0].endpoints.iter().filter(|endpoint| endpoint.ready && !endpoint.far);
     used.map(|endpoint| endpoint.hostname.clone().unwrap_or_default()).collect()

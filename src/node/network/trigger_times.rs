@@ -55,6 +55,7 @@ mod tests {
         let service = ("ns".to_owned(), "web".to_owned());
         let mut cache = ObjectCache::default();
         let mut times = TriggerTimes::new(at(20).parse().unwrap());
+
         let mut apply = |updates: &[(String, bool)]| -> Vec<String> {
             for (time, changes_rules) in updates {
                 let metadata = json!({
@@ -66,8 +67,10 @@ mod tests {
                 cache.put("discovery.k8s.io/endpointslices", &service, slice.to_string().as_bytes()).unwrap();
                 times.update(&cache, &service, *changes_rules);
             }
+
             times.take_pending().iter().map(Timestamp::to_string).collect()
         };
+
         assert!(apply(&[(at(19), true)]).is_empty(), "before the start");
         assert_eq!(apply(&[(at(21), true)]), [at(21)]);
         assert!(apply(&[(at(21), true)]).is_empty(), "the rules changed for another reason");

@@ -66,6 +66,7 @@ impl MachineInfo {
         let disk = statvfs(dir).map_or(0, |disk| disk.blocks().saturating_mul(disk.fragment_size()));
         let machine_id = read_trimmed("/etc/machine-id");
         let uuid = read_trimmed("/sys/class/dmi/id/product_uuid");
+
         Self {
             cpus,
             memory: parse_mem_total(&read_trimmed("/proc/meminfo")),

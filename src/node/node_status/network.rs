@@ -66,12 +66,14 @@ mod tests {
             let condition = node.status.unwrap().conditions.unwrap().remove(0);
             (condition.type_, condition.status, condition.reason.unwrap(), condition.message.unwrap())
         };
+
         let (kind, status, reason, message) = condition_for(Some("chain forward of table inet filter drops"));
         assert_eq!(
             (kind.as_str(), status.as_str(), reason.as_str()),
             ("NetworkUnavailable", "True", "ForwardingBlocked")
         );
         assert!(message.contains("inet filter"));
+
         assert_eq!(condition_for(None).1, "False");
     }
 }

@@ -52,6 +52,7 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
         let threshold = hard.get(signal).and_then(|text| Threshold::parse(text));
         byte_amount(threshold.map_or(0, |threshold| threshold.resolve(capacity)))
     };
+
     let mut resources = node_capacity(machine, kubelet);
     for (name, amount) in &mut resources {
         let reserved =
@@ -63,6 +64,7 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
             "ephemeral-storage" => reserved += eviction_threshold("nodefs.available", machine.disk),
             _ => {}
         }
+
         if let Ok(capacity) = amount.0.parse::<Amount>()
             && !reserved.is_zero()
         {
@@ -70,6 +72,7 @@ pub fn allocatable(machine: &MachineInfo, kubelet: &KubeletConfig) -> BTreeMap<S
             *amount = Quantity(if remaining.is_negative() { "0".to_owned() } else { remaining.to_string() });
         }
     }
+
     resources
 }
 
@@ -146,6 +149,7 @@ pub fn build_node(
     if config.kubelet.cloud_provider.is_some() {
         annotations.insert(PROVIDED_IP_ANNOTATION.to_owned(), config.addresses().to_string());
     }
+
     let mut labels = config.node_labels.clone();
     if config.has_role(raftsman_config::Role::Master) {
         labels.entry("node-role.kubernetes.io/control-plane".to_owned()).or_default();
@@ -159,12 +163,14 @@ pub fn build_node(
     ] {
         labels.insert(key.to_owned(), value.to_owned());
     }
+
     let mut images: Vec<&ImageInfo> = images.iter().collect();
     images.sort_by_key(|image| (std::cmp::Reverse(image.size), image.id.clone()));
     let images = images.into_iter().take(MAX_IMAGES).map(|image| ContainerImage {
         names: Some(image.names.iter().take(MAX_NAMES_PER_IMAGE).cloned().collect()),
         size_bytes: Some(i64::try_from(image.size).unwrap_or(i64::MAX)),
     });
+
     let address = |kind: &str, address: String| NodeAddress { address, type_: kind.to_owned() };
     let status = NodeStatus {
         addresses: Some(
@@ -211,6 +217,7 @@ pub fn build_node(
         runtime_handlers: Some(handlers(machine, &config.kubelet)),
         ..NodeStatus::default()
     };
+
     Node {
         metadata: ObjectMeta {
             name: Some(config.name.clone()),
@@ -248,6 +255,7 @@ pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
     let (Some(old), Some(new)) = (&stored.status, &reported.status) else {
         return false;
     };
+
     let has_label = |(key, value): (&String, &String)| {
         is_reserved_label(key) || stored.metadata.labels.as_ref().and_then(|all| all.get(key)) == Some(value)
     };
@@ -261,6 +269,7 @@ pub fn is_up_to_date(stored: &Node, reported: &Node) -> bool {
     };
     // The masters keep the types of address that only a cloud controller manager sets.
     let is_own = |old: &&NodeAddress| new.addresses.iter().flatten().any(|own| own.type_ == old.type_);
+
     old.addresses.iter().flatten().filter(is_own).eq(new.addresses.iter().flatten())
         && has_resources(old.capacity.as_ref(), new.capacity.as_ref())
         && has_resources(old.allocatable.as_ref(), new.allocatable.as_ref())
@@ -299,7 +308,9 @@ mod tests {
             ["cpu", "memory", "ephemeral-storage", "pods"]
                 .map(|name| all.get(name).map(|amount| amount.0.clone()).unwrap_or_default())
         };
+
         assert_eq!(allocatable_for(&KubeletConfig::for_new_host()), ["4", "8092Mi", "95Gi", "110"]);
+
         let text = |amount: &str| [("cpu".to_owned(), amount.to_owned())].into();
         let reserved = KubeletConfig {
             system_reserved: text("500m"),
@@ -308,6 +319,7 @@ mod tests {
             ..KubeletConfig::for_new_host()
         };
         assert_eq!(allocatable_for(&reserved), ["2500m", "8388608Ki", "104857600Ki", "110"]);
+
         assert_eq!(allocatable_for(&KubeletConfig { max_pods: Some(250), ..KubeletConfig::for_new_host() })[3], "250");
         assert_eq!(allocatable_for(&KubeletConfig { kube_reserved: text("9"), ..reserved })[0], "0");
     }

@@ -30,6 +30,7 @@ pub async fn report_csi_drivers(shared: Arc<Shared>) {
     let mut changes = drivers.subscribe();
     let mut reported = None;
     drivers.wait_for_initial_scan().await;
+
     loop {
         changes.mark_unchanged();
         let now = drivers.csi_node();
@@ -40,6 +41,7 @@ pub async fn report_csi_drivers(shared: Arc<Shared>) {
             }
             reported = Some(now);
         }
+
         let next = drivers.refresh_volume_limits(&shared.cache).await;
         let delay = async {
             match next {
@@ -47,6 +49,7 @@ pub async fn report_csi_drivers(shared: Arc<Shared>) {
                 None => std::future::pending().await,
             }
         };
+
         tokio::select! {
             changed = changes.changed() => if changed.is_err() { return },
             () = delay => {}
@@ -90,33 +93,40 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
     let mut device_changes = drivers.devices.device_plugins.subscribe();
     let mut pressure = shared.pressure.subscribe();
     let mut leaving = shared.shutting_down.subscribe();
+
     // Reporting NotReady, even briefly, would get all the node's pods evicted.
     let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
     if is_registered {
         let _ = tokio::time::timeout(NETWORK_STARTUP_TIMEOUT, network.wait_for(|ready| *ready)).await;
     }
+
     let mut since = Timestamp::now();
     let mut before = *network.borrow();
     let mut blocked_reason = None;
     let mut blocked_since = since;
     let mut log_sinks = LogSinkReport::new(&shared.logs.shipper);
+
     loop {
         let ready = *network.borrow_and_update();
         if std::mem::replace(&mut before, ready) != ready {
             since = Timestamp::now();
         }
+
         let images = shared.images.list().await.unwrap_or_default();
         let reason = problem.borrow_and_update().clone();
         let network_state = if ready { Ok(()) } else { Err(reason.as_deref()) };
+
         let current_blocked = blocked.borrow_and_update().clone();
         if std::mem::replace(&mut blocked_reason, current_blocked) != blocked_reason {
             blocked_since = Timestamp::now();
         }
+
         masters.mark_unchanged();
         let (fencing, settled) = shared.fencing.declare();
         let certificate_end = identity.not_after();
         let mut node =
             build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
+
         let stored = shared.cache.read().node(&shared.config.name).cloned();
         if let Some(stored) = stored {
             keep_control_plane_value(&mut node, &stored);
@@ -124,11 +134,13 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
                 keep_host_names(&mut node, &stored);
             }
         }
+
         if let Some(trust) = HostTrust::of(&identity.credentials().current()) {
             let annotations = node.metadata.annotations.get_or_insert_default();
             annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
         }
         shared.fencing.report_witnesses(&mut node);
+
         set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
         // `deploy` attributes a condition that is older than `Ready` to an earlier agent.
         set_path_failures(&mut node, path_failures.borrow().as_deref(), paths_since.max(since));
@@ -136,22 +148,26 @@ pub async fn report_node_status(shared: &Shared, identity: &Identity) {
         crate::host_addresses::annotate(&mut node);
         set_reachability(&mut node, &reach.borrow_and_update());
         set_pressure_conditions(&mut node, &pressure.borrow_and_update());
+
         driver_changes.mark_unchanged();
         let csi_drivers = Arc::clone(drivers);
         let in_use = try_catch_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
         set_csi_drivers(&mut node, drivers.labels(), in_use);
         set_fenced_volumes(&mut node, shared).await;
         set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
+
         device_changes.mark_unchanged();
         drivers.devices.device_plugins.set_node_resources(&mut node);
         log_sinks.set_annotation(&mut node);
         if *leaving.borrow_and_update() {
             set_shutting_down(&mut node, Timestamp::now());
         }
+
         match serde_json::to_vec(&node) {
             Ok(json) => shared.outbox.node(json.into()),
             Err(error) => tracing::error!(%error, "failed to serialize the Node object"),
         }
+
         let stored = shared.cache.read().node(&shared.config.name).cloned();
         let is_stored = stored.is_some_and(|stored| is_up_to_date(&stored, &node));
         let delay = if is_stored && settled { NODE_STATUS_INTERVAL } else { NODE_STATUS_RETRY_DELAY };

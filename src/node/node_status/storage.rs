@@ -21,11 +21,13 @@ pub fn set_csi_drivers(
     if !labels.is_empty() {
         node.metadata.labels.get_or_insert_default().extend(labels);
     }
+
     // Without drivers the value is empty, which makes the masters remove the annotation.
     node.metadata
         .annotations
         .get_or_insert_default()
         .insert(CSI_NODE_ID_ANNOTATION.to_owned(), ids.unwrap_or_default());
+
     if let Some(status) = node.status.as_mut().filter(|_| !in_use.is_empty()) {
         status.volumes_in_use = Some(in_use);
     }

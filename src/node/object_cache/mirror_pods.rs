@@ -112,11 +112,13 @@ impl MirrorPods {
         let Some(pod) = self.declared.get(name) else {
             return self.mirrors.contains_key(name).then_some(None);
         };
+
         let is_up_to_date =
             self.current_mirror(name).is_some_and(|mirror| mirror.metadata.deletion_timestamp.is_none());
         if is_up_to_date {
             return None;
         }
+
         let mut mirror = pod.clone();
         let uid = mirror.metadata.uid.take().unwrap_or_default();
         mirror.metadata.annotations.get_or_insert_default().insert(MIRROR_ANNOTATION.to_owned(), uid);

@@ -68,6 +68,7 @@ impl PolicyTracker {
         // Changes after this point are picked up by the next call at the latest.
         let mut changed = cache.write().take_policy_changes();
         let cache = cache.read();
+
         let mut update = PolicyUpdate { is_full: !self.is_synced, ..PolicyUpdate::default() };
         let chunks = cache.network_policies().addresses();
         let mut pods: BTreeSet<Name> = std::mem::take(&mut changed.pods);
@@ -89,6 +90,7 @@ impl PolicyTracker {
                 pods.extend(affected.map(|(name, _)| name.clone()));
             }
         }
+
         for name in pods {
             let current = cache
                 .pod(&name)
@@ -99,6 +101,7 @@ impl PolicyTracker {
             {
                 continue;
             }
+
             if let Some((uid, _)) = before.filter(|(uid, _)| current.as_ref().is_none_or(|(new, _)| new != uid)) {
                 update.pods.push((uid.clone(), None));
             }
@@ -111,6 +114,7 @@ impl PolicyTracker {
                 None => drop(self.pods.remove(&name)),
             }
         }
+
         update
     }
 }
@@ -175,11 +179,13 @@ fn convert_rule(allow: contract::AllowRule) -> AllowRule {
         // Named ports have already been resolved to numbers.
         contract::Port::Named(..) => None,
     };
+
     let ports = match allow.ports {
         contract::Ports::All => Ports::All,
         contract::Ports::Any(ports) => Ports::Any(ports.into_iter().filter_map(range).collect()),
         contract::Ports::Endpoints(set) => Ports::Endpoints(set),
     };
+
     AllowRule { peers: allow.peers.into_iter().map(peer).collect(), ports }
 }
 

@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::{Pod, PodSpec, Volume};
 pub fn is_affected_by(pod: &Pod, change: &Change) -> bool {
     let Some(spec) = &pod.spec else { return false };
     let same_namespace = |(namespace, _): &Name| pod.metadata.namespace.as_ref() == Some(namespace);
+
     match change {
         Change::Secret(name) => {
             same_namespace(name) && secrets(spec).chain(pull_secrets(spec)).any(|secret| secret == name.1)
@@ -39,13 +40,16 @@ pub fn api_references(spec: &PodSpec) -> impl Iterator<Item = String> {
     let account = account.into_iter().map(|name| format!("serviceaccount {name:?}"));
     let secrets = secrets(spec).map(|name| format!("secret {name:?}"));
     let config_maps = config_maps(spec).map(|name| format!("configmap {name:?}"));
+
     let projected = spec.volumes.iter().flatten().filter_map(|volume| volume.projected.as_ref());
     let mut sources = projected.flat_map(|projected| projected.sources.iter().flatten());
     let token = sources.any(|source| source.service_account_token.is_some());
     let account = account.chain(token.then(|| "the token of a serviceaccount".to_owned()));
+
     let volumes = spec.volumes.iter().flatten().filter_map(|volume| volume.persistent_volume_claim.as_ref());
     let claims = volumes.map(|claim| format!("persistentvolumeclaim {:?}", claim.claim_name));
     let devices = spec.resource_claims.iter().flatten().map(|claim| format!("resourceclaim {:?}", claim.name));
+
     account.chain(secrets).chain(config_maps).chain(claims).chain(devices)
 }
 
@@ -57,6 +61,7 @@ fn secrets(spec: &PodSpec) -> impl Iterator<Item = &str> {
         let keys = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
         env_from.chain(keys.filter_map(|from| Some(from.secret_key_ref.as_ref()?.name.as_str())))
     });
+
     let volumes = spec.volumes.iter().flatten().flat_map(|volume| {
         let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
         let projected = sources.filter_map(|source| Some(source.secret.as_ref()?.name.as_str()));
@@ -64,6 +69,7 @@ fn secrets(spec: &PodSpec) -> impl Iterator<Item = &str> {
         let direct = volume.secret.as_ref().and_then(|secret| secret.secret_name.as_deref()).or(csi);
         direct.into_iter().chain(projected)
     });
+
     environment.chain(volumes)
 }
 
@@ -79,11 +85,13 @@ fn config_maps(spec: &PodSpec) -> impl Iterator<Item = &str> {
         let keys = container.env.iter().flatten().filter_map(|variable| variable.value_from.as_ref());
         env_from.chain(keys.filter_map(|from| Some(from.config_map_key_ref.as_ref()?.name.as_str())))
     });
+
     let volumes = spec.volumes.iter().flatten().flat_map(|volume| {
         let sources = volume.projected.iter().flat_map(|projected| projected.sources.iter().flatten());
         let projected = sources.filter_map(|source| Some(source.config_map.as_ref()?.name.as_str()));
         volume.config_map.iter().map(|map| map.name.as_str()).chain(projected)
     });
+
     environment.chain(volumes)
 }
 

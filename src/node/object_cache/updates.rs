@@ -40,6 +40,7 @@ impl ObjectCache {
                 let mut pod: Pod = serde_json::from_slice(json)?;
                 normalize_pod(&mut pod);
                 let pod = Arc::new(pod);
+
                 if self.static_pods.put_api_pod(&key, &pod) {
                     self.pods.remove(&key);
                 } else {
@@ -133,6 +134,7 @@ impl ObjectCache {
             "discovery.k8s.io/endpointslices" => {
                 let slice: Arc<EndpointSlice> = decode(json)?;
                 let mut changes = self.remove_slice(&key);
+
                 let service = slice.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
                 self.slices.insert(key.clone(), slice);
                 if let Some(service) = service {
@@ -140,6 +142,7 @@ impl ObjectCache {
                     self.slices_by_service.entry(service.clone()).or_default().insert(key.1);
                     changes.push(Change::Service(service));
                 }
+
                 changes.dedup();
                 changes
             }
@@ -234,16 +237,19 @@ impl ObjectCache {
         let Some(old) = self.slices.remove(name) else {
             return Vec::new();
         };
+
         let service = old.metadata.labels.as_ref().and_then(|labels| labels.get(SERVICE_LABEL)).cloned();
         let Some(service) = service.map(|service| (name.0.clone(), service)) else {
             return Vec::new();
         };
+
         if let Some(slices) = self.slices_by_service.get_mut(&service) {
             slices.remove(&name.1);
             if slices.is_empty() {
                 self.slices_by_service.remove(&service);
             }
         }
+
         vec![Change::Service(service)]
     }
 }

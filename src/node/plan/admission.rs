@@ -71,7 +71,9 @@ pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Nod
         let message = "Failed to admit pod as the OS field doesn't match node OS".to_owned();
         return Err(Rejection { reason: "PodOSNotSupported".to_owned(), message });
     }
+
     fits(own, others, node)?;
+
     let selector = spec.and_then(|spec| spec.node_selector.as_ref());
     let affinity = spec.and_then(|spec| spec.affinity.as_ref());
     let name = node.metadata.name.as_deref().unwrap_or_default();
@@ -79,11 +81,13 @@ pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Nod
     if !node_affinity::matches_node(selector, affinity, name, node.metadata.labels.as_ref().unwrap_or(&none)) {
         return Err(predicate_failed("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
+
     let is_in_use =
         |port: &HostPort| others.iter().flat_map(|other| &other.ports).any(|used| ports_conflict(port, used));
     if own.ports.iter().any(is_in_use) {
         return Err(predicate_failed("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
     }
+
     // Eviction by the controller comes only after the containers have started. `NoSchedule` binds the scheduler alone.
     let tolerations = spec.and_then(|spec| spec.tolerations.as_deref()).unwrap_or_default();
     let is_untolerated = |taint: &Taint| {
@@ -92,6 +96,7 @@ pub fn admit(pod: &Pod, own: &PodFootprint, others: &[&PodFootprint], node: &Nod
     if !is_static(pod) && node.spec.iter().flat_map(|spec| spec.taints.iter().flatten()).any(is_untolerated) {
         return Err(predicate_failed("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
     }
+
     Ok(())
 }
 
@@ -110,6 +115,7 @@ pub fn admit_resize(
     if !own.requests.iter().any(grows) {
         return Ok(());
     }
+
     let allocatable = node.status.as_ref().and_then(|status| status.allocatable.as_ref());
     for (name, number) in [("cpu", Quantity::milli_value as fn(Quantity) -> i64), ("memory", Quantity::value)] {
         let capacity = allocatable.and_then(|all| all.get(name)?.0.parse::<Quantity>().ok());
@@ -123,6 +129,7 @@ pub fn admit_resize(
             return Err((ResizeReason::Infeasible, message));
         }
     }
+
     fits(own, others, node).map_err(|rejection| (ResizeReason::Deferred, rejection.message))
 }
 
@@ -135,6 +142,7 @@ fn fits(own: &PodFootprint, others: &[&PodFootprint], node: &Node) -> Result<(),
     let Some(allocatable) = node.status.as_ref().and_then(|status| status.allocatable.as_ref()) else {
         return Ok(());
     };
+
     let capacity_of = |name: &str| allocatable.get(name).and_then(|amount| amount.0.parse::<Quantity>().ok());
     let insufficient = |name: &str, requested: i64, used: i64, capacity: i64| Rejection {
         reason: format!("OutOf{name}"),
@@ -142,12 +150,14 @@ fn fits(own: &PodFootprint, others: &[&PodFootprint], node: &Node) -> Result<(),
             "Node didn't have enough resource: {name}, requested: {requested}, used: {used}, capacity: {capacity}"
         ),
     };
+
     let pods = i64::try_from(others.len()).unwrap_or(i64::MAX);
     if let Some(limit) = capacity_of("pods").map(Quantity::value)
         && pods >= limit
     {
         return Err(insufficient("pods", 1, pods, limit));
     }
+
     // The kubelet's order: standard resources first.
     let standard = ["cpu", "memory", "ephemeral-storage"];
     let extended = own.requests.keys().map(String::as_str).filter(|name| !standard.contains(name));
@@ -160,5 +170,6 @@ fn fits(own: &PodFootprint, others: &[&PodFootprint], node: &Node) -> Result<(),
             return Err(insufficient(name, number(*requested), number(used), number(capacity)));
         }
     }
+
     Ok(())
 }

@@ -87,6 +87,7 @@ pub(super) fn pod_resources(pod: &Pod) -> Option<ResourceRequirements> {
         }
         (!list.is_empty()).then_some(list)
     };
+
     let own = pod.spec.as_ref()?.resources.clone().unwrap_or_default();
     let totals = pod_amounts(pod);
     let requests = with_totals(own.requests, totals.cpu_request, totals.memory_request);
@@ -118,6 +119,7 @@ impl Allocation {
     /// The allocation recorded in a running pod's status, falling back to the spec.
     pub fn from_status(pod: &Pod) -> Self {
         let mut allocation = Self::from_spec(pod);
+
         let status = pod.status.as_ref();
         let init = status.and_then(|status| status.init_container_statuses.as_deref()).unwrap_or_default();
         let main = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
@@ -127,12 +129,14 @@ impl Allocation {
                 current.requests.clone_from(allocated_resources);
             }
         }
+
         // The status also has totals for what the spec leaves to the containers. Those are not pod-level resources.
         if let Some(status) = status.filter(|status| status.allocated_resources.is_some()) {
             let limits = status.resources.as_ref().and_then(|resources| resources.limits.as_ref());
             restore(allocation.pod_level.requests.as_mut(), status.allocated_resources.as_ref());
             restore(allocation.pod_level.limits.as_mut(), limits);
         }
+
         allocation
     }
 
@@ -141,6 +145,7 @@ impl Allocation {
         if Self::from_spec(pod) == *self {
             return Arc::clone(pod);
         }
+
         let mut allocated = Pod::clone(pod);
         if let Some(spec) = &mut allocated.spec {
             if self.pod_level != ResourceRequirements::default() || spec.resources.is_some() {
@@ -152,6 +157,7 @@ impl Allocation {
                 }
             }
         }
+
         Arc::new(allocated)
     }
 }
@@ -168,6 +174,7 @@ pub fn resize_summary(pod: &Pod) -> String {
         let to_json = |container: &Container| json!({"name": container.name, "resources": container.resources});
         containers.iter().map(to_json).collect()
     };
+
     let spec = pod.spec.as_ref();
     let mut requested = json!({
         "containers": to_list(spec.map(|spec| spec.containers.as_slice()).unwrap_or_default()),
@@ -179,5 +186,6 @@ pub fn resize_summary(pod: &Pod) -> String {
     if let Some(resources) = spec.and_then(|spec| spec.resources.as_ref()) {
         requested["resources"] = json!(resources);
     }
+
     requested.to_string()
 }

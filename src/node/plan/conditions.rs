@@ -26,6 +26,7 @@ fn containers_ready(summary: &[ContainerSummary], phase: &str) -> ConditionState
     if phase == "Failed" {
         return ConditionState { kind, is_true: false, reason_and_message: Some(("PodFailed", String::new())) };
     }
+
     let counted = summary.iter().filter(|summary| matches!(summary.kind, ContainerKind::Main | ContainerKind::Sidecar));
     let unready: Vec<&str> =
         counted.filter(|summary| !summary.status.ready).map(|summary| summary.status.name.as_str()).collect();
@@ -39,10 +40,12 @@ fn initialized(summary: &[ContainerSummary], phase: &str) -> ConditionState {
     if phase == "Succeeded" {
         return ConditionState { kind, is_true: true, reason_and_message: Some(("PodCompleted", String::new())) };
     }
+
     let main_ran =
         summary.iter().any(|summary| summary.kind == ContainerKind::Main && summary.status.container_id.is_some());
     let incomplete = summary.iter().filter(|summary| !summary.is_initialized());
     let incomplete: Vec<&str> = incomplete.map(|summary| summary.status.name.as_str()).collect();
+
     let is_true = incomplete.is_empty() || main_ran;
     let reason_and_message =
         (!is_true).then(|| ("ContainersNotInitialized", containers_message("incomplete", &incomplete)));
@@ -132,10 +135,12 @@ fn condition(computed: ConditionState, previous: &[PodCondition], input: &PlanIn
     let status = if computed.is_true { "True" } else { "False" };
     let old = previous.iter().find(|old| old.type_ == computed.kind && old.status == status);
     let since = old.and_then(|old| old.last_transition_time.clone()).unwrap_or_else(|| to_meta_time(input.now));
+
     let (reason, message) = match computed.reason_and_message {
         Some((reason, message)) => (Some(reason.to_owned()), (!message.is_empty()).then_some(message)),
         None => (None, None),
     };
+
     PodCondition {
         last_transition_time: Some(since),
         message,

@@ -34,6 +34,7 @@ pub fn normalize_pod(pod: &mut Pod) {
     if let Some(source) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut("kubernetes.io/config.source")) {
         "api".clone_into(source);
     }
+
     let Some(spec) = &mut pod.spec else { return };
     for ephemeral in spec.ephemeral_containers.iter().flatten() {
         // An EphemeralContainer has the same fields as a Container, so it converts through JSON.

@@ -86,9 +86,11 @@ fn waiting_to_start(input: &PlanInput<'_>, container: &Container) -> ContainerSt
         }
         return waiting(&retry.reason, Some(retry.message.clone()));
     }
+
     if let Some(retry) = input.state.container(&container.name).and_then(|state| state.create_error.as_ref()) {
         return waiting(&retry.reason, Some(retry.message.clone()));
     }
+
     not_started(input)
 }
 
@@ -138,6 +140,7 @@ pub(super) fn container_status(
     let newest = known.first();
     let next = next_step(input, kind, container, newest);
     let mut last = known.get(1);
+
     // Until its `postStart` hook finishes, the container is reported as it was before this instance.
     let in_post_start = newest.is_some_and(|run| is_in_post_start(input.state, name, run));
     let state = match newest {
@@ -176,6 +179,7 @@ pub(super) fn container_status(
         _ if terminating && input.state.terminal.is_none() && newest.is_none() => not_started(input),
         _ => waiting_to_start(input, container),
     };
+
     let newest_running = newest.filter(|run| run.is_running());
     let started = is_started(input, container, newest);
     let ready = match kind {
@@ -183,11 +187,13 @@ pub(super) fn container_status(
         ContainerKind::Ephemeral => false,
         _ => newest_running.is_some() && started && is_ready(input, container, newest_running),
     };
+
     // Report the newest instance's ID or, while that instance is not shown yet, the previous one's.
     let shown = newest.filter(|_| !in_post_start).or(last);
     let image = shown
         .and_then(|run| input.state.container(name)?.images.get(&run.attempt).cloned())
         .or_else(|| container.image.clone());
+
     let resources = (kind != ContainerKind::Ephemeral)
         .then(|| resize::actual_resources(input, kind, container, last_reported_resources(input, name)));
     let volume_mounts: Vec<_> = container.volume_mounts.iter().flatten().map(volume_mount).collect();
@@ -215,6 +221,7 @@ pub(super) fn container_status(
         volume_mounts: Some(volume_mounts).filter(|mounts| !mounts.is_empty()),
         ..ContainerStatus::default()
     };
+
     ContainerSummary { kind, next, status }
 }
 
@@ -241,9 +248,11 @@ fn is_ready(input: &PlanInput<'_>, container: &Container, run: Option<&Instance>
     if is_gone && !run.is_some_and(|run| keeps_readiness(input, &container.name, run.attempt)) {
         return false;
     }
+
     if container.readiness_probe.is_none() {
         return true;
     }
+
     let probe_result = input.state.container(&container.name).and_then(|state| state.ready);
     probe_result.is_some_and(|(attempt, ready)| ready && run.is_some_and(|run| run.attempt == attempt))
 }

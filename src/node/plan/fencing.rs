@@ -37,12 +37,14 @@ pub(super) fn plan_grant(input: &PlanInput<'_>, plan: &mut Plan) {
     if input.orphan {
         return;
     }
+
     if input.state.granted_epoch != Some(epoch) {
         if input.state.grant_request.as_ref().is_none_or(|(requested, _)| *requested != epoch) {
             plan.push(PodAction::RequestGrant { epoch });
         }
         return;
     }
+
     if input.observed.is_some_and(|pod| pod.ready) {
         match &input.state.grant_error {
             Some(retry) if retry.at > input.now => plan.wake_by(retry.at),

@@ -87,10 +87,12 @@ pub fn instances(observed: Option<&ObservedPod>, state: &PodWorkerState, name: &
             state: instance_state(&run.phase),
         })
         .collect();
+
     for failed in state.container(name).iter().flat_map(|container| &container.failed_starts) {
         if all.iter().any(|run| run.attempt == failed.attempt && run.state != InstanceState::Created) {
             continue;
         }
+
         all.retain(|run| run.attempt != failed.attempt);
         all.push(Instance {
             attempt: failed.attempt,
@@ -108,6 +110,7 @@ pub fn instances(observed: Option<&ObservedPod>, state: &PodWorkerState, name: &
             },
         });
     }
+
     all.sort_by_key(|run| std::cmp::Reverse(run.attempt));
     all
 }

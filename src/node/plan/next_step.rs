@@ -95,26 +95,31 @@ pub fn next_step(
         }
         return NextStep::Start(first_attempt(input.pod, &container.name));
     };
+
     let (code, finished) = match &run.state {
         InstanceState::Created => return NextStep::Start(run.attempt),
         InstanceState::Running { .. } => return NextStep::Running,
         InstanceState::Exited { code, finished, .. } => (*code, *finished),
     };
+
     if let Some(reset) =
         RestartAll::latest(input).filter(|reset| kind != ContainerKind::Ephemeral && reset.supersedes(run))
     {
         // If the clock goes back, an instance started before the reset time would be reset again.
         return after_back_off(input, container, run, finished, reset.at);
     }
+
     if input.state.container(&container.name).is_some_and(|state| state.replaced == Some(run.attempt)) {
         return NextStep::Start(run.attempt.saturating_add(1));
     }
     if kind == ContainerKind::Init && code == 0 && !input.is_in_current_sandbox(run) && has_main_work_left(input) {
         return NextStep::Start(run.attempt.saturating_add(1));
     }
+
     if !should_restart(input.pod, kind, container, code) && !restarts_after_failed_probe(input, container, run) {
         return if code == 0 { NextStep::Succeeded } else { NextStep::Failed };
     }
+
     after_back_off(input, container, run, finished, finished)
 }
 

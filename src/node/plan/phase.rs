@@ -10,16 +10,19 @@ pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped
     if let Some(last) = final_phase(input, summary, stopped) {
         return last;
     }
+
     let init: Vec<&ContainerSummary> =
         summary.iter().filter(|summary| matches!(summary.kind, ContainerKind::Init | ContainerKind::Sidecar)).collect();
     if init.iter().any(|summary| summary.next == NextStep::Failed) {
         return "Failed";
     }
+
     let mains: Vec<&ContainerSummary> = summary.iter().filter(|summary| summary.kind == ContainerKind::Main).collect();
     let main_ran = mains.iter().any(|summary| summary.status.container_id.is_some());
     if !main_ran && init.iter().any(|summary| !summary.is_initialized()) {
         return "Pending";
     }
+
     let mut running = 0;
     let mut waiting = 0;
     let mut exited = 0;
@@ -34,6 +37,7 @@ pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped
             waiting += 1;
         }
     }
+
     if waiting > 0 {
         return "Pending";
     }
@@ -43,6 +47,7 @@ pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped
     if exited == 0 {
         return "Pending";
     }
+
     if mains.iter().any(|main| !matches!(main.next, NextStep::Succeeded | NextStep::Failed)) {
         return if waits_for_lost_volume(input) { "Pending" } else { "Running" };
     }
@@ -65,12 +70,14 @@ fn final_phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped: boo
         Some("Succeeded") => return Some("Succeeded"),
         _ => {}
     }
+
     if input.state.terminal.is_some() {
         return Some("Failed");
     }
     if !input.is_terminating() || !stopped {
         return None;
     }
+
     let code = |summary: &ContainerSummary| {
         summary.status.state.as_ref()?.terminated.as_ref().map(|terminated| terminated.exit_code)
     };

@@ -36,12 +36,14 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     if input.state.removal_reported {
         return plan;
     }
+
     if !input.observed.is_some_and(|pod| pod.released) {
         super::fencing::plan_grant(input, &mut plan);
     }
     if input.is_frozen() && plan_frozen(input, &mut plan) {
         return plan;
     }
+
     if input.is_terminating() {
         plan_deletion(input, &mut plan);
     } else if input.state.terminal.is_some() || has_terminal_phase(input) {
@@ -59,6 +61,7 @@ pub fn plan(input: &PlanInput<'_>) -> Plan {
     } else if !waits_for_sync(input) {
         plan_running(input, &mut plan);
     }
+
     plan
 }
 
@@ -79,12 +82,14 @@ fn plan_frozen(input: &PlanInput<'_>, plan: &mut Plan) -> bool {
     if !runs {
         return false;
     }
+
     if input.orphan {
         match &input.state.removal_error {
             Some(retry) if retry.at > input.now => plan.wake_by(retry.at),
             _ => plan.push(PodAction::RemoveSandbox),
         }
     }
+
     true
 }
 
@@ -140,9 +145,11 @@ fn plan_deletion(input: &PlanInput<'_>, plan: &mut Plan) {
         }
         return;
     }
+
     if !stop_all(input, plan, "Stopping container") || !is_removable(input, plan) {
         return;
     }
+
     match &input.state.removal_error {
         Some(retry) if retry.at > input.now => plan.wake_by(retry.at),
         _ => plan.push(PodAction::RemoveSandbox),
@@ -180,6 +187,7 @@ fn plan_running(input: &PlanInput<'_>, plan: &mut Plan) {
             return;
         }
     }
+
     if input.observed.is_none_or(|pod| !pod.ready) {
         if !input.host_network() && !input.network_ready {
             // No Event while the agent is still starting.
@@ -194,11 +202,14 @@ fn plan_running(input: &PlanInput<'_>, plan: &mut Plan) {
         }
         return;
     }
+
     resize::plan(input, plan);
+
     let unattached = !state.attached && !input.host_network() && input.network_ready;
     if unattached && is_retry_due(state.network_error.as_ref(), input, plan) {
         plan.push(PodAction::AttachNetwork);
     }
+
     let has_network =
         input.host_network() || (state.attached && input.observed.is_some_and(|pod| !pod.addresses.is_empty()));
     plan_containers(input, plan, has_network);
@@ -217,6 +228,7 @@ fn stop_for_restart_all(input: &PlanInput<'_>, plan: &mut Plan, reset: RestartAl
             all_stopped = false;
         }
     }
+
     all_stopped
 }
 
@@ -225,6 +237,7 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
     if reset.is_some_and(|reset| !stop_for_restart_all(input, plan, reset)) {
         return;
     }
+
     let counts = |run: &Instance| input.is_in_current_sandbox(run) && reset.is_none_or(|reset| !reset.supersedes(run));
     let mut initialized = true;
     let mut mains = 0;
@@ -234,15 +247,18 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
         let known_instances = instances(input.observed, input.state, &container.name);
         known_instances.first().is_some_and(|run| is_in_post_start(input.state, &container.name, run))
     });
+
     let later_ran = |name: &str| {
         let after = Containers::iter(input.pod).skip_while(|(_, other)| other.name != name).skip(1);
         after
             .filter(|(kind, _)| *kind != ContainerKind::Ephemeral)
             .any(|(_, other)| instances(input.observed, input.state, &other.name).iter().any(counts))
     };
+
     for (kind, container) in Containers::iter(input.pod) {
         let name = &container.name;
         let known_instances = instances(input.observed, input.state, name);
+
         // Keep the instance that triggered `RestartAllContainers`: the restart is derived from it.
         let retained = known_instances.iter().find(|run| restart_all_time(container, run).is_some());
         for old in known_instances.iter().skip(2).filter(|run| run.id.is_some() && Some(*run) != retained) {
@@ -251,15 +267,18 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
             }
             plan.push(PodAction::RemoveContainer { container: name.clone(), attempt: old.attempt });
         }
+
         let next = next_step(input, kind, container, known_instances.first());
         if kind == ContainerKind::Main {
             mains += 1;
             finished += usize::from(matches!(next, NextStep::Succeeded | NextStep::Failed));
         }
         init_failed |= kind == ContainerKind::Init && next == NextStep::Failed;
+
         if !initialized && kind != ContainerKind::Ephemeral {
             continue;
         }
+
         // Do not rerun an init container whose record was lost if later containers have run.
         let lost = kind == ContainerKind::Init && known_instances.is_empty() && later_ran(name);
         if !lost {
@@ -269,6 +288,7 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
             blocked |=
                 (is_starting && has_post_start_hook(container)) || blocks_later_containers(input, kind, name, &next);
         }
+
         initialized = match (kind, &next) {
             _ if lost => true,
             (ContainerKind::Ephemeral, _) => initialized,
@@ -280,6 +300,7 @@ fn plan_containers(input: &PlanInput<'_>, plan: &mut Plan, has_network: bool) {
             (ContainerKind::Sidecar, _) => later_ran(name),
         };
     }
+
     if init_failed || (mains > 0 && mains == finished) {
         // The pod's work is finished, so stop the sidecars.
         plan.actions.retain(|action| !matches!(action, PodAction::Start { .. } | PodAction::EnsureImage { .. }));
@@ -332,6 +353,7 @@ fn plan_container(
 ) {
     let name = &container.name;
     let container_state = input.state.container(name);
+
     match next {
         NextStep::Succeeded | NextStep::Failed => {}
         NextStep::Running => {
@@ -363,6 +385,7 @@ fn plan_container(
 
 fn plan_start(input: &PlanInput<'_>, plan: &mut Plan, container: &Container, attempt: u32, has_network: bool) {
     let name = &container.name;
+
     match input.state.images.get(name) {
         Some(ImageState::InProgress) => {}
         Some(ImageState::Failed(retry)) if retry.at > input.now => {

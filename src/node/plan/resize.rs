@@ -27,15 +27,18 @@ fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Contain
     let Some(run) = running_instance(input, &container.name).filter(|_| kind != ContainerKind::Ephemeral) else {
         return ResizeAction::Unchanged;
     };
+
     let current = &run.limits;
     let requested = resources::limits(input.pod, container, 0);
     // Every container has CPU shares; if none are recorded, its limits are unknown.
     if current.cpu_shares.is_none() {
         return ResizeAction::Unchanged;
     }
+
     let cpu_changed = (current.cpu_shares, current.cpu_quota) != (requested.cpu_shares, requested.cpu_quota);
     let request_changed = current.memory_request.is_some() && current.memory_request != requested.memory_request;
     let memory_changed = current.memory != requested.memory || request_changed;
+
     let needs_restart = |resource: &str| {
         let mut policies = container.resize_policy.iter().flatten();
         policies.any(|policy| policy.resource_name == resource && policy.restart_policy == "RestartContainer")
@@ -43,6 +46,7 @@ fn resize_action(input: &PlanInput<'_>, kind: ContainerKind, container: &Contain
     // Earlier versions gave a container without a CPU request the minimum shares. Correcting that restarts nothing.
     let has_cpu_request = resources::container_amounts(input.pod, container).cpu_request.is_some();
     let cpu_resized = cpu_changed && (has_cpu_request || current.cpu_quota != requested.cpu_quota);
+
     match () {
         () if !cpu_changed && !memory_changed => ResizeAction::Unchanged,
         // Stopping an init container would fail it.
@@ -70,9 +74,11 @@ fn pending_resize(input: &PlanInput<'_>) -> Option<Resize> {
             ResizeAction::Limits(limits) => drop(containers.insert(container.name.clone(), limits)),
         }
     }
+
     let current = input.observed?.spec.size();
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(input.pod);
     let requested = PodSize { cpu_shares, cpu_quota, memory };
+
     // Containers that have yet to restart keep their old limits, so the pod must not shrink yet.
     let pod = if any_restart { current.envelope(requested) } else { requested };
     let known = current.cpu_shares.is_some();
@@ -94,6 +100,7 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut Plan) {
             emit_event(plan, None, message, number(generation));
         }
     };
+
     if let Some(PendingResize { reason, requested, .. }) = &resizing.pending {
         emit_once(plan, EventMessage::resize_pending(*reason, requested), generation);
     }
@@ -103,6 +110,7 @@ pub(super) fn plan(input: &PlanInput<'_>, plan: &mut Plan) {
             emit_once(plan, EventMessage::resize_completed(allocated), *generation);
         }
     }
+
     match (pending_resize(input), &input.state.resize_error) {
         (Some(_), Some(retry)) if retry.at > input.now => plan.wake_by(retry.at),
         (Some(resize), _) => plan.push(PodAction::Resize(resize)),

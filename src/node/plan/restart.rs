@@ -80,11 +80,13 @@ impl RestartAll {
         if finished || input.is_terminating() || has_terminal_phase(input) || !has_restart_all_rule(input.pod) {
             return None;
         }
+
         let runs = |container: &Container| instances(input.observed, input.state, &container.name);
         let triggers = Containers::iter(input.pod).flat_map(|(_, container)| {
             runs(container).into_iter().filter_map(move |run| restart_all_time(container, &run))
         });
         let restart_all = Self { at: triggers.max()?, before_first_init: false };
+
         let first = Containers::iter(input.pod)
             .next()
             .filter(|(kind, _)| matches!(kind, ContainerKind::Init | ContainerKind::Sidecar));

@@ -19,10 +19,12 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
     });
     let finished = input.state.terminal.is_some() || has_terminal_phase(input);
     let terminating = input.is_terminating() || finished;
+
     let mut summary: Vec<ContainerSummary> = Vec::new();
     for (kind, container) in Containers::iter(input.pod) {
         summary.push(container_status(input, kind, container, terminating));
     }
+
     // A finished pod that the runtime no longer has keeps its last terminal status.
     let reported = [input.state.status.as_ref(), input.pod.status.as_ref()];
     if finished
@@ -34,6 +36,7 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
     {
         return last.clone();
     }
+
     let phase = phase(input, &summary, stopped);
     let conditions = conditions(input, &summary, phase, previous);
     // A final phase lets controllers replace the pod and the scheduler reuse its resources, so it waits for the last container.
@@ -44,6 +47,7 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
             .unwrap_or("Running"),
         false => phase,
     };
+
     let host_ips: Vec<String> = input.host_ips.iter().map(ToString::to_string).collect();
     let mut pod_ips: Vec<PodIP> = match input.observed {
         Some(_) if input.host_network() => host_ips.iter().map(|ip| PodIP { ip: ip.clone() }).collect(),
@@ -53,10 +57,12 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
     if pod_ips.is_empty() && terminating {
         pod_ips = previous.and_then(|previous| previous.pod_ips.clone()).unwrap_or_default();
     }
+
     let known_start = input.pod.status.as_ref().and_then(|status| status.start_time.clone());
     let started = previous.and_then(|previous| previous.start_time.clone()).or(known_start);
     // A pod that awaits its first fencing grant has no start time, so the leader may still reassign it.
     let started = started.or_else(|| (!input.is_frozen()).then(|| to_meta_time(input.state.first_seen)));
+
     let (reason, message) = match &input.state.terminal {
         Some((reason, message)) => (Some(reason.clone()), Some(message.clone())),
         None if finished => {
@@ -84,6 +90,7 @@ pub fn status(input: &PlanInput<'_>) -> PodStatus {
     let allocated = pod_resources(input.pod);
     // The allocated resources become the actual ones once they are applied.
     let unchanged = previous.and_then(|previous| previous.resources.as_ref()).filter(|_| resize::in_progress(input));
+
     PodStatus {
         allocated_resources: allocated.as_ref().and_then(|allocated| allocated.requests.clone()),
         resources: unchanged.cloned().or(allocated),

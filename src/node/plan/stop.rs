@@ -46,15 +46,18 @@ pub(super) fn stop_all(input: &PlanInput<'_>, plan: &mut Plan, prefix: &str) -> 
             running.push((kind, container.name.clone(), run));
         }
     }
+
     for status in input.observed.iter().flat_map(|pod| &pod.containers) {
         if Containers::find(input.pod, &status.name).is_none() {
             let run = instances(input.observed, input.state, &status.name).into_iter().find(Instance::is_running);
             running.extend(run.map(|run| (ContainerKind::Main, status.name.clone(), run)));
         }
     }
+
     if running.is_empty() {
         return true;
     }
+
     let only_sidecars = running.iter().all(|(kind, ..)| *kind == ContainerKind::Sidecar);
     let last = running.len() - 1;
     for (at, (kind, name, run)) in running.iter().enumerate() {
@@ -68,6 +71,7 @@ pub(super) fn stop_all(input: &PlanInput<'_>, plan: &mut Plan, prefix: &str) -> 
         };
         plan_stop(input, plan, name, run, grace, format!("{prefix} {name}"), StopCause::PodTermination);
     }
+
     false
 }
 
@@ -104,6 +108,7 @@ pub(super) fn plan_stop(
     let in_progress = in_progress.is_some_and(|stop| {
         stop.attempt == run.attempt && stop.kill_at <= saturating_add(kill_at, STOP_TOLERANCE_PERIOD)
     });
+
     if !in_progress {
         plan.push(PodAction::Stop { container: name.to_owned(), attempt: run.attempt, grace, message, cause });
     }

@@ -24,6 +24,7 @@ impl Worker {
             self.csi_task = None;
             return;
         }
+
         if self.csi_task.is_none() && volumes::has_csi_volumes(&desired.pod, &self.shared.cache.read()) {
             let shared = Arc::clone(&self.shared);
             let tokens = Arc::clone(&self.tokens);
@@ -42,6 +43,7 @@ async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTok
     let uid = pod.metadata.uid.clone().unwrap_or_default();
     let dir = shared.pods.pod_dir(&uid);
     let group = VolumeContext::fs_group_of(&pod);
+
     loop {
         tokens.add_requests(volumes::token_requests(&pod, &shared.cache.read()));
         let issued = tokens.refresh(&pod, &dir, Timestamp::now()).await;
@@ -49,6 +51,7 @@ async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTok
         let (reports, republish) =
             volumes::maintain_volumes(drivers, shared.pods.as_ref(), &pod, group, &shared.cache, &issued).await;
         reports.into_iter().for_each(|report| shared.outbox.volume(report));
+
         let pause = async {
             match republish {
                 true => tokio::time::sleep(REPUBLISH_INTERVAL).await,

@@ -28,6 +28,7 @@ impl Worker {
     pub(super) fn devices_blocker(&self, pod: &Arc<Pod>, observed: Option<&ObservedPod>) -> Option<String> {
         let has_started =
             observed.is_some() || pod.status.as_ref().is_some_and(|status| status.phase.as_deref() == Some("Running"));
+
         let emit = self.event_emitter();
         let waker = self.event_sender.clone();
         let event_pod = Arc::clone(pod);
@@ -38,6 +39,7 @@ impl Worker {
             }
             Err(error) => emit(&event_pod, None, prepare_failed(&error)),
         };
+
         let ready =
             self.shared.volumes.drivers.devices.ensure_prepared(pod, has_started, &self.shared.cache.read(), done);
         let ready = ready.inspect_err(|error| self.event_emitter()(pod, None, prepare_failed(error)));
@@ -65,12 +67,14 @@ impl Worker {
         let changes = devices.device_plugins.subscribe();
         let injections = devices.device_plugins.prepare(&self.uid, pod, container).await;
         let injections = injections.inspect_err(|_| self.wake_on_device_change(changes)).map_err(|error| error.0)?;
+
         let edits = devices.edits(&self.uid, container, injections).await.map_err(|error| error.0)?;
         if !edits.skipped.is_empty() {
             let skipped = Vec::from_iter(edits.skipped.iter().copied()).join(", ");
             let text = format!("The container starts without CDI edits that this node does not support: {skipped}");
             self.event_emitter()(pod, Some(&container.name), warning("UnsupportedCDIEdits", text));
         }
+
         edits.apply(spec, &self.shared.pods.pod_dir(&self.uid)).map_err(|error| error.0)
     }
 
@@ -84,10 +88,12 @@ impl Worker {
     ) {
         let devices = &self.shared.volumes.drivers.devices;
         let pod = &desired.pod;
+
         // The stub of an orphaned pod declares no containers, so only the runtime can tell.
         let mut containers = observed.iter().flat_map(|observed| &observed.containers);
         let have_exited = containers.all(|container| matches!(container.phase, ContainerPhase::Exited { .. }));
         let has_finished = || have_exited && is_terminal(&status(&self.input(desired, observed, network_ready)));
+
         if devices.needs_unprepare(&self.uid)
             && has_finished()
             && let Err(error) = devices.release(&self.uid).await

@@ -28,12 +28,14 @@ impl Worker {
 fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvFiles, SpecError> {
     let mut files = EnvFiles::default();
     let mut remaining = MAX_TOTAL_BYTES;
+
     for (volume, path) in referenced {
         let failed = |message: String| SpecError(format!("file {path:?} of volume {volume:?}: {message}"));
         // A pod stored by an earlier version may have any string here.
         if !raftsman_apimachinery::format::dns_label(&volume).is_empty() {
             return Err(failed("invalid volume name".to_owned()));
         }
+
         let subpath = Path::new(path.trim_start_matches('/'));
         match raftsman_runtime::read_subpath(&volumes::fault_disk::empty_dir_path(dir, &volume), subpath, remaining) {
             Ok(bytes) => {
@@ -45,5 +47,6 @@ fn read_files(dir: &Path, referenced: BTreeSet<(String, String)>) -> Result<EnvF
             Err(error) => return Err(failed(error.to_string())),
         }
     }
+
     Ok(files)
 }

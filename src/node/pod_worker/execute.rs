@@ -41,6 +41,7 @@ impl Worker {
     pub(super) async fn execute(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>, action: PodAction) {
         let pod = &desired.pod;
         let operations = Arc::clone(&self.shared.metrics.operations);
+
         match action {
             PodAction::SetUpVolumes => self.set_up_volumes(pod, observed),
             PodAction::CreateSandbox => self.create_sandbox(pod, observed).await,
@@ -71,6 +72,7 @@ impl Worker {
             PodAction::RemoveContainer { container, attempt } => {
                 self.state.emitted_events.insert((container.clone(), CONTAINER_REMOVED_KEY.to_owned(), attempt));
                 crate::logs::drain(&self.shared, pod).await;
+
                 let remove = self.shared.pods.remove_container(&self.uid, &container, attempt);
                 if let Err(error) = operations.runtime_call("remove_container", remove).await {
                     tracing::warn!(container, attempt, %error, "failed to remove old container instance");
@@ -106,6 +108,7 @@ impl Worker {
             None => check_handler(pod, &self.shared.cache.read(), &config.kubelet)
                 .and_then(|()| pod_spec(pod, &config.name, pids, &self.shared.resolver(), fenced)),
         };
+
         let created = match spec {
             Ok(spec) => {
                 let _slot = self.shared.runtime_permits.acquire().await;
@@ -118,6 +121,7 @@ impl Worker {
             }
             Err(error) => Err(error.to_string()),
         };
+
         self.shared.metrics.operations.record_sandbox_start(pod, created.is_ok());
         self.state.attached = false;
         let sandbox = match created {
@@ -130,6 +134,7 @@ impl Worker {
                 return;
             }
         };
+
         self.state.sandbox_error = None;
         // Attach the network right away instead of waiting for the next plan.
         if !pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false) {
@@ -139,6 +144,7 @@ impl Worker {
 
     async fn attach_network(&mut self, observed: Option<&ObservedPod>) {
         let previous = observed.map(|observed| observed.addresses.clone()).unwrap_or_default();
+
         let attached = match observed.and_then(|observed| observed.netns.clone()) {
             Some(netns) => {
                 let interface = PodInterface { uid: self.uid.clone(), netns, previous: previous.clone() };
@@ -151,6 +157,7 @@ impl Worker {
             }
             None => Err("the pod has no network namespace".to_owned()),
         };
+
         let result = match attached {
             Ok(addresses) if addresses.is_empty() => Err("no IP address was assigned to the pod".to_owned()),
             Ok(addresses) if addresses == previous => Ok(()),
@@ -159,6 +166,7 @@ impl Worker {
             }
             Err(error) => Err(error),
         };
+
         match result {
             Ok(()) => (self.state.attached, self.state.network_error) = (true, None),
             Err(error) => {
@@ -177,12 +185,14 @@ impl Worker {
         let Some(ImageState::Present(image)) = self.state.images.get(name).cloned() else {
             return;
         };
+
         let streak =
             instances(observed, &self.state, name).first().map_or(0, |run| crash_streak(&self.state, container, run));
         let created = match self.fence_volumes(pod, observed).await {
             Ok(()) => self.create_container(pod, container, attempt, &image).await,
             Err(error) => Err(CreateContainerError::Transient(error.0)),
         };
+
         let now = Timestamp::now();
         let state = self.state.container_mut(name);
         match created {
@@ -196,6 +206,7 @@ impl Worker {
                 state.images.retain(|run, _| run.saturating_add(1) >= attempt);
                 state.images.insert(attempt, container.image.clone().unwrap_or_default());
                 state.failed_starts.retain(|failed| failed.attempt.saturating_add(1) >= attempt);
+
                 // The next instance resolves its image again.
                 self.state.images.remove(name);
                 self.emit_event(pod, Some(name), EventMessage::created(name));
@@ -208,6 +219,7 @@ impl Worker {
                 state.backoff_key = Some(BackoffKey::of(container));
                 state.failed_starts.retain(|failed| failed.attempt.saturating_add(1) >= attempt);
                 state.failed_starts.push(FailedStart { attempt, at: now, message: error.clone() });
+
                 self.state.images.remove(name);
                 self.emit_event(pod, Some(name), EventMessage::failed(&error));
             }
@@ -227,7 +239,9 @@ impl Worker {
         let Some(hook) = super::hooks::post_start(container) else {
             return;
         };
+
         self.state.container_mut(&container.name).pending_post_start = Some(attempt);
+
         let pods = Arc::clone(&self.shared.pods);
         let uid = self.uid.clone();
         let waker = self.event_sender.clone();
@@ -235,6 +249,7 @@ impl Worker {
         let pod = Arc::clone(pod);
         let name = container.name.clone();
         let address = self.addresses.first().copied();
+
         spawn_in_span(async move {
             let hook = super::hooks::run(pods.as_ref(), &uid, &name, address, &hook, POST_START_TIMEOUT);
             let result = try_catch_async(hook)
@@ -268,6 +283,7 @@ impl Worker {
         for (source, names) in &env.skipped {
             self.emit_event(pod, None, EventMessage::invalid_env_names(names, source));
         }
+
         let env = Arc::new(env);
         let bound =
             self.resolve_mounts(pod, container, &env).await.map_err(|error| CreateContainerError::Config(error.0))?;
@@ -276,11 +292,13 @@ impl Worker {
         if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.shared.machine.app_armor {
             self.emit_event(pod, Some(&container.name), EventMessage::no_app_armor());
         }
+
         let _slot = self.shared.runtime_permits.acquire().await;
         let operations = &self.shared.metrics.operations;
         let started =
             operations.runtime_call("start_container", self.shared.pods.start_container(&self.uid, &spec)).await;
         operations.record_container_start(pod, &container.name, attempt, started.is_ok());
+
         match started {
             Ok(_) => Ok(()),
             Err(RuntimeError::RunsAsRoot(error)) => Err(CreateContainerError::Config(error)),

@@ -17,6 +17,7 @@ impl Worker {
             self.state.granted_epoch = Some(epoch);
             return;
         }
+
         let metadata = &pod.metadata;
         let text = |part: &Option<String>| part.clone().unwrap_or_default();
         // The text must be unique, so that every request is a write and is ordered with all other writes.
@@ -24,6 +25,7 @@ impl Worker {
         let term = lease.term;
         let promise = format!("term {term}, row {epoch} of renewals, {until:.3} s of boot time");
         self.state.grant_request = Some((epoch, promise.clone()));
+
         let namespace = text(&metadata.namespace);
         let name = text(&metadata.name);
         let uid = text(&metadata.uid);

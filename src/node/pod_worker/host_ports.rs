@@ -16,9 +16,11 @@ impl Worker {
         let running = |run: &ContainerStatus| matches!(run.phase, ContainerPhase::Running { .. });
         let any_running = observed.is_some_and(|observed| observed.containers.iter().any(running));
         self.finished.store(is_terminal && !any_running, Ordering::SeqCst);
+
         let is_finished = self.state.terminal.is_some() || is_terminal;
         let addresses = observed.filter(|_| !is_finished).map(|observed| observed.addresses.as_slice());
         let ports = addresses.map(|ips| host_ports(&desired.pod, ips)).unwrap_or_default();
+
         for port in &ports {
             if let Some(problem) = unserved_reason(port) {
                 let key = (String::new(), "HostPortNotServed".to_owned(), u32::from(port.port));
@@ -27,6 +29,7 @@ impl Worker {
                 }
             }
         }
+
         self.shared.host_ports.send_if_modified(|all| match ports.is_empty() {
             true => all.remove(&self.uid).is_some(),
             false => {

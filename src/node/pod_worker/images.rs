@@ -22,9 +22,11 @@ impl Worker {
         if self.is_image_in_progress(&name) {
             return;
         }
+
         let reference = image_reference(container);
         let image_name = container.image.clone().unwrap_or_default();
         let policy = container.image_pull_policy.clone().unwrap_or_else(|| default_policy(&reference).to_owned());
+
         // Keep earlier failures, so that the backoff continues.
         let last_failure = match self.state.images.insert(name.clone(), ImageState::InProgress) {
             Some(ImageState::Failed(retry)) => Some(retry),
@@ -35,11 +37,13 @@ impl Worker {
             self.state.pull_errors.insert(name.clone(), last_failure);
         }
         self.state.container_mut(&name).image.clone_from(&image_name);
+
         let secrets = pull_secrets(pod, &self.shared.cache.read());
         let images = self.shared.images_for(pod);
         let waker = self.event_sender.clone();
         let event_pod = Arc::clone(pod);
         let emit = self.event_emitter();
+
         spawn_in_span(async move {
             let on_pull = || {
                 if !secrets.missing.is_empty() {
@@ -47,12 +51,14 @@ impl Worker {
                 }
                 emit(&event_pod, Some(&name), EventMessage::pulling(&image_name));
             };
-            let found =
+
+            let outcome =
                 try_catch_async(resolve_or_pull(images.as_ref(), &reference, &secrets.found, &policy, on_pull)).await;
-            let result = found.unwrap_or_else(|panic| {
+            let result = outcome.unwrap_or_else(|panic| {
                 let panic = panic.record("pod-worker", format!("pulling image {reference}"));
                 Err((RuntimeError::Transient(panic.to_string()), false))
             });
+
             // The send fails only if the worker has ended with its pod.
             let _ =
                 waker.send(WorkerEvent::Image { container: name, image: image_name, result: Box::new(result) }).await;
@@ -87,19 +93,23 @@ impl Worker {
             let failed = |error: RuntimeError| {
                 VolumeError(format!("MountVolume.SetUp failed for volume \"{volume}\" : {error}"))
             };
+
             let on_pull = || {
                 if !secrets.missing.is_empty() {
                     emit(EventMessage::no_pull_secrets(&secrets.missing));
                 }
                 emit(EventMessage::pulling(&image_name));
             };
-            let found = resolve_or_pull(images, &reference, &secrets.found, &policy, on_pull).await;
-            let PulledImage { image, pull_duration: elapsed } = found.map_err(|(error, _)| failed(error))?;
+
+            let outcome = resolve_or_pull(images, &reference, &secrets.found, &policy, on_pull).await;
+            let PulledImage { image, pull_duration: elapsed } = outcome.map_err(|(error, _)| failed(error))?;
             if let Some(elapsed) = elapsed {
                 emit(EventMessage::pulled(&image_name, elapsed));
             }
+
             images.mount(&image.id, &volumes::pod_volume_dir(dir, volume)).await.map_err(failed)?;
         }
+
         Ok(())
     }
 
@@ -114,16 +124,19 @@ impl Worker {
         {
             return;
         }
+
         let pod = Arc::clone(&self.desired.borrow().pod);
         let Some((_, container)) = Containers::find(&pod, &name) else {
             return;
         };
         let image_name = container.image.clone().unwrap_or_default();
+
         match &result {
             Ok(PulledImage { pull_duration: None, .. }) | Err((_, false)) => {}
             Ok(pulled) => self.shared.metrics.operations.record_image_pull(pulled.pull_duration),
             Err(_) => self.shared.metrics.operations.record_image_pull(None),
         }
+
         let state = match result {
             Ok(PulledImage { image, pull_duration: elapsed }) => {
                 let message = elapsed.map_or_else(
@@ -150,11 +163,13 @@ impl Worker {
                         "ErrImagePull"
                     }
                 };
+
                 self.emit_event(&pod, Some(&name), EventMessage::failed(reason));
                 let last = self.state.pull_errors.remove(&name);
                 ImageState::Failed(Retry::next_with_delay(last.as_ref(), Timestamp::now(), reason, text, pull_delay))
             }
         };
+
         self.state.images.insert(name, state);
     }
 }
@@ -182,6 +197,7 @@ async fn resolve_or_pull(
             Err(error) => return Err((error, false)),
         }
     }
+
     on_pull();
     let start = Instant::now();
     match images.pull(reference, secrets).await {

@@ -36,6 +36,7 @@ impl Worker {
         let pod = Arc::clone(&desired.pod);
         let terminating = desired.orphan || pod.metadata.deletion_timestamp.is_some();
         let pod_ip = self.addresses.first().copied();
+
         for (kind, container) in Containers::iter(&pod) {
             let all = instances(observed, &self.state, &container.name);
             let newest = all.first().filter(|run| !is_in_post_start(&self.state, &container.name, run));
@@ -46,17 +47,20 @@ impl Worker {
             let stopping =
                 self.state.container(&container.name).and_then(|container_state| container_state.stop.as_ref());
             let stopping = stopping.map(|stop| stop.attempt);
+
             let probed = since.filter(|_| kind != ContainerKind::Init);
             let Some((attempt, since)) = probed else {
                 self.probes.stop_container(&container.name);
                 continue;
             };
+
             // Readiness probing continues during termination, so that clients learn when the container stops
             // responding.
             let terminating = terminating || stopping == Some(attempt);
             let container_state = self.state.container(&container.name);
             let started = container.startup_probe.is_none()
                 || container_state.is_some_and(|container_state| container_state.started == Some(attempt));
+
             for (kind, probe) in declared_probes(container) {
                 let Some(probe) = probe else { continue };
                 let is_done = (kind == ProbeKind::Startup && started) || (terminating && kind != ProbeKind::Readiness);
@@ -66,6 +70,7 @@ impl Worker {
                 if is_done || self.probes.is_running(&container.name, kind, attempt) {
                     continue;
                 }
+
                 let prober = Prober {
                     pods: Arc::clone(&self.shared.pods),
                     uid: self.uid.clone(),
@@ -87,6 +92,7 @@ impl Worker {
         self.metrics.record_probe(&event);
         let pod = Arc::clone(&self.desired.borrow().pod);
         let name = event.container.as_str();
+
         match &event.outcome {
             ProbeResult::Success => {}
             ProbeResult::Warning(output) => {
@@ -100,12 +106,14 @@ impl Worker {
                 self.emit_event(&pod, Some(name), EventMessage::unhealthy(event.kind.title(), output));
             }
         }
+
         let Some(health) = event.health else { return };
         let probe = Containers::find(&pod, name).and_then(|(_, container)| {
             declared_probes(container).into_iter().find(|(kind, _)| *kind == event.kind).and_then(|(_, probe)| probe)
         });
         let grace = probe.and_then(|probe| probe.termination_grace_period_seconds);
         let grace = grace.map(duration_from_secs);
+
         let attempt = event.attempt;
         let state = self.state.container_mut(name);
         match (event.kind, health) {
@@ -132,8 +140,10 @@ impl Worker {
         if !self.content_stale || self.state.volumes != VolumeState::Ready || gone {
             return;
         }
+
         self.content_stale = false;
         self.downward_snapshot = shown;
+
         let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
         let dir = self.shared.pods.pod_dir(&self.uid);
         let cache = Arc::clone(&self.shared.cache);
@@ -141,6 +151,7 @@ impl Worker {
         let host = Arc::clone(&self.shared.volumes);
         let tokens = self.tokens.issued();
         let work = move || volumes::refresh(&pod, &facts, &dir, &host, &cache, &tokens);
+
         match try_catch_blocking(work).await {
             Ok(Ok(())) => {}
             // Deleting a namespace deletes its ConfigMaps and Secrets while its pods are still stopping.

@@ -30,6 +30,7 @@ fn differs(stored: Option<&PodStatus>, new: &PodStatus) -> bool {
         old.is_some_and(|old| old.status == new.status && old.reason == new.reason && old.message == new.message)
     };
     let reports = |kind: &str| new.conditions.iter().flatten().any(|new| new.type_ == kind);
+
     stored.phase != new.phase
         || stored.observed_generation != new.observed_generation
         || stored.pod_ip != new.pod_ip
@@ -48,6 +49,7 @@ impl Worker {
         let previous = self.state.status.as_ref();
         let first_seen = self.state.first_seen;
         self.shared.metrics.operations.record_status(&desired.pod, previous, &status, first_seen);
+
         let metadata = &desired.pod.metadata;
         let namespace = or_empty(&metadata.namespace);
         let name = or_empty(&metadata.name);
@@ -64,11 +66,13 @@ impl Worker {
                 cache.api_uid(&key, &self.uid)
             }
         };
+
         let Some(uid) = api_uid else {
             // A static pod is reported on once the masters have its mirror.
             self.state.status = Some(status);
             return;
         };
+
         let changed = self.state.status.as_ref() != Some(&status);
         let differs = differs(desired.pod.status.as_ref(), &status);
         let due = match changed {
@@ -80,6 +84,7 @@ impl Worker {
             self.state.status = Some(status);
             return;
         }
+
         match serde_json::to_vec(&status) {
             Ok(json) => {
                 // A static pod's mirror has a UID of its own, and may be replaced while a report is held.
@@ -140,6 +145,7 @@ fn queue_event(outbox: &Outbox, pod: &Pod, event: PodEvent) {
         };
         format!("spec.{list}{{{name}}}")
     });
+
     let regarding = ObjectReference {
         api_version: Some("v1".to_owned()),
         kind: Some("Pod".to_owned()),
@@ -149,6 +155,7 @@ fn queue_event(outbox: &Outbox, pod: &Pod, event: PodEvent) {
         resource_version: pod.metadata.resource_version.clone(),
         field_path: path,
     };
+
     match serde_json::to_vec(&regarding) {
         Ok(regarding) => outbox.event(EventReport {
             regarding: regarding.into(),

@@ -67,6 +67,7 @@ impl StatusSender {
         } else if hold.report.replace(report).is_none() {
             let shared = Arc::clone(&self.hold);
             let outbox = Arc::clone(&self.outbox);
+
             self.timer = Some(AbortOnDropHandle::new(spawn_in_span(async move {
                 tokio::time::sleep(MAX_HOLD_PERIOD).await;
                 let mut hold = shared.lock();
@@ -138,11 +139,13 @@ mod tests {
         let check = |pod: Value, status: Value| {
             is_preliminary(&serde_json::from_value(pod).unwrap(), &serde_json::from_value(status).unwrap())
         };
+
         let pending = json!({ "phase": "Pending" });
         assert!(check(json!({ "metadata": {}, "status": pending }), pending.clone()));
         for status in [json!({ "phase": "Failed" }), json!({ "phase": "Pending", "podIP": "10.244.1.2" })] {
             assert!(!check(json!({ "metadata": {} }), status));
         }
+
         let claim = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data" } });
         let set =
             json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "a", "uid": "b", "controller": true });

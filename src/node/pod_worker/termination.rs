@@ -60,6 +60,7 @@ impl Worker {
         if cause == StopCause::PodTermination {
             self.state.terminating_since.get_or_insert(now);
         }
+
         let state = self.state.container_mut(&name);
         if cause == StopCause::Replaced {
             state.replaced = Some(attempt);
@@ -69,10 +70,12 @@ impl Worker {
             state.stopped_by_probe = Some(attempt);
         }
         let previous = state.stop.replace(PendingStop { attempt, kill_at });
+
         self.probes.stop_liveness_and_startup(&name);
         if previous.is_none_or(|stop| stop.attempt != attempt) {
             self.emit_event(pod, Some(&name), EventMessage::killing(message));
         }
+
         let pods = Arc::clone(&self.shared.pods);
         let uid = self.uid.clone();
         let waker = self.event_sender.clone();
@@ -93,6 +96,7 @@ impl Worker {
                     // The hook's task reports its own failure or timeout.
                     let _ = tokio::time::timeout(grace, finished.cancelled()).await;
                 }
+
                 let remaining = grace.saturating_sub(start.elapsed());
                 // As upstream: the container gets two seconds, however long the hook took.
                 let remaining = if grace.is_zero() { remaining } else { remaining.max(Duration::from_secs(2)) };
@@ -101,6 +105,7 @@ impl Worker {
                     Err(error) => Some(error.to_string()),
                 }
             };
+
             let error = try_catch_async(stop).await.unwrap_or_else(|panic| {
                 Some(panic.record("pod-worker", format!("stopping container {name}")).to_string())
             });
@@ -108,6 +113,7 @@ impl Worker {
                 emit(&pod, None, EventMessage::failed_kill(error));
                 tokio::time::sleep(Duration::from_secs(1)).await;
             }
+
             let _ = waker.send(WorkerEvent::Stopped { container: name, attempt, error }).await;
         });
     }
@@ -121,22 +127,26 @@ impl Worker {
         if let Err(error) = self.unfence_volumes().await {
             return vec![error.0];
         }
+
         let mut errors = Vec::new();
         match self.shared.metrics.operations.runtime_call(operation, stop_sandbox).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => errors.push(error.to_string()),
         }
+
         let drivers = &self.shared.volumes.drivers;
         // A process that could not be killed may still use its devices.
         if errors.is_empty() {
             errors.extend(drivers.devices.release(&self.uid).await.err().map(|error| error.0));
         }
+
         let kubelet = self.shared.volumes.kubelet.clone();
         let uid = self.uid.clone();
         match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
         }
+
         errors.extend(drivers.tear_down_pod(&self.uid).await.err().map(|error| error.0));
         errors
     }
@@ -144,16 +154,19 @@ impl Worker {
     /// Releases the pod's resources but keeps its records.
     pub(super) async fn release(&mut self, pod: &Pod) {
         (self.probes, self.storage_limit_task, self.token_task, self.csi_task) = Default::default();
+
         let mut errors = Vec::new();
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
         errors.extend(self.tear_down("stop_podsandbox", self.shared.pods.release_pod(&self.uid)).await);
         self.state.attached = false;
+
         if errors.is_empty() {
             self.state.release_error = None;
             return;
         }
+
         let error = errors.join("; ");
         self.emit_event(pod, None, EventMessage::failed_kill(&error));
         self.state.release_error =
@@ -162,18 +175,21 @@ impl Worker {
 
     pub(super) async fn remove_sandbox(&mut self, pod: &Pod) {
         (self.probes, self.csi_task) = Default::default();
+
         let mut errors = Vec::new();
         if let Err(error) = self.shared.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
         crate::logs::drain(&self.shared, pod).await;
         errors.extend(self.tear_down("remove_podsandbox", self.shared.pods.remove_pod(&self.uid)).await);
+
         if errors.is_empty() {
             self.state.removal_error = None;
             self.removed.store(true, Ordering::SeqCst);
             self.state.emitted_events.insert(sandbox_removed_key());
             return;
         }
+
         let error = errors.join("; ");
         self.emit_event(pod, None, EventMessage::failed_kill(&error));
         self.state.removal_error =

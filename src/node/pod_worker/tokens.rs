@@ -27,11 +27,13 @@ impl Worker {
             self.token_task = None;
             return;
         }
+
         if self.token_task.is_none() && self.tokens.next_refresh_in(Timestamp::now()).is_some() {
             let dir = self.shared.pods.pod_dir(&self.uid);
             let tokens = Arc::clone(&self.tokens);
             let pod = Arc::clone(&desired.pod);
             let waker = self.event_sender.clone();
+
             let renew = move || renew(Arc::clone(&tokens), Arc::clone(&pod), dir.clone(), waker.clone());
             let renew = restart_on_panic("pod-tokens", renew);
             self.token_task = Some(AbortOnDropHandle::new(spawn_in_span(renew)));
@@ -42,6 +44,7 @@ impl Worker {
 async fn renew(tokens: Arc<PodTokens>, pod: Arc<Pod>, dir: PathBuf, waker: mpsc::Sender<WorkerEvent>) {
     let mut failures = 0_u32;
     let mut min_delay = Duration::ZERO;
+
     while let Some(wait) = tokens.next_refresh_in(Timestamp::now()) {
         tokio::join!(sleep_by_either_clock(wait, Timestamp::now), sleep(min_delay));
         let before = tokens.issued();

@@ -33,6 +33,7 @@ impl Worker {
     pub(super) async fn fence_volumes(&mut self, pod: &Pod, observed: Option<&ObservedPod>) -> Result<(), VolumeError> {
         let fencing = self.pod_fencing(pod, observed);
         let outcomes = self.shared.volumes.drivers.fence_volumes(&self.uid, &fencing).await?;
+
         for (volume, outcome) in outcomes {
             let event = match outcome {
                 FencingOutcome::Fenced => EventMessage::volume_fenced(&volume),
@@ -42,12 +43,14 @@ impl Worker {
                     return Err(VolumeError(format!("the file system of volume {volume:?} has been shut down")));
                 }
             };
+
             if self.state.emitted_events.insert((volume, event.reason.to_string(), 0)) {
                 self.emit_event(pod, None, event);
                 // A pending expansion waits until the volume is fenced.
                 self.content_notify.notify_one();
             }
         }
+
         Ok(())
     }
 

@@ -32,6 +32,7 @@ impl Worker {
             VolumeState::Failed(retry) => Some(retry),
             _ => None,
         };
+
         let awaited = volumes::waiting_for(pod, &self.shared.cache.read());
         let awaited = awaited.or_else(|| self.grant_blocker(pod, observed));
         if let Some(reason) = awaited.or_else(|| self.devices_blocker(pod, observed)) {
@@ -40,8 +41,10 @@ impl Worker {
             self.state.volumes = VolumeState::Failed(retry);
             return;
         }
+
         self.state.volumes = VolumeState::InProgress { since: Timestamp::now(), last };
         self.downward_snapshot = DownwardSnapshot::from_pod(pod);
+
         let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
         let pods = Arc::clone(&self.shared.pods);
         let uid = self.uid.clone();
@@ -54,11 +57,13 @@ impl Worker {
         let tokens = Arc::clone(&self.tokens);
         let images = self.shared.images_for(&pod);
         let emit = self.event_emitter();
+
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
         let kubelet = host.kubelet.clone();
         let drivers = Arc::clone(&host.drivers);
         let fencing = self.pod_fencing(&pod, observed);
+
         spawn_in_span(async move {
             let tokens = tokens.refresh(&pod, &dir, Timestamp::now()).await;
             let emit_for_pod = |message| emit(&pod, None, message);
@@ -68,6 +73,7 @@ impl Worker {
                 }
                 Err(error) => Ok(Err(error)),
             };
+
             let result = match mounted {
                 Ok(Ok(())) => {
                     let uid = uid.clone();
@@ -84,8 +90,10 @@ impl Worker {
                 Ok(Err(error)) => Ok(Err(error)),
                 Err(panic) => Err(panic),
             };
+
             let result = result
                 .unwrap_or_else(|panic| Err(VolumeError(panic.record("pod-worker", "setting up volumes").to_string())));
+
             let worker_gone = waker.send(WorkerEvent::Volumes(result)).await.is_err();
             // An agent that is only shutting down leaves its pods alone.
             if worker_gone && removed.load(Ordering::SeqCst) {

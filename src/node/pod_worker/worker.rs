@@ -197,12 +197,14 @@ impl Worker {
         let mut masters = self.shared.fencing.masters();
         let mut adopted = false;
         let mut rounds = 0_u32;
+
         loop {
             self.activity = Cow::Borrowed("reading its state");
             let desired = self.desired.borrow_and_update().clone();
             let network_ready = *network.borrow_and_update();
             synced_epoch.mark_unchanged();
             self.state.resizing.clone_from(&desired.resizing);
+
             let round_start = Instant::now();
             let observed = match self.observe(&desired).await {
                 Ok(observed) => observed,
@@ -212,6 +214,7 @@ impl Worker {
                     continue;
                 }
             };
+
             if !std::mem::replace(&mut adopted, true) {
                 self.adopt(&desired.pod, observed.as_ref());
             }
@@ -221,11 +224,13 @@ impl Worker {
                 Some(observed) => observed.addresses.clone(),
                 None => Vec::new(),
             };
+
             self.discard_stale_images(&desired.pod);
             self.check_for_new_volumes(&desired.pod);
             self.terminate_if_volumes_shut_down(&desired, observed.as_ref());
             self.reconcile_host_ports(&desired, observed.as_ref());
             self.release_devices_if_finished(&desired, observed.as_ref(), network_ready).await;
+
             let plan = self.plan(&desired, observed.as_ref(), network_ready);
             if !plan.actions.is_empty() {
                 // Avoid a busy loop if an action reports success but has no effect.
@@ -233,12 +238,14 @@ impl Worker {
                 if rounds > MAX_ROUNDS {
                     tokio::time::sleep(RETRY_DELAY).await;
                 }
+
                 // Report before acting, so that users see ContainerCreating.
                 self.report(&desired, observed.as_ref(), network_ready);
                 for action in plan.actions {
                     self.activity = Cow::Owned(action.describe());
                     self.execute(&desired, observed.as_ref(), action).await;
                 }
+
                 let operation = if observed.is_some() { "update" } else { "create" };
                 self.shared.metrics.operations.record_worker_round(operation, round_start);
                 if self.state.removal_reported {
@@ -247,6 +254,7 @@ impl Worker {
                 self.drain();
                 continue;
             }
+
             rounds = 0;
             self.activity = Cow::Borrowed("reconciling its probes and volumes");
             self.reconcile_probes(&desired, observed.as_ref());
@@ -255,10 +263,12 @@ impl Worker {
             self.reconcile_csi_volumes(&desired, observed.as_ref());
             self.reconcile_fencing(&desired, observed.as_ref()).await;
             self.refresh_mounted_files(&desired, observed.as_ref()).await;
+
             let due = self.report(&desired, observed.as_ref(), network_ready);
             // The phase may have become terminal.
             self.reconcile_host_ports(&desired, observed.as_ref());
             self.shared.metrics.operations.record_worker_round("sync", round_start);
+
             self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut synced_epoch, &mut masters).await;
         }
     }
@@ -329,6 +339,7 @@ impl Worker {
         if desired.orphan || (observed.is_none() && self.state.emitted_events.contains(&sandbox_removed_key())) {
             return None;
         }
+
         let input = self.input(desired, observed, network_ready);
         let due = status_deferred_until(&input);
         if due.is_none() {
@@ -362,6 +373,7 @@ impl Worker {
                 None => std::future::pending().await,
             }
         };
+
         tokio::select! {
             () = timer => {}
             Ok(()) = network.changed() => {}
@@ -371,6 +383,7 @@ impl Worker {
             Some(event) = self.events.recv() => self.handle_event(event),
             Some(event) = self.probe_events.1.recv() => self.on_probe_event(event),
         }
+
         self.drain();
     }
 
@@ -405,18 +418,21 @@ impl Worker {
     fn on_content_changed(&mut self) {
         self.content_stale = true;
         self.content_notify.notify_one();
+
         let now = Timestamp::now();
         for container in self.state.containers.values_mut() {
             if let Some(create_error) = &mut container.create_error {
                 create_error.at = now;
             }
         }
+
         for image in self.state.images.values_mut() {
             // The pull secret may have been created.
             if let ImageState::Failed(retry) = image {
                 retry.at = now;
             }
         }
+
         if let crate::plan::VolumeState::Failed(retry) = &mut self.state.volumes {
             retry.at = now;
         }

@@ -63,6 +63,7 @@ pub async fn run_hook(
         let request = GetRequest { user_agent: HOOK_USER_AGENT, ..http_request(pod_ip, target).await? };
         return fetch(request).await.map(drop).map_err(CheckError::HookFailed);
     }
+
     match check(pods, uid, container, pod_ip, target).await {
         ProbeResult::Success | ProbeResult::Warning(_) => Ok(()),
         ProbeResult::Failure(error) | ProbeResult::Error(error) => Err(CheckError::HookFailed(error)),
@@ -115,6 +116,7 @@ async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -
     let request =
         ExecRequest { container: container.to_owned(), command: command.to_vec(), tty: false, outlives_agent: false };
     let io = AttachIo { stdin: None, stdout: Some(sender.clone()), stderr: Some(sender), resize: None };
+
     let collect = async move {
         let mut text = Vec::new();
         while let Some(bytes) = output.recv().await {
@@ -123,6 +125,7 @@ async fn exec(pods: &dyn Pods, uid: &str, container: &str, command: &[String]) -
         }
         String::from_utf8_lossy(&text).trim_end().to_owned()
     };
+
     let (code, text) = tokio::join!(pods.exec(uid, request, io), collect);
     match code {
         Ok(0) => ProbeResult::Success,

@@ -77,16 +77,19 @@ impl GetRequest {
         else {
             return Ok(None);
         };
+
         let parse_error = |error: url::ParseError| format!("failed to parse Location header {location:?}: {error}");
         let current = Url::parse(&self.url()).map_err(parse_error)?;
         let next = current.join(location).map_err(parse_error)?;
         let port = next.port_or_known_default();
+
         let (Some(host), Some(port), "http" | "https") = (next.host_str(), port, next.scheme()) else {
             return Err(format!("unsupported protocol scheme {:?}", next.scheme()));
         };
         if next.host_str() != current.host_str() {
             return Ok(None);
         }
+
         let relative = Url::parse(location).is_err();
         Ok(Some(Self {
             addresses: self.addresses.iter().map(|address| SocketAddr::new(address.ip(), port)).collect(),
@@ -112,6 +115,7 @@ pub async fn download(url: &str) -> Result<String, String> {
     else {
         return Err(format!("{url}: not an http or https URL"));
     };
+
     let get = GetRequest {
         addresses: dial::resolve(host.trim_matches(['[', ']']), port).await.map_err(|error| error.to_string())?,
         host: parsed.port().map_or_else(|| host.to_owned(), |port| format!("{host}:{port}")),
@@ -122,6 +126,7 @@ pub async fn download(url: &str) -> Result<String, String> {
         user_agent: PROBE_USER_AGENT,
         verification: TlsVerification::SystemRoots,
     };
+
     match fetch(get).await? {
         HttpResponse { status: 200, truncated: false, body, .. } => Ok(body),
         HttpResponse { status: 200, .. } => Err(format!("{url}: longer than {MAX_DOWNLOAD_BYTES} bytes")),
@@ -158,6 +163,7 @@ async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
     if !get.https {
         return exchange(get, stream).await;
     }
+
     let (trust, name) = match get.verification {
         TlsVerification::Skip => {
             let peer = stream.peer_addr().map_err(|error| error.to_string())?;
@@ -169,6 +175,7 @@ async fn send_once(get: &GetRequest) -> Result<HttpResponse, String> {
             (Trust::System, ServerName::try_from(host).map_err(|error| error.to_string())?)
         }
     };
+
     let config = client_config(trust, None, &[]).map_err(|error| error.to_string())?;
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, stream).await;
     exchange(get, stream.map_err(|error| error.to_string())?).await
@@ -180,15 +187,18 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
 ) -> Result<HttpResponse, String> {
     let (mut sender, connection) = http1::handshake(stream).await.map_err(|error| error.to_string())?;
     let connection = tokio_util::task::AbortOnDropHandle::new(task::spawn(connection));
+
     let mut request = http::Request::get(&get.path);
     for (name, value) in get.all_headers() {
         request = request.header(name, value);
     }
     let request = request.body(Full::default()).map_err(|error| error.to_string())?;
     let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
+
     let status = response.status().as_u16();
     let location = response.headers().get(http::header::LOCATION);
     let location = location.map(|location| String::from_utf8_lossy(location.as_bytes()).into_owned());
+
     // Read the body so that the server sees a complete exchange. An oversized body is not a failure.
     let limit = if get.verification == TlsVerification::Skip { MAX_PROBE_BODY_BYTES } else { MAX_DOWNLOAD_BYTES };
     let mut body = Limited::new(response.into_body(), limit);
@@ -201,6 +211,7 @@ async fn exchange<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         };
         read.extend(frame.data_ref().into_iter().flatten());
     }
+
     drop(connection);
     Ok(HttpResponse { status, location, body: String::from_utf8_lossy(&read).into_owned(), truncated })
 }

@@ -73,10 +73,12 @@ pub fn resolve_target(container: &Container, probe: &Probe) -> Result<ProbeTarge
     if let Some(exec) = &probe.exec {
         return Ok(ProbeTarget::Exec(exec.command.clone().unwrap_or_default()));
     }
+
     let host = |host: &Option<String>| host.clone().filter(|host| !host.is_empty());
     if let Some(tcp) = &probe.tcp_socket {
         return Ok(ProbeTarget::Tcp { host: host(&tcp.host), port: resolve_port(container, &tcp.port)? });
     }
+
     if let Some(get) = &probe.http_get {
         let path = encode_path(get.path.as_deref().unwrap_or_default());
         let headers = get.http_headers.iter().flatten().map(|header| (header.name.clone(), header.value.clone()));
@@ -88,9 +90,11 @@ pub fn resolve_target(container: &Container, probe: &Probe) -> Result<ProbeTarge
             headers: headers.collect(),
         });
     }
+
     if let Some(grpc) = &probe.grpc {
         let port = u16::try_from(grpc.port).map_err(|_| format!("invalid port number: {}", grpc.port))?;
         return Ok(ProbeTarget::Grpc { port, service: grpc.service.clone().unwrap_or_default() });
     }
+
     Err("the probe has no handler: use exec, httpGet, tcpSocket or grpc".to_owned())
 }

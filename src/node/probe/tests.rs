@@ -47,6 +47,7 @@ fn resolves_targets_and_named_ports() {
         serde_json::from_value(json!({"name": "c", "ports": [{"name": "web", "containerPort": 80}]})).unwrap();
     let resolve = |probe: Value| resolve_target(&container, &serde_json::from_value(probe).unwrap());
     assert_eq!(resolve(json!({"tcpSocket": {"port": "web"}})), Ok(ProbeTarget::Tcp { host: None, port: 80 }));
+
     let http = ProbeTarget::Http {
         host: None,
         port: 8080,
@@ -56,10 +57,12 @@ fn resolves_targets_and_named_ports() {
     };
     let probe = json!({"httpGet": {"port": 8080, "path": "h", "scheme": "HTTPS", "httpHeaders": [{"name": "A", "value": "b"}]}});
     assert_eq!(resolve(probe), Ok(http));
+
     assert_eq!(
         resolve(json!({"tcpSocket": {"port": "none"}})),
         Err("couldn't find port: none in container c".to_owned())
     );
+
     let grpc = |service: &str| Ok(ProbeTarget::Grpc { port: 9000, service: service.to_owned() });
     assert_eq!(resolve(json!({"grpc": {"port": 9000}})), grpc(""));
     assert_eq!(resolve(json!({"grpc": {"port": 9000, "service": "web"}})), grpc("web"));
@@ -81,19 +84,23 @@ async fn http_result_follows_status_code() {
             stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
+
     let pods = FakePods::new();
     let target = ProbeTarget::Http { host: None, port, path: "/health".to_owned(), https: false, headers: Vec::new() };
     let address = Some("127.0.0.1".parse().unwrap());
     assert_eq!(ask(&pods, "u", "c", address, &target).await, ProbeResult::Success);
+
     let nowhere = ProbeResult::Warning("Probe terminated redirects, Response body: ".to_owned());
     assert_eq!(ask(&pods, "u", "c", address, &target).await, nowhere);
     let failure = ProbeResult::Failure("HTTP probe failed with statuscode: 503".to_owned());
     assert_eq!(ask(&pods, "u", "c", address, &target).await, failure);
+
     run_hook(&pods, "u", "c", address, &target).await.expect("a hook accepts any response");
     assert!(
         run_hook(&pods, "u", "c", address, &target).await.unwrap_err().to_string().contains("connect"),
         "a hook fails without a response"
     );
+
     // The listener is closed now.
     let ProbeResult::Failure(text) = ask(&pods, "u", "c", address, &ProbeTarget::Tcp { host: None, port }).await else {
         panic!("the probe of a closed port succeeded")
@@ -142,6 +149,7 @@ async fn spawn_redirect_server() -> u16 {
             let length = stream.read(&mut request).await.unwrap();
             let request = String::from_utf8_lossy(&request[..length]).into_owned();
             let path = request.split(' ').nth(1).unwrap();
+
             let (status, more) = match path {
                 "/ill" => ("302 Found", "location: sick?why=1\r\n".to_owned()),
                 "/sick?why=1" => ("503 Ill", String::new()),
@@ -151,12 +159,15 @@ async fn spawn_redirect_server() -> u16 {
                 "/round" => ("302 Found", "location: /round\r\n".to_owned()),
                 other => panic!("{other}"),
             };
+
             let named = request.to_ascii_lowercase().contains("\r\nhost: app.example\r\n");
             assert_eq!(named, path != "/well", "an absolute Location must drop the Host override: {request}");
+
             let response = format!("HTTP/1.1 {status}\r\n{more}content-length: 3\r\nconnection: close\r\n\r\nhey");
             stream.write_all(response.as_bytes()).await.unwrap();
         }
     });
+
     port
 }
 
@@ -168,6 +179,7 @@ async fn a_redirect_is_followed_to_the_same_host_only() {
         let target = ProbeTarget::Http { host: None, port, path: path.to_owned(), https: false, headers };
         super::check::check(&FakePods::new(), "u", "c", Some("127.0.0.1".parse().unwrap()), &target).await
     };
+
     assert_eq!(probe("/ill").await, ProbeResult::Failure("HTTP probe failed with statuscode: 503".to_owned()));
     assert_eq!(probe("/whole").await, ProbeResult::Success);
     let away = "Probe terminated redirects, Response body: hey".to_owned();
@@ -193,9 +205,11 @@ async fn initial_delay_counts_from_container_start() {
             age: Duration::ZERO,
             started: opened,
         };
+
         let mut tasks = ProbeTasks::default();
         let start = tokio::time::Instant::now();
         tasks.start(prober, sender);
+
         tokio::time::sleep(Duration::from_secs(gate)).await;
         started.send_replace(true);
         events.recv().await.unwrap();

@@ -48,6 +48,7 @@ impl Prober {
             Ok(target) => target,
             Err(error) => return ProbeResult::Error(error.clone()),
         };
+
         let attempt_probe = check(self.pods.as_ref(), &self.uid, &self.container, self.pod_ip, target);
         match tokio::time::timeout(self.parameters.timeout, attempt_probe).await {
             Ok(outcome) => outcome,
@@ -70,10 +71,12 @@ impl Prober {
         if self.kind != ProbeKind::Startup && self.started.wait_for(|started| *started).await.is_err() {
             return;
         }
+
         let mut tick = tokio::time::interval_at(first.max(Instant::now()), self.parameters.period);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut counter = ResultCounter::default();
         let mut backoff = Backoff::default();
+
         loop {
             tick.tick().await;
             let start = Instant::now();
@@ -87,6 +90,7 @@ impl Prober {
                     continue;
                 }
             };
+
             let health = counter.record(&outcome, &self.parameters);
             let container = self.container.clone();
             let attempt = self.attempt;

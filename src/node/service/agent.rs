@@ -109,9 +109,11 @@ impl Agent for AgentService {
         let options = log_options(&request);
         let span = request_span(request.pod.as_ref());
         let uid = self.uid(request.pod)?;
+
         let lines =
             async { self.pods.logs(&uid, &request.container, options).await.map_err(|error| to_status(&error)) };
         let lines = guard_panic("reading a log", lines).instrument(span.clone()).await?;
+
         let chunks = lines.map(|data| data.map(|data| Chunk { data }).map_err(|error| to_status(&error)));
         let chunks = try_catch_stream(chunks);
         let mut chunks: Chunks =
@@ -125,11 +127,13 @@ impl Agent for AgentService {
         if start.command.is_empty() {
             return Err(Status::invalid_argument("command is required"));
         }
+
         let span = request_span(start.pod.as_ref());
         let uid = self.uid(start.pod.clone())?;
         let (io, pipes) = streams::create_pipes(&start);
         let request =
             ExecRequest { container: start.container, command: start.command, tty: start.tty, outlives_agent: true };
+
         let pods = Arc::clone(&self.pods);
         let work = async move { pods.exec(&uid, request, io).await.map(Some) };
         Ok(Response::new(span.in_scope(|| streams::run(inputs, pipes, work))))

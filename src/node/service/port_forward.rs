@@ -29,9 +29,11 @@ async fn connect_in_netns(netns: PathBuf, port: u16) -> std::io::Result<TcpStrea
         let address = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), port);
         std::net::TcpStream::connect_timeout(&address, CONNECT_TIMEOUT)
     };
+
     std::thread::Builder::new().name("port-forward".to_owned()).spawn(move || {
         let _ = sender.send(connect());
     })?;
+
     let stream = result.await.map_err(std::io::Error::other)??;
     stream.set_nonblocking(true)?;
     TcpStream::from_std(stream)
@@ -50,10 +52,12 @@ async fn connect(pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: b
         let addresses = if pod.netns.is_some() { pod.addresses.as_slice() } else { host_ips };
         return connect_to_pod_ip(addresses, port).await;
     }
+
     let first = match &pod.netns {
         Some(netns) => connect_in_netns(netns.clone(), port).await,
         None => TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await,
     };
+
     match (first, pod.addresses.first()) {
         (Err(_), Some(ip)) => tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect((*ip, port))).await?,
         (first, _) => first,
@@ -74,16 +78,19 @@ pub(super) async fn forward(
     let uid = node.uid(first.pod)?;
     let port = u16::try_from(first.port).ok().filter(|port| *port != 0);
     let port = port.ok_or_else(|| Status::invalid_argument(format!("invalid port {}", first.port)))?;
+
     let pod = node.pods.pod(&uid).await.map_err(|error| to_status(&error))?;
     // The IP of a stopped pod may have been reassigned.
     if !is_running(&pod) {
         let PodSpec { namespace, name, .. } = &pod.spec;
         return Err(Status::unavailable(format!("pod {namespace}/{name}: no container is running")));
     }
+
     let stream = connect(&pod, &node.host_ips, port, first.pod_ip_only).await;
     let stream = stream.map_err(|error| {
         Status::unavailable(format!("pod {}/{}: port {port}: {error}", pod.spec.namespace, pod.spec.name))
     })?;
+
     Ok(Box::pin(relay(stream, first.data, inputs)))
 }
 
@@ -94,6 +101,7 @@ fn relay(
 ) -> impl Stream<Item = Result<Chunk, Status>> + Send {
     let (mut reader, mut writer) = stream.into_split();
     let (sink, chunks) = mpsc::channel(QUEUE_CAPACITY);
+
     let up = async move {
         writer.write_all(&first).await?;
         while let Ok(Some(input)) = inputs.message().await {
@@ -101,6 +109,7 @@ fn relay(
         }
         writer.shutdown().await
     };
+
     let down = async move {
         loop {
             let mut buffer = vec![0; CHUNK_SIZE];
@@ -112,18 +121,21 @@ fn relay(
                 }
                 Err(error) => Err(Status::unavailable(error.to_string())),
             };
+
             let last = chunk.is_err();
             if sink.send(chunk).await.is_err() || last {
                 return;
             }
         }
     };
+
     spawn_in_span(async move {
         // The relay ends when the pod closes its side, so data sent after the client's half-close is still delivered.
         let up = tokio_util::task::AbortOnDropHandle::new(spawn_in_span(up));
         down.await;
         drop(up);
     });
+
     ReceiverStream::new(chunks)
 }
 
@@ -146,11 +158,13 @@ mod tests {
         let on_pod_ip = tokio::net::TcpListener::bind((pod_ip, 0)).await.unwrap();
         let private = on_localhost.local_addr().unwrap();
         let public = on_pod_ip.local_addr().unwrap();
+
         let host_network = PodStatus { netns: None, addresses: Vec::new(), ..sandbox(Vec::new()) };
         let own_network = PodStatus { addresses: vec![pod_ip], ..sandbox(Vec::new()) };
         let reached = async |pod: &PodStatus, host_ips: &[IpAddr], port: u16, pod_ip_only: bool| {
             connect(pod, host_ips, port, pod_ip_only).await.and_then(|stream| stream.peer_addr()).ok()
         };
+
         assert_eq!(reached(&host_network, &[pod_ip], private.port(), false).await, Some(private));
         assert_ne!(reached(&host_network, &[pod_ip], private.port(), true).await, Some(private));
         assert_eq!(reached(&host_network, &[pod_ip], public.port(), true).await, Some(public));

@@ -59,6 +59,7 @@ fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, al
     let mut reason = format!("only {allowed} may use this service of a node");
     let Ok((_, certificate)) = X509Certificate::from_der(der) else { return Err(reason) };
     let host = HostIdentity::from_der(der).unwrap_or_default();
+
     let subject_organizations =
         certificate.subject().iter_organization().filter_map(|organization| organization.as_str().ok());
     for organization in subject_organizations.filter(|organization| organizations.contains(organization)) {
@@ -72,6 +73,7 @@ fn authorize(der: &[u8], organizations: &[&str], cache: &RwLock<ObjectCache>, al
             Err(rejection) => reason = rejection.to_string(),
         }
     }
+
     Err(reason)
 }
 
@@ -82,6 +84,7 @@ fn interceptor(
     allowed: &'static str,
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone {
     let organizations: Vec<&str> = [MASTERS].into_iter().chain(other).collect();
+
     move |request| {
         let certificates = request.peer_certs();
         let leaf = certificates.as_ref().and_then(|certificates| certificates.first());
@@ -106,13 +109,16 @@ pub async fn serve(
     let failed = |reason: String| AgentError::Listen { address: address.to_string(), reason };
     let tls = Derived::new(identity.credentials().clone());
     tls.get(Pems::grpc_server_config).map_err(|error| failed(format!("host.crt, host.key or ca.crt: {error}")))?;
+
     let listener = TcpListener::bind(address).await.map_err(|error| failed(error.to_string()))?;
     raftsman_sys::cap_tcp_rto(listener.as_fd());
+
     let cache = Arc::clone(&services.agent.cache);
     let only = |other, allowed| interceptor(Arc::clone(&cache), other, allowed);
     let administrators = only(Some(ADMINISTRATORS), "masters and administrators");
     let logs = Some(&services.agent.logs).filter(|logs| logs.config.is_enabled());
     let log_search = logs.map(|logs| raftsman_logs::search::server(logs.store.clone(), only(None, "masters")));
+
     let router = Server::builder()
         .add_optional_service(log_search)
         .add_service(ImageStoreServer::with_interceptor(services.store, administrators))
@@ -121,6 +127,7 @@ pub async fn serve(
         .add_service(LayersServer::with_interceptor(services.layers, only(Some(NODES), "masters and nodes")))
         .add_service(FencingServer::with_interceptor(services.fencing, only(Some(NODES), "masters and nodes")))
         .add_service(WitnessServer::with_interceptor(services.witness, only(Some(NODES), "masters and nodes")));
+
     let credentials = identity.credentials().clone();
     let kubelet_api = services.kubelet_api;
     Ok(async move {
@@ -179,6 +186,7 @@ mod tests {
                 unresponsive: tokio::sync::watch::Sender::default().subscribe(),
             },
         };
+
         let address = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let tunnels = Box::pin(futures::stream::empty::<Box<dyn Transport>>());
         tokio::spawn(serve(services, &identity(pki, NODES), address, tunnels, CancellationToken::new()).await.unwrap());
@@ -234,12 +242,14 @@ mod tests {
         let get = move |source, login| async move {
             fakes::request_on(pki, fakes::connect_from(source, address).await, login, "GET /pods").await
         };
+
         let mut idle = Vec::new();
         for _ in 0..fakes::MAX_CONNECTIONS {
             idle.push(get([127, 0, 0, 1], Login::Anonymous).await.unwrap());
         }
         assert!(get([127, 0, 0, 1], Login::Anonymous).await.is_none());
         assert!(get([127, 0, 0, 1], Login::Certificate(pki, NODES)).await.is_none());
+
         // A master may share its address with pods.
         assert_eq!(get([127, 0, 0, 1], Login::Certificate(pki, MASTERS)).await.unwrap().0.0, 200);
         let channel = connect_channel(&identity(pki, MASTERS).endpoint(&address.to_string()).unwrap()).await.unwrap();
@@ -252,6 +262,7 @@ mod tests {
         let pki = TestPki::new();
         let cache = Arc::<RwLock<ObjectCache>>::default();
         let address = start_server_with(&pki, Arc::clone(&cache)).await.to_string();
+
         for (organization, table, key, record) in [
             (MASTERS, raftsman_pki::MEMBER_RECORDS, "2", r#"{"name": "n1", "wants": "gone"}"#),
             (NODES, raftsman_pki::REVOCATIONS, "node.n1", r#"{"issuedUntil": 1700000000000}"#),
@@ -260,6 +271,7 @@ mod tests {
             let mut client = LayersClient::new(channel);
             let request = MeetRequest { digest: "sha256:a".to_owned(), node: "n1".to_owned() };
             client.meet(request.clone()).await.unwrap();
+
             cache.write().put(table, &(String::new(), key.to_owned()), record.as_bytes()).unwrap();
             assert_eq!(client.meet(request).await.unwrap_err().code(), tonic::Code::PermissionDenied, "{organization}");
         }

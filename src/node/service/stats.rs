@@ -50,12 +50,14 @@ mod tests {
             interface::PodUsage { uid, namespace, name, usage: used(2), processes: 1, containers: vec![container] };
         let time = UNIX_EPOCH + Duration::from_micros(1_500_400);
         let measured = MachineUsage { time, window: Duration::from_secs(15), machine: used(3), pods: vec![pod] };
+
         let proto_usage = |memory: u64| Some(Usage { cpu_total: 5, cpu_rate: 3, memory });
         let expected = PodUsage {
             pod: Some(PodRef { namespace: "n".to_owned(), name: "p".to_owned(), uid: "u".to_owned() }),
             usage: proto_usage(2),
             containers: vec![ContainerUsage { name: "c".to_owned(), usage: proto_usage(1) }],
         };
+
         let response = response(measured, Vec::new());
         assert_eq!((response.time_ms, response.window_ms), (1_500, 15_000));
         assert_eq!((response.node, response.pods), (proto_usage(3), vec![expected]));

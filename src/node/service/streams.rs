@@ -49,10 +49,12 @@ pub(super) fn create_pipes(start: &StreamStart) -> (AttachIo, Pipes) {
             false => (None, None),
         }
     }
+
     let (stdin, stdin_end) = pair(start.stdin);
     let (stdout_end, stdout) = pair(start.stdout);
     let (stderr_end, stderr) = pair(start.stderr && !start.tty);
     let (resize, resize_end) = pair(start.tty);
+
     let io = AttachIo { stdin: stdin_end, stdout: stdout_end, stderr: stderr_end, resize: resize_end };
     (io, Pipes { stdin, stdout, stderr, resize })
 }
@@ -111,6 +113,7 @@ pub(super) fn run(
     let (finished, last) = oneshot::channel();
     let detached = CancellationToken::new();
     let input_task = AbortOnDropHandle::new(spawn_in_span(forward_input(inputs, stdin, resize, detached.clone())));
+
     spawn_in_span(async move {
         let last = match try_catch_async(work).await {
             Ok(Ok(Some(code))) => Some(Ok(StreamOutput { output: Some(Output::ExitCode(code)) })),
@@ -121,6 +124,7 @@ pub(super) fn run(
         drop(input_task);
         let _ = finished.send(last);
     });
+
     spawn_in_span(async move {
         let respond = async {
             tokio::join!(forward_output(stdout, Output::Stdout, &sink), forward_output(stderr, Output::Stderr, &sink));
@@ -134,6 +138,7 @@ pub(super) fn run(
             () = detached.cancelled() => {}
         }
     });
+
     Box::pin(ReceiverStream::new(outputs))
 }
 
@@ -149,6 +154,7 @@ mod tests {
             let chunks = std::iter::repeat_n(Input::Stdin(Bytes::from_static(b"x")), QUEUE_CAPACITY);
             let inputs = chunks.chain(detaches.then_some(Input::Detach(true)));
             let inputs = futures::stream::iter(inputs.map(|input| Ok(StreamInput { input: Some(input) })));
+
             let (report, received) = oneshot::channel();
             let work = async move {
                 let AttachIo { stdin, stdout, .. } = io;
@@ -156,6 +162,7 @@ mod tests {
                 report.send(ReceiverStream::new(stdin.unwrap()).count().await).unwrap();
                 Ok(Some(0))
             };
+
             let mut outputs = run(inputs, pipes, work);
             if detaches {
                 assert!(outputs.next().await.is_none(), "the response ends while the command runs");

@@ -50,6 +50,7 @@ pub(super) fn accept(
         Some((Connection(Box::new(stream)), source))
     });
     let connections = stream::select(accepted, tunnels.map(|tunnel| (Connection(tunnel), TUNNEL_SOURCE)).boxed());
+
     let handshakes = connections.map(move |(stream, source)| {
         let config = config.get(Pems::grpc_server_config);
         task::spawn(handshake(stream, source, config, Arc::clone(&kubelet_api), shutdown.clone()))
@@ -57,6 +58,7 @@ pub(super) fn accept(
     let established = handshakes.buffer_unordered(usize::MAX).filter_map(|ended| async move {
         ended.ok()?.inspect_err(|error| tracing::debug!(%error, "TLS handshake failed")).ok().flatten()
     });
+
     established.map(Ok).boxed()
 }
 
@@ -73,6 +75,7 @@ async fn handshake(
         task::spawn(async move { shutdown.run_until_cancelled(kubelet_api.serve(start, source)).await });
         return Ok(None);
     }
+
     timeout(HANDSHAKE_TIMEOUT, start.into_stream(config?)).await?.map(Some)
 }
 

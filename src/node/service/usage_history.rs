@@ -36,6 +36,7 @@ impl UsageHistory {
     pub async fn run(&self, shared: Arc<Shared>) {
         let mut ticker = interval(SAMPLE_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
+
         loop {
             ticker.tick().await;
             let shared = Arc::clone(&shared);
@@ -53,6 +54,7 @@ impl UsageHistory {
     fn add(&self, time: SystemTime, counters: Vec<(String, ResourceCounters)>) {
         let time_ms = millis(time.duration_since(UNIX_EPOCH).unwrap_or_default());
         let mut before = self.samples.lock();
+
         let now = counters.into_iter().map(|(uid, used)| {
             let mut samples = before.remove(&uid).unwrap_or_default();
             // Keep one extra sample, because each rate is computed from two.
@@ -62,6 +64,7 @@ impl UsageHistory {
             samples.push_back(Sample { time_ms, cpu: used.cpu, working_set: used.memory.working_set });
             (uid, samples)
         });
+
         *before = now.collect();
     }
 

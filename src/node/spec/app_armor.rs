@@ -14,9 +14,11 @@ pub fn app_armor(pod: &Pod, container: &Container) -> Option<AppArmor> {
         "Localhost" => Some(AppArmor::Localhost(profile.localhost_profile.clone().unwrap_or_default())),
         _ => None,
     };
+
     if let Some(profile) = container.security_context.as_ref().and_then(|context| context.app_armor_profile.as_ref()) {
         return from_field(profile);
     }
+
     let annotated =
         pod.metadata.annotations.as_ref().and_then(|all| all.get(&format!("{ANNOTATION_PREFIX}{}", container.name)));
     let annotated = annotated.map_or("", String::as_str);

@@ -97,6 +97,7 @@ pub fn container_spec(
         }
         Ok(all)
     };
+
     let message_path = container.termination_message_path.clone().filter(|path| !path.is_empty());
     Ok(ContainerSpec {
         name: container.name.clone(),

@@ -36,6 +36,7 @@ impl ResolvConf {
 /// Parses the host's `resolv.conf`.
 fn parse_host_conf(text: &str) -> ResolvConf {
     let mut conf = ResolvConf { servers: nameservers(text).map(str::to_owned).collect(), ..ResolvConf::default() };
+
     for line in text.lines() {
         let mut fields = line.split_whitespace();
         match fields.next() {
@@ -48,6 +49,7 @@ fn parse_host_conf(text: &str) -> ResolvConf {
             _ => {}
         }
     }
+
     conf
 }
 
@@ -67,6 +69,7 @@ pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
     let spec = pod.spec.as_ref();
     let policy = spec.and_then(|spec| spec.dns_policy.as_deref()).unwrap_or("ClusterFirst");
     let host_network = spec.and_then(|spec| spec.host_network).unwrap_or(false);
+
     let mut conf = match policy {
         "None" => ResolvConf::default(),
         "Default" if !host_network => host_conf_for_pod(dns),
@@ -80,6 +83,7 @@ pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
             ResolvConf { servers: vec![dns.cluster.to_string()], searches, options: vec!["ndots:5".to_owned()] }
         }
     };
+
     if let Some(config) = spec.and_then(|spec| spec.dns_config.as_ref()) {
         conf.servers.extend(config.nameservers.iter().flatten().cloned());
         conf.searches.extend(config.searches.iter().flatten().cloned());
@@ -91,6 +95,7 @@ pub fn resolv_conf(pod: &Pod, dns: &DnsSettings) -> String {
             });
         }
     }
+
     render(conf)
 }
 
@@ -106,17 +111,21 @@ fn dedup(list: Vec<String>, limit: usize) -> Vec<String> {
 
 fn render(conf: ResolvConf) -> String {
     let mut text = String::new();
+
     let searches = dedup(conf.searches, MAX_SEARCH_DOMAINS);
     if !searches.is_empty() {
         text.push_str(&format!("search {}\n", searches.join(" ")));
     }
+
     for server in dedup(conf.servers, MAX_NAMESERVERS) {
         text.push_str(&format!("nameserver {server}\n"));
     }
+
     let options = dedup(conf.options, usize::MAX);
     if !options.is_empty() {
         text.push_str(&format!("options {}\n", options.join(" ")));
     }
+
     text
 }
 

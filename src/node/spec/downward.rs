@@ -29,6 +29,7 @@ pub struct DownwardInfo {
 pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecError> {
     let metadata = &pod.metadata;
     let spec = pod.spec.as_ref();
+
     if let Some((map, key)) = subscript(path) {
         let map = match map {
             "metadata.labels" => metadata.labels.as_ref(),
@@ -37,6 +38,7 @@ pub fn field(pod: &Pod, path: &str, info: &DownwardInfo) -> Result<String, SpecE
         };
         return Ok(map.and_then(|map| map.get(key)).cloned().unwrap_or_default());
     }
+
     Ok(match path {
         "metadata.name" => metadata.name.clone().unwrap_or_default(),
         "metadata.namespace" => metadata.namespace.clone().unwrap_or_default(),
@@ -90,6 +92,7 @@ pub fn resource_field(
         let name = selector.container_name.as_deref().unwrap_or_default();
         SpecError(format!("resourceFieldRef: container {name:?} not found"))
     })?;
+
     let divisor: Quantity = match &selector.divisor {
         Some(divisor) if divisor.0 != "0" && !divisor.0.is_empty() => divisor
             .0
@@ -97,6 +100,7 @@ pub fn resource_field(
             .map_err(|_| SpecError(format!("resourceFieldRef: divisor {:?} is not a valid quantity", divisor.0)))?,
         _ => Quantity::from_units(1),
     };
+
     let amounts = resources::container_amounts(pod, container);
     let declared = |kind: &str, name: &str| -> Option<i64> {
         let resources = container.resources.as_ref()?;
@@ -106,7 +110,8 @@ pub fn resource_field(
     let allocatable = |name: &str| -> Quantity {
         info.allocatable.get(name).and_then(|amount| amount.0.parse().ok()).unwrap_or_default()
     };
-    let milli = match selector.resource.as_str() {
+
+    let bytes = match selector.resource.as_str() {
         "limits.cpu" => {
             return Ok(cpu(amounts.cpu_limit.unwrap_or(allocatable("cpu").milli_value()), divisor));
         }
@@ -124,7 +129,8 @@ pub fn resource_field(
             _ => return Err(SpecError(format!("resourceFieldRef: resource {other:?} is not supported"))),
         },
     };
-    Ok(ceil(i128::from(milli), i128::from(divisor.value().max(1))))
+
+    Ok(ceil(i128::from(bytes), i128::from(divisor.value().max(1))))
 }
 
 fn cpu(milli: i64, divisor: Quantity) -> String {

@@ -99,6 +99,7 @@ pub fn environment(
         } else {
             continue;
         };
+
         let mut skipped = Vec::new();
         for (key, value) in data.unwrap_or_default() {
             let name = format!("{prefix}{key}");
@@ -122,11 +123,13 @@ pub fn environment(
             (_, Some(source)) => value_from(pod, container, source, cache, info)?,
             _ => Some(String::new()),
         };
+
         if let Some(value) = value {
             env.charge(&variable.name, &value)?;
             env.set(&variable.name, value);
         }
     }
+
     for (name, value) in &links {
         if env.get(name).is_none() {
             if let Some(limit) = tenant_limit {
@@ -139,6 +142,7 @@ pub fn environment(
             env.set(name, value.clone());
         }
     }
+
     Ok(env)
 }
 
@@ -171,12 +175,14 @@ fn value_from(
     info: &DownwardInfo,
 ) -> Result<Option<String>, SpecError> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+
     if let Some(selector) = &source.field_ref {
         return field(pod, &selector.field_path, info).map(Some);
     }
     if let Some(selector) = &source.resource_field_ref {
         return resource_field(pod, Some(container), selector, info).map(Some);
     }
+
     let (lower_kind, kind, name, key, optional, data) = if let Some(key) = &source.config_map_key_ref {
         let data = cache.config_map(namespace, &key.name).map(|map| map.data.clone().unwrap_or_default());
         ("configmap", "ConfigMap", &key.name, &key.key, key.optional, data)
@@ -186,6 +192,7 @@ fn value_from(
     } else {
         return Err(SpecError("env: this valueFrom is not supported".to_owned()));
     };
+
     let optional = optional.unwrap_or(false);
     match data {
         None if optional => Ok(None),

@@ -21,9 +21,10 @@ impl EnvFiles {
     pub(super) fn value(&self, selector: &FileKeySelector) -> Result<Option<String>, SpecError> {
         let FileKeySelector { volume_name, path, key, optional } = selector;
         let failed = |reason: String| SpecError(format!("file {path:?} of volume {volume_name:?}: {reason}"));
+
         let text = self.texts.get(&(volume_name.clone(), path.clone()));
-        let found = text.map(|text| find(text, key)).transpose().map_err(failed)?.flatten();
-        match found.filter(|value| !value.is_empty()) {
+        let assigned = text.map(|text| find(text, key)).transpose().map_err(failed)?.flatten();
+        match assigned.filter(|value| !value.is_empty()) {
             None if *optional == Some(true) => Ok(None),
             None if text.is_none() => Err(failed("not found".to_owned())),
             None => Err(failed(format!("environment variable key {key:?} not found"))),
@@ -41,10 +42,12 @@ fn find(text: &str, key: &str) -> Result<Option<String>, String> {
         if line.is_empty() || line.starts_with('#') {
             continue;
         }
+
         let (name, rest) = line.split_once('=').ok_or_else(|| invalid("missing ="))?;
         if name.is_empty() || name.ends_with([' ', '\t']) {
             return Err(invalid("expected a name directly before ="));
         }
+
         let mut value = Vec::new();
         // As in a shell, a space after `=` makes the value empty.
         if !rest.starts_with([' ', '\t']) {
@@ -61,10 +64,12 @@ fn find(text: &str, key: &str) -> Result<Option<String>, String> {
                 return Err(invalid("unexpected text after the closing quote"));
             }
         }
+
         if name == key {
             return Ok(Some(value.join("\n")));
         }
     }
+
     Ok(None)
 }
 

@@ -13,11 +13,13 @@ use raftsman_config::KubeletConfig;
 pub fn check_handler(pod: &Pod, cache: &ObjectCache, config: &KubeletConfig) -> Result<(), SpecError> {
     let name = pod.spec.as_ref().and_then(|spec| spec.runtime_class_name.as_deref());
     let Some(name) = name.filter(|name| !name.is_empty()) else { return Ok(()) };
+
     let class = cache.runtime_class(name).ok_or_else(|| SpecError(format!("RuntimeClass {name:?} not found")))?;
     let handlers = config.handlers();
     if handlers.contains(class.handler.as_str()) {
         return Ok(());
     }
+
     Err(SpecError(format!(
         "no runtime for {:?} is configured: RuntimeClass {name:?} names this handler, and the node has {}",
         class.handler,

@@ -17,6 +17,7 @@ fn cluster_ip(service: &Service) -> Option<&str> {
 pub fn service_links<'a>(pod: &Pod, services: impl Iterator<Item = &'a Service>) -> Vec<(String, String)> {
     let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
     let enabled = pod.spec.as_ref().and_then(|spec| spec.enable_service_links).unwrap_or(true);
+
     let mut variables = Vec::new();
     for service in services {
         let name = service.metadata.name.as_deref().unwrap_or_default();
@@ -25,10 +26,12 @@ pub fn service_links<'a>(pod: &Pod, services: impl Iterator<Item = &'a Service>)
         if !(is_api_service || (enabled && service_namespace == namespace && !is_derived_name(name))) {
             continue;
         }
+
         if let Some(ip) = cluster_ip(service) {
             add_service_variables(&to_env_name(name), ip, service, &mut variables);
         }
     }
+
     variables
 }
 
@@ -36,6 +39,7 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
     let ports = service.spec.as_ref().and_then(|spec| spec.ports.as_deref()).unwrap_or_default();
     let mut set = |name: String, value: String| variables.push((name, value));
     let Some(first) = ports.first() else { return };
+
     let host = if ip.contains(':') { format!("[{ip}]") } else { ip.to_owned() };
     set(format!("{prefix}_SERVICE_HOST"), ip.to_owned());
     set(format!("{prefix}_SERVICE_PORT"), first.port.to_string());
@@ -44,6 +48,7 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
             set(format!("{prefix}_SERVICE_PORT_{}", to_env_name(name)), port.port.to_string());
         }
     }
+
     for (index, port) in ports.iter().enumerate() {
         let protocol = port.protocol.as_deref().unwrap_or("TCP");
         let lower = protocol.to_ascii_lowercase();
@@ -52,6 +57,7 @@ fn add_service_variables(prefix: &str, ip: &str, service: &Service, variables: &
         if index == 0 {
             set(format!("{prefix}_PORT"), url.clone());
         }
+
         let prefix = format!("{prefix}_PORT_{number}_{}", protocol.to_ascii_uppercase());
         set(prefix.clone(), url);
         set(format!("{prefix}_PROTO"), lower);

@@ -67,6 +67,7 @@ pub fn pod_spec(
     if let Some(forbidden) = forbidden_sysctl(pod) {
         return Err(SpecError(forbidden));
     }
+
     let spec = pod.spec.clone().unwrap_or_default();
     let (hostname, fqdn) = hostname_and_fqdn(pod, node, &dns.domain);
     let fqdn_as_hostname = spec.set_hostname_as_fqdn == Some(true);
@@ -77,6 +78,7 @@ pub fn pod_spec(
             fqdn.len()
         )));
     }
+
     let (cpu_shares, cpu_quota, memory) = resources::pod_limits(pod);
     let mut host_aliases = Vec::new();
     for alias in spec.host_aliases.iter().flatten() {
@@ -86,6 +88,7 @@ pub fn pod_spec(
             .map_err(|_| SpecError(format!("hostAliases: {:?} is not a valid IP address", alias.ip)))?;
         host_aliases.push((ip, alias.hostnames.clone().unwrap_or_default()));
     }
+
     Ok(PodSpec {
         uid: pod.metadata.uid.clone().unwrap_or_default(),
         namespace: pod.metadata.namespace.clone().unwrap_or_default(),

@@ -32,6 +32,7 @@ fn parse_amounts(resources: Option<&ResourceRequirements>) -> ResourceAmounts {
         let list = resources.and_then(|all| if limits { all.limits.as_ref() } else { all.requests.as_ref() })?;
         list.get(name)?.0.parse().ok()
     };
+
     let cpu_limit = amount(true, "cpu").map(Quantity::milli_value).filter(|amount| *amount > 0);
     let memory_limit = amount(true, "memory").map(Quantity::value).filter(|amount| *amount > 0);
     ResourceAmounts {
@@ -78,6 +79,7 @@ pub fn qos(pod: &Pod) -> QosClass {
     }) {
         return QosClass::BestEffort;
     }
+
     let is_guaranteed = |entry: &ResourceAmounts| {
         entry.cpu_limit.is_some()
             && entry.memory_limit.is_some()
@@ -113,6 +115,7 @@ pub fn limits(pod: &Pod, container: &Container, memory: u64) -> Limits {
     let request = protected_memory(pod, container).saturating_add(unclaimed_memory_share(pod));
     let priority_class = pod.spec.as_ref().and_then(|spec| spec.priority_class_name.as_deref());
     let class = if priority_class == Some("system-node-critical") { QosClass::Guaranteed } else { qos(pod) };
+
     Limits {
         cpu_shares: Some(shares(amounts.cpu_request.or(amounts.cpu_limit).unwrap_or(0))),
         cpu_quota: amounts.cpu_limit.map(quota),
@@ -170,6 +173,7 @@ fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all
     let main = spec.into_iter().flat_map(main_containers);
     let missing = (!require_all).then_some(0);
     let amount = |container: &Container| amount(&parse_amounts(container.resources.as_ref())).or(missing);
+
     let mut running = 0_i64;
     let mut init_peak = 0_i64;
     for container in init {
@@ -179,9 +183,11 @@ fn aggregate(pod: &Pod, amount: fn(&ResourceAmounts) -> Option<i64>, require_all
             running = with_sidecars;
         }
     }
+
     for container in main {
         running = running.saturating_add(amount(container)?);
     }
+
     Some(running.max(init_peak))
 }
 
@@ -206,6 +212,7 @@ pub fn pod_limits(pod: &Pod) -> (Option<u64>, Option<i64>, Option<i64>) {
     let overhead = |name: &str| -> Option<Quantity> { overhead?.get(name)?.0.parse().ok() };
     let cpu = overhead("cpu").map_or(0, Quantity::milli_value);
     let memory = overhead("memory").map_or(0, Quantity::value);
+
     (
         amounts.cpu_request.map(|request| shares(request.saturating_add(cpu))),
         amounts.cpu_limit.map(|limit| quota(limit.saturating_add(cpu))),

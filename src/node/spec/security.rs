@@ -25,10 +25,12 @@ pub fn security(pod: &Pod, container: &Container) -> Result<Security, SpecError>
         let names = names.unwrap_or_default().into_iter();
         names.map(|name| name.strip_prefix("CAP_").map(str::to_owned).unwrap_or(name)).collect()
     };
+
     let mut groups = Vec::new();
     for group in pod_context.supplemental_groups.unwrap_or_default().into_iter().chain(pod_context.fs_group) {
         groups.extend(id(Some(group), "supplementalGroups")?);
     }
+
     let privileged = container_context.privileged.unwrap_or(false);
     let seccomp = container_context.seccomp_profile.or(pod_context.seccomp_profile);
     let (seccomp_default, seccomp_profile) =
@@ -40,6 +42,7 @@ pub fn security(pod: &Pod, container: &Container) -> Result<Security, SpecError>
                 return Err(SpecError(format!("securityContext.seccompProfile: type {other} is not supported")));
             }
         };
+
     Ok(Security {
         run_as_user: id(container_context.run_as_user.or(pod_context.run_as_user), "runAsUser")?,
         run_as_group: id(container_context.run_as_group.or(pod_context.run_as_group), "runAsGroup")?,

@@ -49,10 +49,12 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String>
     if name.is_empty() {
         return Err("metadata.name: Required value".to_owned());
     }
+
     let uid = match pod.text("metadata.uid") {
         "" => fingerprint(&pod, origin, node),
         uid => uid.to_owned(),
     };
+
     if pod.text("metadata.namespace").is_empty() {
         set(&mut pod, "metadata.namespace", "default");
     }
@@ -60,31 +62,37 @@ fn build_pod(mut pod: Value, origin: &Origin, node: &str) -> Result<Pod, String>
     set(&mut pod, "kind", "Pod");
     set(&mut pod, "metadata.name", format!("{name}-{}", node.to_lowercase()));
     set(&mut pod, "spec.nodeName", node);
+
     let mut annotations = pod.map("metadata.annotations").cloned().unwrap_or_default();
     annotations.insert(HASH_ANNOTATION.to_owned(), json!(uid));
     annotations
         .insert(SOURCE_ANNOTATION.to_owned(), json!(if matches!(origin, Origin::File(_)) { "file" } else { "http" }));
     set(&mut pod, "metadata.annotations", Value::Object(annotations));
+
     if matches!(origin, Origin::File(_)) {
         // Tolerate all NoExecute taints, so that node problems do not evict the pod.
         let mut tolerations = pod.list("spec.tolerations").to_vec();
         tolerations.push(json!({"operator": "Exists", "effect": "NoExecute"}));
         set(&mut pod, "spec.tolerations", Value::Array(tolerations));
     }
+
     // A manifest that ran under release 0.1 must keep running.
     if let Some(spec) = pod.get_mut("spec") {
         add_earlier_defaults(spec);
     }
     strategy.default(&mut pod);
+
     if let Some(cause) = strategy.validate(&pod).into_iter().find(|cause| !new_rules::is_marked(cause)) {
         return Err(format!("{}: {}", cause.field, cause.message));
     }
+
     set(&mut pod, "metadata.uid", uid);
     set(&mut pod, "status", json!({"phase": "Pending"}));
     let pod: Pod = serde_json::from_slice(pod.to_string().as_bytes()).map_err(|error| {
         // The position refers to the serialized pod, not to the user's file.
         error.to_string().replace(&format!(" at line {} column {}", error.line(), error.column()), "")
     })?;
+
     match pod.spec.as_ref().and_then(|spec| api_references(spec).next()) {
         Some(reference) => Err(format!("a static pod cannot refer to other objects of the API: {reference}")),
         None => Ok(pod),

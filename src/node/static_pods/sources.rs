@@ -68,6 +68,7 @@ impl Sources {
             // The receiver is gone only when the agent shuts down.
             let _ = events.send(SyncEvent::StaticPods(current.pods()));
         };
+
         let files = async {
             let Some(directory) = &self.directory else { return };
             let mut backoff = Backoff::default();
@@ -75,17 +76,19 @@ impl Sources {
                 let sources = self.clone();
                 let location = directory.clone();
                 let before = current.lock().files.clone();
+
                 // Start watching before reading, so that no change is missed.
                 let watch = DirectoryWatch::new(directory);
-                let found = try_catch_blocking(move || sources.read_directory(&location, &before)).await;
-                match found {
-                    Ok(Some(found)) => update(&|current| current.files.clone_from(&found)),
+                let scanned = try_catch_blocking(move || sources.read_directory(&location, &before)).await;
+                match scanned {
+                    Ok(Some(manifests)) => update(&|current| current.files.clone_from(&manifests)),
                     Ok(None) => {}
                     Err(panic) => {
                         panic.record("node", "reading the manifests of static pods");
                         backoff.wait().await;
                     }
                 }
+
                 match watch {
                     Ok(watch) => drop(tokio::time::timeout(CHECK_INTERVAL, watch.changed()).await),
                     Err(_) => tokio::time::sleep(CHECK_INTERVAL).await,
@@ -93,11 +96,12 @@ impl Sources {
                 tokio::time::sleep(DEBOUNCE_DELAY).await;
             }
         };
+
         let url = async {
             let Some(url) = &self.url else { return };
             loop {
                 match try_catch_async(self.fetch(url)).await {
-                    Ok(Ok(found)) => update(&|current| current.url.clone_from(&found)),
+                    Ok(Ok(fetched)) => update(&|current| current.url.clone_from(&fetched)),
                     Ok(Err(error)) => {
                         tracing::warn!(url, error, "failed to fetch static pod manifests; keeping the current pods")
                     }
@@ -106,6 +110,7 @@ impl Sources {
                 tokio::time::sleep(CHECK_INTERVAL).await;
             }
         };
+
         tokio::join!(files, url);
     }
 
@@ -132,16 +137,18 @@ impl Sources {
             }
         };
         paths.sort();
+
         let mut pods = Manifests::new();
         for path in paths {
             let location = path.display().to_string();
             let bytes = std::fs::read(&path).map_err(|error| error.to_string());
             let text = bytes.and_then(|bytes| raftsman_apimachinery::yaml::decode_text(&bytes));
-            let found = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
+            let declared = text.and_then(|text| parse_manifest(&text, &Origin::File(location.clone()), &self.node));
+
             let same = |a: &Pod, b: &Pod| {
                 (&a.metadata.namespace, &a.metadata.name) == (&b.metadata.namespace, &b.metadata.name)
             };
-            let found = found.unwrap_or_else(|error| {
+            let declared = declared.unwrap_or_else(|error| {
                 tracing::error!(
                     path = location,
                     error,
@@ -149,15 +156,17 @@ impl Sources {
                 );
                 before.get(&path).cloned().unwrap_or_default()
             });
-            if found.iter().any(|new| pods.values().flatten().any(|old| same(old, new))) {
+
+            if declared.iter().any(|new| pods.values().flatten().any(|old| same(old, new))) {
                 tracing::error!(
                     path = location,
                     "skipping static pod manifest: another file defines a pod with the same name"
                 );
             } else {
-                pods.insert(path, found);
+                pods.insert(path, declared);
             }
         }
+
         Some(pods)
     }
 }

@@ -16,13 +16,16 @@ fn a_manifest_becomes_a_pod_of_this_node() {
     let [pod] = pods.as_slice() else { panic!("{pods:?}") };
     let metadata = &pod.metadata;
     let spec = pod.spec.as_ref().unwrap();
+
     assert_eq!((metadata.name.as_deref(), metadata.namespace.as_deref()), (Some("web-n1"), Some("default")));
     assert_eq!(spec.node_name.as_deref(), Some("n1"));
     assert_eq!(metadata.annotations.as_ref().unwrap().get(HASH_ANNOTATION), metadata.uid.as_ref());
     assert!(!metadata.annotations.as_ref().unwrap().contains_key(MIRROR_ANNOTATION));
     assert_eq!(spec.restart_policy.as_deref(), Some("Always"), "API defaults are applied");
+
     let toleration = &spec.tolerations.as_ref().unwrap()[0];
     assert_eq!((toleration.operator.as_deref(), toleration.effect.as_deref()), (Some("Exists"), Some("NoExecute")));
+
     let uid =
         |text: &str, path: &str| parse_manifest(text, &file(path), "n1").unwrap()[0].metadata.uid.clone().unwrap();
     assert_eq!(uid(WEB, "/m/web.yaml"), *metadata.uid.as_ref().unwrap(), "the UID is stable");
@@ -55,6 +58,7 @@ fn invalid_manifests_give_clear_errors() {
         let error = parse_manifest(text, &file("/m"), "n1").unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+
     let list = "kind: PodList\napiVersion: v1\nitems: []\n";
     assert!(parse_manifest(list, &file("/m"), "n1").is_err(), "a file must hold a single pod");
     assert_eq!(parse_manifest(list, &Origin::Url("http://m".to_owned()), "n1"), Ok(Vec::new()));
@@ -63,21 +67,26 @@ fn invalid_manifests_give_clear_errors() {
 #[tokio::test]
 async fn url_pods_are_cached_across_restarts() {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/pods", server.local_addr().unwrap());
     let dir = tempfile::tempdir().unwrap();
     let sources = super::Sources { directory: None, url: Some(url), cache: dir.path().join("kept"), node: "n1".into() };
+
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let task = tokio::spawn(sources.clone().run(sources.load(), sender));
+
     let (mut client, _) = server.accept().await.unwrap();
     assert!(client.read(&mut [0; 4096]).await.unwrap() > 0);
     let list = "{kind: PodList, items: [{metadata: {name: web}, spec: {containers: [{name: c, image: i}]}}]}";
     let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{list}", list.len());
     client.write_all(response.as_bytes()).await.unwrap();
+
     let Some(crate::stream::SyncEvent::StaticPods(pods)) = events.recv().await else {
         unreachable!("only static pods are sent")
     };
     assert_eq!(pods.iter().map(|pod| pod.metadata.name.as_deref()).collect::<Vec<_>>(), [Some("web-n1")]);
+
     task.abort();
     assert_eq!(sources.load().pods(), pods, "a restarted agent loads them from the cache");
 }
@@ -87,13 +96,16 @@ fn a_typo_in_a_manifest_keeps_its_pod_and_deleting_the_file_does_not() {
     let dir = tempfile::tempdir().unwrap();
     let sources = super::Sources { directory: None, url: None, cache: dir.path().join(".kept"), node: "n1".into() };
     let path = dir.path().join("web.yaml");
+
     std::fs::write(&path, WEB).unwrap();
     let good = sources.read_directory(dir.path(), &Default::default()).unwrap();
     assert_eq!(good[&path].len(), 1);
+
     for broken in ["kind: [", ""] {
         std::fs::write(&path, broken).unwrap();
         assert_eq!(sources.read_directory(dir.path(), &good).unwrap(), good);
     }
+
     std::fs::remove_file(&path).unwrap();
     assert!(sources.read_directory(dir.path(), &good).unwrap().is_empty());
 }

@@ -143,6 +143,7 @@ impl Cache {
     /// Loads the cache left by a previous agent, skipping unreadable files.
     pub fn load(&self) -> (Position, Vec<CachedObject>) {
         let position = fs::read(self.dir.join(POSITION_FILE)).ok().and_then(|json| serde_json::from_slice(&json).ok());
+
         let mut objects = Vec::new();
         for resource in entries(&self.dir) {
             for namespace in entries(&resource) {
@@ -152,6 +153,7 @@ impl Cache {
                         let _ = fs::remove_file(&object);
                         continue;
                     }
+
                     let Ok(json) = fs::read(&object) else {
                         continue;
                     };
@@ -165,6 +167,7 @@ impl Cache {
                 }
             }
         }
+
         (position.unwrap_or_default(), objects)
     }
 }

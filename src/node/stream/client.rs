@@ -82,6 +82,7 @@ impl Client {
             tunnel_requests: TunnelRequests::default(),
             metrics: Arc::default(),
         };
+
         // Tasks that start before the stream would back off if they found no master.
         *client.known_masters.write() = client.masters();
         client
@@ -111,12 +112,14 @@ impl Client {
         let mut index: usize = rand::rng().random_range(0..self.masters().len().max(1));
         // Half of the nodes go through the list backwards, so that those of a failed master move to two others.
         let is_reversed: bool = rand::random();
+
         // A stream that starts before the first lease renewal would have to be restarted.
         let _ = tokio::time::timeout(
             FIRST_RENEWAL_TIMEOUT,
             self.lease_epoch.wait_for(|lease_epoch| lease_epoch.epoch != 0),
         )
         .await;
+
         let mut failures: u32 = 0;
         while !shutdown.is_cancelled() {
             let masters = self.masters();
@@ -125,6 +128,7 @@ impl Client {
                 tracing::error!("no masters are configured");
                 break;
             };
+
             let mut welcomed = false;
             let mut credentials = self.identity.credentials().subscribe();
             let in_use = credentials.borrow().certificate.clone();
@@ -135,12 +139,15 @@ impl Client {
                 () = renewed => tracing::info!("reconnecting with the new certificate"),
                 () = shutdown.cancelled() => break,
             }
+
             let was_synced = welcomed && self.desired.is_complete();
             self.desired.disconnected();
             self.known_masters.write().clone_from(&self.masters());
+
             let step = if is_reversed { masters.len() - 1 } else { 1 };
             index = index % masters.len() + step;
             failures = if was_synced { 0 } else { failures.saturating_add(1) };
+
             // Try the other masters immediately; back off only after a full round of failures.
             let rounds = failures / u32::try_from(masters.len().max(1)).unwrap_or(1);
             if rounds > 0 {
@@ -151,6 +158,7 @@ impl Client {
                 }
             }
         }
+
         self.desired.flush().await;
     }
 
@@ -163,6 +171,7 @@ impl Client {
         if channel.is_err() {
             self.metrics.record_stream_request(master, None, start.elapsed());
         }
+
         let channel = match channel {
             Ok(channel) => channel,
             Err(error) if error.to_lowercase().contains("certificate") => {
@@ -174,6 +183,7 @@ impl Client {
                 return;
             }
         };
+
         tracing::info!(master, "connected");
         let context = SessionContext {
             cluster_id: &self.cluster_id,
@@ -191,6 +201,7 @@ impl Client {
             master,
             metrics: &self.metrics,
         };
+
         match try_catch_async(run_session(&context, channel, &mut self.desired, welcomed)).await {
             Ok(SessionEnd::NameTaken(reason)) => {
                 tracing::error!(master, reason, "another host is registered under this node's name");

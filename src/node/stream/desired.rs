@@ -98,11 +98,13 @@ impl DesiredState {
                 }
             }
         }
+
         let saved_revision = position.revision;
         let voters = watch::Sender::new(position.voters);
         let pending = Vec::new();
         let announcers = watch::Sender::new(objects.read().announcers().clone());
         let silent_nodes = watch::Sender::new(objects.read().unresponsive_nodes().clone());
+
         Self {
             bucket_digests: BucketDigests::default(),
             held: HeldObjects::default(),
@@ -227,18 +229,21 @@ impl DesiredState {
     pub fn put(&mut self, put: Put) {
         self.observe_revision(put.revision);
         self.detect_volume_rollback(&put);
+
         let name = (put.namespace, put.name);
         let result = try_catch(|| self.objects.write().put(&put.resource, &name, &put.json));
         let changes = match result {
             Ok(result) => result.map_err(|error| error.to_string()),
             Err(panic) => Err(panic.record("node", "decoding an object").to_string()),
         };
+
         let key = (put.resource, name);
         // An object that cannot be decoded still exists, and must not be treated as deleted.
         if let Some(sync) = &mut self.sync {
             sync.seen.insert(key.clone());
         }
         self.set_current(&key, changes.is_ok());
+
         match changes {
             Ok(changes) => {
                 self.cache.put(&key.0, &key.1, put.json);
@@ -353,10 +358,12 @@ impl DesiredState {
             self.pending.extend((key.0 == VOLUMES).then(|| Change::Volume(key.1.1.clone())));
             return;
         }
+
         self.known.remove(key);
         if let Some(sync) = &mut self.sync {
             sync.seen.remove(key);
         }
+
         self.cache.remove(&key.0, &key.1);
         let changes = self.objects.write().delete(&key.0, &key.1);
         self.pending.extend(changes);
@@ -379,10 +386,12 @@ impl DesiredState {
         let ordered: Vec<Name> =
             self.position.kept.iter().filter(|name| is_ordered(name) == Some(true)).cloned().collect();
         drop(objects);
+
         for name in ordered {
             tracing::info!(namespace = name.0, name = name.1, "terminating an orphaned pod as ordered");
             self.forget(&(PODS.to_owned(), name));
         }
+
         if self.objects.read().freshness.orphaned_pods != self.position.kept {
             self.objects.write().freshness.orphaned_pods.clone_from(&self.position.kept);
             for key in std::mem::take(&mut self.retained) {
@@ -407,6 +416,7 @@ impl DesiredState {
             self.notify();
             return;
         };
+
         let mut absent: Vec<Key> = self.known.difference(&sync.seen).cloned().collect();
         if !self.policies_supported {
             tracing::warn!(
@@ -414,6 +424,7 @@ impl DesiredState {
             );
             absent.retain(|(resource, _)| resource != POLICIES && resource != ADDRESSES);
         }
+
         // A lower revision in the same epoch means that all masters' disks were rolled back.
         let rolled_back = synced.revision < sync.previous_revision;
         self.update_void_orders(rolled_back);
@@ -421,21 +432,26 @@ impl DesiredState {
         let is_orphan = |name: &Name| (restored || self.position.kept.contains(name)) && self.may_be_orphan(name);
         let (orphans, gone): (Vec<Key>, Vec<Key>) =
             absent.into_iter().partition(|key| key.0 == PODS && is_orphan(&key.1));
+
         if restored && !orphans.is_empty() {
             let old = self.position.epoch;
             let new = sync.epoch;
             let pods = orphans.len();
             tracing::warn!(old, new, pods, "the masters were restored; keeping pods that they do not know");
         }
+
         self.position.kept = orphans.into_iter().map(|(_, name)| name).collect();
         self.position.epoch = sync.epoch;
         self.position.revision = synced.revision;
+
         gone.iter().for_each(|key| self.forget(key));
         self.reconcile_orphans();
         self.objects.write().freshness.epoch = Some(sync.epoch);
         self.notify();
+
         self.cache.save_position(&self.position);
         self.saved_revision = self.position.revision;
+
         sync.gone.into_iter().for_each(|uid| self.gone(uid));
         let _ = self.events.send(SyncEvent::Synced(self.lease_epoch));
     }

@@ -134,14 +134,17 @@ mod tests {
         let announcers = watch::Sender::new(Announcers::new());
         let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), MIN_INTERVAL);
         let start = Instant::now();
+
         assert_eq!(heartbeats.next(), 1);
         heartbeats.due().await;
         assert_eq!(start.elapsed(), MIN_INTERVAL);
         assert_eq!(heartbeats.next(), 2);
+
         announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
         heartbeats.due().await;
         assert_eq!(start.elapsed(), MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL);
         assert_eq!(heartbeats.next(), 3);
+
         let mut acknowledge = |sequence| heartbeats.acknowledge(sequence).map(|sent| sent.at);
         assert_eq!(acknowledge(2), Some(start + MIN_INTERVAL));
         assert_eq!((acknowledge(2), acknowledge(3)), (None, Some(start + MIN_INTERVAL + ANNOUNCER_HEARTBEAT_INTERVAL)));
@@ -168,6 +171,7 @@ mod tests {
         let announcers = watch::Sender::new(Announcers::new());
         let mut heartbeats = Heartbeats::new("n1", announcers.subscribe(), heartbeat::MAX_INTERVAL);
         heartbeats.phase = 0.5;
+
         for acknowledged_delay in [5500, 10_000] {
             let sequence = heartbeats.next();
             assert_eq!(heartbeats.delay(), Duration::from_millis(2500));
@@ -175,6 +179,7 @@ mod tests {
             assert_eq!(heartbeats.delay(), Duration::from_millis(acknowledged_delay));
         }
         assert_eq!(heartbeats.idle_timeout(), Duration::from_secs(16));
+
         announcers.send_modify(|all| drop(all.insert("192.0.2.1".parse().unwrap(), "n1".to_owned())));
         assert_eq!(heartbeats.delay(), ANNOUNCER_HEARTBEAT_INTERVAL);
         assert_eq!(heartbeats.idle_timeout(), Duration::from_millis(2500));

@@ -171,6 +171,7 @@ impl Outbox {
     pub fn flush(&self, now: Instant, mut send: impl FnMut(NodeMessage) -> bool) {
         let mut inner = self.inner.lock();
         let wrap = |message: Message| NodeMessage { message: Some(message) };
+
         if !inner.node_sent
             && let Some(json) = inner.node.clone()
         {
@@ -179,6 +180,7 @@ impl Outbox {
             }
             inner.node_sent = true;
         }
+
         let mut due: Vec<&mut Pending> = inner
             .pending
             .values_mut()
@@ -191,6 +193,7 @@ impl Outbox {
             }
             pending.resend_at = Some(now + RESEND_INTERVAL);
         }
+
         while let Some(event) = inner.events.pop_front() {
             if !send(wrap(Message::Event(event.clone()))) {
                 inner.events.push_front(event);
@@ -204,6 +207,7 @@ impl Outbox {
         let mut inner = self.inner.lock();
         let key = inner.pending.iter().find(|(_, pending)| pending.sequence == sequence).map(|(key, _)| key.clone())?;
         let uid = key.0.clone();
+
         if gone || (error.is_empty() && key.1 == ReportKind::Gone) {
             inner.pending.remove(&(uid.clone(), ReportKind::Volume));
             inner.pending.remove(&(uid.clone(), ReportKind::Status));
@@ -211,6 +215,7 @@ impl Outbox {
             inner.pending.remove(&(uid.clone(), ReportKind::Gone));
             return Some(ReportResult { uid, gone: true, grant: None, error: None });
         }
+
         if error.is_empty() {
             let grant = match inner.pending.remove(&key).map(|pending| pending.message) {
                 Some(Message::Admission(admission)) => Some(admission.promise),
@@ -218,6 +223,7 @@ impl Outbox {
             };
             return Some(ReportResult { uid, gone: false, grant, error: None });
         }
+
         if let Some(pending) = inner.pending.get_mut(&key) {
             pending.resend_at = Some(now + RETRY_DELAY);
         }

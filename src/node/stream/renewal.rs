@@ -91,6 +91,7 @@ impl CertificateRenewer {
     async fn follow_ca(&self) -> Infallible {
         let mut record = self.ca_record.clone();
         let mut last_error = String::new();
+
         loop {
             let published = record.borrow_and_update().bundle.clone();
             let error = self.store_ca(&published).await.err().map(|error| error.to_string()).unwrap_or_default();
@@ -98,6 +99,7 @@ impl CertificateRenewer {
                 tracing::warn!(error, "failed to store the cluster's CA certificates");
             }
             last_error = error;
+
             tokio::select! {
                 Ok(()) = record.changed() => {}
                 () = tokio::time::sleep(if last_error.is_empty() { CHECK_INTERVAL } else { URGENT_RETRY_DELAY }) => {}
@@ -124,10 +126,12 @@ impl CertificateRenewer {
         let mut credentials = self.identity.credentials().subscribe();
         let mut handled = None;
         let mut last_error = String::new();
+
         loop {
             let order = orders.borrow_and_update().get(&self.node).cloned();
             let pems = self.identity.credentials().current();
             let (is_due, is_urgent) = validity(&pems);
+
             let mut delay = CHECK_INTERVAL;
             if is_due || (order.is_some() && order != handled) {
                 let result = self.renew(&pems).await;
@@ -137,17 +141,20 @@ impl CertificateRenewer {
                 if matches!(result, Ok(()) | Err(RenewalError::Refused(_))) {
                     handled.clone_from(&order);
                 }
+
                 let error = result.err().map(|error| error.to_string()).unwrap_or_default();
                 if error.is_empty() {
                     tracing::info!(expires = ?self.identity.not_after(), "renewed this host's certificate");
                 } else if error != last_error {
                     tracing::warn!(error, "failed to renew this host's certificate");
                 }
+
                 if !error.is_empty() && (is_urgent || (order.is_some() && order != handled)) {
                     delay = URGENT_RETRY_DELAY;
                 }
                 last_error = error;
             }
+
             let ordered = async {
                 if orders.wait_for(|orders| orders.get(&self.node) != order.as_ref()).await.is_err() {
                     std::future::pending::<()>().await;
@@ -155,6 +162,7 @@ impl CertificateRenewer {
             };
             let ca_changed = async { drop(credentials.wait_for(|current| current.ca != pems.ca).await) };
             let delay = delay.mul_f64(rand::random_range(0.5..1.0));
+
             tokio::select! {
                 () = ordered => {}
                 () = ca_changed => {}
@@ -167,8 +175,10 @@ impl CertificateRenewer {
     async fn renew(&self, pems: &Pems) -> Result<(), RenewalError> {
         let request = HostKey::with_key(&self.node, &pems.key)?.request;
         let request = RenewalRequest { certificate: pems.certificate.clone(), request };
+
         let mut masters: Vec<SocketAddr> = self.masters.read().iter().filter_map(|peer| peer.parse().ok()).collect();
         masters.shuffle(&mut rand::rng());
+
         let mut failures = Vec::new();
         for master in masters.into_iter().map(|peer| SocketAddr::new(peer.ip(), self.api_port)) {
             let response = timeout(REQUEST_TIMEOUT, post(master, &pems.ca, &request)).await;
@@ -183,6 +193,7 @@ impl CertificateRenewer {
             };
             failures.push(format!("{master}: {reason}"));
         }
+
         failures.sort();
         Err(RenewalError::Unavailable(if failures.is_empty() {
             "none is known yet".to_owned()

@@ -83,8 +83,10 @@ pub async fn run_session(
     let mut lease_epoch = context.lease_epoch.clone();
     // Everything received on this stream reflects the masters' state after this lease epoch began.
     let start_epoch = lease_epoch.borrow_and_update().epoch;
+
     let (sender, receiver) = mpsc::channel::<NodeMessage>(QUEUE_CAPACITY);
     let send = |message: Message| sender.try_send(NodeMessage { message: Some(message) }).is_ok();
+
     let position = desired.position();
     let revision = position.revision;
     let epoch = position.epoch;
@@ -105,13 +107,16 @@ pub async fn run_session(
         object_digests: desired.held.offer(),
         lineage: context.lineage.followed(),
     };
+
     let mut heartbeats = Heartbeats::new(context.node, desired.announcers(), context.lease.interval());
     send(Message::Hello(hello));
     send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
+
     let mut inbound = match open_stream(context, channel, receiver).await {
         Ok(inbound) => inbound,
         Err(end) => return end,
     };
+
     let mut last_received = Instant::now();
     let mut last_resend = Instant::now();
     let save_and_resend = |desired: &mut DesiredState, welcomed: bool| {
@@ -121,6 +126,7 @@ pub async fn run_session(
         }
         Instant::now()
     };
+
     loop {
         let is_scaled = heartbeats.is_scaled();
         tokio::select! {
@@ -129,6 +135,7 @@ pub async fn run_session(
                             // Any message shows that the master is serving.
                             last_received = Instant::now();
                             let Some(message) = message.message else { continue };
+
                             desired.bucket_digests.observe(&message);
                             desired.held.observe(&message, copy_of);
                             match message {
@@ -136,6 +143,7 @@ pub async fn run_session(
                                     if let Err(conflict) = context.lineage.follow(&welcome).await {
                                         return SessionEnd::OtherHistory(conflict);
                                     }
+
                                     *welcomed = true;
                                     context.master.clone_into(&mut context.stream_master.write());
                                     desired.connected(&welcome, start_epoch);
@@ -144,6 +152,7 @@ pub async fn run_session(
         context.known_masters.write().clone_from(&welcome.masters);
         desired.notify_masters_changed();
         }
+
                                     context.outbox.reconnected();
                                 }
                                 FromMaster::Masters(list) => {
@@ -204,6 +213,7 @@ pub async fn run_session(
                         if last_received.elapsed() > idle_timeout {
                             return SessionEnd::TimedOut(idle_timeout);
                         }
+
                         send(Message::Heartbeat(Heartbeat { sequence: heartbeats.next() }));
                         last_resend = save_and_resend(desired, *welcomed);
                     }
@@ -227,6 +237,7 @@ async fn open_stream(
     let call = timeout(HELLO_TIMEOUT, client.connect(ReceiverStream::new(outbound))).await;
     let code = call.as_ref().ok().map(|response| response.as_ref().map_or_else(Status::code, |_| Code::Ok));
     context.metrics.record_stream_request(context.master, code, start.elapsed());
+
     match call {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(end_from_status(&status)),

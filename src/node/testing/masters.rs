@@ -90,6 +90,7 @@ impl Service {
             *reports_to_reject = reports_to_reject.saturating_sub(1);
             if next_error { "not now".to_owned() } else { String::new() }
         };
+
         let (received, response) = match message {
             Up::Hello(hello) => (Received::Hello(hello), None),
             Up::Heartbeat(heartbeat) => {
@@ -133,6 +134,7 @@ impl Service {
             }
             Up::Event(event) => (Received::Event(event.reason, event.message), None),
         };
+
         let _ = self.received.send(received);
         response
     }
@@ -170,6 +172,7 @@ impl Masters for Service {
     async fn connect(&self, request: Request<Streaming<NodeMessage>>) -> Result<Response<Self::ConnectStream>, Status> {
         let mut inbound = request.into_inner();
         let (sender, receiver) = mpsc::channel(64);
+
         let service = Self {
             cluster: self.cluster.clone(),
             received: self.received.clone(),
@@ -178,6 +181,7 @@ impl Masters for Service {
             muted: self.muted.clone(),
         };
         let mut downstream = self.downstream.subscribe();
+
         tokio::spawn(async move {
             let send = |message: Down| sender.send(Ok(MasterMessage { message: Some(message) }));
             let mut initial = vec![Down::Welcome(Welcome { epoch: 1, masters: Vec::new(), voters: 0, origin: None })];
@@ -187,9 +191,11 @@ impl Masters for Service {
             initial
                 .extend(service.cluster.objects.lock().iter().map(|(key, (revision, json))| put(key, *revision, json)));
             initial.push(Down::Synced(Synced { revision: *service.cluster.revision.lock() }));
+
             for message in initial {
                 send(message).await.unwrap();
             }
+
             loop {
                 let next = tokio::select! {
                     () = service.stop.cancelled() => return,
@@ -206,6 +212,7 @@ impl Masters for Service {
                 }
             }
         });
+
         Ok(Response::new(ReceiverStream::new(receiver)))
     }
 }
@@ -214,10 +221,12 @@ impl FakeMaster {
     pub async fn start(pki: &TestPki, cluster: Arc<Cluster>, received: mpsc::UnboundedSender<Received>) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
+
         let (ca, certificate, key) = pki.host("raftsman:masters");
         let tls = ServerTlsConfig::new()
             .identity(Identity::from_pem(certificate, key))
             .client_ca_root(Certificate::from_pem(ca));
+
         let downstream = broadcast::Sender::new(64);
         let stop = CancellationToken::new();
         let muted = Arc::default();
@@ -228,6 +237,7 @@ impl FakeMaster {
             stop: stop.clone(),
             muted: Arc::clone(&muted),
         };
+
         let router = Server::builder().tls_config(tls).unwrap().add_service(MastersServer::new(service));
         let token = stop.clone();
         tokio::spawn(async move {
@@ -236,6 +246,7 @@ impl FakeMaster {
                 .await
                 .unwrap();
         });
+
         Self { address, cluster, downstream, stop, muted }
     }
 
@@ -274,10 +285,12 @@ impl FakeMaster {
             *revision += 1;
             *revision
         };
+
         let resource = resource.to_owned();
         let namespace = namespace.to_owned();
         let name = name.to_owned();
         self.cluster.objects.lock().remove(&(resource.clone(), namespace.clone(), name.clone()));
+
         if notify {
             let _ = self.downstream.send(Down::Delete(Delete { resource, namespace, name, revision }));
             let _ = self.downstream.send(Down::Synced(Synced { revision }));

@@ -114,6 +114,7 @@ impl Network for FakeNetwork {
             ServiceUpdate::All(all) => all.len(),
             ServiceUpdate::Changed(changed) => changed.len(),
         });
+
         match services {
             ServiceUpdate::All(all) => *current = all,
             ServiceUpdate::Changed(changed) => {
@@ -121,6 +122,7 @@ impl Network for FakeNetwork {
                 current.extend(changed.into_iter().filter_map(|(_, service)| service));
             }
         }
+
         Ok(())
     }
 
@@ -215,6 +217,7 @@ impl SharedAddresses for FakeNetwork {
             flushed.extend(matches_filter.then_some(*connection));
             !matches_filter
         });
+
         Ok(flushed)
     }
 

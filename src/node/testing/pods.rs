@@ -85,6 +85,7 @@ impl FakePods {
                 }
             }
         }
+
         self.event(uid);
     }
 
@@ -147,9 +148,11 @@ impl Pods for FakePods {
         if self.image_gone.swap(false, std::sync::atomic::Ordering::SeqCst) {
             return Err(RuntimeError::ImageAbsent("its image is gone".to_owned()));
         }
+
         let id = format!("{uid}-{}-{}", spec.name, spec.attempt);
         self.started.lock().push((uid.to_owned(), spec.name.clone(), spec.attempt));
         self.specs.lock().push(spec.clone());
+
         let mut pods = self.pods.lock();
         let pod = pods.get_mut(uid).ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))?;
         pod.containers.push(ContainerStatus {
@@ -163,6 +166,7 @@ impl Pods for FakePods {
             phase: ContainerPhase::Running { started_at: SystemTime::now() },
             pid: Some(1),
         });
+
         Ok(id)
     }
 
@@ -182,12 +186,14 @@ impl Pods for FakePods {
             pod.spec.cpu_shares = size.cpu_shares;
             pod.spec.cpu_quota = size.cpu_quota;
             pod.spec.memory = size.memory;
+
             for container in &mut pod.containers {
                 if let Some(limits) = resize.containers.get(&container.name) {
                     container.limits = limits.clone();
                 }
             }
         }
+
         Ok(())
     }
 

@@ -27,11 +27,13 @@ fn append(
         header.set_link_name(target).unwrap();
     }
     header.set_cksum();
+
     tar.append(&header, bytes).unwrap();
 }
 
 pub fn write(path: &Path) {
     let binary = std::fs::read("/bin/busybox").expect("package busybox-static is installed");
+
     let mut layer = tar::Builder::new(Vec::new());
     for directory in ["bin/", "etc/", "tmp/", "proc/"] {
         append(&mut layer, directory, tar::EntryType::Directory, None, &[]);
@@ -41,17 +43,21 @@ pub fn write(path: &Path) {
         append(&mut layer, &format!("bin/{name}"), tar::EntryType::Symlink, Some("busybox"), &[]);
     }
     let layer = layer.into_inner().unwrap();
+
     let config = json!({"architecture": "amd64", "os": "linux", "config": {"Env": ["PATH=/bin"], "Cmd": ["/bin/sh"]},
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&layer))]}});
     let config = serde_json::to_vec(&config).unwrap();
+
     let manifest = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": format!("sha256:{}", digest(&config)), "size": config.len()},
         "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": format!("sha256:{}", digest(&layer)), "size": layer.len()}]});
     let manifest = serde_json::to_vec(&manifest).unwrap();
+
     let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json",
         "digest": format!("sha256:{}", digest(&manifest)), "size": manifest.len(),
         "annotations": {"org.opencontainers.image.ref.name": "busybox:test"}}]});
     let index = serde_json::to_vec(&index).unwrap();
+
     let mut archive = tar::Builder::new(std::fs::File::create(path).unwrap());
     append(&mut archive, "oci-layout", tar::EntryType::Regular, None, br#"{"imageLayoutVersion":"1.0.0"}"#);
     append(&mut archive, "index.json", tar::EntryType::Regular, None, &index);

@@ -43,6 +43,7 @@ const TEST_NAME: &str = "a_pod_lives_on_a_real_machine";
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+
     match argv.as_slice() {
         [command, rest @ ..] if *command == raftsman_runtime::supervisor::COMMAND => {
             let rest: Vec<String> = rest.iter().map(|arg| (*arg).to_owned()).collect();
@@ -130,18 +131,19 @@ struct ReportReceiver(mpsc::UnboundedReceiver<Received>);
 
 impl ReportReceiver {
     async fn wait_for<T>(&mut self, mut matcher: impl FnMut(&Received) -> Option<T>) -> T {
-        let found = async {
+        let first_match = async {
             loop {
                 let received = self.0.recv().await.unwrap();
                 if let Received::Event(reason, message) = &received {
                     println!("event {reason}: {message}");
                 }
-                if let Some(found) = matcher(&received) {
-                    return found;
+                if let Some(matched) = matcher(&received) {
+                    return matched;
                 }
             }
         };
-        tokio::time::timeout(TIMEOUT, found).await.expect("timed out waiting for a report from the node")
+
+        tokio::time::timeout(TIMEOUT, first_match).await.expect("timed out waiting for a report from the node")
     }
 
     async fn wait_for_pod(&mut self, matcher: impl Fn(&Value) -> bool) -> Value {
@@ -219,10 +221,12 @@ async fn exec(client: &mut AgentClient<Channel>, command: &[&str]) -> (i32, Stri
         stderr: true,
         ..StreamStart::default()
     };
+
     let (sender, receiver) = mpsc::channel(4);
     sender.send(StreamInput { input: Some(Input::Start(start)) }).await.unwrap();
     let input = tokio_stream::wrappers::ReceiverStream::new(receiver);
     let mut stream = client.exec(input).await.unwrap().into_inner();
+
     let mut text = Vec::new();
     while let Some(message) = stream.message().await.unwrap() {
         match message.output.unwrap() {
@@ -230,6 +234,7 @@ async fn exec(client: &mut AgentClient<Channel>, command: &[&str]) -> (i32, Stri
             Output::ExitCode(code) => return (code, String::from_utf8(text).unwrap()),
         }
     }
+
     panic!("exec ended without a code")
 }
 
@@ -257,9 +262,11 @@ async fn run_scenario() {
     let cgroup = format!("/raftsman-test/node-{}", std::process::id());
     let mut fixture = Fixture { dir: dir.clone(), cgroup: cgroup.clone(), agent: None };
     set_up_interface().await;
+
     let store = ImageStore::open(ImageStoreConfig::at(dir.join("images"))).unwrap();
     image::write(&dir.join("busybox.tar"));
     store.load(&dir.join("busybox.tar")).await.unwrap();
+
     let pki = TestPki::new();
     pki.write(&dir);
     let (sender, received) = mpsc::unbounded_channel();
@@ -267,6 +274,7 @@ async fn run_scenario() {
     let master = FakeMaster::start(&pki, Default::default(), sender).await;
     let host = config(&dir, &cgroup, &master);
     std::fs::write(dir.join("config.json"), serde_json::to_vec(&host).unwrap()).unwrap();
+
     let own_node = json!({"metadata": {"name": "n1"}, "spec": {"podCIDR": "10.244.1.0/24"}});
     master.put("nodes", "", "n1", own_node);
     master.put(
@@ -279,8 +287,10 @@ async fn run_scenario() {
     let service = json!({"metadata": {"name": "web", "namespace": "default"}, "spec": {"clusterIP": "10.96.0.77", "clusterIPs": ["10.96.0.77"],
         "ports": [{"port": 80, "protocol": "TCP"}]}});
     master.put("services", "default", "web", service);
+
     fixture.start_agent();
     let start = Instant::now();
+
     let script = "echo hello $COLOR $WEB_SERVICE_HOST; cat /config/file; echo; cat /safe/pass; echo; trap 'exit 0' TERM; \
         while true; do nc -l -p 8080 -e echo pong; done & while true; do sleep 1 & wait $!; done";
     let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web", "namespace": "default", "uid": "uid-web"},
@@ -296,28 +306,35 @@ async fn run_scenario() {
                 "readinessProbe": {"exec": {"command": ["cat", "/scratch/by-init"]}, "periodSeconds": 1},
                 "volumeMounts": [{"name": "config", "mountPath": "/config"}, {"name": "safe", "mountPath": "/safe"}, {"name": "scratch", "mountPath": "/scratch"}]}]}});
     master.put("pods", "default", "web", pod.clone());
+
     let status = reports.wait_for_pod(|status| status["containerStatuses"][0]["ready"] == true).await;
     println!("ready after {:?}: {status}", start.elapsed());
     assert_eq!(status["phase"], "Running");
     let id = status["containerStatuses"][0]["containerID"].clone();
     let ip = status["podIP"].as_str().unwrap().to_owned();
+
     let slice = json!({"metadata": {"name": "web-1", "namespace": "default", "labels": {"kubernetes.io/service-name": "web"}}, "addressType": "IPv4",
         "endpoints": [{"addresses": [ip], "nodeName": "n1", "conditions": {"ready": true}}], "ports": [{"name": "", "port": 8080, "protocol": "TCP"}]});
     master.put("discovery.k8s.io/endpointslices", "default", "web-1", slice);
+
     let mut agent = client(&pki).await;
     // Readiness depends on the init container's file, so the log may still be incomplete.
     let logged = async { while logs(&mut agent).await != "hello blue 10.96.0.77\nblue\nhush\n" {} };
     tokio::time::timeout(TIMEOUT, logged).await.expect("timed out waiting for the expected log output");
+
     assert_eq!(exec(&mut agent, &["/bin/sh", "-c", "cat /scratch/by-init; exit 3"]).await, (3, "made\n".to_owned()));
     assert_eq!(forward(&mut agent, 8080).await, "pong\n");
     wait_for_service().await;
+
     // Mounted files follow their ConfigMap.
     master.put("configmaps", "default", "settings", json!({"metadata": {"name": "settings"}, "data": {"file": "red"}}));
     let updated = async { while exec(&mut agent, &["cat", "/config/file"]).await.1 != "red" {} };
     tokio::time::timeout(TIMEOUT, updated).await.expect("the mounted file was not updated");
+
     // Kill the agent; the pod and the Service must keep working.
     fixture.kill_agent();
     wait_for_service().await;
+
     let mut stored = pod.clone();
     stored["status"] = status.clone();
     master.put("pods", "default", "web", stored);
@@ -325,6 +342,7 @@ async fn run_scenario() {
     reports.wait_for(|received| matches!(received, Received::Hello(_)).then_some(())).await;
     let mut agent = reconnect(&pki).await;
     assert_eq!(exec(&mut agent, &["cat", "/config/file"]).await.1, "red");
+
     // Deleting the pod makes the new agent report its status.
     let mut deleted = pod.clone();
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
@@ -333,6 +351,7 @@ async fn run_scenario() {
     let last = reports.wait_for_pod(|status| status["containerStatuses"][0]["state"]["terminated"].is_object()).await;
     assert_eq!(last["containerStatuses"][0]["containerID"], id);
     assert_eq!(last["containerStatuses"][0]["restartCount"], 0);
+
     reports.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "uid-web").then_some(())).await;
     assert!(!dir.join("node/pods/uid-web").exists());
 }
@@ -348,6 +367,7 @@ async fn reconnect(pki: &TestPki) -> AgentClient<Channel> {
 
 async fn wait_for_service() {
     use tokio::io::AsyncReadExt;
+
     let start = Instant::now();
     loop {
         let mut text = String::new();
@@ -359,6 +379,7 @@ async fn wait_for_service() {
         {
             return;
         }
+
         assert!(start.elapsed() < TIMEOUT, "the Service does not respond");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }

@@ -102,6 +102,7 @@ impl TokenClient {
     ) -> Result<A, String> {
         let tries = self.masters.read().len();
         let mut last_error = "no master is known yet".to_owned();
+
         for _ in 0..tries {
             let (index, channel) = match self.channel().await {
                 Ok(connected) => connected,
@@ -110,11 +111,13 @@ impl TokenClient {
                     continue;
                 }
             };
+
             let start = Instant::now();
             let result = timeout(REQUEST_TIMEOUT, rpc(MastersClient::new(channel), request.clone())).await;
             let code = result.as_ref().ok().map(|response| response.as_ref().map_or_else(Status::code, |_| Code::Ok));
             let master = self.masters.read().get(index % tries).cloned().unwrap_or_default();
             self.metrics.record_request(&master, code, start.elapsed());
+
             match result {
                 Ok(Ok(response)) => return Ok(response.into_inner()),
                 Ok(Err(status)) if status.code() == Code::PermissionDenied => {
@@ -128,6 +131,7 @@ impl TokenClient {
             }
             self.fail_over(index).await;
         }
+
         Err(last_error)
     }
 
@@ -139,9 +143,11 @@ impl TokenClient {
         {
             return Ok((connection.index, channel.clone()));
         }
+
         let masters = self.masters.read().clone();
         let master = masters.get(connection.index % masters.len().max(1)).ok_or("no master is known")?;
         let endpoint = self.identity.endpoint(master).map_err(|error| format!("{master}: {error}"))?;
+
         match connect_channel(&endpoint).await {
             Ok(channel) => {
                 connection.channel = Some((channel.clone(), pems));

@@ -76,9 +76,11 @@ mod tests {
         params.not_after = date_time_ymd(2026, 3, 3);
         let chain = params.self_signed(&key).unwrap().pem();
         let key = key.serialize_pem();
+
         for (file, text) in [("both", format!("{key}{chain}")), ("key", key.clone()), ("chain", chain.clone())] {
             fs::write(dir.path().join(file), text).unwrap();
         }
+
         let expected = Some(Credential { key, chain, refresh_at: "2026-03-02T00:00:00Z".parse().unwrap() });
         assert_eq!(CredentialPaths { bundle: Some("both"), key: None, chain: None }.read(dir.path()), expected);
         assert_eq!(CredentialPaths { bundle: None, key: Some("key"), chain: Some("chain") }.read(dir.path()), expected);

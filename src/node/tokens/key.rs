@@ -53,6 +53,7 @@ impl PodKey {
             _ => Err("unsupported key type".to_owned()),
         };
         let (key, stub) = result.map_err(|reason| KeyError { key_type: key_type.to_owned(), reason })?;
+
         let pem =
             pem::encode_config(&Pem::new("PRIVATE KEY", key), EncodeConfig::new().set_line_ending(LineEnding::LF));
         Ok(Self { pem, stub: stub.into() })
@@ -82,6 +83,7 @@ fn generate_rsa(bits: usize) -> KeyAndStub {
 fn generate_p521() -> KeyAndStub {
     let key = p521::SecretKey::random(&mut OsRng);
     let public = key.public_key().to_public_key_der().map_err(stringify)?;
+
     let info = yasna::construct_der(|info| {
         info.write_sequence(|info| {
             info.next().write_u8(0);
@@ -90,9 +92,11 @@ fn generate_p521() -> KeyAndStub {
             info.next().write_tagged_implicit(Tag::context(0), |attributes| attributes.write_set(|_| {}));
         });
     });
+
     let signer = p521::ecdsa::SigningKey::from_bytes(&key.to_bytes()).map_err(stringify)?;
     let signature: p521::ecdsa::Signature = signer.try_sign(&info).map_err(stringify)?;
     let signature = signature.to_der();
+
     let stub = yasna::construct_der(|request| {
         request.write_sequence(|request| {
             request.next().write_der(&info);
@@ -102,6 +106,7 @@ fn generate_p521() -> KeyAndStub {
             request.next().write_bitvec_bytes(signature.as_bytes(), signature.as_bytes().len() * 8);
         });
     });
+
     Ok((key.to_pkcs8_der().map_err(stringify)?.as_bytes().to_vec(), stub))
 }
 

@@ -123,9 +123,11 @@ impl PodTokens {
     ) {
         // Serialized, because concurrent calls would each request with their own key.
         let mut pending_keys = self.pending_keys.lock().await;
+
         let paths = CredentialPaths::from_projection(source);
         let file = paths.primary(volume);
         let cached = self.issued.lock().certificates.get(&file).cloned().and_then(Result::ok);
+
         let request = async {
             let key_type = source.key_type.clone();
             let key = match pending_keys.remove(&file) {
@@ -137,12 +139,14 @@ impl PodTokens {
                     generated.map_err(|error| error.to_string())?
                 }
             };
+
             pending_keys.insert(file.clone(), key.clone());
             let issued = self.client.certificate(pod, position, key.stub).await?;
             pending_keys.remove(&file);
             let refresh_at = Timestamp::from_second(issued.refresh_at).map_err(|error| error.to_string())?;
             Ok::<_, String>(Credential { key: key.pem, chain: issued.chain, refresh_at })
         };
+
         let credential = match cached.or_else(|| paths.read(volume)) {
             Some(current) if !until(current.refresh_at, now).is_zero() => Ok(current),
             current => request.await.or_else(|error| current.ok_or(error)),

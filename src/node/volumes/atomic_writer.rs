@@ -18,11 +18,13 @@ pub fn write(dir: &Path, content: &Content, group: Option<u32>) -> Result<bool, 
     let failed = |error: std::io::Error| VolumeError::io(dir, error);
     fs::create_dir_all(dir).map_err(failed)?;
     set_root_permissions(dir, group).map_err(failed)?;
+
     let old = current_version(dir);
     if old.as_ref().is_some_and(|old| is_up_to_date(&dir.join(old), content)) {
         update_visible_links(dir, content).map_err(failed)?;
         return Ok(false);
     }
+
     let version = format!("..{}", uuid::Uuid::new_v4().simple());
     let version_dir = dir.join(&version);
     let share = |group| FsGroup { group, read_only: true }.apply(&version_dir);
@@ -31,11 +33,13 @@ pub fn write(dir: &Path, content: &Content, group: Option<u32>) -> Result<bool, 
         .and_then(|()| symlink(&version, dir.join("..data_tmp")))
         .and_then(|()| fs::rename(dir.join("..data_tmp"), dir.join(DATA_LINK)))
         .and_then(|()| update_visible_links(dir, content));
+
     if let Err(error) = result {
         let _ = fs::remove_file(dir.join("..data_tmp"));
         let _ = fs::remove_dir_all(&version_dir);
         return Err(failed(error));
     }
+
     if let Some(old) = old {
         fs::remove_dir_all(dir.join(old)).map_err(failed)?;
     }
@@ -44,13 +48,13 @@ pub fn write(dir: &Path, content: &Content, group: Option<u32>) -> Result<bool, 
 
 /// Returns the current version, unless the link was changed to point elsewhere.
 pub(super) fn current_version(dir: &Path) -> Option<PathBuf> {
-    let found = fs::read_link(dir.join(DATA_LINK)).ok()?;
-    let mut parts = found.components();
+    let target = fs::read_link(dir.join(DATA_LINK)).ok()?;
+    let mut parts = target.components();
     let is_ours = match (parts.next(), parts.next()) {
         (Some(Component::Normal(name)), None) => name.as_encoded_bytes().starts_with(b".."),
         _ => false,
     };
-    is_ours.then_some(found)
+    is_ours.then_some(target)
 }
 
 fn set_root_permissions(dir: &Path, group: Option<u32>) -> std::io::Result<()> {
@@ -63,17 +67,20 @@ fn set_root_permissions(dir: &Path, group: Option<u32>) -> std::io::Result<()> {
 fn write_files(version_dir: &Path, content: &Content) -> std::io::Result<()> {
     fs::create_dir(version_dir)?;
     fs::set_permissions(version_dir, fs::Permissions::from_mode(0o755))?;
+
     for (path, file) in content {
         let target = version_dir.join(path);
         if let Some(parent) = target.parent() {
             fs::create_dir_all(parent)?;
         }
+
         fs::write(&target, &file.data)?;
         fs::set_permissions(&target, fs::Permissions::from_mode(file.mode))?;
         if file.user.is_some() {
             chown(&target, file.user, None)?;
         }
     }
+
     Ok(())
 }
 
@@ -100,6 +107,7 @@ fn update_visible_links(dir: &Path, content: &Content) -> std::io::Result<()> {
             symlink(Path::new(DATA_LINK).join(name), link)?;
         }
     }
+
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
         let name = entry.file_name();
@@ -109,5 +117,6 @@ fn update_visible_links(dir: &Path, content: &Content) -> std::io::Result<()> {
             fs::remove_file(dir.join(name.as_ref()))?;
         }
     }
+
     Ok(())
 }

@@ -17,6 +17,7 @@ pub(super) fn files(
         Some(Err(error)) => return Err(VolumeError(format!("no certificate: {error}"))),
         None => return Err(VolumeError("no certificate: it was not requested".to_owned())),
     };
+
     let key = &credential.key;
     let chain = &credential.chain;
     let all = [(paths.bundle, format!("{key}{chain}")), (paths.key, key.clone()), (paths.chain, chain.clone())];

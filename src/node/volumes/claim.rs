@@ -23,6 +23,7 @@ pub(super) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
         volumes.any(|volume| claim_name(other, volume).is_some_and(|other| other == claim))
     };
     let is_finished = |other: &Pod| other.status.as_ref().is_some_and(crate::plan::is_terminal);
+
     cache.pods().any(|((namespace, _), other)| {
         pod.metadata.namespace.as_ref() == Some(namespace)
             && other.metadata.uid != pod.metadata.uid
@@ -45,9 +46,11 @@ fn usable_claim<'a>(
     let claim = cache
         .claim(namespace, &name)
         .ok_or_else(|| VolumeError(format!("persistentvolumeclaim {name:?} not found")))?;
+
     if declared.ephemeral.is_some() && !is_owned_by(claim, pod) {
         return Err(VolumeError(format!("PVC {namespace}/{name} was not created for this pod (pod is not owner)")));
     }
+
     Ok(claim)
 }
 
@@ -59,18 +62,21 @@ fn phase(claim: &PersistentVolumeClaim) -> Option<&str> {
 fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Binding, VolumeError> {
     let claim = usable_claim(declared, pod, cache)?;
     let name = claim.metadata.name.as_deref().unwrap_or_default();
+
     let volume = claim.spec.as_ref().and_then(|spec| spec.volume_name.as_deref());
     let volume = volume.filter(|volume| !volume.is_empty() && phase(claim) == Some("Bound"));
     let volume = volume.ok_or_else(|| VolumeError(format!("PersistentVolumeClaim {name:?} is not bound")))?;
-    let found = cache
+
+    let persistent_volume = cache
         .volume(volume)
         .ok_or_else(|| VolumeError(format!("persistentvolume {volume:?} of claim {name:?} not found")))?;
-    if !claim.metadata.uid.as_deref().is_some_and(|uid| is_bound_to(found, uid)) {
+    if !claim.metadata.uid.as_deref().is_some_and(|uid| is_bound_to(persistent_volume, uid)) {
         return Err(VolumeError(format!(
             "persistentvolume {volume:?} is not bound to claim {name:?}: see its claimRef"
         )));
     }
-    Ok((Arc::clone(claim), Arc::clone(found)))
+
+    Ok((Arc::clone(claim), Arc::clone(persistent_volume)))
 }
 
 /// The PersistentVolume behind a volume of the pod, if it has one.
@@ -124,23 +130,28 @@ fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeErr
 /// Returns the plugin for the volume bound to a claim.
 pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
     let (claim, volume) = binding(declared, pod, cache)?;
+
     // A pod with `nodeName` bypasses the scheduler, and would find an empty directory instead of its data.
     let node = pod.spec.as_ref().and_then(|spec| cache.node(spec.node_name.as_deref()?));
     if node.is_some_and(|node| !is_reachable_from(&volume, node)) {
         let name = volume.metadata.name.as_deref().unwrap_or_default();
         return Err(VolumeError(format!("this node does not match the nodeAffinity of persistentvolume {name:?}")));
     }
+
     let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
     let spec = volume.spec.clone().unwrap_or_default();
     let block = spec.volume_mode.as_deref() == Some("Block");
     check_volume_mode(&declared.name, pod, block)?;
+
     if let Some(source) = spec.host_path {
         return Ok(Box::new(HostPath(source)));
     }
+
     if let Some(source) = spec.local {
         let options = spec.mount_options.unwrap_or_default();
         return Ok(Box::new(Local { path: source.path, block, fs_type: source.fs_type, read_only, options }));
     }
+
     if let Some(source) = spec.nfs {
         return Ok(Box::new(Nfs {
             server: source.server,
@@ -149,6 +160,7 @@ pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
             options: spec.mount_options.unwrap_or_default(),
         }));
     }
+
     if let Some(source) = spec.csi {
         if source.driver == LOCAL_PATH {
             return Ok(Box::new(LocalPath {
@@ -159,6 +171,7 @@ pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> R
         }
         return Ok(Box::new(CsiVolume::persistent(&volume, &claim, read_only, cache)?));
     }
+
     let json = serde_json::to_value(&spec).unwrap_or_default();
     let known = ["iscsi", "fc", "rbd", "cephfs", "flexVolume"];
     let kind = known.into_iter().find(|kind| json.get(kind).is_some()).unwrap_or("of this persistent volume");
@@ -212,11 +225,13 @@ pub(super) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
         let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);
         CsiVolume::persistent(&volume, &claim, read_only, cache).ok()
     });
+
     let used = used_volume_names(pod);
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
     let inline = declared.filter(|volume| used.contains(&volume.name)).filter_map(|volume| {
         let source = volume.csi.as_ref()?;
         CsiVolume::inline(source, &volume.name, pod, cache).ok()
     });
+
     claimed.chain(inline).collect()
 }

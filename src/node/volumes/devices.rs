@@ -24,14 +24,16 @@ pub fn devices(
         let mut claims = declared.clone().filter(|volume| volume.name == name);
         claims.any(|volume| volume.persistent_volume_claim.as_ref().and_then(|claim| claim.read_only) == Some(true))
     };
+
     let device = |device: &k8s_openapi::api::core::v1::VolumeDevice| {
         let name = &device.name;
         let source = volume_paths.get(name).ok_or_else(|| VolumeError(format!("volume {name:?} is not ready")))?;
-        let found = std::fs::metadata(source).map_err(|error| VolumeError::io(source, error))?;
-        if !found.file_type().is_block_device() {
+        let node = std::fs::metadata(source).map_err(|error| VolumeError::io(source, error))?;
+        if !node.file_type().is_block_device() {
             return Err(VolumeError(format!("volume {name:?} is not a block device: use volumeMounts")));
         }
-        let device_id = found.rdev();
+
+        let device_id = node.rdev();
         let numbers = BlockDevice {
             major: major(device_id),
             minor: minor(device_id),
@@ -40,5 +42,6 @@ pub fn devices(
         };
         Ok(BoundDevice { source: source.clone(), target: PathBuf::from(&device.device_path), numbers })
     };
+
     container.volume_devices.iter().flatten().map(device).collect()
 }

@@ -105,6 +105,7 @@ fn remove_unless_mounted(directory: &Path) -> Result<(), VolumeError> {
     if raftsman_sys::is_mount_point(directory) || mount_table::is_mounted_elsewhere(directory).map_err(failed)? {
         return Err(VolumeError(format!("directory {} is still mounted", directory.display())));
     }
+
     tracing::info!(directory = %directory.display(), "deleting the directory of a released volume");
     // Mounts that a container propagated into the volume outlive it, and their files are not the volume's.
     for point in raftsman_sys::mounts_below(directory).map_err(failed)?.iter().rev() {
@@ -137,6 +138,7 @@ impl VolumeHost {
             let cache = cache.read();
             cache.current_volumes().filter(|volume| is_ordered(&cache, volume, node)).cloned().collect()
         };
+
         let execute = |volume: Arc<PersistentVolume>| {
             // Set before the checks: a pod either is visible to them or finds the directory locked.
             *self.directories.deleting.lock() = directory_name(&volume).map(str::to_owned);
@@ -144,6 +146,7 @@ impl VolumeHost {
             *self.directories.deleting.lock() = None;
             Some((volume, outcome?))
         };
+
         ordered.into_iter().filter_map(execute).collect()
     }
 
@@ -186,12 +189,14 @@ impl VolumeHost {
         let mut names: BTreeSet<String> =
             directories.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         names.remove("lost+found");
+
         let previous = self.directories.orphans.lock().clone().unwrap_or_default();
         let cache = cache.read();
         cache.freshness.epoch?;
         for name in cache.current_volumes().filter_map(|volume| directory_name(volume)) {
             names.remove(name);
         }
+
         let mut users = if names.is_empty() { BTreeMap::new() } else { users(&cache) };
         // A removed pod can write to its directory throughout its grace period, so it stays listed.
         let terminating: Vec<OrphanedPod> =
@@ -201,14 +206,17 @@ impl VolumeHost {
                 |user: &String| terminating.iter().any(|pod| *user == format!("{}/{}", pod.namespace, pod.name));
             users.extend(used_by.filter(is_terminating).map(|user| (name, user)));
         }
+
         let unlisted_directories = names.len().saturating_sub(MAX_DIRECTORIES);
         let listed = names.into_iter().take(MAX_DIRECTORIES);
         let directories = listed.map(|name| OrphanedDirectory { used_by: users.remove(&name), name }).collect();
+
         let pods = cache.freshness.orphaned_pods.iter().filter_map(|key| {
             let metadata = &cache.pod(key)?.metadata;
             let created = metadata.creation_timestamp.as_ref().map_or(0, |time| time.0.as_second());
             Some(OrphanedPod { namespace: key.0.clone(), name: key.1.clone(), uid: metadata.uid.clone()?, created })
         });
+
         Some(Orphans { directories, unlisted_directories, pods: pods.chain(terminating).collect() })
     }
 }

@@ -75,6 +75,7 @@ impl Disk<'_> {
         // Otherwise two pods that start together could both find the device blank.
         let device = File::open(self.device)?;
         device.lock()?;
+
         match self.probe()? {
             Signature::Format(fs_type) => Ok(fs_type),
             Signature::PartitionTable => {
@@ -96,6 +97,7 @@ impl Disk<'_> {
         if !output.status.success() && !found_nothing {
             return Err(failure("blkid", &output));
         }
+
         let text = String::from_utf8_lossy(&output.stdout);
         let tag = |prefix: &str| text.lines().find_map(|line| line.strip_prefix(prefix)).map(str::to_owned);
         Ok(match (tag("TYPE="), tag("PTTYPE=")) {
@@ -112,12 +114,14 @@ impl Disk<'_> {
         if !fs_type.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
             return Err(io::Error::other(format!("fsType {fs_type:?} is not the name of a file system")));
         }
+
         let program = format!("mkfs.{fs_type}");
         let mut command = Command::new(&program);
         if fs_type.starts_with("ext") {
             // As in the kubelet: accept a whole disk, and reserve no blocks for root.
             command.args(["-F", "-m0"]);
         }
+
         tracing::info!(device = %self.device.display(), fs_type, "formatting the blank device of a local volume");
         let output = run(command.arg(self.device))?;
         if output.status.success() { Ok(fs_type.to_owned()) } else { Err(failure(&program, &output)) }

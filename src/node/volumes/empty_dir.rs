@@ -118,10 +118,12 @@ impl Volume for EmptyDir {
                 return Err(VolumeError(format!("emptyDir medium {other:?} is not supported")));
             }
         };
+
         // After creation, permissions are the pod's to change.
         if !created {
             return fault_disk::host_path(context, &disk, dir);
         }
+
         // Like the kubelet, keep the sticky bit that the kernel gives a tmpfs.
         let mut mode = if self.0.medium.as_deref() == Some("Memory") { 0o1777 } else { 0o777 };
         if let Some(group) = context.fs_group {
@@ -129,6 +131,7 @@ impl Volume for EmptyDir {
             mode |= 0o2000;
         }
         fs::set_permissions(dir, fs::Permissions::from_mode(mode)).map_err(|error| VolumeError::io(dir, error))?;
+
         fault_disk::host_path(context, &disk, dir)
     }
 }

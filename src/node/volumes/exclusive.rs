@@ -12,10 +12,12 @@ pub(super) fn acquire(host: &VolumeHost, pod_dir: &Path, volume_uid: &str) -> Re
     // Volume names cannot contain a dot, so this cannot collide.
     let name = format!(".holds-{volume_uid}");
     let marker = pod_volume_dir(pod_dir, &name);
+
     let _serialized = host.exclusive.lock();
     if marker.exists() {
         return Ok(());
     }
+
     let failed = |error: std::io::Error| VolumeError::io(&marker, error);
     marker.parent().map_or(Ok(()), fs::create_dir_all).map_err(failed)?;
     for other in fs::read_dir(pod_dir.parent().unwrap_or(pod_dir)).map_err(failed)? {
@@ -25,5 +27,6 @@ pub(super) fn acquire(host: &VolumeHost, pod_dir: &Path, volume_uid: &str) -> Re
             ));
         }
     }
+
     fs::write(&marker, "").map_err(failed)
 }

@@ -56,6 +56,7 @@ impl GitRepo {
                 return Err(VolumeError(format!("gitRepo.{field} {text:?} is invalid: it must not begin with \"-\"")));
             }
         }
+
         let line = |args: &[&str]| args.iter().map(|arg| (*arg).to_owned()).collect();
         Ok(vec![
             line(&["init", "--quiet"]),
@@ -96,6 +97,7 @@ impl GitRepo {
         if dir.exists() {
             return Ok(dir.clone());
         }
+
         let failed = |error: std::io::Error| VolumeError::io(dir, error);
         // Renamed into place only when complete.
         let staging = dir.with_file_name(format!(".new.{}", dir.file_name().unwrap_or_default().to_string_lossy()));
@@ -103,17 +105,20 @@ impl GitRepo {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(failed(error)),
             _ => {}
         }
+
         let checkout = staging.join(self.directory()?);
         fs::create_dir_all(&checkout).map_err(failed)?;
         for created in checkout.ancestors().take_while(|ancestor| ancestor.starts_with(&staging)) {
             chown(created, Some(NOBODY), Some(NOBODY)).map_err(failed)?;
             fs::set_permissions(created, fs::Permissions::from_mode(0o755)).map_err(failed)?;
         }
+
         block_on(self.clone_into_dir(&checkout, runner))?;
         fs::set_permissions(&staging, fs::Permissions::from_mode(0o777)).map_err(failed)?;
         if let Some(group) = context.fs_group {
             super::ownership::FsGroup { group, read_only: false }.apply(&staging)?;
         }
+
         fs::rename(&staging, dir).map_err(failed)?;
         Ok(dir.clone())
     }
@@ -140,17 +145,20 @@ async fn git(args: &[String], work_dir: &Path, (program, protocols): GitRunner) 
     command.args(args).env("GIT_ALLOW_PROTOCOL", protocols).env("GIT_LFS_SKIP_SMUDGE", "1");
     command.env("GIT_TERMINAL_PROMPT", "0").env("GIT_CONFIG_NOSYSTEM", "1").env("GIT_CONFIG_GLOBAL", "/dev/null");
     command.env("GIT_SSH_COMMAND", "ssh -oBatchMode=yes").stdout(Stdio::null()).stderr(Stdio::piped());
+
     let subcommand = args.first().map_or("", String::as_str);
     let output = match tokio::time::timeout(GIT_TIMEOUT, command.output()).await {
         Ok(output) => output.map_err(|error| VolumeError(format!("git {subcommand}: {error}")))?,
         Err(_) => return Err(VolumeError(format!("git {subcommand} timed out after {GIT_TIMEOUT:?}"))),
     };
+
     if output.status.success() {
         return Ok(());
     }
     if output.status.code() == Some(EXIT_NOT_FOUND) {
         return Err(VolumeError("gitRepo volumes require git: install it on the node".to_owned()));
     }
+
     let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     let stderr: String = stderr.chars().take(MAX_STDERR_CHARS).collect();
     Err(VolumeError(format!("git {subcommand} failed ({}): {stderr}", output.status)))
@@ -210,12 +218,14 @@ mod tests {
         let origin = dir.path().join("site");
         fs::create_dir(&origin).unwrap();
         chown(&origin, Some(NOBODY), Some(NOBODY)).unwrap();
+
         fn nobody(program: &str, work_dir: &Path) -> Command {
             let mut command = Command::new(program);
             command.current_dir(work_dir).uid(NOBODY).gid(NOBODY);
             command
         }
         let runner: GitRunner = (nobody, "file");
+
         let split_args = |line: &str| line.split(' ').map(str::to_owned).collect::<Vec<_>>();
         git(&split_args("init --quiet"), &origin, runner).await.unwrap();
         for name in ["first", "second"] {
@@ -225,15 +235,19 @@ mod tests {
             git(&split_args(&commit), &origin, runner).await.unwrap();
             git(&split_args(&format!("tag {name}")), &origin, runner).await.unwrap();
         }
+
         let set_up = |revision: Option<&str>, protocols: &'static str, name: &str| {
             let context = crate::volumes::tests::volumes::context(&dir.path().join("pod"), name);
             let volume = repo(&format!("file://{}", origin.display()), revision, None);
             tokio::task::spawn_blocking(move || volume.set_up_with(&context, (nobody, protocols)))
         };
+
         let newest = set_up(None, "file", "newest").await.unwrap().unwrap();
         assert!(newest.join("site/second").exists());
+
         let first = set_up(Some("first"), "file", "first").await.unwrap().unwrap();
         assert!(first.join("site/first").exists() && !first.join("site/second").exists());
+
         let error = set_up(None, PROTOCOLS, "refused").await.unwrap().unwrap_err().0;
         assert!(error.contains("not allowed"), "{error}");
         assert!(!dir.path().join("pod/volumes/refused").exists());

@@ -25,6 +25,7 @@ impl Volume for HostPath {
         let path = Path::new(&self.0.path);
         let log_path = host.log_dir.as_ref().and_then(|log_dir| remap_log_path(path, log_dir));
         let path = log_path.unwrap_or_else(|| host.kubelet.remap(path));
+
         let kind = self.0.type_.as_deref().unwrap_or_default();
         let result = match kind {
             "DirectoryOrCreate" if !path.exists() => create_dir(&path),
@@ -34,10 +35,11 @@ impl Volume for HostPath {
             _ => Ok(()),
         };
         result.map_err(|error| VolumeError::io(&path, error))?;
+
         let type_error =
             |what: &str| VolumeError(format!("hostPath type check failed: {} is not a {what}", path.display()));
-        let found = fs::metadata(&path).map(|meta| meta.file_type());
-        let is = |test: fn(&fs::FileType) -> bool| found.as_ref().is_ok_and(test);
+        let actual = fs::metadata(&path).map(|meta| meta.file_type());
+        let is = |test: fn(&fs::FileType) -> bool| actual.as_ref().is_ok_and(test);
         match kind {
             "" => {}
             "Directory" | "DirectoryOrCreate" if !is(fs::FileType::is_dir) => {
@@ -54,6 +56,7 @@ impl Volume for HostPath {
             "Directory" | "DirectoryOrCreate" | "File" | "FileOrCreate" | "Socket" | "CharDevice" | "BlockDevice" => {}
             other => return Err(VolumeError(format!("hostPath type {other:?} is unknown"))),
         }
+
         Ok(path)
     }
 }

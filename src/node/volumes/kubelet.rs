@@ -37,6 +37,7 @@ mod tests {
     fn remaps_paths_under_default_directory() {
         let default = KubeletDir::new(None);
         let custom = KubeletDir::new(Some("/data/n1/kubelet".into()));
+
         for (path, expected) in [
             ("/var/lib/kubelet", "/data/n1/kubelet"),
             ("/var/lib/kubelet/", "/data/n1/kubelet"),

@@ -53,6 +53,7 @@ fn location(volume: &Volume, pod: &Pod, cache: &ObjectCache) -> Option<(&'static
     if let Some((_, plugin, is_mount)) = inline.into_iter().find(|(matches, ..)| *matches) {
         return Some((plugin, volume.name.clone(), is_mount));
     }
+
     let bound = claim::bound_volume(volume, pod, cache)?;
     let name = bound.metadata.name.clone()?;
     let spec = bound.spec.as_ref()?;
@@ -88,9 +89,11 @@ impl ExposedVolume {
         if raftsman_sys::is_mount_point(&target) {
             return Ok(());
         }
+
         let staging = pod_dir.join(STAGING_DIR);
         fs::create_dir_all(&target)?;
         fs::create_dir_all(&staging)?;
+
         // A direct bind mount would propagate as a peer of its source. What pods mount in the volume would then appear in the
         // copies, and keep them from being unmounted.
         let bound = mount(Some(&self.source), &staging, NONE, MsFlags::MS_BIND, NONE)
@@ -130,6 +133,7 @@ impl KubeletDir {
         let recorded = recorded_targets(&pod_dir)?;
         let new = volumes.iter().filter(|volume| !recorded.contains(&volume.target));
         let lines: String = new.flat_map(|volume| ["\n", &volume.target]).collect();
+
         fs::create_dir_all(&pod_dir)?;
         // As with a kubelet, only root may enter: the volumes themselves are often world-writable.
         fs::set_permissions(&pod_dir, std::os::unix::fs::PermissionsExt::from_mode(0o750))?;
@@ -138,6 +142,7 @@ impl KubeletDir {
             .append(true)
             .open(pod_dir.join(RECORD_FILE))?
             .write_all(lines.as_bytes())?;
+
         volumes.iter().try_for_each(|volume| volume.create(&pod_dir))
     }
 
@@ -153,6 +158,7 @@ impl KubeletDir {
         if fs::symlink_metadata(&pod_dir).is_err_and(is_absent) {
             return Ok(());
         }
+
         remove_path(&pod_dir.join(STAGING_DIR))?;
         for target in recorded_targets(&pod_dir)? {
             let target = pod_dir.join(target);
@@ -162,6 +168,7 @@ impl KubeletDir {
                 let _ = fs::remove_dir(parent);
             }
         }
+
         ignore(ErrorKind::NotFound, fs::remove_file(pod_dir.join(RECORD_FILE)))?;
         let _ = fs::remove_dir(&pod_dir);
         Ok(())

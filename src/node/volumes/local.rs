@@ -33,6 +33,7 @@ impl Local {
     fn parse_options(&self) -> (MsFlags, Vec<&str>) {
         let mut flags = MsFlags::empty();
         let mut ignored = Vec::new();
+
         for option in self.options.iter().flat_map(|entry| entry.split(',')).map(str::trim) {
             match option {
                 "ro" | "rw" => flags.set(MsFlags::MS_RDONLY, option == "ro"),
@@ -48,6 +49,7 @@ impl Local {
                 other => ignored.push(other),
             }
         }
+
         (flags, ignored)
     }
 
@@ -85,30 +87,35 @@ fn bind(source: &Path, target: &Path, flags: MsFlags) -> io::Result<()> {
     if raftsman_sys::is_mount_point(target) {
         return Ok(());
     }
+
     // Volume names cannot contain a dot, so this cannot collide.
     let staging = target.with_extension("staging");
     fs::create_dir_all(target)?;
     fs::create_dir_all(&staging)?;
     raftsman_sys::detach(&staging)?;
+
     let flags = flags | restrictions(source)? | MsFlags::MS_BIND | MsFlags::MS_REMOUNT;
     mount(Some(source), &staging, NONE, MsFlags::MS_BIND, NONE)?;
     // As a slave, so that unmounting it never unmounts anything below `source`.
     let bound = mount(NONE, &staging, NONE, MsFlags::MS_SLAVE, NONE)
         .and_then(|()| mount(NONE, &staging, NONE, flags, NONE))
         .and_then(|()| mount(Some(&staging), target, NONE, MsFlags::MS_BIND, NONE));
+
     raftsman_sys::detach(&staging)?;
     bound.map_err(io::Error::from)
 }
 
 impl Volume for Local {
     fn set_up(&self, context: &VolumeContext, content: &Content) -> Result<PathBuf, VolumeError> {
-        if !self.block && fs::metadata(&self.path).is_ok_and(|found| found.file_type().is_block_device()) {
+        if !self.block && fs::metadata(&self.path).is_ok_and(|node| node.file_type().is_block_device()) {
             return self.mount_device(context);
         }
+
         // Unlike a hostPath it must exist: a directory created in its place would put the data on the wrong disk.
         let kind = if self.block { "BlockDevice" } else { "Directory" };
         let host_path = HostPath(HostPathVolumeSource { path: self.path.clone(), type_: Some(kind.to_owned()) });
         let source = host_path.set_up(context, content)?;
+
         let (flags, ignored) = self.parse_options();
         if !ignored.is_empty() {
             tracing::warn!(
@@ -117,9 +124,11 @@ impl Volume for Local {
                 "ignoring mountOptions that a bind mount cannot have; set them where the host mounts the disk"
             );
         }
+
         if self.block || flags.is_empty() {
             return Ok(source);
         }
+
         // Under this directory, the runtime only unmounts when the pod is removed, and deletes no files.
         let target = context.remote_dir();
         bind(&source, &target, flags)

@@ -169,6 +169,7 @@ pub fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result
     if claim_name(pod, declared).is_some() {
         return claim::resolve(declared, pod, cache);
     }
+
     if let Some(source) = &declared.csi {
         return Ok(Box::new(csi::CsiVolume::inline(source, &declared.name, pod, cache)?));
     }
@@ -200,6 +201,7 @@ pub fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result
     if let Some(source) = &declared.projected {
         return Ok(Box::new(projected::ProjectedVolume(source.clone())));
     }
+
     let json = serde_json::to_value(declared).unwrap_or_default();
     let kind = json.as_object().and_then(|all| all.keys().find(|key| *key != "name")).cloned();
     match kind {

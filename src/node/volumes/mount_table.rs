@@ -41,10 +41,12 @@ pub(super) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
     // Of equally deep mounts `max_by_key` gives the last, which is the visible one.
     let holder = holders.max_by_key(|(mount, _)| mount.point.components().count());
     let (holder, below) = holder.ok_or_else(|| io::Error::other("no mounted file system contains the directory"))?;
+
     let root = holder.root.join(below);
     let exposes = |mount: &Mount| {
         mount.device == holder.device && mount.root.starts_with(&root) && !mount.point.starts_with(&directory)
     };
+
     let mut inspected = HashSet::new();
     for entry in fs::read_dir("/proc")? {
         let process = entry?.path();
@@ -53,11 +55,13 @@ pub(super) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
         if inspected.contains(&namespace) {
             continue;
         }
+
         let Ok(table) = read_table(&process) else { continue };
         if table.iter().any(exposes) {
             return Ok(true);
         }
         inspected.insert(namespace);
     }
+
     Ok(false)
 }

@@ -35,6 +35,7 @@ pub fn resolve_mounts(
             }
             _ => None,
         };
+
         let source = match sub_path {
             Some(sub_path) => {
                 let mount_point = dir.join("subpaths").join(&container.name).join(index.to_string());
@@ -47,6 +48,7 @@ pub fn resolve_mounts(
             }
             None => volume_path.clone(),
         };
+
         let read_only = mount.read_only.unwrap_or(false) || is_read_only(pod, &mount.name);
         let propagation = match mount.mount_propagation.as_deref() {
             Some("HostToContainer") => MountPropagation::HostToContainer,
@@ -57,6 +59,7 @@ pub fn resolve_mounts(
         let recursive_read_only = read_only && is_recursive_read_only(mount);
         mounts.push(BoundMount { source, target, read_only, recursive_read_only, propagation });
     }
+
     Ok(mounts)
 }
 

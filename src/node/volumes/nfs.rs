@@ -71,10 +71,12 @@ impl Nfs {
         let is_kernel_option =
             |option: &&str| !option.is_empty() && !USERSPACE_OPTIONS.contains(option) && !option.starts_with("retry=");
         let rest: Vec<&str> = rest.into_iter().filter(is_kernel_option).collect();
+
         let mut flags: Vec<String> = flags.into_iter().map(str::to_owned).collect();
         if self.read_only && !flags.iter().any(|flag| flag == "ro") {
             flags.push("ro".to_owned());
         }
+
         let server = if self.server.contains(':') { format!("[{}]", self.server) } else { self.server.clone() };
         let mount = |version: &str| {
             let address = format!("addr={address}");
@@ -92,6 +94,7 @@ impl Nfs {
                     .join(","),
             }
         };
+
         if self.version().is_some() { vec![mount("")] } else { VERSIONS.into_iter().map(mount).collect() }
     }
 
@@ -135,6 +138,7 @@ impl Nfs {
                 Err(error) => return Err(error),
             }
         }
+
         last.map_or(Ok(()), Err)
     }
 }

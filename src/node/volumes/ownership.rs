@@ -76,11 +76,13 @@ impl FsGroup {
                 first_failure.get_or_insert((path, error));
             }
         };
+
         let root_file = OpenOptions::new().read(true).custom_flags(O_PATH).open(root)?;
         if !root_file.metadata()?.is_dir() {
             record(root.to_owned(), self.apply_to_file(&root_file));
             return Ok(first_failure);
         }
+
         let mut stack = vec![OpenDir::new(root_file)?];
         while let Some(current) = stack.last_mut() {
             let Some(entry) = current.entries.next() else {
@@ -89,11 +91,13 @@ impl FsGroup {
                 }
                 continue;
             };
+
             let path = path_of(&current.directory).join(entry?.file_name());
             let Ok(file) = OpenOptions::new().read(true).custom_flags(O_PATH | O_NOFOLLOW).open(&path) else {
                 // Removed in the meantime.
                 continue;
             };
+
             let kind = file.metadata()?.file_type();
             if kind.is_dir() {
                 stack.push(OpenDir::new(file)?);
@@ -104,6 +108,7 @@ impl FsGroup {
                 record(path, self.apply_to_file(&file));
             }
         }
+
         Ok(first_failure)
     }
 

@@ -97,6 +97,7 @@ fn prepare(
         let with_name = |error: VolumeError| {
             VolumeError(format!("MountVolume.SetUp failed for volume \"{}\" : {error}", declared.name))
         };
+
         // A refresh must not depend on the current state of claims.
         if only_live && (declared.csi.is_some() || claim_name(pod, declared).is_some()) {
             continue;
@@ -105,10 +106,12 @@ fn prepare(
         if only_live && !volume.is_live() {
             continue;
         }
+
         let exclusive_volume = claim::exclusive_volume(declared, pod, &cache.read());
         if let Some(uid) = exclusive_volume {
             exclusive::acquire(host, dir, &uid).map_err(with_name)?;
         }
+
         let context = VolumeContext {
             pod: Arc::clone(pod),
             downward: downward.clone(),
@@ -121,13 +124,16 @@ fn prepare(
         if declared.git_repo.is_some() && !context.dir.exists() {
             super::git_repo::check_egress(pod, &cache.read()).map_err(with_name)?;
         }
+
         let content = volume.content(&context, &cache.read(), &mut budget).map_err(with_name)?;
         let host_path = volume.set_up(&context, &content).map_err(with_name)?;
         if volume.is_shared(&context) {
             apply_fs_group(declared, &host_path, &context, cache).map_err(with_name)?;
         }
+
         paths.insert(declared.name.clone(), host_path);
     }
+
     Ok(paths)
 }
 
@@ -154,6 +160,7 @@ fn apply_fs_group(
     let Some(group) = context.fs_group.filter(|_| !read_only && !context.dir.exists()) else {
         return Ok(());
     };
+
     let fs_group = FsGroup { group, read_only: false };
     let security = context.pod.spec.as_ref().and_then(|spec| spec.security_context.as_ref());
     let policy = security.and_then(|security| security.fs_group_change_policy.as_deref());
@@ -162,5 +169,6 @@ fn apply_fs_group(
     if !can_skip && !claim.is_some_and(|claim| claim::is_in_use(&claim, &context.pod, &cache.read())) {
         fs_group.apply(path)?;
     }
+
     std::fs::create_dir_all(&context.dir).map_err(|error| VolumeError::io(&context.dir, error))
 }

@@ -31,16 +31,18 @@ impl ProjectedVolume {
                 None => Err(VolumeError(format!("configmap \"{}\" not found", source.name))),
             };
         }
+
         if let Some(source) = &source.secret {
             let optional = source.optional.unwrap_or(false);
             return match cache.secret(context.namespace(), &source.name) {
-                Some(found) => {
-                    project("secret", &secret::bytes(found), source.items.as_ref(), default, optional, budget)
+                Some(stored) => {
+                    project("secret", &secret::bytes(stored), source.items.as_ref(), default, optional, budget)
                 }
                 None if optional => Ok(Content::new()),
                 None => Err(VolumeError(format!("secret \"{}\" not found", source.name))),
             };
         }
+
         if let Some(source) = &source.downward_api {
             return downward::files(context, source.items.as_deref().unwrap_or_default(), default, budget);
         }
@@ -53,6 +55,7 @@ impl ProjectedVolume {
         if let Some(source) = &source.pod_certificate {
             return budget.charge_all(certificate::files(source, default, context)?);
         }
+
         let json = serde_json::to_value(source).unwrap_or_default();
         let kind = json.as_object().and_then(|all| all.keys().next()).cloned().unwrap_or_default();
         Err(VolumeError(format!("projected volume source {kind} is not supported")))

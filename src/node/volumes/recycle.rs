@@ -25,14 +25,17 @@ pub fn scrub(volume: &PersistentVolume, host: &VolumeHost) -> Result<(), VolumeE
             None => remove_contents(&dir),
         };
     }
+
     let Some(source) = spec.nfs else {
         return Err(VolumeError("a volume of this type cannot be recycled".to_owned()));
     };
     let options = spec.mount_options.unwrap_or_default();
     let server = Nfs { server: source.server, path: source.path, read_only: false, options };
+
     let mount_point = recycle_mount_point(volume, host);
     server.mount_at(&mount_point)?;
     let result = remove_contents(&mount_point);
+
     raftsman_sys::detach(&mount_point).map_err(|error| VolumeError::io(&mount_point, error))?;
     let _ = fs::remove_dir(&mount_point);
     result
@@ -51,6 +54,7 @@ fn remove_contents(dir: &Path) -> Result<(), VolumeError> {
         let entry = entry.map_err(|error| VolumeError::io(dir, error))?;
         let path = entry.path();
         let kind = entry.file_type();
+
         // Remove a symlink itself, not its target.
         let removed = match kind.map_err(|error| VolumeError::io(&path, error))?.is_dir() {
             true => fs::remove_dir_all(&path),
@@ -58,6 +62,7 @@ fn remove_contents(dir: &Path) -> Result<(), VolumeError> {
         };
         removed.map_err(|error| VolumeError::io(&path, error))?;
     }
+
     Ok(())
 }
 
@@ -75,15 +80,18 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
         let host = VolumeHost::new(dir.path().join("local"), KubeletDir::new(Some(dir.path().join("kubelet"))));
+
         let data = dir.path().join("data");
         fs::create_dir_all(data.join("deep/er")).unwrap();
         fs::write(data.join(".hidden"), "x").unwrap();
         fs::write(other.path().join("kept"), "x").unwrap();
         std::os::unix::fs::symlink(other.path(), data.join("link")).unwrap();
+
         let volume = serde_json::from_value(json!({"metadata": {"name": "pv"}, "spec": {"hostPath": {"path": data}}}));
         scrub(&volume.unwrap(), &host).unwrap();
         assert_eq!(fs::read_dir(&data).unwrap().count(), 0);
         assert!(other.path().join("kept").exists());
+
         let other = serde_json::from_value(json!({"metadata": {"name": "pv"}, "spec": {"local": {"path": data}}}));
         assert!(scrub(&other.unwrap(), &host).is_err());
     }
@@ -93,14 +101,17 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let other = tempfile::tempdir().unwrap();
         let host = VolumeHost::new(dir.path().join("local"), KubeletDir::new(Some(dir.path().join("kubelet"))));
+
         let data = dir.path().join("data");
         let mount_point = data.join("disk");
         fs::create_dir_all(&mount_point).unwrap();
         fs::write(other.path().join("kept"), "x").unwrap();
         mount(Some(other.path()), &mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
+
         let volume = serde_json::from_value(json!({"metadata": {"name": "pv"}, "spec": {"hostPath": {"path": data}}}));
         let result = scrub(&volume.unwrap(), &host);
         umount2(&mount_point, MntFlags::MNT_DETACH).unwrap();
+
         assert!(result.unwrap_err().0.contains("something else is mounted at"));
         assert!(other.path().join("kept").exists());
     }
@@ -125,6 +136,7 @@ mod tests {
             let spec = json!({"persistentVolumeReclaimPolicy": policy, "claimRef": claim});
             serde_json::from_value(json!({"metadata": metadata, "spec": spec, "status": {"phase": phase}})).unwrap()
         };
+
         let claim = json!({"namespace": "x", "name": "data"});
         assert_eq!(recycler_node(&volume("Recycle", claim.clone(), "Released")).map(String::as_str), Some("n1"));
         for kept in [

@@ -24,6 +24,7 @@ pub(super) fn file(
                 && selector.as_ref().is_some_and(|selector| selector.matches(label))
         }
     };
+
     let bundles = cache.trust_bundles().filter(|(name, bundle)| is_selected(name, bundle));
     let blocks = bundles.flat_map(|(_, bundle)| pem::parse_many(&bundle.spec.trust_bundle).unwrap_or_default());
     let anchors: BTreeSet<Vec<u8>> = blocks.map(Pem::into_contents).collect();
@@ -35,6 +36,7 @@ pub(super) fn file(
             }
         }));
     }
+
     let blocks: Vec<Pem> = anchors.into_iter().map(|der| Pem::new("CERTIFICATE", der)).collect();
     let config = EncodeConfig::new().set_line_ending(LineEnding::LF);
     let data = blocks.iter().flat_map(|block| pem::encode_config(block, config).into_bytes()).collect();

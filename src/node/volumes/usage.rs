@@ -24,9 +24,9 @@ pub struct Usage {
 /// `dir` itself cannot be read. Entries that vanish during the walk are skipped.
 pub fn usage(dir: &Path, max_bytes: u64, max_entries: usize) -> io::Result<Usage> {
     let root = fs::symlink_metadata(dir)?;
-    let mut found = Usage { bytes: allocated_bytes(&root), entries: 1, complete: true };
+    let mut total = Usage { bytes: allocated_bytes(&root), entries: 1, complete: true };
     if root.is_file() {
-        return Ok(found);
+        return Ok(total);
     }
 
     let mut seen = HashSet::new();
@@ -37,27 +37,31 @@ pub fn usage(dir: &Path, max_bytes: u64, max_entries: usize) -> io::Result<Usage
             stack.pop();
             continue;
         };
-        if remaining == 0 || found.bytes > max_bytes {
-            return Ok(Usage { complete: false, ..found });
+
+        if remaining == 0 || total.bytes > max_bytes {
+            return Ok(Usage { complete: false, ..total });
         }
         remaining -= 1;
+
         let Ok(entry) = entry else { continue };
         let Ok(metadata) = entry.metadata() else { continue };
         if metadata.dev() != root.dev() || (metadata.nlink() > 1 && !metadata.is_dir() && !seen.insert(metadata.ino()))
         {
             continue;
         }
-        found.bytes = found.bytes.saturating_add(allocated_bytes(&metadata));
-        found.entries += 1;
+
+        total.bytes = total.bytes.saturating_add(allocated_bytes(&metadata));
+        total.entries += 1;
         if metadata.is_dir() {
             match fs::read_dir(entry.path()) {
                 Ok(entries) => stack.push(entries),
                 // Files below a path longer than `PATH_MAX` cannot be counted.
-                Err(error) => found.complete &= error.kind() != io::ErrorKind::InvalidFilename,
+                Err(error) => total.complete &= error.kind() != io::ErrorKind::InvalidFilename,
             }
         }
     }
-    Ok(found)
+
+    Ok(total)
 }
 
 /// `st_blocks` counts 512-byte units regardless of the file system's block size (stat(2)).

@@ -163,11 +163,13 @@ impl Reader<'_> {
                 Type::Bytes | Type::BytesIndef => self.bytes(BytesEncoding::Text)?,
                 _ => return Err(CborErrorKind::Unsupported("a non-string key")),
             };
+
             if entries.contains_key(&key) {
                 return Err(CborErrorKind::Duplicate(key));
             }
             entries.insert(key, self.value(depth, encoding)?);
         }
+
         Ok(entries.into())
     }
 
@@ -180,6 +182,7 @@ impl Reader<'_> {
         for chunk in self.decoder.bytes_iter()? {
             bytes.extend_from_slice(chunk?);
         }
+
         Ok(match encoding {
             BytesEncoding::Text => String::from_utf8(bytes).map_err(|_| CborErrorKind::Utf8)?,
             BytesEncoding::Base64Url => URL_SAFE_NO_PAD.encode(bytes),

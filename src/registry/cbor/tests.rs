@@ -26,14 +26,17 @@ fn strings_are_byte_strings_and_numbers_are_short() {
 #[test]
 fn encodes_binary_fields_of_built_in_kinds_as_raw_bytes() {
     let has = |value: &Value, hex: &str| encode(value).windows(bytes(hex).len()).any(|part| part == bytes(hex));
+
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "data": { "k": "/wA=" } });
     assert!(has(&secret, "416b d6 42ff00"));
     assert_eq!(decode(&encode(&secret)).unwrap(), secret);
+
     let hooks = json!({
         "apiVersion": "admissionregistration.k8s.io/v1", "kind": "MutatingWebhookConfiguration",
         "webhooks": [{ "clientConfig": { "caBundle": "/wA=" } }],
     });
     assert!(has(&hooks, "d6 42ff00"));
+
     // In other kinds the same string is text.
     for (version, kind) in [("v1", "ConfigMap"), ("example.com/v1", "Secret")] {
         assert!(has(&json!({ "apiVersion": version, "kind": kind, "data": { "k": "/wA=" } }), "416b 44 2f77413d"));
@@ -71,13 +74,16 @@ fn rejects_values_without_json_equivalent() {
     for hex in ["f7", "f0", "f97e00", "f97c00", "1b8000000000000000", "3b8000000000000000", "c2 4101", "a1 01 01"] {
         assert!(matches!(error_kind(&bytes(hex)), CborErrorKind::Unsupported(_)), "{hex}");
     }
+
     for hex in ["", "ff", "61ff", "82 01", "9f 01", "5b ffffffffffffffff", "9b ffffffffffffffff", "d6", "1c"] {
         assert!(matches!(error_kind(&bytes(hex)), CborErrorKind::Malformed(_)), "{hex}");
     }
+
     assert_eq!(error_kind(&bytes("41ff")), CborErrorKind::Utf8);
     assert_eq!(error_kind(&bytes("c0 6178")), CborErrorKind::Time);
     assert_eq!(error_kind(&bytes("c1 1b7fffffffffffffff")), CborErrorKind::Time);
     assert_eq!(error_kind(&bytes("a0 a0")), CborErrorKind::Trailing);
+
     let duplicate = decode(&bytes("a2 6161 01 4161 02")).unwrap_err();
     assert_eq!(duplicate.to_string(), "at byte 6: duplicate map key \"a\"");
 }

@@ -50,19 +50,20 @@ impl PrinterColumn {
 
     /// The value at the column's path, or null if it does not have the column's type.
     pub fn cell(&self, object: &Value, now: &str) -> Value {
-        let Some(found) = self.path.as_ref().and_then(|path| path.first(object)) else {
+        let Some(field) = self.path.as_ref().and_then(|path| path.first(object)) else {
             return Value::Null;
         };
+
         match self.kind.as_str() {
-            "string" => match found {
-                Value::String(_) => found.clone(),
+            "string" => match field {
+                Value::String(_) => field.clone(),
                 Value::Null => Value::Null,
                 other => other.to_string().into(),
             },
-            "integer" => found.as_i64().or_else(|| found.as_f64().map(|number| number as i64)).into(),
-            "number" if found.is_number() => found.clone(),
-            "boolean" if found.is_boolean() => found.clone(),
-            "date" => match found.as_str() {
+            "integer" => field.as_i64().or_else(|| field.as_f64().map(|number| number as i64)).into(),
+            "number" if field.is_number() => field.clone(),
+            "boolean" if field.is_boolean() => field.clone(),
+            "date" => match field.as_str() {
                 Some(text) if text.parse::<jiff::Timestamp>().is_ok() => duration::age(text, now).into(),
                 Some("" | "null") => "<unknown>".into(),
                 Some(_) => "<invalid>".into(),

@@ -32,11 +32,13 @@ pub fn served_kinds(crd: &Value, revision: u64) -> Vec<Arc<dyn Strategy>> {
     {
         return Vec::new();
     }
+
     let versions = crd.list("spec.versions");
     let storage = versions.iter().find(|version| version.flag("storage"));
     let Some(storage) = storage.map(|version| Arc::new(build_kind(crd, version, None, revision))) else {
         return Vec::new();
     };
+
     let served = versions.iter().filter(|version| version.flag("served"));
     served
         .map(|version| -> Arc<dyn Strategy> {
@@ -57,6 +59,7 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         (false, true) => &[Subresource::Scale],
         (false, false) => &[],
     };
+
     let interned_names = |field: &str| intern_all(names.list(field).iter().filter_map(Value::as_str));
     let info = KindInfo {
         group: intern(crd.text("spec.group")),
@@ -70,6 +73,7 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         subresources,
         counts_generations: true,
     };
+
     let selectable: Vec<(&'static str, Option<Template>)> = version
         .list("selectableFields")
         .iter()
@@ -78,6 +82,7 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         .collect();
     let scale_paths = ["specReplicasPath", "statusReplicasPath", "labelSelectorPath"]
         .map(|field| version.at("subresources.scale").text(field).trim_start_matches('.').to_owned());
+
     CustomKind {
         info,
         schema: Structural::for_resource(
@@ -106,13 +111,16 @@ fn deprecation_warning(crd: &Value, version: &Value) -> String {
     if let Some(explicit) = version.at("deprecationWarning").as_str() {
         return explicit.to_owned();
     }
+
     let group = crd.text("spec.group");
     let kind = crd.text("status.acceptedNames.kind");
     let name = version.text("name");
+
     let current =
         crd.list("spec.versions").iter().filter(|candidate| candidate.flag("served") && !candidate.flag("deprecated"));
     let best = current.map(|candidate| candidate.text("name")).min_by_key(|name| Priority::from_version(name));
     let better = best.filter(|best| Priority::from_version(best) < Priority::from_version(name));
     let advice = better.map(|better| format!("; use {group}/{better} {kind}")).unwrap_or_default();
+
     format!("{group}/{name} {kind} is deprecated{advice}")
 }

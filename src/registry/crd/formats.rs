@@ -251,6 +251,7 @@ mod tests {
             assert!(matches_format(format, text), "{format} {text}");
             assert!(!matches_format(format, "x"), "{format}");
         }
+
         assert!(!matches_format("uuid4", "123e4567-e89b-12d3-a456-426614174000"));
         assert!(matches_format("password", "x"));
     }

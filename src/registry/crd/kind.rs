@@ -226,25 +226,29 @@ impl Strategy for CustomKind {
 
     fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
         let mut object = json;
+
         let mut causes = Vec::new();
         for (field, expected) in [("apiVersion", self.info.api_version()), ("kind", self.info.kind.to_owned())] {
-            let found = object.at(field);
-            if found.is_null() {
+            let actual = object.at(field);
+            if actual.is_null() {
                 set(&mut object, field, expected);
-            } else if found.as_str() != Some(&expected) {
-                causes.push(Cause::invalid(field, found.clone(), format!("must be {expected}")));
+            } else if actual.as_str() != Some(&expected) {
+                causes.push(Cause::invalid(field, actual.clone(), format!("must be {expected}")));
             }
         }
         if !causes.is_empty() {
             return Err(causes);
         }
+
         let mut unknown = Vec::new();
         if object.is_object() && !object.has("metadata") {
             object["metadata"] = Value::Object(Map::new());
         }
+
         normalize::decode_metadata(&self.schema, &mut object, "", &mut unknown)?;
         normalize::prune(&self.schema, &mut object, "", &mut unknown);
         normalize::normalize_numbers(&mut object);
+
         Ok(Decoded { object, unknown })
     }
 
@@ -277,9 +281,11 @@ impl Strategy for CustomKind {
             }
             return;
         }
+
         if self.has_status() {
             copy(object, old, "status");
         }
+
         server_metadata::restore(object, old, subresource);
         if self.generation_fields(object) != self.generation_fields(old) {
             let generation = old.int("metadata.generation").unwrap_or(0);

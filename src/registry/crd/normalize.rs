@@ -18,6 +18,7 @@ pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut V
                 if schema.embedded_field(name).is_some() {
                     return true;
                 }
+
                 match schema.fields.get(name).or(schema.entries.as_deref()) {
                     Some(schema) if inner.is_null() => return schema.nullable || schema.default.is_some(),
                     Some(schema) => prune(schema, inner, &path, unknown),
@@ -28,6 +29,7 @@ pub fn prune(schema: &Structural, value: &mut Value, path: &str, unknown: &mut V
                         return false;
                     }
                 }
+
                 true
             });
         }
@@ -80,14 +82,15 @@ pub fn decode_metadata(
         Value::Object(map) => {
             if schema.embedded {
                 let metadata_path = child_path(path, "metadata");
-                if let (Some(found), Some(shape)) = (map.get_mut("metadata"), object_meta_shape()) {
-                    let metadata = if found.is_null() { json!({}) } else { found.take() };
+                if let (Some(field_value), Some(shape)) = (map.get_mut("metadata"), object_meta_shape()) {
+                    let metadata = if field_value.is_null() { json!({}) } else { field_value.take() };
                     let decoded = schema::decode(Definitions::global(), shape, metadata).map_err(|causes| {
                         let prefixed =
                             |cause: Cause| Cause { field: child_path(&metadata_path, &cause.field), ..cause };
                         causes.into_iter().map(prefixed).collect::<Vec<_>>()
                     })?;
-                    *found = decoded.object;
+                    *field_value = decoded.object;
+
                     let prefixed =
                         |field: UnknownField| UnknownField { path: child_path(&metadata_path, &field.path), ..field };
                     unknown.extend(
@@ -95,17 +98,20 @@ pub fn decode_metadata(
                     );
                 }
             }
+
             for (name, inner) in map.iter_mut() {
                 if let Some(schema) = schema.fields.get(name).or(schema.entries.as_deref()) {
                     decode_metadata(schema, inner, &child_path(path, name), unknown)?;
                 }
             }
+
             Ok(())
         }
         Value::Array(items) => match &schema.items {
-            Some(schema) => items.iter_mut().enumerate().try_for_each(|(prefixed, item)| {
-                decode_metadata(schema, item, &format!("{path}[{prefixed}]"), unknown)
-            }),
+            Some(schema) => items
+                .iter_mut()
+                .enumerate()
+                .try_for_each(|(index, item)| decode_metadata(schema, item, &format!("{path}[{index}]"), unknown)),
             None => Ok(()),
         },
         _ => Ok(()),
@@ -163,6 +169,7 @@ impl Defaulter {
                         map.extend(self.default_of(field, name.len()).map(|default| (name.clone(), default)));
                     }
                 }
+
                 for (name, inner) in map {
                     if let Some(field) = schema.fields.get(name).or(schema.entries.as_deref()) {
                         self.replace_null(field, inner);

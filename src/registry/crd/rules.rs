@@ -33,6 +33,7 @@ impl Rule {
             let self_type = || cel::Type::from_schema(schema);
             let old = if optional { cel::Type::optional(self_type()) } else { self_type() };
             let environment = Environment::new().with_variable("self", self_type()).with_variable("oldSelf", old);
+
             Self {
                 text: rule.text("rule").to_owned(),
                 message: rule.text("message").to_owned(),
@@ -45,6 +46,7 @@ impl Rule {
                     .map(|text| environment.compile(text)),
             }
         };
+
         rules.iter().map(compile).collect()
     }
 
@@ -63,17 +65,20 @@ impl Rule {
     ) -> Option<Cause> {
         // A rule that cannot be evaluated has neither its `reason` nor its `fieldPath`.
         let failure = |detail: String| Cause::invalid(path, schema.kind.as_str(), detail);
+
         let rule = match &self.compiled {
             Ok(rule) => rule,
             // The CRD was accepted by another release. Skipping the rule would admit what it forbids.
             Err(error) => return Some(failure(format!("rule compile error: {error}"))),
         };
+
         let mut inputs = Inputs::new().with_schema("self", value, schema);
         if self.optional_old_self {
             inputs = inputs.with_optional("oldSelf", old, Some(schema));
         } else if let Some(old) = old {
             inputs = inputs.with_schema("oldSelf", old, schema);
         }
+
         let detail = match rule.evaluate(&inputs, budget) {
             Ok(Value::Bool(true)) => return None,
             Ok(_) => {
@@ -83,6 +88,7 @@ impl Rule {
                     .and_then(|custom_message| custom_message.as_ref().ok()?.evaluate(&inputs, budget).ok());
                 let custom_message =
                     custom_message.and_then(|custom_message| custom_message.as_str().map(str::to_owned));
+
                 match custom_message.filter(|custom_message| !custom_message.trim().is_empty()) {
                     Some(custom_message) => custom_message,
                     None if self.message.is_empty() => format!("failed rule: {}", self.text.trim()),
@@ -99,6 +105,7 @@ impl Rule {
             }
             Err(error) => return Some(failure(format!("{error} evaluating rule: {}", self.text.trim()))),
         };
+
         let path = match self.field_path.as_str() {
             "" => path.to_owned(),
             field => child_path(path, field),
@@ -110,6 +117,7 @@ impl Rule {
             "FieldValueDuplicate" => ("FieldValueDuplicate", format!("Duplicate value: {kind:?}")),
             _ => ("FieldValueInvalid", format!("Invalid value: {kind:?}: {detail}")),
         };
+
         Some(Cause { reason: reason.to_owned(), message, field: path })
     }
 }

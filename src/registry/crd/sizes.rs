@@ -30,12 +30,14 @@ pub(super) fn max_size(schema: &Structural) -> u64 {
     let max_elements = |element: Option<&Structural>, overhead: u64| {
         (MAX_REQUEST_BYTES - 2) / (element.map_or(1, min_serialized_size) + overhead)
     };
+
     match schema.kind() {
         Kind::List => limits.items.max.unwrap_or_else(|| max_elements(schema.items.as_deref(), 1)),
         Kind::Map => limits.properties.max.unwrap_or_else(|| max_elements(schema.entries.as_deref(), 6)),
         Kind::Text | Kind::Any => {
             let lengths = limits.enum_values.iter().map(|value| value.as_str().map_or(0, str::len) as u64);
             let longest = || lengths.max().filter(|_| schema.kind() == Kind::Text);
+
             // A character takes up to four bytes.
             limits.length.max.map(|chars| chars.saturating_mul(4)).or_else(longest).unwrap_or(MAX_REQUEST_BYTES - 2)
         }

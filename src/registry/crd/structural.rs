@@ -125,10 +125,12 @@ impl Structural {
             json.get(field).filter(|inner| inner.is_object()).map(|inner| Box::new(Self::from_json(inner)))
         };
         let flag = |field: &str| json.get(field).and_then(Value::as_bool).unwrap_or(false);
+
         let keys =
             json.list("x-kubernetes-list-map-keys").iter().filter_map(Value::as_str).map(str::to_owned).collect();
         let raw_rules = json.list("x-kubernetes-validations").to_vec();
         let fields = json.map("properties").into_iter().flatten();
+
         let list = match json.text("x-kubernetes-list-type") {
             "set" => ListKind::Set,
             // The keys are stored in `keys`.
@@ -136,6 +138,7 @@ impl Structural {
             _ => ListKind::Atomic,
         };
         let allows_entries = json.get("additionalProperties").and_then(Value::as_bool);
+
         let mut schema = Self {
             kind: if flag("x-kubernetes-int-or-string") { Type::IntOrString } else { Type::parse(json.text("type")) },
             fields: fields.map(|(name, field)| (name.clone(), Self::from_json(field))).collect(),
@@ -156,6 +159,7 @@ impl Structural {
             raw_rules,
             rules: OnceLock::new(),
         };
+
         if let Some(default) = &mut schema.default {
             normalize_numbers(default);
         }
@@ -169,6 +173,7 @@ impl Structural {
 
         let mut children = schema.fields.values().chain(schema.items.as_deref()).chain(schema.entries.as_deref());
         schema.has_rules = !schema.raw_rules.is_empty() || children.any(|inner| inner.has_rules);
+
         schema
     }
 

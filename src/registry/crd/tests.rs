@@ -36,10 +36,12 @@ fn crd() -> Value {
             "status": { "type": "object", "properties": { "ready": { "type": "boolean" } } },
         },
     });
+
     let columns = json!([
         { "name": "Percent", "type": "number", "jsonPath": ".spec.percent" },
         { "name": "Age", "type": "date", "jsonPath": ".metadata.creationTimestamp" },
     ]);
+
     json!({
         "spec": {
             "group": "example.com", "scope": "Namespaced",
@@ -99,9 +101,11 @@ fn prunes_unknown_fields_and_applies_defaults() {
         "percent": 99.5, "unknown": 1, "free": { "any": [1] }, "selector": { "a": "b" },
         "targets": [{ "host": "x", "other": 2 }], "mode": null,
     }));
+
     let decoded = kind.decode(sent).unwrap();
     let unknown: Vec<String> = decoded.unknown.iter().map(ToString::to_string).collect();
     assert_eq!(unknown, [r#"unknown field "spec.targets[0].other""#, r#"unknown field "spec.unknown""#]);
+
     let mut object = decoded.object;
     kind.default(&mut object);
     assert_eq!(
@@ -112,6 +116,7 @@ fn prunes_unknown_fields_and_applies_defaults() {
         })
     );
     assert!(kind.validate(&object).is_empty());
+
     let causes = kind.decode(object.clone().tap(|object| object["metadata"]["labels"] = 5.into())).unwrap_err();
     assert_eq!(causes[0].field, "metadata.labels");
 }
@@ -131,6 +136,7 @@ fn validation_messages_match_upstream() {
     let messages = |spec: Value| -> Vec<String> {
         kind.validate(&object(spec)).iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
     };
+
     for (spec, expected) in [
         (json!({}), "spec.percent: Required value"),
         (
@@ -169,11 +175,13 @@ fn tracks_generation_and_isolates_status_subresource() {
     old["status"] = json!({ "ready": true });
     kind.prepare_create(&mut old, &RequestTime { now: NOW.to_owned() });
     assert_eq!((old.int("metadata.generation"), old.has("status")), (Some(1), false));
+
     let mut new = old.clone();
     new["spec"]["percent"] = 2.into();
     new["status"] = json!({ "ready": true });
     kind.prepare_update(&mut new, &old, None);
     assert_eq!((new.int("metadata.generation"), new.has("status")), (Some(2), false));
+
     let mut status = old.clone();
     status["spec"]["percent"] = 3.into();
     status["status"] = json!({ "ready": true });
@@ -208,6 +216,7 @@ fn field_ownership_follows_schema() {
     let live = object(json!({ "percent": 1, "targets": [{ "host": "a", "port": 1 }], "free": { "x": { "y": 1 } } }));
     let mut live = live;
     managed_fields::update(kind, &mut live, None, "me", "", NOW);
+
     let fields = &live["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"];
     assert_eq!(
         *fields,
@@ -216,6 +225,7 @@ fn field_ownership_follows_schema() {
             "f:targets": { ".": {}, "k:{\"host\":\"a\"}": { ".": {}, "f:host": {}, "f:port": {} } },
         })
     );
+
     let config = object(json!({ "targets": [{ "host": "b" }] }));
     let options = ApplyOptions { manager: "other", subresource: "", force: false, now: NOW };
     let merged = managed_fields::apply(kind, Some(&live), &config, &options).unwrap();
@@ -231,9 +241,11 @@ fn evaluates_validation_and_transition_rules() {
         { "rule": "self.mode == oldSelf.mode", "messageExpression": "'mode stays ' + oldSelf.mode", "fieldPath": ".mode" },
     ]);
     let kind = &served_kinds(&crd, 10)[0];
+
     let old = object(json!({ "percent": 50.0, "cost": 7, "mode": "soft" }));
     assert!(kind.validate(&old).is_empty(), "{:?}", kind.validate(&old));
     let new = object(json!({ "percent": 90.0, "cost": 7, "mode": "hard" }));
+
     let messages = |causes: Vec<raftsman_apimachinery::status::Cause>| -> Vec<String> {
         causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
     };
@@ -250,6 +262,7 @@ fn rejected_fields(properties: &Value, spec: Value, old: Option<&Value>) -> Vec<
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["spec"] =
         json!({ "type": "object", "properties": properties });
     let kind = &served_kinds(&crd, 10)[0];
+
     let new = object(spec);
     let causes = match old.cloned().map(object) {
         None => kind.validate(&new),
@@ -260,6 +273,7 @@ fn rejected_fields(properties: &Value, spec: Value, old: Option<&Value>) -> Vec<
             [causes, changed].concat()
         }
     };
+
     causes.into_iter().map(|cause| cause.field).collect()
 }
 
@@ -276,6 +290,7 @@ fn ratcheting_tolerates_only_unchanged_values() {
             "items": { "type": "object", "properties": { "name": { "type": "string" }, "size": bounded } },
         },
     });
+
     let item = json!({ "name": "a", "size": 10 });
     let old = json!({ "ruled": 10, "bounded": 10, "entries": { "a": 10 }, "atomic": [10], "keyed": [item] });
     let changed = |field: &str, value: Value| {
@@ -283,6 +298,7 @@ fn ratcheting_tolerates_only_unchanged_values() {
         new[field] = value;
         rejected_fields(&properties, new, Some(&old))
     };
+
     assert_eq!(changed("other", json!(1)), [""; 0]);
     assert_eq!(changed("keyed", json!([{ "name": "first" }, item])), [""; 0], "items are correlated by key");
     assert_eq!(
@@ -328,6 +344,7 @@ fn validates_names_embedded_resources_and_multiple_of() {
     let kind = served_kinds(&crd, 1).remove(0);
     let invalid_fields =
         |object: Value| kind.validate(&object).into_iter().map(|cause| cause.field).collect::<Vec<_>>();
+
     let embedded = json!({ "apiVersion": "v1", "kind": "Pod" });
     assert_eq!(
         invalid_fields(json!({ "metadata": { "name": "one" }, "whole": embedded, "step": 0.3, "word": "a-b.c" })),
@@ -335,6 +352,7 @@ fn validates_names_embedded_resources_and_multiple_of() {
     );
     assert_eq!(invalid_fields(json!({ "metadata": { "name": "four" } })), ["metadata.name", "<nil>"]);
     assert_eq!(invalid_fields(json!({ "metadata": { "name": "no" } })), ["metadata.name"]);
+
     let object = json!({ "metadata": {}, "whole": {}, "step": 0.35, "word": "ä" });
     assert_eq!(invalid_fields(object), ["step", "word", "whole.apiVersion", "whole.kind", "<nil>"]);
 }
@@ -353,6 +371,7 @@ fn with_conversion(strategy: &str, specs: &[Value]) -> Vec<Arc<dyn Strategy>> {
             "schema": { "openAPIV3Schema": schema }, "subresources": { "scale": scale },
         })
     };
+
     let mut crd = crd();
     crd["spec"]["versions"] = specs.iter().enumerate().map(version).collect();
     crd["spec"]["conversion"] = json!({ "strategy": strategy, "webhook": {} });

@@ -49,6 +49,7 @@ impl ValueValidation {
         let number = |field: &str| json.get(field).and_then(Value::as_number).cloned();
         let bound = |field: &str, exclusive: &str| number(field).map(|bound| (bound, json.flag(exclusive)));
         let pattern = Some(json.text("pattern")).filter(|pattern| !pattern.is_empty());
+
         Self {
             required: json.list("required").iter().filter_map(Value::as_str).map(str::to_owned).collect(),
             enum_values: json.list("enum").to_vec(),
@@ -206,24 +207,28 @@ fn values_equal(left: &Value, right: &Value) -> bool {
 fn validate_number(validation: &ValueValidation, number: &Number) -> Vec<String> {
     let mut out = Vec::new();
     let value = number.as_f64().unwrap_or_default();
+
     if let Some((max, exclusive)) = &validation.max {
         let bound = max.as_f64().unwrap_or(f64::MAX);
         if value > bound || *exclusive && value >= bound {
             out.push(format!("should be less than {}{max}", if *exclusive { "" } else { "or equal to " }));
         }
     }
+
     if let Some((min, exclusive)) = &validation.min {
         let bound = min.as_f64().unwrap_or(f64::MIN);
         if value < bound || *exclusive && value <= bound {
             out.push(format!("should be greater than {}{min}", if *exclusive { "" } else { "or equal to " }));
         }
     }
+
     if let Some(factor) = &validation.multiple_of
         && let Some(factor) = factor.as_f64().filter(|factor| *factor != 0.0)
         && !is_multiple(value, factor)
     {
         out.push(format!("should be a multiple of {factor}"));
     }
+
     out
 }
 

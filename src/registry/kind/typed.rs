@@ -232,17 +232,19 @@ impl<K: Kind> Strategy for Typed<K> {
 
     fn decode(&self, json: Value) -> Result<Decoded, Vec<Cause>> {
         let mut decoded = schema::decode(registry::definitions(), registry::shape(&K::INFO), json)?;
+
         let mut causes = Vec::new();
         for (field, expected) in [("apiVersion", K::Object::API_VERSION), ("kind", K::Object::KIND)] {
-            let found = decoded.object.text(field);
-            if !found.is_empty() && found != expected {
-                causes.push(Cause::invalid(field, found, format!("must be {expected}")));
+            let actual = decoded.object.text(field);
+            if !actual.is_empty() && actual != expected {
+                causes.push(Cause::invalid(field, actual, format!("must be {expected}")));
             }
             set_default(&mut decoded.object, field, expected);
         }
         if !causes.is_empty() {
             return Err(causes);
         }
+
         set_default(&mut decoded.object, "metadata", Value::Object(serde_json::Map::new()));
         Ok(decoded)
     }
@@ -285,11 +287,13 @@ impl<K: Kind> Strategy for Typed<K> {
                 copy(object, &new, path);
             }
         }
+
         for path in self.preserved_paths(subresource) {
             copy(object, old, path);
         }
         server_metadata::restore(object, old, subresource);
         K::prepare_update(object, old, subresource);
+
         let may_increment = matches!(subresource, None | Some(Subresource::EphemeralContainers | Subresource::Resize));
         if K::INFO.counts_generations && may_increment && K::increments_generation(object, old) {
             let generation = old.int("metadata.generation").unwrap_or(0);
@@ -323,9 +327,11 @@ impl<K: Kind> Strategy for Typed<K> {
         if subresource == Some(Subresource::Status) && matches!(K::INFO.group, "" | "apps") {
             update_causes.extend(negative_counts(object.at("status"), old.at("status")));
         }
+
         if K::is_trivial_update(object, old, subresource) {
             return (Vec::new(), update_causes);
         }
+
         match (typed::<K::Object>(object), typed::<K::Object>(old)) {
             (Ok(object), Ok(old)) => {
                 update_causes.extend(K::validate_update(&object, &old, subresource));

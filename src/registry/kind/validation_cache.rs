@@ -52,6 +52,7 @@ impl ValidationCache {
         if size > MAX_KEY_BYTES {
             return validate();
         }
+
         let hash = hasher.finish();
         let index = usize::try_from(hash % SLOT_COUNT as u64).unwrap_or_default();
         let slot = self.slots().get(index).cloned().unwrap_or_default();
@@ -59,18 +60,21 @@ impl ValidationCache {
         if seen_before && slot.valid_key.is_some_and(|valid_key| keys_match(&valid_key, key)) {
             return Vec::new();
         }
+
         let errors = validate();
         if errors.is_empty() {
             let valid_key = seen_before.then(|| {
                 let to_owned = |(name, value): &(&str, &Value)| ((*name).to_owned(), (*value).clone());
                 Arc::new(key.iter().map(to_owned).collect::<OwnedKey>())
             });
+
             let mut slots = self.slots();
             slots.resize(SLOT_COUNT, Slot::default());
             if let Some(index) = slots.get_mut(index) {
                 *index = Slot { hash, valid_key };
             }
         }
+
         errors
     }
 
@@ -90,6 +94,7 @@ fn is_generated_name(text: &str) -> bool {
 fn digest(value: &Value, hasher: &mut FxHasher, size: &mut usize) {
     // Numbers and empty objects take memory, too.
     *size += 4;
+
     match value {
         Value::Null => hasher.write_u8(0),
         Value::Bool(flag) => flag.hash(hasher),
@@ -159,11 +164,12 @@ mod tests {
 
     fn runs_validation(cache: &ValidationCache, spec: &Value, errors: &[&'static str]) -> bool {
         let mut validated = false;
-        let found = cache.validate_cached(&[("spec", spec)], || {
+        let reported = cache.validate_cached(&[("spec", spec)], || {
             validated = true;
             errors.to_vec()
         });
-        assert_eq!(found, if validated { errors.to_vec() } else { Vec::new() });
+
+        assert_eq!(reported, if validated { errors.to_vec() } else { Vec::new() });
         validated
     }
 
@@ -173,8 +179,10 @@ mod tests {
         let runs_validation = |image: &str, volume: &str, mount: &str, errors: &[&'static str]| {
             runs_validation(&cache, &json!({ "image": image, "volume": [volume], "mount": mount }), errors)
         };
+
         let first = "kube-api-access-aaaaa";
         let second = "kube-api-access-bbbbb";
+
         assert!(runs_validation("a", first, first, &[]) && runs_validation("a", first, first, &[]));
         assert!(!runs_validation("a", first, first, &[]));
         assert!(!runs_validation("a", second, second, &[]), "only the generated name differs");

@@ -67,11 +67,13 @@ impl Kind for ApiService {
         let group = text_of(&spec.group);
         let version = text_of(&spec.version);
         let name = format!("{version}.{group}");
+
         let mut causes = Vec::new();
-        if object.metadata.name.as_ref().is_some_and(|found| *found != name) {
+        if object.metadata.name.as_ref().is_some_and(|actual| *actual != name) {
             let detail = format!("must be `spec.version+\".\"+spec.group`: \"{name}\"");
             causes.push(Cause::invalid("metadata.name", text_of(&object.metadata.name), detail));
         }
+
         if !group.is_empty() {
             causes.extend(invalid_each("spec.group", group, format::dns_subdomain(group)));
         } else if version != "v1" {
@@ -79,6 +81,7 @@ impl Kind for ApiService {
             causes.push(Cause::required("spec.group", detail));
         }
         causes.extend(invalid_each("spec.version", version, format::dns_1035_label(version)));
+
         for (field, priority, limit) in [
             ("groupPriorityMinimum", spec.group_priority_minimum, MAX_GROUP_PRIORITY),
             ("versionPriority", spec.version_priority, MAX_VERSION_PRIORITY),
@@ -88,6 +91,7 @@ impl Kind for ApiService {
                 causes.push(Cause::invalid(format!("spec.{field}"), priority, detail));
             }
         }
+
         let ca_bundle_len = spec.ca_bundle.as_ref().map_or(0, |bundle| bundle.0.len());
         let skips_verify = spec.insecure_skip_tls_verify == Some(true);
         match &spec.service {
@@ -101,12 +105,12 @@ impl Kind for ApiService {
                     causes.push(Cause::invalid("spec.insecureSkipTLSVerify", true, detail));
                 }
             }
-            Some(found) => {
+            Some(service) => {
                 causes.extend(service_reference(
                     "spec.service",
-                    text_of(&found.namespace),
-                    text_of(&found.name),
-                    found.port,
+                    text_of(&service.namespace),
+                    text_of(&service.name),
+                    service.port,
                 ));
                 if skips_verify && ca_bundle_len > 0 {
                     let detail = "may not be true if caBundle is present";
@@ -114,10 +118,11 @@ impl Kind for ApiService {
                 }
             }
         }
+
         let conditions = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
         let valid_statuses = ["False", "True", "Unknown"];
         for (index, condition) in
-            conditions.enumerate().filter(|(_, found)| !valid_statuses.contains(&found.status.as_str()))
+            conditions.enumerate().filter(|(_, condition)| !valid_statuses.contains(&condition.status.as_str()))
         {
             causes.push(Cause::not_supported(
                 format!("status.conditions[{index}].status"),
@@ -125,6 +130,7 @@ impl Kind for ApiService {
                 &valid_statuses,
             ));
         }
+
         causes
     }
 
@@ -133,12 +139,14 @@ impl Kind for ApiService {
             Value::Null => "Local".to_owned(),
             service => format!("{}/{}", service.text("namespace"), service.text("name")),
         };
+
         let condition = meta::condition(object, "Available");
-        let available = match condition.map(|found| (found.text("status"), found.text("reason"))) {
+        let available = match condition.map(|condition| (condition.text("status"), condition.text("reason"))) {
             None => "Unknown".to_owned(),
             Some((status, reason)) if status == "True" || reason.is_empty() => status.to_owned(),
             Some((status, reason)) => format!("{status} ({reason})"),
         };
+
         vec![columns::name(object), service.into(), available.into(), columns::age(object, now)]
     }
 }

@@ -37,8 +37,8 @@ pub fn forbid_set(path: &str, fields: &[(&str, bool)], detail: &str) -> Vec<Caus
 pub fn one_of(path: &str, value: &Option<String>, supported: &[&str]) -> Vec<Cause> {
     match text(value) {
         "" => vec![Cause::required(path, "")],
-        found if supported.contains(&found) => Vec::new(),
-        found => vec![Cause::not_supported(path, found, supported)],
+        actual if supported.contains(&actual) => Vec::new(),
+        actual => vec![Cause::not_supported(path, actual, supported)],
     }
 }
 
@@ -50,7 +50,7 @@ pub fn maybe_one_of(path: &str, value: &Option<String>, supported: &[&str]) -> V
 /// Validates an optional enum field; an empty string is checked like any other value.
 pub fn supported(path: &str, value: &Option<String>, allowed: &[&str]) -> Vec<Cause> {
     match value {
-        Some(found) if !allowed.contains(&found.as_str()) => vec![Cause::not_supported(path, found, allowed)],
+        Some(actual) if !allowed.contains(&actual.as_str()) => vec![Cause::not_supported(path, actual, allowed)],
         _ => Vec::new(),
     }
 }
@@ -116,10 +116,12 @@ pub fn conditions(path: &str, conditions: Option<&[Condition]>) -> Vec<Cause> {
             causes.push(Cause::duplicate(at("type"), condition.type_.as_str()));
         }
         causes.extend(invalid_each(&at("type"), &condition.type_, format::qualified_name(&condition.type_)));
+
         let allowed = ["True", "False", "Unknown"];
         if !allowed.contains(&condition.status.as_str()) {
             causes.push(Cause::not_supported(at("status"), &condition.status, &allowed));
         }
+
         if let Some(generation) = condition.observed_generation.filter(|generation| *generation < 0) {
             let detail = "must be greater than or equal to zero";
             causes.push(Cause::invalid(at("observedGeneration"), generation, detail));
@@ -127,12 +129,14 @@ pub fn conditions(path: &str, conditions: Option<&[Condition]>) -> Vec<Cause> {
         if condition.last_transition_time.0.as_second() == ZERO_TIME_SECONDS {
             causes.push(new_rules::mark(Cause::required(at("lastTransitionTime"), "")));
         }
+
         if condition.reason.is_empty() {
             causes.push(Cause::required(at("reason"), ""));
         } else if !is_valid_reason(&condition.reason) {
             let detail = "a condition reason must start with alphabetic character, optionally followed by a string of alphanumeric characters or '_,:', and must end with an alphanumeric character or '_' (e.g. 'my_name',  or 'MY_NAME',  or 'MyName',  or 'ReasonA,ReasonB',  or 'ReasonA:ReasonB', regex used for validation is '[A-Za-z]([A-Za-z0-9_,:]*[A-Za-z0-9_])?')";
             causes.push(Cause::invalid(at("reason"), condition.reason.as_str(), detail));
         }
+
         for (field, value, limit) in
             [("reason", &condition.reason, MAX_REASON_LEN), ("message", &condition.message, MAX_MESSAGE_LEN)]
         {
@@ -141,5 +145,6 @@ pub fn conditions(path: &str, conditions: Option<&[Condition]>) -> Vec<Cause> {
             }
         }
     }
+
     causes
 }

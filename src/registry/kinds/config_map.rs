@@ -43,13 +43,16 @@ impl Kind for ConfigMap {
             }
             size += value.len();
         }
+
         for (key, value) in object.binary_data.iter().flatten() {
             causes.extend(invalid_each(&format!("binaryData[{key}]"), key, format::config_key(key)));
             size += value.0.len();
         }
+
         if size > MAX_DATA_SIZE {
             causes.push(Cause::too_long("data", MAX_DATA_SIZE));
         }
+
         causes
     }
 
@@ -57,6 +60,7 @@ impl Kind for ConfigMap {
         if old.immutable != Some(true) {
             return Vec::new();
         }
+
         let mut causes = Vec::new();
         if new.immutable != Some(true) {
             causes.push(Cause::forbidden("immutable", "field is immutable when `immutable` is set"));
@@ -67,6 +71,7 @@ impl Kind for ConfigMap {
         if new.binary_data != old.binary_data {
             causes.push(Cause::forbidden("binaryData", "field is immutable when `immutable` is set"));
         }
+
         causes
     }
 

@@ -43,6 +43,7 @@ impl Kind for ControllerRevision {
         if object.revision < 0 {
             causes.push(Cause::invalid("revision", object.revision, "must be greater than or equal to 0"));
         }
+
         match &object.data {
             None => causes.push(Cause::required("data", "data is mandatory")),
             Some(data) if !data.0.is_object() => {
@@ -50,6 +51,7 @@ impl Kind for ControllerRevision {
             }
             Some(_) => {}
         }
+
         causes
     }
 

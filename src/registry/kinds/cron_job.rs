@@ -63,15 +63,18 @@ impl Kind for CronJob {
         if object.text("spec.concurrencyPolicy").is_empty() {
             set(object, "spec.concurrencyPolicy", "Allow");
         }
+
         set_default(object, "spec.suspend", false);
         set_default(object, "spec.successfulJobsHistoryLimit", 3);
         set_default(object, "spec.failedJobsHistoryLimit", 1);
         job::default_policies(object, "spec.jobTemplate.spec");
+
         for template in ["spec.jobTemplate", "spec.jobTemplate.spec.template"] {
             if object.has(template) {
                 set_default(object, &format!("{template}.metadata"), json!({}));
             }
         }
+
         if let Some(spec) = at_mut(object, POD_SPEC_PATH) {
             pod::default_spec(spec);
         }
@@ -89,17 +92,21 @@ impl Kind for CronJob {
             causes.push(Cause::invalid("spec.startingDeadlineSeconds", deadline, detail));
         }
         causes.extend(spec.time_zone.as_deref().map(validate_time_zone).unwrap_or_default());
+
         let policy = spec.concurrency_policy.as_deref().unwrap_or("");
         if !matches!(policy, "Allow" | "Forbid" | "Replace") {
             causes.push(Cause::not_supported("spec.concurrencyPolicy", policy, &["Allow", "Forbid", "Replace"]));
         }
+
         causes.extend(validate_job_template(spec.job_template.spec.clone().unwrap_or_default()));
         causes.extend(nonnegative("spec.successfulJobsHistoryLimit", spec.successful_jobs_history_limit));
         causes.extend(nonnegative("spec.failedJobsHistoryLimit", spec.failed_jobs_history_limit));
+
         let name = object.metadata.name.as_deref().unwrap_or("");
         if name.len() > MAX_NAME_LEN {
             causes.push(Cause::invalid("metadata.name", name, "must be no more than 52 characters"));
         }
+
         causes
     }
 
@@ -124,6 +131,7 @@ impl Kind for CronJob {
             "" => columns::NONE.into(),
             last => duration::age(last, now),
         };
+
         vec![
             columns::name(object),
             object.text("spec.schedule").into(),
@@ -178,13 +186,16 @@ fn validate_job_template(mut spec: batch::JobSpec) -> Vec<Cause> {
     if spec.manual_selector == Some(true) {
         causes.push(Cause::not_supported("spec.manualSelector", "true", &["nil", "false"]));
     }
+
     spec.completion_mode.get_or_insert_with(|| "NonIndexed".to_owned());
     let replacement = if spec.pod_failure_policy.is_some() { "Failed" } else { "TerminatingOrFailed" };
     spec.pod_replacement_policy.get_or_insert_with(|| replacement.to_owned());
+
     let mut all = job::validate_spec(&spec);
     all.append(&mut causes);
     for cause in &mut all {
         cause.field = format!("spec.jobTemplate.{}", cause.field);
     }
+
     all
 }

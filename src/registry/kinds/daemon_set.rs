@@ -103,16 +103,19 @@ impl Kind for DaemonSet {
         let Some(spec) = &object.spec else {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template.spec.containers", "")];
         };
+
         let mut causes = label_selector(&spec.selector, "spec.selector");
         let selector = Selector::from_label_selector(&spec.selector).ok().filter(|_| causes.is_empty());
         if selector.as_ref().is_some_and(Selector::is_everything) {
             let value = json!(spec.selector);
             causes.push(Cause::invalid("spec.selector", value, "empty selector is invalid for daemonset"));
         }
+
         causes.extend(validate_template(&spec.template, selector.as_ref(), "DaemonSet"));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
         causes.extend(spec.update_strategy.iter().flat_map(validate_strategy));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
+
         causes
     }
 
@@ -138,6 +141,7 @@ impl Kind for DaemonSet {
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let (names, images) = columns::containers(object.at("spec.template.spec"));
         let count = |field: &str| Value::from(object.at("status").int(field).unwrap_or(0));
+
         vec![
             columns::name(object),
             count("desiredNumberScheduled"),
@@ -178,10 +182,12 @@ fn validate_strategy(strategy: &apps::DaemonSetUpdateStrategy) -> Vec<Cause> {
 fn validate_rolling_update(rolling: &apps::RollingUpdateDaemonSet, path: &str) -> Vec<Cause> {
     let unavailable_path = format!("{path}.maxUnavailable");
     let surge_path = format!("{path}.maxSurge");
+
     let mut causes = int_or_percent(&rolling.max_unavailable, &unavailable_path);
     causes.extend(int_or_percent(&rolling.max_surge, &surge_path));
     causes.extend(at_most_100_percent(&rolling.max_unavailable, &unavailable_path));
     causes.extend(at_most_100_percent(&rolling.max_surge, &surge_path));
+
     match (is_zero(&rolling.max_unavailable), is_zero(&rolling.max_surge)) {
         (false, false) => {
             let detail = "may not be set when maxUnavailable is non-zero";
@@ -190,5 +196,6 @@ fn validate_rolling_update(rolling: &apps::RollingUpdateDaemonSet, path: &str) -
         (true, true) => causes.push(Cause::required(unavailable_path, "cannot be 0 when maxSurge is 0")),
         _ => {}
     }
+
     causes
 }

@@ -88,11 +88,13 @@ impl Kind for Deployment {
         let Some(spec) = &object.spec else {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template.spec.containers", "")];
         };
+
         let mut causes = nonnegative("spec.replicas", spec.replicas);
         causes.extend(workload::validate_selected_template(&spec.selector, &spec.template, "Deployment"));
         causes.extend(spec.strategy.iter().flat_map(validate_strategy));
         causes.extend(nonnegative("spec.minReadySeconds", spec.min_ready_seconds));
         causes.extend(nonnegative("spec.revisionHistoryLimit", spec.revision_history_limit));
+
         if let Some(deadline) = spec.progress_deadline_seconds {
             causes.extend(nonnegative("spec.progressDeadlineSeconds", Some(deadline)));
             if deadline <= spec.min_ready_seconds.unwrap_or(0) {
@@ -100,6 +102,7 @@ impl Kind for Deployment {
                 causes.push(Cause::invalid("spec.progressDeadlineSeconds", deadline, detail));
             }
         }
+
         causes
     }
 
@@ -146,6 +149,7 @@ impl Kind for Deployment {
 fn validate_strategy(strategy: &apps::DeploymentStrategy) -> Vec<Cause> {
     let path = "spec.strategy";
     let rolling = strategy.rolling_update.as_ref();
+
     match strategy.type_.as_deref().unwrap_or("") {
         "Recreate" if rolling.is_some() => vec![Cause::forbidden(
             format!("{path}.rollingUpdate"),
@@ -158,11 +162,13 @@ fn validate_strategy(strategy: &apps::DeploymentStrategy) -> Vec<Cause> {
                 let at = format!("{path}.rollingUpdate");
                 let mut causes = int_or_percent(&rolling.max_unavailable, &format!("{at}.maxUnavailable"));
                 causes.extend(int_or_percent(&rolling.max_surge, &format!("{at}.maxSurge")));
+
                 if is_zero(&rolling.max_unavailable) && is_zero(&rolling.max_surge) {
                     let value = json!(rolling.max_unavailable);
                     let detail = "may not be 0 when `maxSurge` is 0";
                     causes.push(Cause::invalid(format!("{at}.maxUnavailable"), value, detail));
                 }
+
                 causes.extend(at_most_100_percent(&rolling.max_unavailable, &format!("{at}.maxUnavailable")));
                 causes
             }

@@ -129,6 +129,7 @@ impl Kind for EndpointSlice {
         });
         let addresses = object.list("endpoints").iter().flat_map(|endpoint| endpoint.list("addresses"));
         let addresses = addresses.filter_map(Value::as_str).map(str::to_owned);
+
         vec![
             columns::name(object),
             object.text("addressType").into(),

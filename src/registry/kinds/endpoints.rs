@@ -51,6 +51,7 @@ impl Kind for Endpoints {
         let mut causes = Vec::new();
         for (index, subset) in object.subsets.iter().flatten().enumerate() {
             let at = format!("subsets[{index}]");
+
             let ready = &subset.addresses;
             let not_ready = &subset.not_ready_addresses;
             if ready.as_ref().is_none_or(Vec::is_empty) && not_ready.as_ref().is_none_or(Vec::is_empty) {
@@ -61,6 +62,7 @@ impl Kind for Endpoints {
                     causes.extend(validate_address(address, &format!("{at}.{field}[{index}]")));
                 }
             }
+
             let ports = subset.ports.as_deref().unwrap_or(&[]);
             for (index, port) in ports.iter().enumerate() {
                 let at = format!("{at}.ports[{index}]");
@@ -70,16 +72,19 @@ impl Kind for Endpoints {
                 } else if ports.len() > 1 {
                     causes.push(Cause::required(format!("{at}.name"), ""));
                 }
+
                 for detail in format::port_number(port.port) {
                     causes.push(Cause::invalid(format!("{at}.port"), port.port, detail));
                 }
                 causes.extend(validate_app_protocol(&at, port.app_protocol.as_deref()));
+
                 let protocol = port.protocol.as_deref().unwrap_or("");
                 if !["TCP", "UDP", "SCTP"].contains(&protocol) {
                     causes.push(Cause::not_supported(format!("{at}.protocol"), protocol, &["TCP", "UDP", "SCTP"]));
                 }
             }
         }
+
         causes
     }
 
@@ -132,6 +137,7 @@ fn format_endpoints(object: &Value) -> String {
     if subsets.is_empty() {
         return columns::NONE.to_owned();
     }
+
     let mut all = Vec::new();
     for subset in subsets {
         let addresses: Vec<&str> = subset.list("addresses").iter().map(|address| address.text("ip")).collect();
@@ -150,6 +156,7 @@ fn format_endpoints(object: &Value) -> String {
             );
         }
     }
+
     let hidden = all.len().saturating_sub(MAX_PRINTED);
     all.truncate(MAX_PRINTED);
     let listed = all.join(",");

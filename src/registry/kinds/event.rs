@@ -104,6 +104,7 @@ impl Kind for Event {
             "" => object.text("eventTime"),
             time => time,
         };
+
         let series = object.map("series").is_some();
         let last = match (series, object.text("lastTimestamp")) {
             (true, _) => object.text("series.lastObservedTime"),
@@ -111,11 +112,13 @@ impl Kind for Event {
             (false, time) => time,
         };
         let count = if series { object.int("series.count") } else { object.int("count") };
+
         let kind = object.text("involvedObject.kind").to_lowercase();
         let target = match object.text("involvedObject.name") {
             "" => kind,
             name => format!("{kind}/{name}"),
         };
+
         vec![
             duration::age(last, now).into(),
             object.text("type").into(),

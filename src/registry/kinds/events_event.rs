@@ -206,11 +206,14 @@ mod tests {
             "regarding": { "kind": "Pod", "name": "p" }, "note": "hello", "reportingController": "a.b/c",
             "type": "Normal",
         });
+
         let stored = new.to_stored(event.clone());
         assert_eq!((stored.text("apiVersion"), stored.text("message")), ("v1", "hello"));
         assert_eq!((stored.text("involvedObject.name"), stored.text("reportingComponent")), ("p", "a.b/c"));
+
         let shown = new.convert_stored(stored.to_string().as_bytes(), 1).unwrap();
         assert_eq!((&shown["regarding"], &shown["note"]), (&event["regarding"], &event["note"]));
+
         assert_eq!(new.stored_field("regarding.name"), "involvedObject.name");
         assert_eq!(new.stored_as().unwrap().info().group, "");
     }

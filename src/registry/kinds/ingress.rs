@@ -56,22 +56,26 @@ impl Kind for Ingress {
     fn validate(object: &networking::Ingress) -> Vec<Cause> {
         let spec = object.spec.clone().unwrap_or_default();
         let mut causes = Vec::new();
+
         let rules = spec.rules.as_deref().unwrap_or_default();
         if rules.is_empty() && spec.default_backend.is_none() {
             let detail = "either `defaultBackend` or `rules` must be specified";
             causes.push(Cause::invalid("spec", json!(spec.rules), detail));
         }
-        causes.extend(spec.default_backend.iter().flat_map(|found| validate_backend(found, "spec.defaultBackend")));
+        causes.extend(spec.default_backend.iter().flat_map(|backend| validate_backend(backend, "spec.defaultBackend")));
+
         for (index, rule) in rules.iter().enumerate() {
             causes.extend(validate_rule(rule, &format!("spec.rules[{index}]")));
         }
-        for (index, found) in spec.tls.iter().flatten().enumerate() {
-            causes.extend(validate_tls(found, &format!("spec.tls[{index}]")));
+        for (index, tls_entry) in spec.tls.iter().flatten().enumerate() {
+            causes.extend(validate_tls(tls_entry, &format!("spec.tls[{index}]")));
         }
+
         if let Some(class) = &spec.ingress_class_name {
             causes.extend(invalid_each("spec.ingressClassName", class, format::dns_subdomain(class)));
         }
         causes.extend(object.status.iter().flat_map(validate_status));
+
         // The annotation and the field may diverge later, so compare them only on create.
         let annotation = object.metadata.annotations.as_ref().and_then(|annotations| annotations.get(CLASS_ANNOTATION));
         if let (Some(annotation), Some(class)) = (annotation, &spec.ingress_class_name)
@@ -81,6 +85,7 @@ impl Kind for Ingress {
             let detail = "must match `ingressClassName` when both are specified";
             causes.push(Cause::invalid(format!("annotations.{CLASS_ANNOTATION}"), annotation.as_str(), detail));
         }
+
         causes
     }
 
@@ -118,6 +123,7 @@ fn format_hosts(rules: &[Value]) -> String {
             hosts.push(host);
         }
     }
+
     let listed = hosts.join(",");
     match (hosts.len(), truncated) {
         (0, _) => "*".to_owned(),
@@ -155,15 +161,18 @@ fn validate_rule(rule: &networking::IngressRule, path: &str) -> Vec<Cause> {
         }
         causes.extend(validate_host(name, &at));
     }
+
     let Some(http) = &rule.http else {
         return causes;
     };
+
     if http.paths.is_empty() {
         causes.push(Cause::required(format!("{path}.http.paths"), ""));
     }
-    for (index, found) in http.paths.iter().enumerate() {
-        causes.extend(validate_path(found, &format!("{path}.http.paths[{index}]")));
+    for (index, http_path) in http.paths.iter().enumerate() {
+        causes.extend(validate_path(http_path, &format!("{path}.http.paths[{index}]")));
     }
+
     causes
 }
 
@@ -177,6 +186,7 @@ fn validate_path(http_path: &networking::HTTPIngressPath, path: &str) -> Vec<Cau
             if !text.starts_with('/') {
                 errors.push("must be an absolute path".to_owned());
             }
+
             let bad_sequences = ["//", "/./", "/../", "%2f", "%2F"].into_iter().filter(|bad| text.contains(bad));
             errors.extend(bad_sequences.map(|bad| format!("must not contain '{bad}'")));
             let bad_suffixes = ["/..", "/."].into_iter().filter(|bad| text.ends_with(bad));
@@ -194,6 +204,7 @@ fn validate_path(http_path: &networking::HTTPIngressPath, path: &str) -> Vec<Cau
             return causes;
         }
     }
+
     let mut causes = invalid_each(&at, text, errors);
     causes.extend(validate_backend(&http_path.backend, &format!("{path}.backend")));
     causes
@@ -217,12 +228,14 @@ fn validate_backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cau
         }
         (None, Some(service)) => service,
     };
+
     let at = format!("{path}.service");
     let mut causes = if service.name.is_empty() {
         vec![Cause::required(format!("{at}.name"), "")]
     } else {
         invalid_each(&format!("{at}.name"), &service.name, format::dns_label(&service.name))
     };
+
     let service_port = service.port.clone().unwrap_or_default();
     match (text_of(&service_port.name), service_port.number.unwrap_or(0)) {
         ("", 0) => causes.push(Cause::required(path, "port name or number is required")),
@@ -230,6 +243,7 @@ fn validate_backend(backend: &networking::IngressBackend, path: &str) -> Vec<Cau
         (name, 0) => causes.extend(invalid_each(&format!("{at}.port.name"), name, format::port_name(name))),
         _ => causes.push(Cause::invalid(path, "", "cannot set both port name & port number")),
     }
+
     causes
 }
 
@@ -252,6 +266,7 @@ fn validate_status(status: &networking::IngressStatus) -> Vec<Cause> {
         let at = format!("status.loadBalancer.ingress[{index}]");
         let ip = text_of(&ingress.ip);
         let name = text_of(&ingress.hostname);
+
         if !ip.is_empty() {
             causes.extend(invalid_each(&format!("{at}.ip"), ip, format::strict_ip(ip)));
         }
@@ -263,5 +278,6 @@ fn validate_status(status: &networking::IngressStatus) -> Vec<Cause> {
             }
         }
     }
+
     causes
 }

@@ -72,12 +72,14 @@ impl Kind for IngressClass {
     fn cells(object: &Value, now: &str) -> Vec<Value> {
         let default = meta::annotation(object, DEFAULT_CLASS_ANNOTATION) == Some("true");
         let name = object.text("metadata.name");
+
         let reference = object.at("spec.parameters");
         let group = if reference.has("apiGroup") { format!(".{}", reference.text("apiGroup")) } else { String::new() };
         let parameters = match reference {
             Value::Null => String::new(),
             reference => format!("{}{group}/{}", reference.text("kind"), reference.text("name")),
         };
+
         vec![
             if default { format!("{name} (default)").into() } else { name.into() },
             object.text("spec.controller").into(),
@@ -92,16 +94,19 @@ pub(super) fn validate_domain_prefixed_path(text: &str, path: &str) -> Vec<Cause
     if text.is_empty() {
         return vec![Cause::required(path, "")];
     }
+
     let Some((host, rest)) = text.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty()) else {
         let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
         return vec![Cause::invalid(path, text, detail)];
     };
+
     let mut causes = invalid_each(path, host, format::dns_subdomain(host));
     let is_path_byte = |byte: u8| byte.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&byte);
     if !rest.bytes().all(is_path_byte) {
         let detail = "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
         causes.push(Cause::invalid(path, rest, detail));
     }
+
     causes
 }
 
@@ -112,6 +117,7 @@ fn validate_parameters(reference: &networking::IngressClassParametersReference, 
     }
     causes.extend(path_segment(&format!("{path}.kind"), &reference.kind));
     causes.extend(path_segment(&format!("{path}.name"), &reference.name));
+
     let at = format!("{path}.namespace");
     match (text_of(&reference.scope), &reference.namespace) {
         ("Namespace", None) => causes.push(Cause::required(at, "`parameters.scope` is set to 'Namespace'")),
@@ -122,5 +128,6 @@ fn validate_parameters(reference: &networking::IngressClassParametersReference, 
             causes.push(Cause::not_supported(format!("{path}.scope"), other, &["Cluster", "Namespace"]));
         }
     }
+
     causes
 }

@@ -35,6 +35,7 @@ pub fn cidr(text: &str, path: &str) -> Option<String> {
             "{path}: CIDR value \"{text}\" is ambiguous in this context (should be \"{network}\" or \"{single}\"?)"
         ));
     }
+
     let canonical = cidr.to_string();
     let warning =
         || format!("{path}: IPv6 CIDR value \"{text}\" should be in RFC 5952 canonical format (\"{canonical}\")");

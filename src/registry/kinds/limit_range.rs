@@ -43,6 +43,7 @@ impl Kind for LimitRange {
             for path in RESOURCE_LIST_FIELDS {
                 resource_list::round_up_to_millis(limit, path);
             }
+
             if limit.text("type") == "Container" {
                 // The default limit falls back to `max`; the default request to the default limit, then to `min`.
                 fill_missing(limit, "default", "max");
@@ -56,6 +57,7 @@ impl Kind for LimitRange {
         let mut causes = Vec::new();
         let mut types = BTreeSet::new();
         let limits = object.spec.iter().flat_map(|spec| &spec.limits);
+
         for (index, limit) in limits.enumerate() {
             let at = format!("spec.limits[{index}]");
             causes.extend(validate_type(&limit.type_, &format!("{at}.type")));
@@ -64,6 +66,7 @@ impl Kind for LimitRange {
             }
             causes.extend(validate_item(limit, &at));
         }
+
         causes
     }
 
@@ -98,6 +101,7 @@ fn validate_item(limit: &core::LimitRangeItem, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let is_pod_or_container = matches!(limit.type_.as_str(), "Pod" | "Container");
     let mut names = BTreeSet::new();
+
     for (field, amounts) in [
         ("max", &limit.max),
         ("min", &limit.min),
@@ -112,6 +116,7 @@ fn validate_item(limit: &core::LimitRangeItem, path: &str) -> Vec<Cause> {
             }
             continue;
         }
+
         for resource in amounts.iter().flat_map(|amounts| amounts.keys()) {
             let at = format!("{at}[{resource}]");
             causes.extend(if is_pod_or_container {
@@ -122,15 +127,18 @@ fn validate_item(limit: &core::LimitRangeItem, path: &str) -> Vec<Cause> {
             names.insert(resource.as_str());
         }
     }
+
     let storage =
         |amounts: &Option<ResourceList>| amounts.as_ref().is_some_and(|amounts| amounts.contains_key("storage"));
     if limit.type_ == "PersistentVolumeClaim" && !storage(&limit.min) && !storage(&limit.max) {
         let detail = "either minimum or maximum storage value is required, but neither was provided";
         causes.push(Cause::required(format!("{path}.limits"), detail));
     }
+
     for resource in names {
         causes.extend(validate_ordering(limit, resource, path));
     }
+
     causes
 }
 
@@ -139,10 +147,12 @@ fn validate_ordering(limit: &core::LimitRangeItem, resource: &str, path: &str) -
     let get =
         |amounts: &Option<ResourceList>| amounts.as_ref().and_then(|amounts| amounts.get(resource)).map(parse_quantity);
     let get_default = |amounts| if limit.type_ == "Pod" { None } else { get(amounts) };
+
     let min = get(&limit.min);
     let max = get(&limit.max);
     let default = get_default(&limit.default);
     let request = get_default(&limit.default_request);
+
     let mut causes = Vec::new();
     for (field, lower, upper, value) in [
         ("min", ("min", min), ("max", max), min),
@@ -159,9 +169,11 @@ fn validate_ordering(limit: &core::LimitRangeItem, resource: &str, path: &str) -
             causes.push(Cause::invalid(format!("{path}.{field}[{resource}]"), value.to_string(), detail));
         }
     }
+
     if let Some(ratio) = get(&limit.max_limit_request_ratio) {
         causes.extend(validate_ratio(ratio, min.zip(max), &format!("{path}.maxLimitRequestRatio[{resource}]")));
     }
+
     if let (Some(default), Some(request)) = (default, request)
         && !allows_overcommit(resource)
         && default != request
@@ -169,6 +181,7 @@ fn validate_ordering(limit: &core::LimitRangeItem, resource: &str, path: &str) -
         let detail = format!("default value {default} must equal to defaultRequest value {request} in {resource}");
         causes.push(Cause::invalid(format!("{path}.defaultRequest[{resource}]"), request.to_string(), detail));
     }
+
     causes
 }
 
@@ -178,6 +191,7 @@ fn validate_ratio(ratio: Quantity, bounds: Option<(Quantity, Quantity)>, path: &
     if ratio < Quantity::from_units(1) {
         causes.push(Cause::invalid(path, ratio.to_string(), format!("ratio {ratio} is less than 1")));
     }
+
     let to_f64 = |amount: Quantity| {
         let milli = amount.milli_value();
         if milli == i64::MAX { amount.value() as f64 } else { milli as f64 / 1000.0 }
@@ -189,5 +203,6 @@ fn validate_ratio(ratio: Quantity, bounds: Option<(Quantity, Quantity)>, path: &
             causes.push(Cause::invalid(path, ratio.to_string(), detail));
         }
     }
+
     causes
 }

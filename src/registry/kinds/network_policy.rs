@@ -40,10 +40,12 @@ impl Kind for NetworkPolicy {
     fn default(object: &mut Value) {
         set_default(object, "spec", json!({}));
         set_default(object, "spec.podSelector", json!({}));
+
         if object.list("spec.policyTypes").is_empty() {
             let has_egress = !object.list("spec.egress").is_empty();
             set(object, "spec.policyTypes", if has_egress { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) });
         }
+
         for rules in ["spec.ingress", "spec.egress"] {
             for rule in list_mut(object, rules) {
                 for port in list_mut(rule, "ports") {
@@ -58,10 +60,12 @@ impl Kind for NetworkPolicy {
         let selector = spec.pod_selector.iter();
         let mut causes: Vec<Cause> =
             selector.flat_map(|selector| label_selector(selector, "spec.podSelector")).collect();
+
         let ingress = spec.ingress.iter().flatten().map(|rule| (&rule.ports, &rule.from));
         let egress = spec.egress.iter().flatten().map(|rule| (&rule.ports, &rule.to));
         let ingress = ingress.enumerate().map(|(index, rule)| (format!("spec.ingress[{index}]"), "from", rule));
         let egress = egress.enumerate().map(|(index, rule)| (format!("spec.egress[{index}]"), "to", rule));
+
         for (at, peer_field, (ports, peers)) in ingress.chain(egress) {
             for (index, port) in ports.iter().flatten().enumerate() {
                 causes.extend(validate_port(port, &format!("{at}.ports[{index}]")));
@@ -70,15 +74,20 @@ impl Kind for NetworkPolicy {
                 causes.extend(validate_peer(peer, &format!("{at}.{peer_field}[{index}]")));
             }
         }
+
         let types = spec.policy_types.unwrap_or_default();
         if types.len() > POLICY_TYPES.len() {
             let detail = "may not specify more than two policyTypes";
             causes.push(Cause::invalid("spec.policyTypes", json!(types), detail));
             return causes;
         }
-        for (index, found) in types.iter().enumerate().filter(|(_, found)| !POLICY_TYPES.contains(&found.as_str())) {
-            causes.push(Cause::not_supported(format!("spec.policyTypes[{index}]"), found, POLICY_TYPES));
+
+        for (index, policy_type) in
+            types.iter().enumerate().filter(|(_, policy_type)| !POLICY_TYPES.contains(&policy_type.as_str()))
+        {
+            causes.push(Cause::not_supported(format!("spec.policyTypes[{index}]"), policy_type, POLICY_TYPES));
         }
+
         causes
     }
 
@@ -96,6 +105,7 @@ impl Kind for NetworkPolicy {
                 }
             }
         }
+
         warnings
     }
 
@@ -111,6 +121,7 @@ impl Kind for NetworkPolicy {
 
 fn validate_port(policy_port: &networking::NetworkPolicyPort, path: &str) -> Vec<Cause> {
     let mut causes = supported(&format!("{path}.protocol"), &policy_port.protocol, &["SCTP", "TCP", "UDP"]);
+
     let at = format!("{path}.port");
     let end_path = format!("{path}.endPort");
     match (&policy_port.port, policy_port.end_port) {
@@ -134,6 +145,7 @@ fn validate_port(policy_port: &networking::NetworkPolicyPort, path: &str) -> Vec
         }
         (None, None) => {}
     }
+
     causes
 }
 
@@ -144,6 +156,7 @@ fn validate_peer(peer: &networking::NetworkPolicyPeer, path: &str) -> Vec<Cause>
         let at = format!("{path}.{field}");
         causes.extend(selector.iter().flat_map(|selector| label_selector(selector, &at)));
     }
+
     let has_selector = selectors.iter().any(|(_, selector)| selector.is_some());
     match &peer.ip_block {
         None if !has_selector => causes.push(Cause::required(path, "must specify a peer")),
@@ -155,6 +168,7 @@ fn validate_peer(peer: &networking::NetworkPolicyPeer, path: &str) -> Vec<Cause>
             }
         }
     }
+
     causes
 }
 
@@ -163,10 +177,12 @@ fn validate_ip_block(block: &networking::IPBlock, path: &str) -> Vec<Cause> {
     if block.cidr.is_empty() {
         return vec![Cause::required(at, "")];
     }
+
     let mut causes = invalid_each(&at, &block.cidr, ip_format::cidr(&block.cidr));
     let Ok(cidr) = block.cidr.parse::<ipnet::IpNet>() else {
         return causes;
     };
+
     for (index, text) in block.except.iter().flatten().enumerate() {
         let at = format!("{path}.except[{index}]");
         causes.extend(invalid_each(&at, text, ip_format::cidr(text)));
@@ -175,5 +191,6 @@ fn validate_ip_block(block: &networking::IPBlock, path: &str) -> Vec<Cause> {
             causes.push(Cause::invalid(at, text.as_str(), "must be a strict subset of `cidr`"));
         }
     }
+
     causes
 }

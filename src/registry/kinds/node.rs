@@ -97,9 +97,10 @@ impl Kind for Node {
         let or_unknown = |path: &str| -> Value {
             match object.text(path) {
                 "" => "<unknown>".into(),
-                found => found.into(),
+                text => text.into(),
             }
         };
+
         vec![
             columns::name(object),
             format_status(object).into(),
@@ -166,6 +167,6 @@ fn format_roles(node: &Value) -> String {
 }
 
 fn address_cell(node: &Value, kind: &str) -> Value {
-    let found = node.list("status.addresses").iter().find(|address| address.text("type") == kind);
-    or_none(found.map_or("", |address| address.text("address")))
+    let address = node.list("status.addresses").iter().find(|address| address.text("type") == kind);
+    or_none(address.map_or("", |address| address.text("address")))
 }

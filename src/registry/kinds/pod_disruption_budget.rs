@@ -48,6 +48,7 @@ impl Kind for PodDisruptionBudget {
         let Some(spec) = &object.spec else {
             return Vec::new();
         };
+
         let mut causes = Vec::new();
         if spec.min_available.is_some() && spec.max_unavailable.is_some() {
             let detail = "minAvailable and maxUnavailable cannot be both set";
@@ -58,13 +59,16 @@ impl Kind for PodDisruptionBudget {
             causes.extend(int_or_percent(amount, &path));
             causes.extend(at_most_100_percent(amount, &path));
         }
+
         causes.extend(spec.selector.iter().flat_map(|selector| label_selector(selector, "spec.selector")));
+
         if let Some(policy) = spec.unhealthy_pod_eviction_policy.as_deref()
             && !matches!(policy, "IfHealthyBudget" | "AlwaysAllow")
         {
             let supported_values = ["AlwaysAllow", "IfHealthyBudget"];
             causes.push(Cause::not_supported("spec.unhealthyPodEvictionPolicy", policy, &supported_values));
         }
+
         causes
     }
 

@@ -63,12 +63,15 @@ impl Kind for ReplicationController {
         let Some(spec) = &object.spec else {
             return vec![Cause::required("spec.selector", ""), Cause::required("spec.template", "")];
         };
+
         let mut causes = nonnegative("spec.minReadySeconds", spec.min_ready_seconds);
         causes.extend(nonnegative("spec.replicas", spec.replicas));
+
         let selector = spec.selector.clone().unwrap_or_default();
         if selector.is_empty() {
             causes.push(Cause::required("spec.selector", ""));
         }
+
         match &spec.template {
             None => causes.push(Cause::required("spec.template", "")),
             Some(template) => {
@@ -76,6 +79,7 @@ impl Kind for ReplicationController {
                 causes.extend(validate_template(template, Some(&selector), "ReplicationController"));
             }
         }
+
         causes
     }
 

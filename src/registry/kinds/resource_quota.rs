@@ -85,6 +85,7 @@ impl Kind for ResourceQuota {
             let amount = hard.get(&name)?.as_str()?.parse::<Quantity>().ok()?;
             Some((name, amount))
         };
+
         let mut warnings = Vec::new();
         for resource in ["cpu", "memory", "storage", "ephemeral-storage"] {
             let bare = || get(resource.to_owned()).filter(|_| matches!(resource, "cpu" | "memory"));
@@ -95,6 +96,7 @@ impl Kind for ResourceQuota {
                 warnings.push(format!("ResourceQuota {name} ({request}) should be less than {limit_name} ({limit})"));
             }
         }
+
         warnings
     }
 
@@ -145,6 +147,7 @@ fn validate_scopes(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
     let path = "spec.scopes";
     let scopes: Vec<&str> = spec.scopes.iter().flatten().map(String::as_str).collect();
     let invalid = |detail: &str| Cause::invalid(path, json!(scopes), detail);
+
     let mut causes = Vec::new();
     for scope in &scopes {
         if !is_known_scope(scope) {
@@ -152,6 +155,7 @@ fn validate_scopes(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
         }
         causes.extend((0..count_unsupported(spec, scope)).map(|_| invalid("unsupported scope applied to resource")));
     }
+
     causes.extend((0..count_conflicts(&scopes)).map(|_| invalid("conflicting scopes")));
     causes
 }
@@ -159,6 +163,7 @@ fn validate_scopes(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
 fn validate_scope_selector(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
     let path = "spec.scopeSelector.matchExpressions";
     let expressions = spec.scope_selector.iter().flat_map(|selector| selector.match_expressions.iter().flatten());
+
     let mut causes = Vec::new();
     let mut scopes = Vec::new();
     for expression in expressions {
@@ -167,13 +172,16 @@ fn validate_scope_selector(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
         if !is_known_scope(scope) {
             causes.push(Cause::invalid(format!("{path}.scopeName"), scope, "unsupported scope"));
         }
+
         let unsupported = count_unsupported(spec, scope);
         let invalid = |_| Cause::invalid(path, json!(spec.scope_selector), "unsupported scope applied to resource");
         causes.extend((0..unsupported).map(invalid));
+
         if EXISTS_ONLY_SCOPES.contains(&scope) && operator != "Exists" {
             let detail = "must be 'Exists' when scope is any of ResourceQuotaScopeTerminating, ResourceQuotaScopeNotTerminating, ResourceQuotaScopeBestEffort, ResourceQuotaScopeNotBestEffort or ResourceQuotaScopeCrossNamespacePodAffinity";
             causes.push(Cause::invalid(format!("{path}.operator"), operator, detail));
         }
+
         let values = expression.values.as_deref().unwrap_or_default();
         match operator {
             "In" | "NotIn" if values.is_empty() => {
@@ -187,8 +195,10 @@ fn validate_scope_selector(spec: &core::ResourceQuotaSpec) -> Vec<Cause> {
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             other => causes.push(Cause::invalid(format!("{path}.operator"), other, "not a valid selector operator")),
         }
+
         scopes.push(scope);
     }
+
     causes
         .extend((0..count_conflicts(&scopes)).map(|_| Cause::invalid(path, json!(spec.scopes), "conflicting scopes")));
     causes

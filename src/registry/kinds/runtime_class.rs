@@ -43,23 +43,28 @@ impl Kind for RuntimeClass {
         } else {
             invalid_each("handler", &object.handler, format::dns_label(&object.handler))
         };
+
         if let Some(overhead) = &object.overhead {
             let resources = ResourceRequirements { limits: overhead.pod_fixed.clone(), ..Default::default() };
             causes.extend(pod::validate_resources(&resources, "overhead"));
         }
+
         let Some(scheduling) = &object.scheduling else {
             return causes;
         };
         causes.extend(meta_validation::validate_labels(&json!(scheduling.node_selector), "scheduling.nodeSelector"));
+
         let tolerations = scheduling.tolerations.as_deref();
         let path = "scheduling.tolerations";
         causes.extend(pod::tolerations(tolerations, path));
+
         let mut seen = HashSet::new();
         for (index, toleration) in tolerations.unwrap_or_default().iter().enumerate() {
             if !seen.insert((&toleration.key, &toleration.operator, &toleration.value, &toleration.effect)) {
                 causes.push(Cause::duplicate(format!("{path}[{index}]"), json!(toleration)));
             }
         }
+
         causes
     }
 

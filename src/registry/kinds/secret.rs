@@ -47,6 +47,7 @@ impl Kind for Secret {
         if object.text("type").is_empty() {
             set(object, "type", "Opaque");
         }
+
         // `stringData` is write-only: it is merged into `data` and never returned.
         let Some(Value::Object(plain)) = remove(object, "stringData") else {
             return;
@@ -54,6 +55,7 @@ impl Kind for Secret {
         let Some(data) = ensure(object, "data") else {
             return;
         };
+
         for (key, value) in plain {
             let encoded = STANDARD.encode(value.as_str().unwrap_or(""));
             data.insert(key, encoded.into());
@@ -112,6 +114,7 @@ fn tls_key_pair_warning(object: &Value) -> Option<String> {
         let text = STANDARD.decode(text.unwrap_or("")).unwrap_or_default();
         Pem::iter_from_buffer(&text).map_while(Result::ok).map(|block| block.label).collect()
     };
+
     let certificates = blocks("tls.crt");
     let keys = blocks("tls.key");
     let detail = if certificates.is_empty() {
@@ -125,6 +128,7 @@ fn tls_key_pair_warning(object: &Value) -> Option<String> {
     } else {
         return None;
     };
+
     Some(format!("tls: {detail}"))
 }
 
@@ -135,6 +139,7 @@ fn validate_type_keys(object: &core::Secret) -> Vec<Cause> {
         let missing = keys.iter().filter(|key| data(key).is_none());
         missing.map(|key| Cause::required(format!("data[{key}]"), "")).collect()
     };
+
     let json = |key: &str| match data(key)
         .map(|bytes| serde_json::from_slice::<Option<serde_json::Map<String, Value>>>(&bytes.0))
     {
@@ -142,6 +147,7 @@ fn validate_type_keys(object: &core::Secret) -> Vec<Cause> {
         Some(Ok(_)) => Vec::new(),
         Some(Err(error)) => vec![Cause::invalid(format!("data[{key}]"), "<secret contents redacted>", error)],
     };
+
     match object.type_.as_deref().unwrap_or("") {
         token_secret::SECRET_TYPE => {
             let name = object.metadata.annotations.as_ref();

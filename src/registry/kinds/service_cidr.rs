@@ -56,6 +56,7 @@ impl Kind for ServiceCidr {
         if cidrs.len() > 2 {
             return vec![Cause::invalid(CIDRS_PATH, json!(cidrs), "may only hold up to 2 values")];
         }
+
         let mut causes = Vec::new();
         for (index, text) in cidrs.iter().enumerate() {
             let mut errors = ip_format::cidr(text);
@@ -67,12 +68,14 @@ impl Kind for ServiceCidr {
             }
             causes.extend(invalid_each(&format!("{CIDRS_PATH}[{index}]"), text, errors));
         }
+
         let parsed = cidrs.iter().filter_map(|text| text.parse::<IpNet>().ok());
         let families: Vec<bool> = parsed.map(|cidr| cidr.addr().is_ipv4()).collect();
         if matches!(families[..], [first, second] if first == second) {
             let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
             causes.push(Cause::invalid(CIDRS_PATH, json!(cidrs), detail));
         }
+
         causes
     }
 
@@ -85,9 +88,11 @@ impl Kind for ServiceCidr {
         let new = cidrs(new);
         let old = cidrs(old);
         let immutable = "field is immutable";
+
         if new.len() != old.len() && (old.len(), new.len()) != (1, 2) {
             return vec![Cause::invalid(CIDRS_PATH, json!(new), immutable)];
         }
+
         let pairs = new.iter().zip(old).enumerate().filter(|(_, (new, old))| new != old);
         pairs
             .map(|(index, (new, _))| Cause::invalid(format!("{CIDRS_PATH}[{index}]"), new.as_str(), immutable))

@@ -57,6 +57,7 @@ impl Kind for StatefulSet {
         set_default(object, "spec.revisionHistoryLimit", 10);
         set_default(object, "spec.podManagementPolicy", "OrderedReady");
         set_default(object, "spec.serviceName", "");
+
         if object.text("spec.updateStrategy.type").is_empty() {
             set(object, "spec.updateStrategy.type", "RollingUpdate");
             set_default(object, "spec.updateStrategy.rollingUpdate", json!({}));
@@ -65,15 +66,18 @@ impl Kind for StatefulSet {
         {
             set_default(object, "spec.updateStrategy.rollingUpdate.partition", 0);
         }
+
         for when in ["whenDeleted", "whenScaled"] {
             set_default(object, &format!("spec.persistentVolumeClaimRetentionPolicy.{when}"), "Retain");
         }
+
         for template in list_mut(object, "spec.volumeClaimTemplates") {
             set(template, "apiVersion", "v1");
             set(template, "kind", "PersistentVolumeClaim");
             claim::default_claim(template);
             set_default(template, "status.phase", "Pending");
         }
+
         default_template(object);
     }
 
@@ -130,6 +134,7 @@ impl Kind for StatefulSet {
         let (Some(new), Some(old), None) = (&new.spec, &old.spec, subresource) else {
             return Vec::new();
         };
+
         let mut allowed = new.clone();
         allowed.replicas = old.replicas;
         allowed.ordinals.clone_from(&old.ordinals);
@@ -138,6 +143,7 @@ impl Kind for StatefulSet {
         allowed.revision_history_limit = old.revision_history_limit;
         allowed.persistent_volume_claim_retention_policy.clone_from(&old.persistent_volume_claim_retention_policy);
         allowed.min_ready_seconds = old.min_ready_seconds;
+
         if allowed == *old { Vec::new() } else { vec![Cause::forbidden("spec", IMMUTABLE_SPEC_MESSAGE)] }
     }
 
@@ -198,8 +204,8 @@ fn validate_name(name: &str) -> Vec<Cause> {
 fn one_of(path: &str, value: &Option<String>, allowed: &[&str; 2]) -> Vec<Cause> {
     match value.as_deref().unwrap_or("") {
         "" => vec![Cause::required(path, "")],
-        found if allowed.contains(&found) => Vec::new(),
-        found => vec![Cause::invalid(path, found, format!("must be '{}' or '{}'", allowed[0], allowed[1]))],
+        actual if allowed.contains(&actual) => Vec::new(),
+        actual => vec![Cause::invalid(path, actual, format!("must be '{}' or '{}'", allowed[0], allowed[1]))],
     }
 }
 

@@ -65,11 +65,13 @@ impl Kind for StorageClass {
             let lower = object.provisioner.to_lowercase();
             invalid_each("provisioner", &object.provisioner, format::qualified_name(&lower))
         };
+
         causes.extend(validate_parameters(&object.parameters));
         causes.extend(maybe_one_of("reclaimPolicy", &object.reclaim_policy, &["Delete", "Retain"]));
         let mode = &object.volume_binding_mode;
         causes.extend(one_of("volumeBindingMode", mode, &["Immediate", "WaitForFirstConsumer"]));
         causes.extend(validate_topologies(object.allowed_topologies.as_deref().unwrap_or_default()));
+
         causes
     }
 
@@ -118,6 +120,7 @@ pub fn validate_parameters(parameters: &Option<BTreeMap<String, String>>) -> Vec
     if parameters.clone().count() > MAX_PARAMETERS {
         return vec![Cause::too_long("parameters", MAX_PARAMETERS)];
     }
+
     let mut causes = Vec::new();
     if parameters.clone().any(|(key, _)| key.is_empty()) {
         causes.push(Cause::invalid("parameters", "", "field can not be empty."));
@@ -125,6 +128,7 @@ pub fn validate_parameters(parameters: &Option<BTreeMap<String, String>>) -> Vec
     if parameters.map(|(key, value)| key.len() + value.len()).sum::<usize>() > MAX_PARAMETERS_SIZE {
         causes.push(Cause::too_long("parameters", MAX_PARAMETERS_SIZE));
     }
+
     causes
 }
 

@@ -58,6 +58,7 @@ pub fn validate_template(template: &PodTemplateSpec, selector: Option<&Selector>
     let Some(spec) = &template.spec else {
         return causes;
     };
+
     if let Some(policy) = spec.restart_policy.as_deref()
         && matches!(policy, "Never" | "OnFailure")
     {
@@ -67,6 +68,7 @@ pub fn validate_template(template: &PodTemplateSpec, selector: Option<&Selector>
         let detail = format!("activeDeadlineSeconds in {kind} is not Supported");
         causes.push(Cause::forbidden(format!("{path}.spec.activeDeadlineSeconds"), detail));
     }
+
     causes
 }
 
@@ -123,6 +125,7 @@ pub fn label_selector(selector: &LabelSelector, path: &str) -> Vec<Cause> {
         causes.extend(invalid_each(&at, key, format::qualified_name(key)));
         causes.extend(invalid_each(&at, value, format::label_value(value)));
     }
+
     for (index, requirement) in selector.match_expressions.iter().flatten().enumerate() {
         let at = format!("{path}.matchExpressions[{index}]");
         let values = requirement.values.as_deref().unwrap_or(&[]);
@@ -136,11 +139,13 @@ pub fn label_selector(selector: &LabelSelector, path: &str) -> Vec<Cause> {
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
             other => causes.push(Cause::invalid(format!("{at}.operator"), other, "not a valid selector operator")),
         }
+
         causes.extend(invalid_each(&format!("{at}.key"), &requirement.key, format::qualified_name(&requirement.key)));
         for (index, value) in values.iter().enumerate() {
             causes.extend(invalid_each(&format!("{at}.values[{index}]"), value, format::label_value(value)));
         }
     }
+
     causes
 }
 
@@ -151,12 +156,14 @@ pub fn required_selector(selector: &LabelSelector) -> (Option<Selector>, Vec<Cau
     if labels + expressions == 0 {
         return (Some(Selector::nothing()), vec![Cause::required("spec.selector", "")]);
     }
+
     let causes = label_selector(selector, "spec.selector");
     if !causes.is_empty() {
         return (None, causes);
     }
+
     match Selector::from_label_selector(selector) {
-        Ok(found) => (Some(found), causes),
+        Ok(parsed) => (Some(parsed), causes),
         Err(error) => (None, vec![Cause::invalid("spec.selector", json!(selector), error)]),
     }
 }

@@ -41,15 +41,18 @@ impl Kind for ClusterTrustBundle {
     fn validate(object: &Self::Object) -> Vec<Cause> {
         let signer_name = object.spec.signer_name.as_deref().unwrap_or_default();
         let name = object.metadata.name.as_deref().unwrap_or_default();
+
         let mut causes = invalid_each("metadata.name", name, name_errors(name, signer_name));
         if !signer_name.is_empty() {
             causes.extend(validate_signer_name(signer_name, "spec.signerName"));
         }
+
         if object.spec.trust_bundle.len() > MAX_BUNDLE_SIZE {
             causes.push(Cause::too_long(BUNDLE_PATH, MAX_BUNDLE_SIZE));
         } else {
             causes.extend(invalid_each(BUNDLE_PATH, "<value omitted>", anchor_errors(&object.spec.trust_bundle)));
         }
+
         causes
     }
 
@@ -88,12 +91,14 @@ fn anchor_errors(bundle: &str) -> Vec<String> {
             Ok(true) => indices.entry(block.contents).or_default().push(index.to_string()),
         }
     }
+
     if !errors.is_empty() {
         return errors;
     }
     if indices.is_empty() {
         return vec!["at least one trust anchor must be provided".to_owned()];
     }
+
     let duplicates = indices.values().filter(|indices| indices.len() > 1);
     duplicates.map(|indices| format!("duplicate trust anchor (indices [{}])", indices.join(" "))).collect()
 }

@@ -24,6 +24,7 @@ pub fn apply_defaults(range: &LimitRangeSpec, pod: &mut Value) {
         requests.extend(limit.default_request.iter().flatten());
         limits.extend(limit.default.iter().flatten());
     }
+
     let mut applied = Vec::new();
     for (list, container_type) in [("spec.containers", "container"), ("spec.initContainers", "init container")] {
         for container in list_mut(pod, list) {
@@ -39,6 +40,7 @@ pub fn apply_defaults(range: &LimitRangeSpec, pod: &mut Value) {
             }
         }
     }
+
     if !applied.is_empty()
         && let Some(annotations) = ensure(pod, "metadata.annotations")
     {
@@ -52,6 +54,7 @@ pub fn apply_defaults(range: &LimitRangeSpec, pod: &mut Value) {
 /// Adds the resources that the container does not specify, and returns their names.
 fn add_missing<'a>(container: &mut Value, field: &str, amounts: &BTreeMap<&'a String, &ApiQuantity>) -> Vec<&'a str> {
     let mut all = container.at("resources").at(field).as_object().cloned().unwrap_or_default();
+
     let mut added = Vec::new();
     for (name, amount) in amounts {
         if !all.contains_key(*name) {
@@ -59,9 +62,11 @@ fn add_missing<'a>(container: &mut Value, field: &str, amounts: &BTreeMap<&'a St
             added.push(name.as_str());
         }
     }
+
     if !added.is_empty() {
         set(container, &format!("resources.{field}"), all);
     }
+
     added
 }
 
@@ -89,6 +94,7 @@ pub fn check_pod(range: &LimitRangeSpec, pod: &Value) -> Option<String> {
             _ => {}
         }
     }
+
     aggregate_errors(errors)
 }
 

@@ -17,6 +17,7 @@ fn defaults_fill_unset_requests_and_limits() {
         { "type": "Pod", "max": { "cpu": "9" } },
     ]));
     let mut pod = pod(json!({ "cpu": "1" }), json!({ "cpu": "2" }));
+
     apply_defaults(&range, &mut pod);
     let expected = json!({ "requests": { "cpu": "1" }, "limits": { "cpu": "2", "memory": "1Gi" } });
     assert_eq!(pod["spec"]["containers"][0]["resources"], expected);
@@ -26,6 +27,7 @@ fn defaults_fill_unset_requests_and_limits() {
         pod["metadata"]["annotations"][LIMIT_RANGER_ANNOTATION],
         "LimitRanger plugin set: memory limit for container c; cpu request for init container i; cpu, memory limit for init container i"
     );
+
     let once = pod.clone();
     apply_defaults(&range, &mut pod);
     assert_eq!(pod, once);
@@ -36,6 +38,7 @@ fn violations_use_upstream_messages() {
     let mut pod = pod(json!({ "cpu": "50m", "memory": "1Gi" }), json!({ "cpu": "2" }));
     pod["spec"]["initContainers"] = json!([]);
     let of = |kind: &str, field: &str, amounts: Value| range(json!([{ "type": kind, field: amounts }]));
+
     for (range, expected) in [
         (of("Container", "min", json!({ "cpu": "50m" })), None),
         (of("Container", "max", json!({ "cpu": "2" })), None),

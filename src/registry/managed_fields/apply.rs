@@ -60,6 +60,7 @@ pub fn apply(
         time: time.to_owned(),
         fields,
     };
+
     let Some(live) = live else {
         let mut object = config.clone();
         write_entries(&mut object, vec![entry(fields, options.now)]);
@@ -69,13 +70,14 @@ pub fn apply(
     let mut entries = stored_entries(live);
     reconcile_with_schema(kind, &mut entries);
     if entries.is_empty() {
-        let found = compare_with_empty(scope, live).set;
+        let existing_fields = compare_with_empty(scope, live).set;
         entries.push(Entry {
             manager: BEFORE_FIRST_APPLY.to_owned(),
             operation: Operation::Update,
-            ..entry(found, options.now)
+            ..entry(existing_fields, options.now)
         });
     }
+
     let is_own_entry = |entry: &Entry| entry.is(options.manager, Operation::Apply, options.subresource);
     let last = entries.iter().position(is_own_entry).map(|at| entries.remove(at));
 
@@ -97,18 +99,22 @@ pub fn apply(
     if !conflicts.is_empty() {
         return Err(conflicts);
     }
+
     for entry in &mut entries {
         entry.fields.subtract(&change.set);
         entry.fields.subtract(&change.removed);
     }
+
     // A no-op apply keeps the timestamp of the manager's last change.
     let unchanged = change.set.is_empty() && change.removed.is_empty();
     let time = last.filter(|_| unchanged).map_or_else(|| options.now.to_owned(), |last| last.time);
     entries.push(entry(fields, &time));
     write_entries(&mut merged, entries);
+
     if options.manager == last_applied::KUBECTL_MANAGER && options.subresource.is_empty() {
         last_applied::update_annotation(&mut merged, config);
     }
+
     Ok(merged)
 }
 
@@ -130,12 +136,14 @@ fn conflicts(
         .map(|entry| (entry, entry.fields.intersection(changed)))
         .filter(|(_, conflicting)| !conflicting.is_empty())
         .collect();
+
     if !conflicting.is_empty() && options.manager == last_applied::KUBECTL_MANAGER && options.subresource.is_empty() {
         // Fields from client-side apply belong to kubectl, whichever manager name recorded them.
         let client_side_fields = last_applied::unchanged_fields(kind, live);
         conflicting.iter_mut().for_each(|(_, conflicting)| conflicting.subtract(&client_side_fields));
         conflicting.retain(|(_, conflicting)| !conflicting.is_empty());
     }
+
     conflicting.sort_by(|(a, _), (b, _)| (&a.manager, a.operation).cmp(&(&b.manager, b.operation)));
     let conflict = |(entry, conflicting): (&Entry, FieldSet)| Conflict {
         manager: entry.manager.clone(),

@@ -13,6 +13,7 @@ pub(super) fn cap_managers(entries: &mut Vec<Entry>) {
     if count <= MAX_UPDATE_MANAGERS {
         return;
     }
+
     let (mut updates, mut kept): (Vec<Entry>, Vec<Entry>) =
         std::mem::take(entries).into_iter().partition(|entry| entry.operation == Operation::Update);
     // Sort existing merged entries first so that they absorb the others.
@@ -20,6 +21,7 @@ pub(super) fn cap_managers(entries: &mut Vec<Entry>) {
         let new = |entry: &Entry| entry.manager != ANCIENT_CHANGES;
         (new(a), &a.time, &a.manager).cmp(&(new(b), &b.time, &b.manager))
     });
+
     for update in updates {
         let same = |entry: &&mut Entry| entry.operation == Operation::Update && entry.api_version == update.api_version;
         match kept.iter_mut().find(same).filter(|_| count > MAX_UPDATE_MANAGERS) {
@@ -33,5 +35,6 @@ pub(super) fn cap_managers(entries: &mut Vec<Entry>) {
             None => kept.push(update),
         }
     }
+
     *entries = kept;
 }

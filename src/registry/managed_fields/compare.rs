@@ -54,6 +54,7 @@ pub(super) fn compare(scope: Scope<'_>, old: &Value, new: &Value) -> Change {
             out.extend(|| field_element(name), compare_values(node, old, new));
         }
     });
+
     out
 }
 

@@ -16,15 +16,18 @@ pub(super) fn config_fields(scope: Scope<'_>, config: &Value) -> FieldSet {
         }
         out
     };
+
     let Some(map) = config.as_object() else {
         return FieldSet::default();
     };
+
     let mut out = fields(scope.root, map, &|name| name != "metadata" && scope.owns(name));
     if let (Some(node), Some(Value::Object(map))) = (scope.root.field("metadata"), map.get("metadata"))
         && let Some(metadata) = fields(node, map, &|name| scope.owns_metadata(name)).into_node(false)
     {
         out.insert("f:metadata".to_owned(), metadata);
     }
+
     out
 }
 
@@ -35,8 +38,8 @@ fn subtree(node: SchemaNode<'_>, declared: bool, value: &Value) -> Option<Value>
     match (node.granularity(value), value) {
         (Granularity::Fields, Value::Object(map)) if !map.is_empty() => {
             for (name, value) in map {
-                if let Some(found) = node.field(name).and_then(|inner| subtree(inner, node.declares(name), value)) {
-                    children.insert(format!("f:{name}"), found);
+                if let Some(child) = node.field(name).and_then(|inner| subtree(inner, node.declares(name), value)) {
+                    children.insert(format!("f:{name}"), child);
                 }
             }
         }
@@ -47,5 +50,6 @@ fn subtree(node: SchemaNode<'_>, declared: bool, value: &Value) -> Option<Value>
         }
         _ => return Some(leaf()),
     }
+
     children.into_node(!declared)
 }

@@ -75,6 +75,7 @@ impl Entry {
             ("subresource", self.subresource),
         ];
         let texts = texts.into_iter().filter(|(_, text)| !text.is_empty());
+
         let mut out: Map<String, Value> = texts.map(|(field, text)| (field.to_owned(), text.into())).collect();
         out.insert("fieldsV1".to_owned(), self.fields.into_json());
         Value::Object(out)
@@ -105,9 +106,11 @@ pub(super) fn write_entries(object: &mut Value, mut entries: Vec<Entry>) {
     entries.sort_by(|a, b| {
         (a.operation, &a.time, &a.manager, &a.subresource).cmp(&(b.operation, &b.time, &b.manager, &b.subresource))
     });
+
     let Some(metadata) = object.get_mut("metadata").and_then(Value::as_object_mut) else {
         return;
     };
+
     if entries.is_empty() {
         metadata.remove("managedFields");
     } else {

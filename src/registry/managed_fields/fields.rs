@@ -110,10 +110,12 @@ fn subtract(left: &mut Map<String, Value>, right: &Map<String, Value>) {
         let Some(Value::Object(child)) = left.get_mut(element) else {
             continue;
         };
+
         let stays = is_member(child) && !right.is_member();
         if !stays {
             child.remove(MEMBER_MARKER);
         }
+
         subtract(child, right.0);
         if stays && child.len() == 1 {
             // Only the member marker is left, which a leaf does not need.

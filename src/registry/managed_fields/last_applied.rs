@@ -38,15 +38,18 @@ pub(super) fn update_annotation(object: &mut Value, config: &Value) {
     if annotation(object).is_none() {
         return;
     }
+
     let mut applied = config.clone();
     remove(&mut applied, "metadata.managedFields");
     if let Some(annotations) = at_mut(&mut applied, "metadata.annotations").and_then(Value::as_object_mut) {
         annotations.remove(ANNOTATION);
     }
+
     let Some(annotations) = ensure(object, "metadata.annotations") else {
         return;
     };
     annotations.insert(ANNOTATION.to_owned(), format!("{applied}\n").into());
+
     // Drop an oversized annotation rather than have the object rejected.
     if !meta_validation::validate_annotations(object.at("metadata.annotations"), "").is_empty()
         && let Some(annotations) = ensure(object, "metadata.annotations")

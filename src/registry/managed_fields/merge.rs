@@ -14,6 +14,7 @@ pub(super) fn merge(node: SchemaNode<'_>, live: &mut Value, config: &Value) {
                 *live = config.clone();
                 return;
             };
+
             for (name, change) in changes {
                 match (map.get_mut(name), node.field(name)) {
                     (Some(live), Some(node)) => merge(node, live, change),
@@ -35,19 +36,22 @@ pub(super) fn merge(node: SchemaNode<'_>, live: &mut Value, config: &Value) {
 fn merge_items(node: SchemaNode<'_>, keys: ListKeys<'_>, live: Vec<Value>, config: &[Value]) -> Vec<Value> {
     let changes = Items::new(keys, config);
     let positions: Vec<Option<usize>> = live.iter().map(|item| changes.find(item)).collect();
+
     // The live counterpart of each configuration item, and the live-only items.
     let mut shared: Vec<Option<Value>> = vec![None; config.len()];
     let mut live_only = Vec::with_capacity(live.len());
-    for (item, node) in live.into_iter().zip(&positions) {
-        match node.and_then(|node| shared.get_mut(node)) {
+    for (item, position) in live.into_iter().zip(&positions) {
+        match position.and_then(|position| shared.get_mut(position)) {
             // A duplicate key is ambiguous, so the configuration's item replaces both.
             Some(slot) => *slot = Some(if slot.is_some() { Value::Null } else { item }),
             None => live_only.push(item),
         }
     }
+
     let order = interleave(&positions, &shared);
     let mut live_only = live_only.into_iter();
     let mut config = shared.into_iter().zip(config);
+
     let next = |from: &Side| match from {
         Side::Live => live_only.next(),
         Side::Config => config.next().map(|(live, change)| match live {
@@ -58,6 +62,7 @@ fn merge_items(node: SchemaNode<'_>, keys: ListKeys<'_>, live: Vec<Value>, confi
             None => change.clone(),
         }),
     };
+
     order.iter().filter_map(next).collect()
 }
 
@@ -72,9 +77,11 @@ enum Side {
 fn interleave(positions: &[Option<usize>], shared: &[Option<Value>]) -> Vec<Side> {
     let count = shared.len();
     let mut shared_indices = (0..count).filter(|item| shared.get(*item).is_some_and(Option::is_some)).peekable();
+
     let mut out = Vec::with_capacity(positions.len() + count);
     let mut live = 0;
     let mut config = 0;
+
     while live < positions.len() || config < count {
         let current = positions.get(live).copied();
         match current {
@@ -99,11 +106,13 @@ fn interleave(positions: &[Option<usize>], shared: &[Option<Value>]) -> Vec<Side
             Some(Some(item)) if item < config => live += 1,
             _ => {}
         }
+
         if config < count {
             out.push(Side::Config);
             shared_indices.next_if_eq(&config);
             config += 1;
         }
     }
+
     out
 }

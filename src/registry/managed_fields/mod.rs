@@ -79,6 +79,7 @@ pub fn update(
             entry.fields.subtract(&change.set);
         }
     }
+
     if !change.set.is_empty() {
         match own_entry {
             Some(entry) => {
@@ -95,6 +96,7 @@ pub fn update(
             }),
         }
     }
+
     cap_managers(&mut entries);
     write_entries(object, entries);
 }
@@ -124,6 +126,7 @@ fn same_metadata(new: &Value, old: &Value) -> bool {
             .iter()
             .all(|field| new.get(field) == old.get(field))
     };
+
     fields(new) == fields(old)
         && new.as_object().into_iter().flatten().filter(|(field, _)| *field != "resourceVersion").all(
             |(field, value)| match (value, old.get(field)) {

@@ -123,10 +123,12 @@ fn retain_item(
     let Some(last) = last.child(&element) else {
         return true;
     };
+
     let owned = owned.and_then(|owned| owned.child(&element));
     if last.is_member() && !owned.is_some_and(Subtree::is_member) {
         return false;
     }
+
     prune(node, item, last, owned, unowned);
     true
 }

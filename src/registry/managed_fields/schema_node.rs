@@ -55,10 +55,11 @@ impl<'a> SchemaNode<'a> {
             Self::BuiltIn(shape, rule) => (shape, rule),
             Self::Custom(schema) => return custom_granularity(schema, value),
         };
+
         let kind = rule.map_or(ListKind::Untagged, |rule| rule.list);
         match (shape, kind) {
             (Shape::Struct(index), _) => match registry::definitions().get(*index) {
-                Some(found) if !found.atomic || kind == ListKind::GranularMap => Granularity::Fields,
+                Some(definition) if !definition.atomic || kind == ListKind::GranularMap => Granularity::Fields,
                 _ => Granularity::Atomic,
             },
             (Shape::Map(_), kind) if kind != ListKind::AtomicMap => Granularity::Fields,
@@ -94,7 +95,7 @@ impl<'a> SchemaNode<'a> {
             _ => None,
         };
 
-        definition.into_iter().flat_map(|found| found.fields.as_slice()).filter(|field| field.always_written)
+        definition.into_iter().flat_map(|definition| definition.fields.as_slice()).filter(|field| field.always_written)
     }
 
     /// What upstream writes for a field that an object lacks.
@@ -248,9 +249,11 @@ impl<'a> ListKeys<'a> {
         if self.is_set() {
             return format!("v:{item}");
         }
-        let found = self.names().zip(self.values(item));
-        let mut keys: Vec<(&str, &Value)> = found.filter_map(|(key, value)| Some((key, value?))).collect();
+
+        let pairs = self.names().zip(self.values(item));
+        let mut keys: Vec<(&str, &Value)> = pairs.filter_map(|(key, value)| Some((key, value?))).collect();
         keys.sort_unstable_by_key(|(key, _)| *key);
+
         let mut path_element = String::with_capacity(64);
         path_element.push_str("k:{");
         for (key, value) in keys {
@@ -258,6 +261,7 @@ impl<'a> ListKeys<'a> {
             let _ = write!(path_element, "{comma}{}:{value}", Value::from(key));
         }
         path_element.push('}');
+
         path_element
     }
 }

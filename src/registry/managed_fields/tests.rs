@@ -80,6 +80,7 @@ fn pods(spec: Value) -> Value {
 #[test]
 fn create_owns_the_same_fields_as_upstream() {
     let object = created();
+
     let entry = &object["metadata"]["managedFields"][0];
     assert_eq!(entry["operation"], "Update");
     assert_eq!(entry["apiVersion"], "apps/v1");
@@ -133,6 +134,7 @@ fn status_is_owned_through_its_subresource() {
     new["spec"]["replicas"] = 7.into();
     new["metadata"]["labels"] = json!({});
     let sent = new.clone();
+
     update(deployments(), &mut new, Some(&old), "controller", "status", T2);
     let entry = new.list("metadata.managedFields").iter().find(|entry| entry.text("manager") == "controller").unwrap();
     assert_eq!(entry["subresource"], "status");
@@ -150,6 +152,7 @@ fn status_is_owned_through_its_subresource() {
         fields(&old, "kubectl-create"),
         "the write leaves its fields as they are"
     );
+
     // Conversely, a write to the main resource does not own the status.
     let mut main = sent;
     main["spec"] = old["spec"].clone();
@@ -167,10 +170,12 @@ fn empty_entry_resets_tracking_until_the_next_apply() {
     new["spec"]["replicas"] = 9.into();
     update(deployments(), &mut new, Some(&old), "x", "", T2);
     assert!(!new.has("metadata.managedFields"));
+
     let mut later = new.clone();
     later["spec"]["replicas"] = 8.into();
     update(deployments(), &mut later, Some(&new), "x", "", T2);
     assert!(!later.has("metadata.managedFields"));
+
     // The next apply assigns the existing fields to `before-first-apply`.
     let conflicts = applied(deployments(), Some(&later), &config(json!({ "replicas": 1 })), "me").unwrap_err();
     assert_eq!(
@@ -185,18 +190,22 @@ fn clients_may_change_the_entries_of_the_main_resource() {
     let mut entries = old["metadata"]["managedFields"].clone();
     entries[0]["manager"] = "kubectl".into();
     entries[0]["operation"] = "Apply".into();
+
     let with = |entries: &Value| {
         let mut new = old.clone();
         new["metadata"]["managedFields"] = entries.clone();
         new
     };
+
     let mut new = with(&entries);
     update(deployments(), &mut new, Some(&old), "x", "", T2);
     assert_eq!(new["metadata"]["managedFields"], entries);
+
     // Not through a subresource.
     let mut new = with(&entries);
     update(deployments(), &mut new, Some(&old), "x", "status", T2);
     assert_eq!(new, old);
+
     // Malformed or empty entries are ignored.
     let mut damaged = entries.clone();
     damaged[0]["fieldsV1"] = json!({ "spec": {} });
@@ -216,6 +225,7 @@ fn detects_no_op_writes() {
     new["metadata"]["resourceVersion"] = "7".into();
     new["metadata"]["managedFields"][0]["time"] = T2.into();
     assert!(is_unchanged(&new, &old) && is_unchanged(&old, &new));
+
     for (path, value) in
         [("metadata.labels", json!({})), ("spec.paused", json!(true)), ("metadata.finalizers", json!(["a/b"]))]
     {
@@ -223,6 +233,7 @@ fn detects_no_op_writes() {
         raftsman_apimachinery::value::set(&mut other, path, value);
         assert!(!is_unchanged(&other, &old) && !is_unchanged(&old, &other), "{path}");
     }
+
     new["metadata"]["managedFields"][0]["manager"] = "x".into();
     assert!(!is_unchanged(&new, &old));
 }
@@ -243,14 +254,17 @@ fn oldest_updates_are_merged() {
             &format!("2026-01-01T00:01:{n:02}Z"),
         );
     }
+
     let managers: Vec<&str> = object.list("metadata.managedFields").iter().map(|entry| entry.text("manager")).collect();
     let newest: Vec<String> = (21..30).map(|n| format!("m{n}")).collect();
     assert_eq!(managers[0], "ancient-changes");
     assert_eq!(managers[1..], newest);
+
     let ancient = object.list("metadata.managedFields").first().unwrap();
     assert_eq!((ancient.text("time"), ancient.has("subresource")), ("2026-01-01T00:01:20Z", false));
     let labels = ancient.at("fieldsV1.f:metadata.f:labels");
     assert!(["f:app", "f:l0", "f:l3", "f:l20"].iter().all(|label| labels.get(label).is_some()), "{labels}");
+
     // Apply managers are not merged.
     let wanted = config(json!({ "paused": true }));
     for n in 0..12 {
@@ -268,16 +282,19 @@ fn kubectl_takes_over_client_side_applied_fields() {
         update(deployments(), &mut object, None, "kubectl-client-side-apply", "", T1);
         object
     };
+
     let before = config(json!({ "replicas": 2 })).to_string();
     let wanted = config(json!({ "replicas": 5 }));
     let live = annotated(&before, 2);
     assert!(applied(deployments(), Some(&live), &wanted, "other").is_err(), "only kubectl takes over the fields");
+
     let after = applied(deployments(), Some(&live), &wanted, "kubectl").unwrap();
     assert_eq!(after["spec"]["replicas"], 5);
     assert!(fields(&after, "kubectl-client-side-apply").unwrap().at("f:spec").get("f:replicas").is_none());
     let kept = after["metadata"]["annotations"]["kubectl.kubernetes.io/last-applied-configuration"].as_str().unwrap();
     assert_eq!(serde_json::from_str::<Value>(kept).unwrap(), wanted);
     assert_eq!(applied(deployments(), Some(&after), &wanted, "kubectl").unwrap(), after);
+
     // Fields that have changed since, or were never applied, do not belong to kubectl.
     let unlisted = config(json!({})).to_string();
     for live in [annotated(&before, 3), annotated(&unlisted, 2), annotated("nonsense", 2), created()] {
@@ -292,10 +309,12 @@ fn status_apply_owns_only_status() {
     let mut wanted = config(json!({ "replicas": 9 }));
     wanted["metadata"]["labels"] = json!({ "app": "other" });
     wanted["status"] = json!({ "observedGeneration": 1 });
+
     let status = ApplyOptions { manager: "me", subresource: "status", force: false, now: T2 };
     let after = applied_with(deployments(), Some(&live), &wanted, status).unwrap();
     assert_eq!(*fields(&after, "me").unwrap(), json!({ "f:status": { "f:observedGeneration": {} } }));
     assert_eq!(fields(&after, "kubectl-create"), fields(&live, "kubectl-create"));
+
     // A pod status write may change labels.
     let pods = kind("", "pods");
     assert!(!pods.preserved_paths(Some(Subresource::Status)).contains(&"metadata.labels"));
@@ -303,6 +322,7 @@ fn status_apply_owns_only_status() {
         "apiVersion": "v1", "kind": "Pod", "metadata": { "labels": { "a": "b" } }, "spec": { "nodeName": "n" },
         "status": { "phase": "Running" },
     });
+
     let live = json!({ "metadata": {}, "spec": { "nodeName": "m" } });
     let after = applied_with(pods, Some(&live), &wanted, status).unwrap();
     assert_eq!(
@@ -355,6 +375,7 @@ fn apply_adds_and_removes_list_items() {
     assert_eq!(containers.len(), 2);
     assert_eq!(containers[0]["image"], "nginx");
     assert_eq!(containers[0]["env"], json!([{ "name": "A", "value": "1" }]));
+
     // Another manager's update of one field does not keep the item.
     let mut touched = merged.clone();
     touched["spec"]["template"]["spec"]["containers"][1]["image"] = "s:2".into();
@@ -362,6 +383,7 @@ fn apply_adds_and_removes_list_items() {
     let back = applied(deployments(), Some(&touched), &config(json!({})), "me").unwrap();
     assert_eq!(back.at("spec"), live.at("spec"));
     assert_eq!(back.at("metadata.managedFields").as_array().unwrap().len(), 2);
+
     // An item that another manager also applies is kept.
     let both = applied(
         deployments(),
@@ -379,6 +401,7 @@ fn applied_lists_follow_configuration_order() {
     let list = |order: &str| -> Value {
         order.chars().map(|name| json!({ "name": name.to_string(), "image": "x" })).collect()
     };
+
     for (live, wanted, merged) in [
         ("b", "ab", "ab"),
         ("ab", "ba", "ba"),
@@ -404,9 +427,11 @@ fn false_zero_and_empty_values_are_applied() {
     live["spec"]["template"]["spec"]["nodeSelector"] = json!({ "a": "b" });
     live["spec"]["template"]["spec"]["tolerations"] = json!([{ "key": "a", "operator": "Exists" }]);
     live["spec"]["template"]["spec"]["containers"][0]["workingDir"] = "/w".into();
+
     let before = live.clone();
     live["metadata"].as_object_mut().unwrap().remove("managedFields");
     update(deployments(), &mut live, None, "other", "", T1);
+
     let empty = config(json!({
         "paused": false, "minReadySeconds": 0,
         "template": { "spec": {
@@ -425,6 +450,7 @@ fn false_zero_and_empty_values_are_applied() {
             ".spec.template.spec.containers[name=\"c\"].workingDir",
         ]
     );
+
     let after = forced(deployments(), &live, &empty, "me");
     assert!(!after.has("spec.paused") && !after.has("spec.minReadySeconds"));
     let spec = after.at("spec.template.spec");
@@ -433,6 +459,7 @@ fn false_zero_and_empty_values_are_applied() {
         spec["containers"][0],
         json!({ "name": "c", "image": "nginx", "resources": {}, "ports": before["spec"]["template"]["spec"]["containers"][0]["ports"] })
     );
+
     // The field is owned, so another manager's apply would conflict.
     assert_eq!(fields(&after, "me").unwrap()["f:spec"]["f:paused"], json!({}));
     assert!(applied(deployments(), Some(&after), &empty, "me").unwrap() == after, "apply is idempotent");
@@ -447,16 +474,20 @@ fn sets_are_granular_and_selectors_are_atomic() {
             "spec": { "selector": selector },
         })
     };
+
     let one = applied(kind, None, &service(json!(["a/a", "b/b"]), json!({ "a": "b" })), "one").unwrap();
     assert_eq!(
         *fields(&one, "one").unwrap(),
         json!({ "f:metadata": { "f:finalizers": { "v:\"a/a\"": {}, "v:\"b/b\"": {} } }, "f:spec": { "f:selector": {} } })
     );
+
     let conflicts = applied(kind, Some(&one), &service(json!(["c/c"]), json!({ "c": "d" })), "two").unwrap_err();
     assert_eq!(conflicts[0].fields, [".spec.selector"]);
+
     let two = forced(kind, &one, &service(json!(["c/c", "a/a"]), json!({ "c": "d" })), "two");
     assert_eq!(two["spec"]["selector"], json!({ "c": "d" }), "a selector is one value");
     assert_eq!(two["metadata"]["finalizers"], json!(["c/c", "a/a", "b/b"]));
+
     let gone = applied(kind, Some(&two), &service(json!([]), json!({ "c": "d" })), "one").unwrap();
     assert_eq!(gone["metadata"]["finalizers"], json!(["c/c", "a/a"]));
 }
@@ -468,11 +499,14 @@ fn omitted_list_key_uses_its_default() {
         "apiVersion": "v1", "kind": "Service", "metadata": { "name": "s", "namespace": "default" },
         "spec": { "ports": [{ "port": 53, "name": "a" }, { "port": 53, "protocol": "UDP", "name": "b" }] },
     });
+
     let mut live = applied(kind, None, &wanted, "me").unwrap();
     assert!(fields(&live, "me").unwrap().at("f:spec.f:ports").get("k:{\"port\":53,\"protocol\":\"TCP\"}").is_some());
+
     live["spec"]["ports"][0]["protocol"] = "TCP".into();
     let again = applied(kind, Some(&live), &wanted, "me").unwrap();
     assert_eq!(again, live);
+
     let mut wanted = wanted;
     wanted["spec"]["ports"].as_array_mut().unwrap().remove(0);
     let one = applied(kind, Some(&live), &wanted, "me").unwrap();
@@ -483,6 +517,7 @@ fn omitted_list_key_uses_its_default() {
 fn invalid_configurations_get_upstream_errors() {
     let errors = |spec: Value| validate_config(deployments(), &config(spec));
     assert_eq!(errors(json!({ "replicas": null, "template": { "spec": { "nodeSelector": {} } } })), [""; 0]);
+
     let containers = json!([{ "name": "c" }, { "name": "c", "foo": 1 }, { "name": "d", "args": "x" }]);
     assert_eq!(
         errors(json!({ "replicas": "1", "template": { "spec": { "containers": containers } } })),
@@ -493,10 +528,12 @@ fn invalid_configurations_get_upstream_errors() {
             ".spec.template.spec.containers[name=\"d\"].args: expected list, got \"x\"",
         ]
     );
+
     assert_eq!(
         errors(json!({ "template": { "spec": { "tolerations": [{ "key": 1 }] } } })),
         [".spec.template.spec.tolerations[0].key: expected string, got 1",]
     );
+
     // The number of errors is capped.
     let many: Vec<Value> = (0..100_000).map(|_| json!("a")).collect();
     assert!(errors(json!({ "template": { "spec": { "tolerations": many } } })).len() <= 100);

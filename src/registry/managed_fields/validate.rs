@@ -61,18 +61,19 @@ fn validate_value(node: SchemaNode<'_>, value: &Value) -> Vec<SchemaError> {
 fn validate_fields(node: SchemaNode<'_>, map: &Map<String, Value>) -> Vec<SchemaError> {
     let mut errors = Vec::new();
     for (name, inner) in map {
-        let found = match node.field(name) {
+        let field_errors = match node.field(name) {
             Some(node) => validate_value(node, inner),
             None => vec![SchemaError::new("field not declared in schema".to_owned())],
         };
-        errors.extend(prefix_path(&format!(".{name}"), found));
+        errors.extend(prefix_path(&format!(".{name}"), field_errors));
     }
+
     errors
 }
 
 fn validate_each(list: &[Value], step: impl Fn(usize, &Value) -> String, node: SchemaNode<'_>) -> Vec<SchemaError> {
-    let found = list.iter().enumerate().map(|(at, item)| (at, item, validate_value(node, item)));
-    found
+    let validated = list.iter().enumerate().map(|(at, item)| (at, item, validate_value(node, item)));
+    validated
         .filter(|(_, _, errors)| !errors.is_empty())
         .flat_map(|(at, item, errors)| prefix_path(&step(at, item), errors))
         .collect()
@@ -84,12 +85,14 @@ fn validate_items(node: SchemaNode<'_>, keys: ListKeys<'_>, list: &[Value]) -> V
             return vec![SchemaError::new(format!("element {at}: {error}"))];
         }
     }
+
     let index = Items::new(keys, list);
     let duplicates = list.iter().enumerate().filter(|(at, item)| index.find(item) != Some(*at));
     let mut errors: Vec<SchemaError> = duplicates
         .map(|(_, item)| format!("duplicate entries for key {}", format_element(&keys.path_element(item))))
         .map(SchemaError::new)
         .collect();
+
     errors.extend(validate_each(list, |_, item| format_element(&keys.path_element(item)), node));
     errors
 }

@@ -31,6 +31,7 @@ pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
     for kind in kinds {
         groups.entry(group_version_path(kind.0.info())).or_default().push(kind);
     }
+
     let build_document = |(path, kinds): (String, Vec<&CrdKind>)| {
         let mut all = Map::new();
         let mut schemas = Map::new();
@@ -39,6 +40,7 @@ pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
             schemas.extend(kind_and_list_schemas(kind.info(), crd));
         }
         let all = Value::Object(all);
+
         let mut pending = Vec::new();
         let common = common_schemas(&all);
         collect_refs(&json!([all, schemas]), &mut pending);
@@ -50,12 +52,14 @@ pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
                 schemas.insert(name, schema.clone());
             }
         }
+
         let value = json!({
             "openapi": "3.0.0", "info": { "title": "Kubernetes CRD Swagger", "version": version },
             "paths": all, "components": { "schemas": schemas },
         });
         Document { hash: hash(&value.to_string()), path, value }
     };
+
     groups.into_iter().map(build_document).collect()
 }
 
@@ -69,6 +73,7 @@ fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
     if !schema.is_object() {
         schema = json!({ "type": "object", "x-kubernetes-preserve-unknown-fields": true });
     }
+
     let name = info.schema_name();
     let gvk = |kind: &str| json!([{ "group": info.group, "version": info.version, "kind": kind }]);
     let text = |description: &str| json!({ "type": "string", "description": description });
@@ -79,6 +84,7 @@ fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
         "Kind is a string value representing the REST resource this object represents. Servers may infer this from the endpoint the client submits requests to. Cannot be updated. In CamelCase. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds",
     );
     let metadata = |type_name: &str, description: &str| json!({ "allOf": reference(&format!("{META}.{type_name}")), "description": description });
+
     if let Some(properties) =
         schema.as_object_mut().map(|schema| schema.entry("properties").or_insert_with(|| json!({})))
     {
@@ -88,6 +94,7 @@ fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
         properties["metadata"] = metadata("ObjectMeta", description);
     }
     schema["x-kubernetes-group-version-kind"] = gvk(info.kind);
+
     let description = "Standard list metadata. More info: https://git.k8s.io/community/contributors/devel/sig-architecture/api-conventions.md#types-kinds";
     let list = json!({
         "type": "object", "description": format!("{0}List is a list of {0}", info.kind), "required": ["items"],
@@ -100,6 +107,7 @@ fn kind_and_list_schemas(info: &KindInfo, crd: &Value) -> [(String, Value); 2] {
         },
         "x-kubernetes-group-version-kind": gvk(&format!("{}List", info.kind)),
     });
+
     [(name.clone(), schema), (format!("{name}List"), list)]
 }
 
@@ -120,16 +128,19 @@ mod tests {
                 "conditions": [{ "type": "Established", "status": "True" }],
             },
         });
+
         let kinds: Vec<_> = served_kinds(&crd, 1).into_iter().map(|kind| (kind, Arc::new(crd.clone()))).collect();
         let documents = crd_documents(&kinds, "v1.36.0");
         let [document] = documents.as_slice() else { unreachable!("{documents:?}") };
         assert_eq!(document.path, "apis/example.com/v1");
+
         let schemas = &document.value["components"]["schemas"];
         assert_eq!(schemas["com.example.v1.Sla"]["properties"]["spec"]["type"], "object");
         assert_eq!(schemas["com.example.v1.SlaList"]["x-kubernetes-group-version-kind"][0]["kind"], "SlaList");
         assert!(
             document.value["paths"]["/apis/example.com/v1/namespaces/{namespace}/slas/{name}"]["patch"].is_object()
         );
+
         let mut names = Vec::new();
         collect_refs(&document.value, &mut names);
         for name in names {

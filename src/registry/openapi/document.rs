@@ -56,6 +56,7 @@ fn document(schemas: &SchemaBuilder, at: &str, version: &str, server_side_apply:
         .map(|strategy| &**strategy)
         .filter(|strategy| group_version_path(strategy.info()) == at)
         .collect();
+
     let mut all = Map::new();
     for strategy in &kinds {
         paths::add(&mut all, &format!("/{at}"), *strategy, server_side_apply);
@@ -63,8 +64,10 @@ fn document(schemas: &SchemaBuilder, at: &str, version: &str, server_side_apply:
     for review in REVIEWS.iter().filter(|review| group_version_path(review) == at) {
         paths::add_review(&mut all, &format!("/{at}"), review);
     }
+
     let all = Value::Object(all);
     let schemas = schemas.reachable(&all);
+
     json!({
         "openapi": "3.0.0",
         "info": { "title": "Kubernetes", "version": version },
@@ -95,21 +98,22 @@ mod tests {
 
     #[test]
     fn every_reference_resolves() {
-        fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
+        fn references<'a>(value: &'a Value, out: &mut Vec<&'a str>) {
             match value {
                 Value::Object(map) => {
-                    found.extend(map.get("$ref").and_then(Value::as_str));
-                    map.values().for_each(|value| references(value, found));
+                    out.extend(map.get("$ref").and_then(Value::as_str));
+                    map.values().for_each(|value| references(value, out));
                 }
-                Value::Array(items) => items.iter().for_each(|value| references(value, found)),
+                Value::Array(items) => items.iter().for_each(|value| references(value, out)),
                 _ => {}
             }
         }
+
         for document in documents("v1.36.0", true) {
-            let mut found = Vec::new();
-            references(&document.value, &mut found);
-            assert!(!found.is_empty());
-            for reference in found {
+            let mut all_references = Vec::new();
+            references(&document.value, &mut all_references);
+            assert!(!all_references.is_empty());
+            for reference in all_references {
                 let pointer = reference.strip_prefix('#').unwrap();
                 assert!(document.value.pointer(pointer).is_some(), "{}: {reference}", document.path);
             }
@@ -120,13 +124,16 @@ mod tests {
     fn schemas_have_patch_metadata() {
         let apps = apps();
         let schemas = &apps["components"]["schemas"];
+
         let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
         assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
         assert_eq!(containers["x-kubernetes-patch-strategy"], "merge");
         assert_eq!(containers["x-kubernetes-list-type"], "map");
         assert_eq!(containers["x-kubernetes-list-map-keys"], json!(["name"]));
+
         let volumes = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["volumes"];
         assert_eq!(volumes["x-kubernetes-patch-strategy"], "merge,retainKeys");
+
         let gvk = &schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"];
         assert_eq!(*gvk, json!([{ "group": "apps", "version": "v1", "kind": "Deployment" }]));
         assert_eq!(schemas["io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector"]["x-kubernetes-map-type"], "atomic");
@@ -137,20 +144,25 @@ mod tests {
         let apps = apps();
         let schemas = &apps["components"]["schemas"];
         let required = |name: &str| schemas[name].get("required").cloned().unwrap_or_default();
+
         // An object without metadata and a reference without a name are valid.
         assert_eq!(required("io.k8s.api.apps.v1.Deployment"), Value::Null);
         assert_eq!(required("io.k8s.api.core.v1.LocalObjectReference"), Value::Null);
         assert_eq!(required("io.k8s.api.core.v1.SecretKeySelector"), json!(["key"]));
         assert_eq!(required("io.k8s.api.apps.v1.DeploymentSpec"), json!(["selector", "template"]));
+
         let protocol = &schemas["io.k8s.api.core.v1.ContainerPort"]["properties"]["protocol"];
         assert_eq!(protocol["enum"], json!(["SCTP", "TCP", "UDP"]));
         assert_eq!(protocol["default"], "TCP");
         assert!(protocol["description"].as_str().unwrap().ends_with(" - `\"UDP\"`"));
+
         let modes = &schemas["io.k8s.api.core.v1.PersistentVolumeClaimSpec"]["properties"]["accessModes"];
         assert_eq!(modes["items"]["enum"][0], "ReadOnlyMany");
+
         let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
         let item = json!({ "allOf": [{ "$ref": "#/components/schemas/io.k8s.api.core.v1.Container" }], "default": {} });
         assert_eq!(containers["items"], item);
+
         let profile = &schemas["io.k8s.api.core.v1.SeccompProfile"]["x-kubernetes-unions"][0];
         assert_eq!(profile["discriminator"], "type");
     }
@@ -171,10 +183,11 @@ mod tests {
     #[test]
     fn reviews_have_paths_and_schemas() {
         let all = documents("v1.36.0", true);
-        let found = &all.iter().find(|document| document.path == "apis/authorization.k8s.io/v1").unwrap().value;
-        let local = &found["paths"]["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"];
+        let authorization = &all.iter().find(|document| document.path == "apis/authorization.k8s.io/v1").unwrap().value;
+        let local =
+            &authorization["paths"]["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"];
         assert_eq!(local["post"]["x-kubernetes-group-version-kind"]["kind"], "LocalSubjectAccessReview");
-        assert!(found["components"]["schemas"]["io.k8s.api.authorization.v1.ResourceAttributes"].is_object());
+        assert!(authorization["components"]["schemas"]["io.k8s.api.authorization.v1.ResourceAttributes"].is_object());
     }
 
     #[test]

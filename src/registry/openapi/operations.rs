@@ -63,11 +63,13 @@ impl OperationBuilder<'_> {
         let group = group_name(self.info);
         let version = capitalized(self.info.version);
         let tag = group.chars().take(1).flat_map(char::to_lowercase).chain(group.chars().skip(1)).collect::<String>();
+
         let types: Vec<&str> = match action {
             "connect" => vec!["*/*"],
             "list" => MEDIA_TYPES.iter().chain(WATCH_MEDIA_TYPES).copied().collect(),
             _ => MEDIA_TYPES.to_vec(),
         };
+
         let mut responses = json!({ "401": { "description": "Unauthorized" } });
         for code in codes {
             let description = match code {
@@ -78,6 +80,7 @@ impl OperationBuilder<'_> {
             responses[code.to_string()] =
                 json!({ "description": description, "content": content(&types, response_definition) });
         }
+
         let [body_group, body_version, kind] = self.gvk;
         json!({
             "operationId": id.replacen('*', &format!("{group}{version}"), 1),
@@ -128,11 +131,13 @@ impl OperationBuilder<'_> {
         if self.merges_lists {
             types.push("application/strategic-merge-patch+json");
         }
+
         let mut queries = vec![WRITE];
         if self.server_side_apply {
             types.push("application/apply-patch+yaml");
             queries.push(FORCE);
         }
+
         let description = format!("partially update {}", self.subject);
         let operation =
             self.operation("patch", &format!("patch*{}", self.name), &[200, 201], &self.definition, description);

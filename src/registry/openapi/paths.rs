@@ -36,6 +36,7 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
         merges_lists: matches!(kind.schema(), Schema::BuiltIn(_)),
         returns_deleted: kind.returns_deleted(),
     };
+
     let mut path_parameters = Vec::new();
     let mut collection = format!("{base}/{}", info.plural);
     let mut resource = builder(info.kind.to_owned());
@@ -45,12 +46,14 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
         path_parameters.push(namespace_parameter());
         resource = builder(format!("Namespaced{}", info.kind));
     }
+
     let mut operations = vec![("get", resource.list("")), ("post", resource.post())];
     // Deleting a namespace deletes its content, so namespaces have no deletecollection.
     if resource.definition != "io.k8s.api.core.v1.Namespace" {
         operations.push(("delete", resource.delete_collection()));
     }
     paths.insert(collection.clone(), path_item(&path_parameters, operations));
+
     path_parameters.push(path_parameter("name", &format!("name of the {}", info.kind)));
     let operations = vec![
         ("get", resource.get()),
@@ -59,6 +62,7 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
         ("delete", resource.delete()),
     ];
     paths.insert(format!("{collection}/{{name}}"), path_item(&path_parameters, operations));
+
     for subresource in info.subresources {
         let path = subresource.path();
         let mut builder = builder(format!("{}{}", resource.name, capitalized(path)));
@@ -76,6 +80,7 @@ pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &Kind
         true => ("Namespaced", "/namespaces/{namespace}", vec![namespace_parameter()]),
         false => ("", "", Vec::new()),
     };
+
     let builder = OperationBuilder {
         info,
         gvk: [info.group, info.version, info.kind],
@@ -86,6 +91,7 @@ pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &Kind
         merges_lists: false,
         returns_deleted: false,
     };
+
     paths
         .insert(format!("{base}{prefix}/{}", info.plural), path_item(&path_parameters, vec![("post", builder.post())]));
 }
@@ -114,6 +120,7 @@ fn subresource_operations(subresource: Subresource, mut builder: OperationBuilde
         builder.gvk = gvk;
         builder.definition = definition.to_owned();
     }
+
     match subresource {
         Subresource::Status
         | Subresource::Scale

@@ -23,22 +23,25 @@ impl SchemaBuilder {
         let mut out = Map::new();
         let mut pending = Vec::new();
         collect_refs(paths, &mut pending);
+
         while let Some(name) = pending.pop() {
             if out.contains_key(&name) {
                 continue;
             }
-            let Some(found) = facts::index_of(&name).and_then(|index| facts::all().get(index)) else {
+            let Some(type_facts) = facts::index_of(&name).and_then(|index| facts::all().get(index)) else {
                 continue;
             };
-            let schema = self.schema(&name, found);
+
+            let schema = self.schema(&name, type_facts);
             collect_refs(&schema, &mut pending);
             out.insert(name, schema);
         }
+
         out
     }
 
-    fn schema(&self, name: &str, found: &TypeFacts) -> Value {
-        let mut out = match found.name {
+    fn schema(&self, name: &str, type_facts: &TypeFacts) -> Value {
+        let mut out = match type_facts.name {
             "Time" | "MicroTime" => json!({ "type": "string", "format": "date-time" }),
             "IntOrString" => {
                 json!({ "format": "int-or-string", "oneOf": [{ "type": "integer" }, { "type": "string" }] })
@@ -47,26 +50,30 @@ impl SchemaBuilder {
             "JSON" | "JSONSchemaPropsOrArray" | "JSONSchemaPropsOrBool" | "JSONSchemaPropsOrStringArray" => json!({}),
             _ => json!({ "type": "object" }),
         };
-        let fields: Vec<FieldFacts> = found.fields().collect();
+
+        let fields: Vec<FieldFacts> = type_facts.fields().collect();
         let required: Vec<&str> = fields.iter().filter(|field| field.is_required()).map(|field| field.name).collect();
         if !required.is_empty() {
             out["required"] = required.into();
         }
         if !fields.is_empty() {
-            let all = fields.iter().map(|field| (field.name.to_owned(), self.property(name, found.package, field)));
+            let all =
+                fields.iter().map(|field| (field.name.to_owned(), self.property(name, type_facts.package, field)));
             out["properties"] = Value::Object(all.collect());
         }
-        out["description"] = self.description(name, found).into();
-        if let Some(kind) = found.attribute("map-type") {
+
+        out["description"] = self.description(name, type_facts).into();
+        if let Some(kind) = type_facts.attribute("map-type") {
             out["x-kubernetes-map-type"] = kind.into();
         }
-        if let Some(unions) = found.attribute("unions").and_then(|unions| serde_json::from_str(unions).ok()) {
+        if let Some(unions) = type_facts.attribute("unions").and_then(|unions| serde_json::from_str(unions).ok()) {
             out["x-kubernetes-unions"] = unions;
         }
-        let gvks = gvks(found);
+        let gvks = gvks(type_facts);
         if !gvks.is_empty() {
             out["x-kubernetes-group-version-kind"] = gvks.into();
         }
+
         out
     }
 
@@ -75,6 +82,7 @@ impl SchemaBuilder {
         if let Some(value) = field.attribute("default").and_then(|value| serde_json::from_str(value).ok()) {
             out["default"] = value;
         }
+
         let mut description = self.field_description(owner, field.name);
         if !field.shape.starts_with(['[', '{']) && field.enum_values().next().is_some() {
             description.push_str("\n\nPossible enum values:");
@@ -83,20 +91,22 @@ impl SchemaBuilder {
         if !description.is_empty() {
             out["description"] = description.into();
         }
+
         for key in EXTENSIONS {
             if let Some(value) = field.attribute(key) {
                 let value = if key == "list-map-keys" { value.split(',').collect() } else { Value::from(value) };
                 out[format!("x-kubernetes-{key}")] = value;
             }
         }
+
         wrap_ref_in_all_of(out)
     }
 
-    fn description(&self, name: &str, found: &TypeFacts) -> String {
+    fn description(&self, name: &str, type_facts: &TypeFacts) -> String {
         let text = self.descriptions.get(name).and_then(|schema| schema.get("description")).and_then(Value::as_str);
-        match (text, found.name.strip_suffix("List")) {
+        match (text, type_facts.name.strip_suffix("List")) {
             (Some(text), _) => text.to_owned(),
-            (None, Some(item)) => format!("{} is a list of {item} objects.", found.name),
+            (None, Some(item)) => format!("{} is a list of {item} objects.", type_facts.name),
             (None, None) => String::new(),
         }
     }
@@ -125,6 +135,7 @@ fn type_schema(package: &str, type_expr: &str, values: &[&str], outermost: bool)
     if let Some(entries) = type_expr.strip_prefix("{}") {
         return json!({ "type": "object", "additionalProperties": wrap_ref_in_all_of(type_schema(package, entries, values, false)) });
     }
+
     let mut out = match facts::reference(package, type_expr) {
         Some(name) => {
             let has_fields =
@@ -144,12 +155,14 @@ fn type_schema(package: &str, type_expr: &str, values: &[&str], outermost: bool)
             _ => json!({ "type": type_expr, "default": "" }),
         },
     };
+
     if let Some(map) = out.as_object_mut().filter(|_| outermost) {
         map.remove("default");
     }
     if !values.is_empty() {
         out["enum"] = values.into();
     }
+
     out
 }
 
@@ -164,14 +177,15 @@ fn wrap_ref_in_all_of(mut schema: Value) -> Value {
 }
 
 /// Returns the GVKs of a type. `DeleteOptions` and `WatchEvent` exist in every group version.
-fn gvks(found: &TypeFacts) -> Vec<Value> {
+fn gvks(type_facts: &TypeFacts) -> Vec<Value> {
     let gvk = |[group, version, kind]: [&str; 3]| json!({ "group": group, "version": version, "kind": kind });
-    if !matches!(found.name, "DeleteOptions" | "WatchEvent") {
-        return found.kinds().map(gvk).collect();
+    if !matches!(type_facts.name, "DeleteOptions" | "WatchEvent") {
+        return type_facts.kinds().map(gvk).collect();
     }
+
     let groups: BTreeSet<[&str; 2]> =
         facts::all().iter().flat_map(TypeFacts::kinds).map(|[group, version, _]| [group, version]).collect();
-    groups.into_iter().map(|[group, version]| gvk([group, version, found.name])).collect()
+    groups.into_iter().map(|[group, version]| gvk([group, version, type_facts.name])).collect()
 }
 
 pub(super) fn collect_refs(value: &Value, names: &mut Vec<String>) {

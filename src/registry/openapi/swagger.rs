@@ -17,6 +17,7 @@ pub fn swagger(documents: &[Document], version: &str) -> Value {
             definitions.entry(name.clone()).or_insert_with(|| convert_schema(component));
         }
     }
+
     json!({
         "swagger": "2.0",
         "info": { "title": "Kubernetes", "version": version },
@@ -40,6 +41,7 @@ fn convert_schema(source: &Value) -> Value {
     if preserves_unknown && let Some(gvk) = source.get(GVK_EXTENSION) {
         return json!({ "type": "object", GVK_EXTENSION: gvk });
     }
+
     let mut out = Map::new();
     for (key, value) in members(Some(source)) {
         match key.as_str() {
@@ -74,6 +76,7 @@ fn convert_schema(source: &Value) -> Value {
             _ => drop(out.insert(key.clone(), value.clone())),
         }
     }
+
     out.into()
 }
 
@@ -103,6 +106,7 @@ fn convert_parameters(source: &Value) -> Vec<Value> {
 fn convert_operation(source: &Value) -> Value {
     let mut out = source.clone();
     let mut all = convert_parameters(&source["parameters"]);
+
     let types =
         |content: Option<&Value>| -> Vec<Value> { members(content).map(|(kind, _)| kind.as_str().into()).collect() };
     let body = source.pointer("/requestBody/content");
@@ -112,8 +116,10 @@ fn convert_operation(source: &Value) -> Value {
             json!({ "name": "body", "in": "body", "required": true, "schema": convert_schema(&content["schema"]) }),
         );
     }
+
     out["produces"] = types(source.pointer("/responses/200/content")).into();
     out["parameters"] = all.into();
+
     let mut responses = Map::new();
     for (code, response) in members(source.get("responses")) {
         let mut flat = json!({ "description": response["description"] });
@@ -123,6 +129,7 @@ fn convert_operation(source: &Value) -> Value {
         responses.insert(code.clone(), flat);
     }
     out["responses"] = responses.into();
+
     if let Some(map) = out.as_object_mut() {
         map.remove("requestBody");
     }
@@ -149,40 +156,48 @@ mod tests {
                     let name = name.strip_prefix("#/definitions/");
                     assert!(name.is_some_and(|name| definitions.get(name).is_some()), "{at}: {value}");
                 }
+
                 // Some keywords are also property names.
                 let is_keyword = !at.ends_with(&format!("properties/{key}"));
                 assert!(
                     !is_keyword || !["allOf", "oneOf", "nullable", "content", "requestBody"].contains(&key.as_str()),
                     "{at}"
                 );
+
                 walk(value, definitions, &at);
             }
             for value in value.as_array().into_iter().flatten() {
                 walk(value, definitions, at);
             }
         }
+
         let document = v2_document();
         walk(&document, &document["definitions"], "");
-        for is_keyword in ["swagger", "info", "paths", "definitions"] {
-            assert!(document.get(is_keyword).is_some(), "{is_keyword}");
+
+        for member in ["swagger", "info", "paths", "definitions"] {
+            assert!(document.get(member).is_some(), "{member}");
         }
     }
 
     #[test]
     fn has_the_members_that_v2_clients_need() {
         let document = v2_document();
+
         let spec = &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"];
         assert_eq!(spec["containers"]["items"]["$ref"], "#/definitions/io.k8s.api.core.v1.Container");
         assert_eq!(spec["containers"]["x-kubernetes-patch-merge-key"], "name");
         assert_eq!(spec["affinity"]["$ref"], "#/definitions/io.k8s.api.core.v1.Affinity");
         assert!(spec["affinity"]["description"].is_string());
+
         let either = &document["definitions"]["io.k8s.apimachinery.pkg.util.intstr.IntOrString"];
         assert_eq!((&either["type"], &either["format"]), (&json!("string"), &json!("int-or-string")));
         let quantity = &document["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"];
         assert_eq!(quantity["type"], "string");
+
         // kubectl validates a `List` itself, and must accept a CRD's `default: 1`.
         let any = &document["definitions"]["io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSON"];
         assert!(any.is_object() && any.get("type").is_none(), "{any}");
+
         let patch = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
         assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
         let parameters = patch["parameters"].as_array().map(Vec::as_slice).unwrap_or_default();
@@ -205,6 +220,7 @@ mod tests {
             convert_schema(&preserves_unknown),
             json!({ "type": "object", "x-kubernetes-group-version-kind": gvk })
         );
+
         let source = json!({ "type": "object", "required": ["free", "maybe"], "properties": {
             "free": { "type": "object", "x-kubernetes-preserve-unknown-fields": true, "properties": { "a": {} } },
             "maybe": { "type": "array", "nullable": true, "items": {} },

@@ -22,25 +22,28 @@ pub fn check_existing_pods<'a, R: FnOnce() -> Option<Value>>(
         if is_sibling { siblings.push(pod) } else { first.push(pod) }
     }
     let total = first.len() + siblings.len();
-    let mut found: BTreeMap<String, Vec<&str>> = BTreeMap::new();
+
+    let mut pods_by_reasons: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (name, _, read) in first.into_iter().chain(siblings).take(MAX_PODS_CHECKED) {
         let violations = read().map(|pod| violations(standard, &pod)).unwrap_or_default();
         if !violations.is_empty() {
-            found.entry(violations.reasons()).or_default().push(name);
+            pods_by_reasons.entry(violations.reasons()).or_default().push(name);
         }
     }
+
     let mut warnings = Vec::new();
     if total > MAX_PODS_CHECKED {
         warnings.push(format!(
             "new PodSecurity enforce level only checked against the first {MAX_PODS_CHECKED} of {total} existing pods"
         ));
     }
-    if !found.is_empty() {
+    if !pods_by_reasons.is_empty() {
         warnings.push(format!(
             "existing pods in namespace {namespace:?} violate the new PodSecurity enforce level \"{standard}\""
         ));
     }
-    let mut lines: Vec<String> = found
+
+    let mut lines: Vec<String> = pods_by_reasons
         .into_iter()
         .map(|(reasons, pods)| {
             let name = pods.iter().min().copied().unwrap_or("");
@@ -53,5 +56,6 @@ pub fn check_existing_pods<'a, R: FnOnce() -> Option<Value>>(
         .collect();
     lines.sort();
     warnings.extend(lines);
+
     warnings
 }

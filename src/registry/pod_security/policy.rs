@@ -47,8 +47,8 @@ pub struct Policy {
 }
 
 fn parse_level(text: &str) -> Result<Level, &'static str> {
-    let found = LEVELS.iter().find(|(name, _)| *name == text);
-    found.map(|(_, level)| *level).ok_or("must be one of privileged, baseline, restricted")
+    let entry = LEVELS.iter().find(|(name, _)| *name == text);
+    entry.map(|(_, level)| *level).ok_or("must be one of privileged, baseline, restricted")
 }
 
 fn parse_version(text: &str) -> Result<Option<u64>, &'static str> {
@@ -70,16 +70,19 @@ impl Policy {
         let enforce = parse_mode(&label, "enforce", &mut errors);
         let audit = parse_mode(&label, "audit", &mut errors);
         let warn = parse_mode(&label, "warn", &mut errors);
+
         let enforced = LevelVersion {
             level: enforce.0.map_or(Level::Privileged, |level| level.unwrap_or(Level::Restricted)),
             minor: enforce.1.and_then(Result::ok).flatten(),
         };
+
         let lenient = |labels: (LabelValue<Level>, LabelValue<Option<u64>>)| LevelVersion {
             level: labels.0.and_then(Result::ok).unwrap_or(Level::Privileged),
             minor: labels.1.and_then(Result::ok).flatten(),
         };
         let audit = lenient(audit);
         let mut warned = lenient(warn);
+
         // Warn at the enforce level by default, so that the author of a template learns at once that its pods will be
         // rejected.
         if warn.0.is_none() && matches!(enforce.0, Some(Ok(level)) if level > warned.level) {
@@ -88,6 +91,7 @@ impl Policy {
                 warned.minor = enforced.minor;
             }
         }
+
         (Self { enforce: enforced, audit, warn: warned }, errors)
     }
 }

@@ -30,8 +30,9 @@ fn parses_policy_from_labels() {
     ] {
         assert_eq!(policy(labels), (expected.to_owned(), Vec::new()), "{labels:?}");
     }
-    let (expected, errors) = policy(&[("enforce", "strict"), ("audit-version", "1.25"), ("warn-version", "v1.05")]);
-    assert_eq!(expected, "restricted:latest privileged:latest");
+
+    let (actual, errors) = policy(&[("enforce", "strict"), ("audit-version", "1.25"), ("warn-version", "v1.05")]);
+    assert_eq!(actual, "restricted:latest privileged:latest");
     assert_eq!(
         errors,
         [
@@ -81,6 +82,7 @@ fn violations_use_upstream_messages() {
         set(&mut pod["spec"]["containers"][0], field, value);
         pod
     };
+
     for (pod, level, minor, expected) in [
         (with_pod_field("spec.hostNetwork", json!(true)), baseline, None, "host namespaces (hostNetwork=true)"),
         (
@@ -220,6 +222,7 @@ fn warnings_group_existing_pods() {
         }
     };
     let pods = [("b", Some("set"), read(true)), ("a", Some("set"), read(true)), ("c", None, read(false))];
+
     assert_eq!(
         check_existing_pods("x", standard(Level::Baseline, None), pods.into_iter()),
         [

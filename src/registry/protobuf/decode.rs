@@ -98,6 +98,7 @@ impl Decoder {
             path.push_str(field.name);
         };
         let or = SchemaOr::for_field(field);
+
         self.with_path(step, |this| {
             match &field.shape {
                 Shape::List(inner) if !field.facts.is_wrapped() => {
@@ -132,6 +133,7 @@ impl Decoder {
             }
             return Ok(());
         }
+
         let index = list.len();
         let step = |path: &mut String| path.push_str(&format!("[{index}]"));
         list.push(self.with_path(step, |this| this.value(shape, wire))?);
@@ -143,6 +145,7 @@ impl Decoder {
         let Wire::Bytes(bytes) = wire else {
             return Err(self.error(FieldError::WireType));
         };
+
         let mut key = String::new();
         let mut value = None;
         self.for_each_field(bytes, |this, number, wire| {
@@ -156,6 +159,7 @@ impl Decoder {
             }
             Ok(())
         })?;
+
         let value = match (value, shape) {
             (Some(value), _) => value,
             (None, Shape::Int32 | Shape::Int64 | Shape::Bool) => self.value(shape, Wire::Varint(0))?,
@@ -197,6 +201,7 @@ impl Decoder {
                 if let Some(layout) = Layout::for_type(*index) {
                     self.fields(layout.fields, &layout.order, bytes, &mut out)?;
                 }
+
                 Value::Object(out)
             }
             (Shape::Text, wire) => self.text(wire)?.into(),
@@ -230,6 +235,7 @@ impl Decoder {
                         if number == 1 { this.items(inner, wire, &mut list) } else { Ok(()) }
                     },
                 )?;
+
                 Value::Array(list)
             }
             _ => return Err(self.error(FieldError::WireType)),
@@ -238,14 +244,15 @@ impl Decoder {
 
     /// Returns field 1 of a message.
     fn first_field<'b>(&self, mut rest: &'b [u8]) -> Result<Option<Wire<'b>>, ProtobufError> {
-        let mut found = None;
+        let mut last = None;
         while !rest.is_empty() {
             let (number, wire) = wire::field(&mut rest).ok_or_else(|| self.error(FieldError::Truncated))?;
             if number == 1 {
-                found = Some(wire);
+                last = Some(wire);
             }
         }
-        Ok(found)
+
+        Ok(last)
     }
 
     fn timestamp(&mut self, bytes: &[u8], micros: bool) -> Result<Value, ProtobufError> {
@@ -259,12 +266,15 @@ impl Decoder {
             }
             Ok(())
         })?;
+
         // A `Time` has only seconds; any nanoseconds are ignored.
         let nanos = if micros { i32::try_from(nanos).unwrap_or(-1) } else { 0 };
+
         // An unset time is either empty or Go's zero time, the start of year 1.
         if bytes.is_empty() || seconds == GO_ZERO_TIME && nanos == 0 {
             return Ok(Value::Null);
         }
+
         let representable = seconds >= YEAR_0 && nanos >= 0;
         let at = jiff::Timestamp::new(seconds, nanos)
             .ok()
@@ -277,6 +287,7 @@ impl Decoder {
         let mut is_text = false;
         let mut number = 0_i32;
         let mut text = String::new();
+
         self.for_each_field(bytes, |this, field, wire| {
             match (field, wire) {
                 (1, Wire::Varint(kind)) => is_text = kind == 1,
@@ -286,6 +297,7 @@ impl Decoder {
             }
             Ok(())
         })?;
+
         Ok(if is_text { text.into() } else { number.into() })
     }
 }

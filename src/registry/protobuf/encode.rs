@@ -38,6 +38,7 @@ impl Writer {
     ) -> Result<(), A::Error> {
         let layout = Layout::for_type(index).ok_or_else(|| A::Error::custom("unknown type"))?;
         let frame = self.begin(layout.numbers.len());
+
         while let Some(position) = map.next_key_seed(FieldName(layout.fields))? {
             let known = position.and_then(|position| {
                 let (number, wrapped) = (*layout.numbers.get(position)?)?;
@@ -47,6 +48,7 @@ impl Writer {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
+
             let from = self.out.len();
             let value = Value {
                 writer: self,
@@ -59,6 +61,7 @@ impl Writer {
             map.next_value_seed(value)?;
             self.record_field(&frame, position, from);
         }
+
         self.finish(&layout.order, &frame, prefix);
         Ok(())
     }
@@ -164,8 +167,8 @@ impl<'a> Value<'a> {
         Self { writer, shape, number, wrapped: matches!(shape, Shape::List(_)), item: true, or: None }
     }
 
-    fn type_error<E: Error>(&self, found: &str) -> E {
-        E::custom(format!("found {found}, expected {:?}", self.shape))
+    fn type_error<E: Error>(&self, actual: &str) -> E {
+        E::custom(format!("found {actual}, expected {:?}", self.shape))
     }
 
     /// Writes a varint. Negative 32-bit numbers are sign-extended to 64 bits.
@@ -180,6 +183,7 @@ impl<'a> Value<'a> {
 
     fn timestamp<E: Error>(self, text: &str, micros: bool) -> Result<(), E> {
         let at: jiff::Timestamp = text.parse().map_err(E::custom)?;
+
         let mut content = Vec::with_capacity(16);
         // For a time before 1970, the fraction counts forward from the preceding second.
         let seconds = at.as_nanosecond().div_euclid(1_000_000_000);
@@ -191,6 +195,7 @@ impl<'a> Value<'a> {
             put_tag(&mut content, 2, kind::VARINT);
             put_varint(&mut content, u64::try_from(nanos).unwrap_or(0));
         }
+
         self.bytes(&content);
         Ok(())
     }
@@ -219,6 +224,7 @@ impl<'de> DeserializeSeed<'de> for Value<'_> {
         if let Some(or) = self.or {
             return UnionSeed { writer: self.writer, or, number: self.number }.deserialize(deserializer);
         }
+
         // `runtime.RawExtension` and `FieldsV1`: JSON in a field of its own.
         let json = <&RawValue>::deserialize(deserializer)?.get();
         if json != "null" {
@@ -297,6 +303,7 @@ impl<'de> Visitor<'de> for Value<'_> {
             Shape::IntOrString => self.int_or_string(0, Some(text)),
             _ => return Err(self.type_error("a string")),
         }
+
         Ok(())
     }
 
@@ -304,13 +311,16 @@ impl<'de> Visitor<'de> for Value<'_> {
         let Shape::List(shape) = self.shape else {
             return Err(self.type_error("a list"));
         };
+
         let Self { writer, number, wrapped, .. } = self;
         if wrapped {
             put_tag(&mut writer.out, number, kind::BYTES);
         }
+
         let start = writer.out.len();
         let number = if wrapped { 1 } else { number };
         while items.next_element_seed(Value::item(&mut *writer, shape, number))?.is_some() {}
+
         if wrapped {
             prefix_length(&mut writer.out, start);
         }
@@ -319,6 +329,7 @@ impl<'de> Visitor<'de> for Value<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
         let Self { writer, number, shape, or, .. } = self;
+
         match shape {
             Shape::Struct(index) => {
                 put_tag(&mut writer.out, number, kind::BYTES);

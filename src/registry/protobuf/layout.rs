@@ -32,11 +32,12 @@ impl Layout {
     pub fn for_type(index: usize) -> Option<&'static Self> {
         static ALL: OnceLock<Vec<OnceLock<Layout>>> = OnceLock::new();
         let all = ALL.get_or_init(|| facts::all().iter().map(|_| OnceLock::new()).collect());
-        let found = registry::definitions().get(index)?;
+        let definition = registry::definitions().get(index)?;
+
         Some(all.get(index)?.get_or_init(|| {
             let number = |field: &Field| Some((field.facts.protobuf_numbers().last()?, field.facts.is_wrapped()));
-            let numbers = found.fields.as_slice().iter().map(number).collect();
-            Self { fields: &found.fields, numbers, order: FieldOrder::new(found) }
+            let numbers = definition.fields.as_slice().iter().map(number).collect();
+            Self { fields: &definition.fields, numbers, order: FieldOrder::new(definition) }
         }))
     }
 }
@@ -46,14 +47,15 @@ impl Layout {
 pub(super) struct FieldOrder(Vec<(u32, Slot)>);
 
 impl FieldOrder {
-    fn new(found: &Struct) -> Self {
+    fn new(definition: &Struct) -> Self {
         let mut order = Self::default();
-        for (position, field) in found.fields.as_slice().iter().enumerate() {
+        for (position, field) in definition.fields.as_slice().iter().enumerate() {
             let numbers: Vec<u32> = field.facts.protobuf_numbers().collect();
             if let Some(last) = numbers.last() {
                 order.insert(&numbers, Slot::Field { position, absent: encode_absent(field, *last).into() });
             }
         }
+
         order.sort();
         order
     }
@@ -69,6 +71,7 @@ impl FieldOrder {
                     self.0.push((*outer, Slot::Embedded(Self::default())));
                     self.0.len() - 1
                 });
+
                 if let Some((_, Slot::Embedded(order))) = self.0.get_mut(position) {
                     order.insert(inner, slot);
                 }
@@ -115,6 +118,7 @@ fn encode_absent(field: &Field, number: u32) -> Vec<u8> {
     if !field.by_value {
         return out;
     }
+
     match &field.shape {
         Shape::Bytes | Shape::List(_) | Shape::Map(_) => {}
         Shape::Bool | Shape::Int32 | Shape::Int64 => {
@@ -136,5 +140,6 @@ fn encode_absent(field: &Field, number: u32) -> Vec<u8> {
             put_bytes(&mut out, number, &content);
         }
     }
+
     out
 }

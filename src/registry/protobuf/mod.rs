@@ -72,6 +72,7 @@ pub fn decode(body: &[u8]) -> Result<Value, ProtobufError> {
 /// Like [`decode`], but fails as soon as it has read more than `max_fields` fields.
 pub fn decode_within(body: &[u8], max_fields: usize) -> Result<Value, ProtobufError> {
     let mut unknown = body.strip_prefix(PREFIX).ok_or(ProtobufError::Prefix)?;
+
     let mut version = String::new();
     let mut kind = String::new();
     let mut raw = &b""[..];
@@ -91,14 +92,17 @@ pub fn decode_within(body: &[u8], max_fields: usize) -> Result<Value, ProtobufEr
             _ => {}
         }
     }
+
     let Some(shape) = shape(&version, &kind) else {
         return Err(ProtobufError::Kind(version, kind));
     };
+
     let mut value = Decoder::within(max_fields).object(shape, raw)?;
     if let Value::Object(map) = &mut value {
         map.insert("apiVersion".to_owned(), version.into());
         map.insert("kind".to_owned(), kind.into());
     }
+
     Ok(value)
 }
 
@@ -107,9 +111,9 @@ fn shape(version: &str, kind: &str) -> Option<&'static Shape> {
     let (group, version_name) = version.rsplit_once('/').unwrap_or(("", version));
     let definitions = registry::definitions();
     // Options carry the group that they are sent to, and `PartialObjectMetadata` is in no published schema.
-    let found =
+    let definition =
         definitions.by_kind(group, version_name, kind).or_else(|| definitions.by_name(&format!("{META}.{kind}")))?;
-    matches!(found, Shape::Struct(_)).then_some(found)
+    matches!(definition, Shape::Struct(_)).then_some(definition)
 }
 
 /// Returns the envelope bytes before and after a message of `length` bytes.

@@ -46,6 +46,7 @@ impl Decoder {
         let (Wire::Bytes(bytes), Some(schema)) = (wire, schema()) else {
             return Err(self.error(FieldError::WireType));
         };
+
         let mut single = None;
         let mut many = Vec::new();
         let mut allows = false;
@@ -61,6 +62,7 @@ impl Decoder {
             }
             Ok(())
         })?;
+
         Ok(match (or, single) {
             (_, Some(schema)) if many.is_empty() => schema,
             (SchemaOr::Bool, _) => allows.into(),
@@ -111,6 +113,7 @@ impl<'de> Visitor<'de> for UnionSeed<'_> {
             SchemaOr::Bool => None,
         };
         let shape = shape.ok_or_else(|| A::Error::custom("expected a schema, found a list"))?;
+
         put_tag(&mut writer.out, number, kind::BYTES);
         let start = writer.out.len();
         while items.next_element_seed(Value::item(&mut *writer, shape, 2))?.is_some() {}
@@ -123,8 +126,10 @@ impl<'de> Visitor<'de> for UnionSeed<'_> {
         let Some(Shape::Struct(index)) = schema() else {
             return Err(A::Error::custom("the JSONSchemaProps type is not registered"));
         };
+
         put_tag(&mut writer.out, number, kind::BYTES);
         let start = writer.out.len();
+
         let number = if or == SchemaOr::Bool {
             writer.out.extend([1 << 3, 1]);
             2
@@ -133,6 +138,7 @@ impl<'de> Visitor<'de> for UnionSeed<'_> {
         };
         put_tag(&mut writer.out, number, kind::BYTES);
         writer.fields(*index, map, true)?;
+
         prefix_length(&mut writer.out, start);
         Ok(())
     }

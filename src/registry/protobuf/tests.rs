@@ -24,6 +24,7 @@ fn decodes_a_config_map_from_kubectl() {
     // Go writes an empty creation timestamp.
     let metadata = [field(1, b"c"), field(2, b""), field(8, b"")].concat();
     let raw = [field(1, &metadata), field(2, &entry), field(3, &binary)].concat();
+
     assert_eq!(
         decode(&wrap_in_envelope("v1", "ConfigMap", &raw)).unwrap(),
         json!({
@@ -53,6 +54,7 @@ fn encoding_matches_kubernetes_byte_for_byte() {
 fn times_round_trip_from_year_one() {
     let lease =
         |time: &str| json!({ "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "spec": { "renewTime": time } });
+
     for time in [
         "0001-01-01T00:00:00.000001Z",
         "0005-01-02T03:04:05.000000Z",
@@ -62,6 +64,7 @@ fn times_round_trip_from_year_one() {
         let back = decode(&body(lease(time).to_string().as_bytes()).unwrap()).unwrap();
         assert_eq!(back["spec"]["renewTime"], time);
     }
+
     // Go's zero time.
     let unset = body(lease("0001-01-01T00:00:00.000000Z").to_string().as_bytes()).unwrap();
     assert_eq!(decode(&unset).unwrap().pointer("/spec/renewTime"), None);
@@ -110,6 +113,7 @@ fn errors_name_the_field_path() {
         decode(&wrap_in_envelope("v9", "Thing", b"")),
         Err(ProtobufError::Kind("v9".to_owned(), "Thing".to_owned()))
     );
+
     let pod = |container: &[u8]| {
         let containers = [field(2, &field(1, b"a")), field(2, container)].concat();
         decode(&wrap_in_envelope("v1", "Pod", &field(2, &containers))).unwrap_err().to_string()
@@ -117,6 +121,7 @@ fn errors_name_the_field_path() {
     assert_eq!(pod(&[2 << 3 | 2, 9, b'i']), "spec.containers[1]: the message ends within a field");
     assert_eq!(pod(&field(2, b"\xff")), "spec.containers[1].image: the string is not UTF-8");
     assert_eq!(pod(&[2 << 3, 1]), "spec.containers[1].image: the field has another wire type");
+
     // A length larger than any buffer.
     assert_eq!(
         pod(&[2 << 3 | 2, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]),
@@ -128,6 +133,7 @@ fn errors_name_the_field_path() {
 fn random_value(shape: &Shape, rng: &mut StdRng, depth: usize) -> Value {
     const TIMES: &[&str] = &["0004-05-06T07:08:09Z", "1969-12-31T23:59:59Z", "2026-01-02T03:04:05Z"];
     const TEXTS: &[&str] = &["", "a", "ü\"\\\n", "web", "0", "null"];
+
     match shape {
         Shape::Struct(index) => {
             let fields = registry::definitions().get(*index).unwrap().fields.as_slice();
@@ -182,6 +188,7 @@ fn pruned(mut value: Value) -> Value {
         Value::Number(number) => number.as_f64() == Some(0.0),
         _ => false,
     };
+
     match &mut value {
         Value::Object(map) => {
             map.values_mut().for_each(|value| *value = pruned(value.take()));
@@ -190,6 +197,7 @@ fn pruned(mut value: Value) -> Value {
         Value::Array(items) => items.iter_mut().for_each(|value| *value = pruned(value.take())),
         _ => {}
     }
+
     value
 }
 
@@ -199,11 +207,13 @@ fn every_served_kind_round_trips() {
         let info = strategy.info();
         let shape = registry::shape(info);
         let mut rng = StdRng::seed_from_u64(7);
+
         for _ in 0..60 {
             let Ok(sent) = strategy.decode(random_value(shape, &mut rng, 0)) else { continue };
             let written = body(sent.object.to_string().as_bytes()).unwrap();
             let read = decode(&written).unwrap();
             let again = strategy.decode(read.clone()).unwrap();
+
             assert!(again.unknown.is_empty(), "{}", info.kind);
             assert_eq!(pruned(again.object), pruned(sent.object), "{}", info.kind);
             assert_eq!(body(read.to_string().as_bytes()).unwrap(), written, "{}", info.kind);
@@ -219,9 +229,11 @@ fn corrupt_bodies_never_panic() {
         let Ok(object) = strategy.decode(random_value(registry::shape(info), &mut rng, 0)) else { continue };
         let whole = body(object.object.to_string().as_bytes()).unwrap();
         let head = envelope(&info.api_version(), info.kind, whole.len()).0.len();
+
         for end in head..whole.len() - 4 {
             assert!(decode(&whole[..end]).is_err(), "{}: cut at {end}", info.kind);
         }
+
         for _ in 0..400 {
             let mut damaged = whole.to_vec();
             for _ in 0..rng.random_range(1..4) {
@@ -249,11 +261,13 @@ fn nesting_depth_is_limited() {
         .protobuf_numbers()
         .next()
         .unwrap();
+
     let mut message = Vec::new();
     for _ in 0..1000 {
         let inner = std::mem::take(&mut message);
         put_bytes(&mut message, not, &inner);
     }
+
     let error = Decoder::default().object(shape, &message).unwrap_err();
     assert!(matches!(error, ProtobufError::At(_, FieldError::Depth)), "{error}");
 }

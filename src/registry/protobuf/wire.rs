@@ -20,6 +20,7 @@ pub(super) mod kind {
 pub(super) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Wire<'a>)> {
     let tag = varint(rest)?;
     let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0)?;
+
     let value = match tag & 7 {
         0 => Wire::Varint(varint(rest)?),
         1 => Wire::Fixed64(u64::from_le_bytes(take(rest, 8)?.try_into().ok()?)),
@@ -30,6 +31,7 @@ pub(super) fn field<'a>(rest: &mut &'a [u8]) -> Option<(u32, Wire<'a>)> {
         5 => Wire::Fixed32(u32::from_le_bytes(take(rest, 4)?.try_into().ok()?)),
         _ => return None,
     };
+
     Some((number, value))
 }
 

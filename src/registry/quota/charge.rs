@@ -37,27 +37,32 @@ pub struct Write<'a> {
 pub fn charge(write: &Write<'_>, quotas: &[Quota]) -> Result<Vec<(usize, Resources)>, String> {
     let Write { evaluator, new, old, now, reports_usage } = *write;
     let usage = evaluator.usage(new, now);
+
     let mut affected = Vec::new();
     for (index, quota) in quotas.iter().enumerate() {
         let rules = &quota.rules;
         if !rules.tracks_kind(evaluator) || !rules.matches(evaluator, new) {
             continue;
         }
+
         let before =
             old.filter(|old| rules.matches(evaluator, old)).map(|old| evaluator.usage(old, now)).unwrap_or_default();
         let delta = increase(&usage, &before);
         if delta.is_empty() {
             continue;
         }
+
         if let Some(missing) = evaluator.missing_constraints(new, rules.names(evaluator)) {
             return Err(format!("failed quota: {}: {missing}", quota.name));
         }
         affected.push((index, quota, rules.mask(delta)));
     }
+
     let mut charged = Vec::new();
     for (index, quota, delta) in affected.into_iter().filter(|(_, _, delta)| !delta.is_empty()) {
         let mut used = quota.used.clone();
         add(&mut used, &delta);
+
         let exceeded: Vec<&String> = delta.keys().filter(|name| used.get(*name) > quota.hard.get(*name)).collect();
         if !exceeded.is_empty() && !reports_usage {
             let format_amounts = |amounts: &Resources| {
@@ -73,8 +78,10 @@ pub fn charge(write: &Write<'_>, quotas: &[Quota]) -> Result<Vec<(usize, Resourc
                 quota.name
             ));
         }
+
         charged.push((index, used));
     }
+
     Ok(charged)
 }
 

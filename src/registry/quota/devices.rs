@@ -18,14 +18,17 @@ pub(super) fn usage(claim: &Value) -> Resources {
     for request in claim.list("spec.devices.requests") {
         let alternatives = request.list("firstAvailable");
         let exactly = Some(request.at("exactly")).filter(|exactly| !exactly.is_null());
+
         let mut requested = Resources::new();
         // For alternatives, charge the maximum of each class.
         for option in alternatives.iter().chain(exactly.filter(|_| alternatives.is_empty())) {
             let max = requested.entry(format!("{}{DEVICE_CLASS_SUFFIX}", option.text("deviceClassName"))).or_default();
             *max = device_count(option).max(*max);
         }
+
         super::add(&mut used, &requested);
     }
+
     used
 }
 

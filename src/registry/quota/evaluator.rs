@@ -41,6 +41,7 @@ impl Evaluator {
             ("resource.k8s.io", "resourceclaims") => Category::Devices,
             _ => Category::Others,
         };
+
         let legacy_name = LEGACY_COUNT_NAMES.iter().find(|name| group.is_empty() && **name == plural).copied();
         let dot = if group.is_empty() { "" } else { "." };
         Some(Self { category, count_name: format!("{COUNT_PREFIX}{plural}{dot}{group}"), legacy_name })

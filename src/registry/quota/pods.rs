@@ -42,6 +42,7 @@ pub(super) fn usage(pod: &Value, now: Timestamp) -> Resources {
     if pod::is_terminal(pod) || expires_at(pod).is_some_and(|at| now > at) {
         return used;
     }
+
     used.insert("pods".to_owned(), Quantity::from_units(1));
     let spec = spec(pod);
     for (name, amount) in pod::requests(&spec) {
@@ -52,6 +53,7 @@ pub(super) fn usage(pod: &Value, now: Timestamp) -> Resources {
             used.insert(format!("requests.{name}"), amount);
         }
     }
+
     let limits = pod::limits(&spec).into_iter().filter(|(name, _)| COMPUTE_RESOURCES.contains(&name.as_str()));
     used.extend(limits.map(|(name, amount)| (format!("limits.{name}"), amount)));
     used
@@ -73,6 +75,7 @@ fn spec(pod: &Value) -> Cow<'_, Value> {
     let mut spec = Cow::Borrowed(pod.at("spec"));
     let pending = meta::condition(pod, "PodResizePending");
     let infeasible = pending.is_some_and(|pending| pending.text("reason") == "Infeasible");
+
     for (list, statuses) in
         [("containers", "status.containerStatuses"), ("initContainers", "status.initContainerStatuses")]
     {
@@ -86,11 +89,13 @@ fn spec(pod: &Value) -> Cow<'_, Value> {
             }
         }
     }
+
     // The pod's status also has totals for what the spec leaves to the containers.
     let is_pod_level = |field: &str, name: &str| pod.at("spec.resources")[field].get(name).is_some();
     if let Some(charged) = charged_resources(pod.at("spec"), pod.at("status"), infeasible, is_pod_level) {
         set(spec.to_mut(), "resources", charged);
     }
+
     spec
 }
 
@@ -103,6 +108,7 @@ fn charged_resources(
     counts: impl Fn(&str, &str) -> bool,
 ) -> Option<Value> {
     let desired = || Value::Object(owner.map("resources").cloned().unwrap_or_default());
+
     let mut charged: Option<Value> = None;
     for (field, status_field) in
         [("requests", "resources.requests"), ("limits", "resources.limits"), ("requests", "allocatedResources")]
@@ -118,12 +124,14 @@ fn charged_resources(
             }
         }
     }
+
     charged
 }
 
 pub(super) fn matches_scope(scope: &Scope, pod: &Value) -> bool {
     let spec = pod.at("spec");
     let is_terminating = || spec.int("activeDeadlineSeconds").is_some_and(|seconds| seconds >= 0);
+
     match scope.scope_name.as_str() {
         "Terminating" => is_terminating(),
         "NotTerminating" => !is_terminating(),
@@ -167,6 +175,7 @@ pub(super) fn missing_constraints<'a>(pod: &Value, names: impl Iterator<Item = &
         // Pod-level resources are set.
         return None;
     }
+
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for name in names.filter(|name| REQUIRED.contains(name)) {
         let (field, resource) = name.split_once('.').unwrap_or(("requests", name));
@@ -176,6 +185,7 @@ pub(super) fn missing_constraints<'a>(pod: &Value, names: impl Iterator<Item = &
             }
         }
     }
+
     let listed = missing.into_iter().map(|(name, containers)| {
         let containers: Vec<&str> = containers.into_iter().collect();
         format!("{name} for: {}", containers.join(","))

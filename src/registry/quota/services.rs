@@ -22,6 +22,7 @@ pub(super) fn usage(service: &Value) -> Resources {
         "LoadBalancer" => ports.len(),
         _ => 0,
     };
+
     let units = |units: usize| Quantity::from_units(i64::try_from(units).unwrap_or(i64::MAX));
     [
         ("services", units(1)),

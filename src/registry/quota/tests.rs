@@ -43,6 +43,7 @@ fn pod_is_charged_its_requests_until_it_terminates() {
         used(&pods, &pod),
         "count/pods=1 cpu=100m hugepages-2Mi=4Mi limits.memory=2Gi memory=1Gi pods=1 requests.cpu=100m requests.hugepages-2Mi=4Mi requests.memory=1Gi requests.x.io/gpu=2"
     );
+
     for name in ["pods", "count/pods", "requests.ephemeral-storage", "limits.cpu", "requests.x.io/gpu", "hugepages-1Gi"]
     {
         assert!(pods.covers(name), "{name}");
@@ -50,14 +51,17 @@ fn pod_is_charged_its_requests_until_it_terminates() {
     for name in ["requests.storage", "limits.hugepages-2Mi", "x.io/gpu", "count/podtemplates", "services"] {
         assert!(!pods.covers(name), "{name}");
     }
+
     // A terminating pod counts until its deletion timestamp plus the grace period.
     set(&mut pod, "metadata.deletionTimestamp", "2026-01-02T03:04:00Z");
     set(&mut pod, "metadata.deletionGracePeriodSeconds", 5);
     assert!(used(&pods, &pod).contains(" pods=1"));
     set(&mut pod, "metadata.deletionGracePeriodSeconds", 4);
     assert_eq!(used(&pods, &pod), "count/pods=1");
+
     set(&mut pod, "metadata.deletionGracePeriodSeconds", i64::MAX);
     assert_eq!(pods.expires_at(&pod), None);
+
     set(&mut pod, "status.phase", "Succeeded");
     assert_eq!(used(&pods, &pod), "count/pods=1");
 }
@@ -68,10 +72,12 @@ fn resized_pod_is_charged_its_actual_resources() {
     let mut pod = pod(json!({ "cpu": "1" }), json!({}));
     let cpu = |pod: &Value| pods.usage(pod, now())["cpu"].to_string();
     let statuses = |cpu: &str| json!([{ "name": "c", "resources": { "requests": { "cpu": cpu } } }]);
+
     for (actual, uses) in [("500m", "1"), ("2", "2")] {
         set(&mut pod, "status.containerStatuses", statuses(actual));
         assert_eq!(cpu(&pod), uses);
     }
+
     set(&mut pod, "status.containerStatuses", statuses("500m"));
     set(
         &mut pod,
@@ -107,6 +113,7 @@ fn services_claims_and_devices() {
             format!("count/services=1 services=1 services.loadbalancers={balancers} services.nodeports={node_ports}");
         assert_eq!(used(&services, &service), expected, "{service}");
     }
+
     let mut claim =
         json!({ "spec": { "storageClassName": "gold", "resources": { "requests": { "storage": "1500m" } } } });
     let claims = evaluator("", "persistentvolumeclaims");
@@ -117,9 +124,11 @@ fn services_claims_and_devices() {
             "count/persistentvolumeclaims=1 {gold}persistentvolumeclaims=1 {gold}requests.storage=2 persistentvolumeclaims=1 requests.storage=2"
         )
     );
+
     set(&mut claim, "status.allocatedResources.storage", "1Gi");
     assert_eq!(claims.usage(&claim, now())["requests.storage"].to_string(), "1Gi");
     assert!(claims.covers(&format!("{gold}requests.storage")) && !claims.covers(&format!("{gold}requests.cpu")));
+
     let claim = json!({ "spec": { "devices": { "requests": [
         { "exactly": { "deviceClassName": "gpu", "allocationMode": "ExactCount", "count": 2 } },
         { "firstAvailable": [
@@ -153,12 +162,14 @@ fn scopes_select_pods() {
         "spec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution",
         json!([{ "podAffinityTerm": term }]),
     );
+
     let other = json!({ "spec": { "containers": [{ "resources": { "limits": { "cpu": "1" } } }] } });
     let plain = |scope: &str| json!({ "hard": { "pods": "1" }, "scopes": [scope] });
     let class = |operator: &str, values: Value| {
         let expressions = json!([{ "scopeName": "PriorityClass", "operator": operator, "values": values }]);
         json!({ "hard": { "pods": "1" }, "scopeSelector": { "matchExpressions": expressions } })
     };
+
     for (spec, expected) in [
         (plain("Terminating"), [true, false]),
         (plain("NotTerminating"), [false, true]),
@@ -184,20 +195,25 @@ fn exceeding_a_quota_is_forbidden_with_upstream_messages() {
     let all = quota("all", json!({ "cpu": "600m" }), json!({ "hard": { "cpu": "1", "pods": "5", "memory": "8Gi" } }));
     let ending = quota("ending", json!({}), json!({ "hard": { "pods": "0" }, "scopes": ["Terminating"] }));
     let quotas = [ending, all];
+
     assert_eq!(
         charge(&write(&small), &quotas).unwrap_err(),
         "exceeded quota: all, requested: cpu=500m, used: cpu=600m, limited: cpu=1"
     );
+
     let unset = pod(json!({ "memory": "1Gi" }), json!({}));
     assert_eq!(charge(&write(&unset), &quotas).unwrap_err(), "failed quota: all: must specify cpu for: c");
+
     let smaller = pod(json!({ "cpu": "400m", "memory": "1Gi" }), json!({}));
     let charged = charge(&write(&smaller), &quotas).unwrap();
     assert_eq!(charged.len(), 1);
     assert_eq!((charged[0].0, format_resources(&charged[0].1)), (1, "cpu=1 memory=1Gi pods=1".to_owned()));
+
     // An update is charged its increase, or the full usage if the object newly matches the quota.
     let change = Write { old: Some(&smaller), ..write(&small) };
     assert_eq!(format_resources(&charge(&change, &quotas[1..]).unwrap_or_default()[0].1), "cpu=700m memory=0 pods=0");
     assert_eq!(charge(&Write { old: Some(&small), ..write(&smaller) }, &quotas).unwrap(), []);
+
     let mut ends = small.clone();
     set(&mut ends, "spec.activeDeadlineSeconds", 5);
     let change = Write { old: Some(&small), ..write(&ends) };

@@ -113,6 +113,7 @@ impl Kinds {
         let mut resources = HashMap::new();
         let mut kinds = HashMap::new();
         let mut stored = HashMap::new();
+
         for (index, kind) in all.iter().enumerate() {
             let info = kind.info();
             resources.entry([info.group, info.version, info.plural]).or_insert(index);
@@ -121,6 +122,7 @@ impl Kinds {
                 stored.entry([info.group, info.plural]).or_insert(index);
             }
         }
+
         Self { all, resources, kinds, stored }
     }
 

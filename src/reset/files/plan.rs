@@ -67,6 +67,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
     let foreign_mounts = mounts.remaining();
     let protected = protected_paths(host, &foreign_mounts);
     let mut planner = Planner { host, foreign_mounts, protected, plan: FilePlan { mounts, ..FilePlan::default() } };
+
     // First, so that an interrupted reset leaves no host that can start on a part of its data.
     planner.keys();
     planner.store();
@@ -78,6 +79,7 @@ pub fn plan(host: &Host, options: FileOptions) -> FilePlan {
         planner.images(options.are_images_shared);
         planner.node(options.delete_volumes);
     }
+
     planner.delete([host.data_dir.join(STAMP_FILE)]);
     planner.configuration();
     planner.report_the_rest();
@@ -128,12 +130,14 @@ fn backup_paths(host: &Host) -> Vec<(PathBuf, &'static str)> {
     let default_dir = host.data_dir.join("backups");
     let disk_key = host.config.encryption.key_file.clone().unwrap_or_else(|| host.pki_dir.join("disk.key"));
     let backup_key = disk_key.with_file_name("backup.key");
+
     let mut all = Vec::new();
     // A master that cannot save `backup.key` derives it from the disk key each time.
     let uses_own_key = backup.dir.is_none() && backup.passphrase_file.is_none();
     if uses_own_key && resolve_existing(backup_key.clone()).is_none() && !entries(&default_dir).is_empty() {
         all.push((disk_key, BACKUP_KEY));
     }
+
     all.extend([(default_dir, BACKUPS), (backup_key, BACKUP_KEY), (host.pki_dir.join("backup.key"), BACKUP_KEY)]);
     all.extend(backup.dir.map(|dir| (dir, BACKUPS)));
     all.extend(backup.passphrase_file.map(|file| (file, "the passphrase of backups")));
@@ -205,11 +209,13 @@ impl Planner<'_> {
 
     fn store(&mut self) {
         let store = self.host.store_dir();
+
         let has = |name: &&str| store.join(name).is_dir();
         let is_store =
             ["restoring", "sealing", "lineage"].iter().any(has) || ["log", "state", "snapshots"].iter().all(has);
         let is_shared = entries(&store).iter().any(|entry| !STORE_ENTRIES.contains(&name_of(entry)));
         let has_own_disk = self.foreign_mounts.contains(&store);
+
         if is_store && !is_shared && !has_own_disk && self.claim(&store) {
             self.plan.store = Some(store);
         } else if is_store && (has_own_disk || (is_shared && self.can_enter(&store))) {
@@ -218,6 +224,7 @@ impl Planner<'_> {
         } else if self.host.is_master() && !is_store && self.can_enter(&store) {
             self.plan.directories.push(store);
         }
+
         self.delete([DISCARDED_STORE, "store.restoring"].map(|name| self.host.data_dir.join(name)));
     }
 
@@ -239,6 +246,7 @@ impl Planner<'_> {
         let uids = self.host.pod_uids();
         let is_own =
             |dir: &Path| name_of(dir).rsplit_once('_').is_some_and(|(_, uid)| uids.iter().any(|own| own == uid));
+
         let [pods, containers] = ["pods", "containers"].map(|name| self.host.log_dir.join(name));
         if self.can_enter(&containers) {
             let points_to_own = |link: &PathBuf| link.read_link().is_ok_and(|log| log.ancestors().any(is_own));
@@ -247,6 +255,7 @@ impl Planner<'_> {
         if self.can_enter(&pods) {
             self.delete(entries(&pods).into_iter().filter(|dir| is_own(dir)));
         }
+
         self.plan.directories.extend([pods, containers]);
     }
 
@@ -266,6 +275,7 @@ impl Planner<'_> {
         if !dir.join("refs").is_dir() {
             return;
         }
+
         if is_shared || is_of_local_cluster {
             self.keep(dir, "images that other hosts use too");
         } else if self.host.config.image_dir.is_some() || self.can_enter(dir) {
@@ -322,10 +332,12 @@ impl Planner<'_> {
     fn configuration(&mut self) {
         let Host { pki_dir, data_dir, config_file, .. } = self.host;
         let config_dir = real_path(config_file.parent().unwrap_or(config_file));
+
         if config_file.ends_with("config.yaml") {
             self.delete(DEPLOY_FILES.map(|name| config_dir.join(name)));
         }
         self.delete_last(config_dir.join(config_file.file_name().unwrap_or_default()));
+
         if [data_dir, &config_dir].iter().any(|parent| *pki_dir == parent.join("pki"))
             && *pki_dir != Path::new("/etc/pki")
         {
@@ -333,6 +345,7 @@ impl Planner<'_> {
         } else {
             self.remove_if_dedicated(pki_dir);
         }
+
         self.remove_if_dedicated(&config_dir);
         self.remove_if_dedicated(data_dir);
     }

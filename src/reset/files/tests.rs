@@ -99,10 +99,13 @@ fn keeps_and_reports_backups_and_files_of_others() {
         "raftsman/photos/a.png",
         "raftsman/store/prices.csv",
     ];
+
     machine.create(&OWN);
     machine.create(&others);
+
     let backup = json!({ "every": "1h", "keep": 1, "dir": machine.path("raftsman/node/desired/mine") });
     let plan = reset(&machine.host(json!({ "backup": backup })).unwrap(), FileOptions::default());
+
     let mut left = [&others[..], &["raftsman/node/desired/secrets"]].concat();
     left.sort();
     assert_eq!(machine.leaves(), left);
@@ -158,16 +161,19 @@ fn mount_unresponsive(target: &Path) -> File {
 fn an_unresponsive_file_server_does_not_block_the_reset() {
     let machine = Machine::new();
     machine.create(&OWN);
+
     let targets =
         ["kubelet/pods/u1/mount", "raftsman/node/pods/u1/remote", "raftsman/node/local-path/a", "raftsman/nfs"];
     let devices = targets.map(|target| mount_unresponsive(&machine.path(target)));
     let backups = machine.path("raftsman/nfs/backups");
     let host = machine.host(json!({ "backup": { "dir": backups } })).unwrap();
+
     let (sender, receiver) = std::sync::mpsc::channel();
     let options = FileOptions { delete_volumes: true, ..FileOptions::default() };
     std::thread::spawn(move || sender.send(reset(&host, options).kept));
     let kept = receiver.recv_timeout(Duration::from_secs(60));
     drop(devices);
+
     assert!(kept.unwrap().contains_key(&backups));
     raftsman_local::host::unmount_below(&machine.root);
     assert_eq!(machine.leaves(), ["etc", "kubelet", "log", "raftsman/nfs", "raftsman/node/local-path/a"]);

@@ -29,18 +29,21 @@ impl FakeCgroups {
             CgroupMode::V2 => (&[], Some(("", &all))),
             CgroupMode::Hybrid => (&["cpu", "cpuset"], Some(("unified", &["memory", "pids"]))),
         };
+
         let mut mountinfo = String::new();
         for controller in v1 {
             let mount = root.path().join(controller);
             fs::create_dir(&mount).unwrap();
             mountinfo.push_str(&format!("1 0 0:1 / {} rw - cgroup cgroup rw,{controller}\n", mount.display()));
         }
+
         if v1.contains(&"cpuset") {
             cpuset(&root.path().join("cpuset"), "0-1\n", "0\n");
             // Files that the kernel would create with the cgroup.
             fs::create_dir(root.path().join("cpuset/pod")).unwrap();
             cpuset(&root.path().join("cpuset/pod"), "\n", "\n");
         }
+
         if let Some((name, controllers)) = v2 {
             let mount = root.path().join(name);
             fs::create_dir_all(&mount).unwrap();
@@ -50,15 +53,16 @@ impl FakeCgroups {
             fs::write(mount.join("pod/memory.swap.max"), "max\n").unwrap();
             mountinfo.push_str(&format!("1 0 0:1 / {} rw - cgroup2 cgroup2 rw\n", mount.display()));
         }
+
         Self { hierarchies: Hierarchies::from_mountinfo(&mountinfo), root }
     }
 
     /// All files with their content, sorted.
     pub(crate) fn files(&self) -> Vec<(String, String)> {
-        let mut found = Vec::new();
-        walk(self.root.path(), self.root.path(), &mut found);
-        found.sort();
-        found
+        let mut contents = Vec::new();
+        walk(self.root.path(), self.root.path(), &mut contents);
+        contents.sort();
+        contents
     }
 
     pub(crate) fn path(&self, path: &str) -> PathBuf {
@@ -75,14 +79,14 @@ fn cpuset(directory: &Path, cpus: &str, mems: &str) {
     fs::write(directory.join("cpuset.mems"), mems).unwrap();
 }
 
-fn walk(root: &Path, directory: &Path, found: &mut Vec<(String, String)>) {
+fn walk(root: &Path, directory: &Path, contents: &mut Vec<(String, String)>) {
     for entry in fs::read_dir(directory).unwrap().flatten() {
         let path = entry.path();
         if path.is_dir() {
-            walk(root, &path, found);
+            walk(root, &path, contents);
         } else {
             let name = path.strip_prefix(root).unwrap().display().to_string();
-            found.push((name, fs::read_to_string(&path).unwrap()));
+            contents.push((name, fs::read_to_string(&path).unwrap()));
         }
     }
 }

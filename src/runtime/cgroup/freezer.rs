@@ -46,6 +46,7 @@ impl Freezer {
     /// Freezes the cgroup and waits until every process has stopped.
     pub(crate) fn freeze_and_wait(&self) -> io::Result<()> {
         self.freeze()?;
+
         let deadline = Instant::now() + FREEZE_TIMEOUT;
         while !self.is_fully_frozen() {
             if Instant::now() > deadline {
@@ -54,10 +55,12 @@ impl Freezer {
                     self.group.display()
                 )));
             }
+
             // v1 and v2 have no common notification, so poll.
             std::thread::sleep(Duration::from_millis(1));
             self.freeze()?;
         }
+
         Ok(())
     }
 
@@ -131,14 +134,17 @@ mod tests {
         let hierarchies = Hierarchies::detect().unwrap();
         let v1 = hierarchies.controller("freezer").map(|(mount, _)| (mount.to_owned(), false));
         let v2 = hierarchies.v2_mount().map(|mount| (mount.to_owned(), true));
+
         for (mount, v2) in v1.into_iter().chain(v2) {
             let mut group = Group::new(&mount, v2);
             let freezer = group.0.clone();
             assert!(freezer.exists() && !freezer.is_frozen());
+
             freezer.freeze_and_wait().unwrap();
             assert!(freezer.is_frozen());
             freezer.thaw().unwrap();
             assert!(!freezer.is_frozen());
+
             freezer.freeze_and_wait().unwrap();
             group.1.kill().unwrap();
             thaw_if_frozen(&freezer.group);

@@ -23,12 +23,14 @@ pub(crate) fn limit_huge_pages(
     if limits.is_empty() {
         return Ok(());
     }
+
     let usable = hierarchies.unusable_controllers(&["hugetlb"]).is_empty();
     let Some((mount, _)) = hierarchies.controller("hugetlb").filter(|_| usable) else {
         return Err(io::Error::other(
             "cannot limit huge pages: enable the hugetlb cgroup controller, as a v1 controller on a hybrid host",
         ));
     };
+
     for entry in fs::read_dir(cgroup_path(mount, group))? {
         let path = entry?.path();
         let Some(size) = path.file_name().and_then(|name| limited_size(name.to_str()?)) else { continue };
@@ -36,6 +38,7 @@ pub(crate) fn limit_huge_pages(
         fs::write(&path, limit.to_string())
             .map_err(|error| io::Error::new(error.kind(), format!("write {limit} to {}: {error}", path.display())))?;
     }
+
     Ok(())
 }
 
@@ -49,13 +52,16 @@ mod tests {
         let pod = mount.path().join("pod");
         fs::create_dir(&pod).unwrap();
         fs::write(mount.path().join("cgroup.controllers"), "hugetlb").unwrap();
+
         let files = ["hugetlb.2MB.max", "hugetlb.2MB.rsvd.max", "hugetlb.1GB.max", "hugetlb.2MB.current"];
         for file in files {
             fs::write(pod.join(file), "unchanged").unwrap();
         }
         let mountinfo = format!("30 23 0:28 / {} rw - cgroup2 cgroup2 rw", mount.path().display());
+
         limit_huge_pages(&Hierarchies::from_mountinfo(&mountinfo), "/pod", &BTreeMap::new()).unwrap();
         assert_eq!(files.map(|file| fs::read_to_string(pod.join(file)).unwrap()), ["unchanged"; 4]);
+
         let limits = BTreeMap::from([("2MB".to_owned(), 4_194_304)]);
         limit_huge_pages(&Hierarchies::from_mountinfo(&mountinfo), "/pod", &limits).unwrap();
         let written = files.map(|file| fs::read_to_string(pod.join(file)).unwrap());

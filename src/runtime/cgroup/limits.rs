@@ -56,6 +56,7 @@ impl PodLimits {
                 false => files.push(("cpu", "cpu.shares", shares.to_string())),
             }
         }
+
         if let Some(quota) = self.cpu_quota.filter(|quota| *quota > 0) {
             match v2("cpu") {
                 true => files.push(("cpu", "cpu.max", format!("{quota} {CFS_PERIOD_MICROS}"))),
@@ -65,6 +66,7 @@ impl PodLimits {
                 }
             }
         }
+
         // Whatever the host's swap setting, exceeding a memory limit causes an OOM kill. Set here because libcgroups treats
         // zero as unset. On v1, a container's new cgroup inherits the pod's swappiness.
         files.push(("memory", if v2("memory") { SWAP_MAX_FILE } else { SWAPPINESS_FILE }, "0".to_owned()));
@@ -72,9 +74,11 @@ impl PodLimits {
             let file = if v2("memory") { "memory.max" } else { "memory.limit_in_bytes" };
             files.push(("memory", file, memory.to_string()));
         }
+
         if let Some(pids) = self.pids {
             files.push(("pids", "pids.max", pids.to_string()));
         }
+
         files
     }
 
@@ -197,6 +201,7 @@ mod tests {
             let golden: Vec<_> = file.into_iter().map(|file| (file.to_owned(), "0".to_owned())).collect();
             assert_eq!(written(&fake, &none), golden, "{kind:?}");
         }
+
         // A kernel without swap has no such file, and it cannot be created.
         let fake = FakeCgroups::new(CgroupMode::V2);
         fs::remove_file(fake.path("pod/memory.swap.max")).unwrap();

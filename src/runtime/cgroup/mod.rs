@@ -59,14 +59,14 @@ fn direct_processes(path: &Path) -> Vec<i32> {
 
 /// The cgroup and its descendants, deepest first.
 fn tree(path: &Path) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let mut groups = Vec::new();
     if let Ok(entries) = fs::read_dir(path) {
         for entry in entries.flatten().filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir())) {
-            found.extend(tree(&entry.path()));
+            groups.extend(tree(&entry.path()));
         }
-        found.push(path.to_owned());
+        groups.push(path.to_owned());
     }
-    found
+    groups
 }
 
 /// Sends SIGKILL to every process in a cgroup until it is empty or the timeout expires.
@@ -77,14 +77,17 @@ pub(crate) fn kill_all(hierarchies: &Hierarchies, group: &str, timeout: Duration
         if pids.is_empty() {
             return Ok(());
         }
+
         for pid in &pids {
             raftsman_sys::kill_pid(*pid, libc::SIGKILL);
         }
         // On v1, a frozen process dies only once thawed; it runs no further code.
         hierarchies.paths(group).iter().flat_map(|path| tree(path)).for_each(|path| freezer::thaw_if_frozen(&path));
+
         if Instant::now() > deadline {
             return Err(io::Error::other(format!("cgroup {group}: processes {pids:?} did not exit")));
         }
+
         // v1 has no notification for an empty cgroup, so poll.
         std::thread::sleep(Duration::from_millis(5));
     }
@@ -108,6 +111,7 @@ pub(crate) fn remove(hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
     // About two seconds, counted in tries rather than by the clock: while the host is paused, no process can exit.
     let mut tries = 400;
     let mut removed = Ok(());
+
     for path in hierarchies.paths(group).iter().flat_map(|path| tree(path)) {
         loop {
             match fs::remove_dir(&path) {
@@ -125,6 +129,7 @@ pub(crate) fn remove(hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
             }
         }
     }
+
     removed
 }
 

@@ -41,16 +41,16 @@ impl Hierarchies {
 
     /// Parses mountinfo and reads the v2 controllers from `cgroup.controllers`.
     pub(crate) fn from_mountinfo(mountinfo: &str) -> Self {
-        let mut found = Self::parse(mountinfo);
-        if let Some((mount, controllers)) = &mut found.v2 {
+        let mut hierarchies = Self::parse(mountinfo);
+        if let Some((mount, controllers)) = &mut hierarchies.v2 {
             let text = fs::read_to_string(mount.join("cgroup.controllers")).unwrap_or_default();
             *controllers = text.split_whitespace().map(str::to_owned).collect();
         }
-        found
+        hierarchies
     }
 
     fn parse(mountinfo: &str) -> Self {
-        let mut found = Self::default();
+        let mut hierarchies = Self::default();
         for line in mountinfo.lines() {
             let Some((before, after)) = line.split_once(" - ") else {
                 continue;
@@ -58,21 +58,23 @@ impl Hierarchies {
             let Some(point) = before.split(' ').nth(4).map(PathBuf::from) else {
                 continue;
             };
+
             let mut fields = after.split(' ');
             match (fields.next(), fields.nth(1)) {
-                (Some("cgroup2"), _) if found.v2.is_none() => found.v2 = Some((point, Vec::new())),
+                (Some("cgroup2"), _) if hierarchies.v2.is_none() => hierarchies.v2 = Some((point, Vec::new())),
                 (Some("cgroup"), Some(options)) => {
                     let generic = ["rw", "ro", "xattr", "clone_children", "noprefix"];
                     for option in options.split(',') {
                         if !generic.contains(&option) && !option.starts_with("release_agent") {
-                            found.v1.entry(option.to_owned()).or_insert_with(|| point.clone());
+                            hierarchies.v1.entry(option.to_owned()).or_insert_with(|| point.clone());
                         }
                     }
                 }
                 _ => {}
             }
         }
-        found
+
+        hierarchies
     }
 
     /// The mount of a controller, and whether it is v2.
@@ -131,18 +133,21 @@ impl Hierarchies {
                 .map_err(|error| io::Error::new(error.kind(), format!("create cgroup {}: {error}", path.display())))?;
         }
         self.inherit_cpuset(group)?;
+
         if let Some((mount, controllers)) = &self.v2 {
             let mut path = mount.clone();
             let mut parts: Vec<&str> = group.split('/').filter(|part| !part.is_empty()).collect();
             if !delegate {
                 parts.pop();
             }
+
             enable_controllers(&path, controllers)?;
             for part in parts {
                 path.push(part);
                 enable_controllers(&path, controllers)?;
             }
         }
+
         Ok(())
     }
 
@@ -226,29 +231,33 @@ mod tests {
 
     #[test]
     fn finds_mount_of_each_controller() {
-        let mut found = Hierarchies::parse(HYBRID);
-        found.v2.as_mut().unwrap().1 = vec!["pids".to_owned(), "memory".to_owned()];
-        assert_eq!(found.controller("cpu"), Some((Path::new("/sys/fs/cgroup/cpu,cpuacct"), false)));
-        assert_eq!(found.controller("memory"), Some((Path::new("/sys/fs/cgroup/memory"), false)));
-        assert_eq!(found.controller("pids"), Some((Path::new("/sys/fs/cgroup/unified"), true)));
-        assert_eq!(found.controller("hugetlb"), None);
-        assert_eq!(found.paths("/a/b").len(), 4);
-        assert_eq!(found.v1_mounts(), ["/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/memory"].map(PathBuf::from));
-        assert!(!found.is_unified());
+        let mut hierarchies = Hierarchies::parse(HYBRID);
+        hierarchies.v2.as_mut().unwrap().1 = vec!["pids".to_owned(), "memory".to_owned()];
+
+        assert_eq!(hierarchies.controller("cpu"), Some((Path::new("/sys/fs/cgroup/cpu,cpuacct"), false)));
+        assert_eq!(hierarchies.controller("memory"), Some((Path::new("/sys/fs/cgroup/memory"), false)));
+        assert_eq!(hierarchies.controller("pids"), Some((Path::new("/sys/fs/cgroup/unified"), true)));
+        assert_eq!(hierarchies.controller("hugetlb"), None);
+        assert_eq!(hierarchies.paths("/a/b").len(), 4);
+        assert_eq!(hierarchies.v1_mounts(), ["/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/memory"].map(PathBuf::from));
+        assert!(!hierarchies.is_unified());
     }
 
     #[test]
     fn creates_cgroups_in_all_hierarchies_and_delegates_on_v2() {
         let delegated = |fake: &FakeCgroups, path: &str| fake.read(&format!("{path}cgroup.subtree_control"));
+
         let v2 = FakeCgroups::new(CgroupMode::V2);
         v2.hierarchies.create("/pod", true).unwrap();
         // A fake control file keeps only the last write.
         assert_eq!((delegated(&v2, "").as_str(), delegated(&v2, "pod/").as_str()), ("+pids", "+pids"));
+
         v2.hierarchies.create("/pod/leaf", false).unwrap();
         assert!(
             !v2.files().iter().any(|(name, _)| name == "pod/leaf/cgroup.subtree_control"),
             "a leaf must accept processes"
         );
+
         let v1 = FakeCgroups::new(CgroupMode::V1);
         v1.hierarchies.create("/pod", true).unwrap();
         assert_eq!(
@@ -256,6 +265,7 @@ mod tests {
             ("0-1\n".into(), "0\n".into())
         );
         assert!(!v1.files().iter().any(|(name, _)| name.ends_with("subtree_control")));
+
         let hybrid = FakeCgroups::new(CgroupMode::Hybrid);
         hybrid.hierarchies.create("/pod", true).unwrap();
         hybrid.hierarchies.enter("/pod", 77).unwrap();
@@ -319,9 +329,9 @@ mod tests {
 
     #[test]
     fn detects_pure_v2() {
-        let found =
+        let hierarchies =
             Hierarchies::parse("30 23 0:28 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n");
-        assert!(found.is_unified());
-        assert_eq!(found.paths("/x"), [PathBuf::from("/sys/fs/cgroup/x")]);
+        assert!(hierarchies.is_unified());
+        assert_eq!(hierarchies.paths("/x"), [PathBuf::from("/sys/fs/cgroup/x")]);
     }
 }

@@ -64,6 +64,7 @@ impl Access {
         if self.all_pods {
             return true;
         }
+
         let known = |candidate: &&Credential| {
             let key = SecretRecord::from_candidate(candidate);
             let same = |key: &SecretRecord| {
@@ -72,6 +73,7 @@ impl Access {
             key.as_ref().is_some_and(same)
         };
         let Some(candidate) = offered.iter().find(known) else { return false };
+
         self.record_pull(Some(candidate));
         true
     }
@@ -107,6 +109,7 @@ impl Layout {
         if !record.pulled {
             return true;
         }
+
         let file = self.access_file(&record.reference, &record.image);
         let mut access: Access = match record::read(&file) {
             Ok(Some(access)) => access,
@@ -114,6 +117,7 @@ impl Layout {
             Ok(None) => return true,
             Err(_) => return false,
         };
+
         let before = access.clone();
         let offered = keyring_from_secrets(secrets, &mut Vec::new()).lookup(repository(&record.reference));
         let admitted = access.admits(&offered);
@@ -121,6 +125,7 @@ impl Layout {
             // If this write fails, the pod's secret is just verified again.
             let _ = record::write(&file, &access);
         }
+
         admitted
     }
 }
@@ -149,8 +154,10 @@ mod tests {
             target: None,
             pulled,
         };
+
         let image = record("r.example.com/a:1", true);
         assert!(layout.admits(&image, &[]), "pulled by an earlier version");
+
         let first = secret("default/a", "1", "old");
         layout.put_access(&image, Some(&candidate(&first))).unwrap();
         assert!(layout.admits(&image, std::slice::from_ref(&first)));
@@ -162,15 +169,18 @@ mod tests {
         );
         assert!(layout.admits(&record("r.example.com/b:1", true), &[]), "access is tracked per repository");
         assert!(layout.admits(&record("r.example.com/a:1", false), &[]), "loaded from an archive");
+
         // The same credentials in another namespace; then rotated there, and in the first secret.
         assert!(layout.admits(&image, &[secret("other/b", "3", "old")]));
         assert!(layout.admits(&image, &[secret("other/b", "3", "new")]));
         assert!(layout.admits(&image, &[secret("third/c", "4", "new")]));
         assert!(layout.admits(&image, &[secret("default/a", "1", "newer")]));
         assert!(!layout.admits(&image, &[secret("default/a", "recreated", "wrong")]));
+
         layout.put_access(&image, None).unwrap();
         assert!(layout.admits(&image, &[]), "now pulled anonymously");
         assert!(layout.is_public(&image));
+
         let private = record("r.example.com/c:1", true);
         layout.put_access(&private, Some(&Credential { secret: None, ..candidate(&first) })).unwrap();
         assert!(layout.admits(&private, &[]) && !layout.is_public(&private), "with the machine's credentials");

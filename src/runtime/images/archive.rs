@@ -111,12 +111,14 @@ fn spool(store: &ImageStore, stream: impl Read, unpack: Unpack) -> Result<Archiv
         {
             return Err(RuntimeError::Invalid(format!("{name} is damaged: its content is sha256:{hex}")));
         }
-        let existing_size = std::fs::metadata(store.layout().blob(&hex)).map(|found| found.len());
+
+        let existing_size = std::fs::metadata(store.layout().blob(&hex)).map(|metadata| metadata.len());
         if existing_size.ok() != Some(size) {
             store.layout().commit_blob(file, &hex)?;
         }
         files.stored.insert(name, (format!("sha256:{hex}"), size));
     }
+
     Ok(files)
 }
 
@@ -131,6 +133,7 @@ fn load_descriptor(
     if descriptor.matches_host() == Some(false) {
         return Ok(());
     }
+
     let bytes = store.layout().read_blob(&descriptor.digest)?;
     let index: Index = parse(&bytes, &descriptor.digest)?;
     if !index.manifests.is_empty() {
@@ -146,10 +149,12 @@ fn load_descriptor(
         }
         return Ok(());
     }
+
     let manifest: Manifest = parse(&bytes, &descriptor.digest)?;
     if descriptor.platform.is_none() && !store.layout().config(&manifest.config.digest)?.matches_host() {
         return Ok(());
     }
+
     let image = prepare_layers(store, &manifest, unpack)?;
     let name = annotations.get(NAME_ANNOTATION).or_else(|| annotations.get(REF_NAME_ANNOTATION));
     register_image(store, name.map(String::as_str), &descriptor.digest, image, names)
@@ -163,22 +168,25 @@ fn load_docker_save(
     names: &mut Vec<String>,
 ) -> Result<(), RuntimeError> {
     let find = |path: &String| {
-        let found = files.stored.get(path).cloned();
-        found.ok_or_else(|| {
+        let stored_file = files.stored.get(path).cloned();
+        stored_file.ok_or_else(|| {
             RuntimeError::Invalid(format!("manifest.json references {path}, which is not in the archive"))
         })
     };
     let describe =
         |path: &String| find(path).map(|(digest, size)| Descriptor { digest, size, ..Descriptor::default() });
+
     let manifest = Manifest {
         schema_version: 2,
         media_type: MANIFEST_TYPE.to_owned(),
         config: describe(&image.config)?,
         layers: image.layers.iter().map(describe).collect::<Result<_, _>>()?,
     };
+
     let id = prepare_layers(store, &manifest, unpack)?;
     let json = serde_json::to_vec(&manifest).map_err(std::io::Error::other).map_err(io_error("manifest"))?;
     let digest = store.layout().put_blob(&json)?;
+
     let tags = image.repo_tags.clone().unwrap_or_default();
     if tags.is_empty() {
         return register_image(store, None, &digest, id, names);
@@ -186,6 +194,7 @@ fn load_docker_save(
     for tag in &tags {
         register_image(store, Some(tag), &digest, id.clone(), names)?;
     }
+
     Ok(())
 }
 
@@ -218,6 +227,7 @@ fn register_image(
         Some(name) => reference::normalise(name)?,
         None => image.clone(),
     };
+
     let manifest = manifest.to_owned();
     let record = RefRecord { reference: reference.clone(), manifest, image, target: None, pulled: false };
     store.layout().put_reference(&record)?;

@@ -39,12 +39,14 @@ impl PartialBlob {
     fn open(layout: &Layout, hex: &str, size: u64) -> Result<Option<Self>, RuntimeError> {
         let path = layout.directory("partial").join(hex);
         let context = format!("image content {hex}");
+
         loop {
             let mut file = sys::file_lock(&path, true).map_err(io_error(&context))?;
-            let inode = |found: fs::Metadata| found.ino();
+            let inode = |metadata: fs::Metadata| metadata.ino();
             // The previous lock holder may have renamed or removed the file.
             let is_current =
                 fs::metadata(&path).map(inode).ok() == Some(file.metadata().map(inode).map_err(io_error(&context))?);
+
             if layout.blob(hex).exists() {
                 if is_current {
                     fs::remove_file(&path).map_err(io_error(&context))?;
@@ -54,10 +56,12 @@ impl PartialBlob {
             if !is_current {
                 continue;
             }
+
             let mut hash = Sha256::new();
             let written =
                 File::open(&path).and_then(|mut file| io::copy(&mut file, &mut hash)).map_err(io_error(&context))?;
             file.seek(SeekFrom::Start(written)).map_err(io_error(&context))?;
+
             let mut partial = Self { file, path, hash, written, size };
             if written > size {
                 partial.reset().map_err(io_error(&context))?;
@@ -118,6 +122,7 @@ impl BlobSource<'_> {
         {
             return Ok((Body::Peer(content), offset));
         }
+
         let session =
             self.session.ok_or_else(|| RegistryError::new("the other nodes", format!("none has {digest}")))?;
         let body = session.blob(digest, offset).await?;
@@ -137,6 +142,7 @@ pub(super) async fn download(source: &BlobSource<'_>, descriptor: &Descriptor) -
     let digest = &descriptor.digest;
     let size = descriptor.size;
     let hex = digest_hex(digest)?.to_owned();
+
     let layout = source.store.layout().clone();
     let opened = blocking(move || PartialBlob::open(&layout, &hex, size)).await?;
     let Some(mut partial) = opened else { return Ok(Download::AlreadyStored) };
@@ -150,20 +156,22 @@ pub(super) async fn download(source: &BlobSource<'_>, descriptor: &Descriptor) -
         let from_peer;
         (partial, from_peer) = fetch_remaining(source, digest, partial, &arrival, use_peers).await?;
         may_retry |= from_peer;
-        let found = crate::hex::encode(&partial.hash.clone().finalize());
+
+        let actual_hex = crate::hex::encode(&partial.hash.clone().finalize());
         let layout = source.store.layout().clone();
-        if found == digest_hex(digest)? {
+        if actual_hex == digest_hex(digest)? {
             return blocking(move || {
                 partial.file.sync_data().map_err(io_error("image content"))?;
-                fs::rename(&partial.path, layout.blob(&found)).map_err(io_error("image content"))?;
+                fs::rename(&partial.path, layout.blob(&actual_hex)).map_err(io_error("image content"))?;
                 Ok(outcome)
             })
             .await;
         }
+
         drop(arrival);
         partial = blocking(move || partial.reset().map(|()| partial).map_err(io_error("image content"))).await?;
         if !std::mem::take(&mut may_retry) {
-            return Err(pull_error(digest, &format!("digest mismatch: received sha256:{found}")));
+            return Err(pull_error(digest, &format!("digest mismatch: received sha256:{actual_hex}")));
         }
         use_peers = source.session.is_none();
     }
@@ -184,6 +192,7 @@ async fn fetch_remaining(
 ) -> Result<(PartialBlob, bool), RuntimeError> {
     let mut failures = 0;
     let mut from_peer = false;
+
     while partial.written != partial.size {
         let before = partial.written;
         let (body, offset) = match source.open(digest, before, use_peers).await {
@@ -195,9 +204,11 @@ async fn fetch_remaining(
             }
             Err(failure) => return Err(pull_error(digest, &failure.text)),
         };
+
         let is_peer = matches!(body, Body::Peer(_));
         let failure;
         (partial, failure) = write_body(digest, partial, body, offset, arrival).await?;
+
         if partial.written > partial.size {
             let size = partial.size;
             // Discard the data so that no later download resumes from it.
@@ -207,11 +218,13 @@ async fn fetch_remaining(
                 &format!("response is longer than the {size} bytes declared in the manifest"),
             ));
         }
+
         let progress = partial.written > before;
         from_peer |= is_peer && progress;
         if partial.written == partial.size {
             break;
         }
+
         let ended = || format!("the connection ended after {} of {} bytes", partial.written, partial.size);
         let reason = failure.as_ref().map_or_else(ended, RegistryError::to_string);
         tracing::info!(digest, reason, "resuming interrupted blob download");
@@ -220,12 +233,14 @@ async fn fetch_remaining(
             use_peers = false;
             continue;
         }
+
         failures = if progress { 0 } else { failures + 1 };
         if failures == MAX_ATTEMPTS {
             return Err(pull_error(digest, &reason));
         }
         tokio::time::sleep(RETRY_DELAY * failures).await;
     }
+
     Ok((partial, from_peer))
 }
 
@@ -239,6 +254,7 @@ async fn write_body(
 ) -> Result<(PartialBlob, Option<RegistryError>), RuntimeError> {
     let (sender, mut chunks) = mpsc::channel::<Bytes>(CHUNK_QUEUE_SIZE);
     let progress = arrival.progress_sender();
+
     let writer = tokio::task::spawn_blocking(move || {
         if offset != partial.written {
             partial.reset()?;
@@ -252,6 +268,7 @@ async fn write_body(
         }
         Ok::<_, io::Error>(partial)
     });
+
     let failure = loop {
         match body.next().await {
             Ok(Some(bytes)) => {
@@ -263,6 +280,7 @@ async fn write_body(
             Err(failure) => break Some(failure),
         }
     };
+
     drop(sender);
     let partial =
         writer.await.map_err(io::Error::other).flatten().map_err(io_error(format!("image content {digest}")))?;

@@ -16,20 +16,21 @@ pub(crate) struct Fingerprint {
 
 impl Fingerprint {
     pub(crate) fn compute(directory: &Path) -> io::Result<Self> {
-        let mut found = Self::default();
+        let mut fingerprint = Self::default();
         for entry in std::fs::read_dir(directory)? {
             let entry = entry?;
             let metadata = entry.metadata()?;
-            found.entries += 1;
+            fingerprint.entries += 1;
             if metadata.is_dir() {
                 let subtree = Self::compute(&entry.path())?;
-                found.entries += subtree.entries;
-                found.bytes += subtree.bytes;
+                fingerprint.entries += subtree.entries;
+                fingerprint.bytes += subtree.bytes;
             } else if metadata.is_file() {
-                found.bytes += metadata.size();
+                fingerprint.bytes += metadata.size();
             }
         }
-        Ok(found)
+
+        Ok(fingerprint)
     }
 }
 

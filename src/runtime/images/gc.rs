@@ -53,6 +53,7 @@ pub(crate) fn list(store: &ImageStore) -> Result<Vec<ImageInfo>, RuntimeError> {
         let Ok(manifest) = store.layout().manifest(&record.manifest) else {
             continue;
         };
+
         let size = manifest.layers.iter().map(|layer| layer.size).fold(manifest.config.size, u64::saturating_add);
         let image = images.entry(record.image.clone()).or_insert_with(|| ImageInfo {
             id: record.image.clone(),
@@ -62,6 +63,7 @@ pub(crate) fn list(store: &ImageStore) -> Result<Vec<ImageInfo>, RuntimeError> {
         image.names.push(record.reference);
         image.names.sort();
     }
+
     Ok(images.into_values().collect())
 }
 
@@ -100,14 +102,17 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
     for image in leased_images(layout)? {
         records.extend(layout.image(&image)?);
     }
+
     let mut blobs: HashSet<String> = HashSet::new();
     let mut layers: HashSet<String> = HashSet::new();
     let mut images: HashSet<String> = HashSet::new();
     let mut access: HashSet<OsString> = HashSet::new();
+
     for record in &records {
         access.extend(layout.access_file(&record.reference, &record.image).file_name().map(OsStr::to_owned));
         // Absent for images pulled by an earlier version.
         blobs.extend(record.target.iter().filter_map(|target| digest_hex(target).ok()).map(str::to_owned));
+
         // Fail on read errors: an unreadable manifest must not make its blobs look unused.
         let manifest = layout.manifest(&record.manifest)?;
         let config = layout.config(&record.image)?;
@@ -115,18 +120,22 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
         for digest in digests.chain([&record.manifest, &record.image]) {
             blobs.insert(digest_hex(digest)?.to_owned());
         }
+
         layers.extend(config.chain_ids()?.iter().map(|chain| layer_name(chain).to_owned()));
         images.insert(format!("{}.json", crate::hex::sha256(record.image.as_bytes())));
     }
+
     let seals: HashSet<String> = layers.iter().map(|name| fingerprint_file_name(name)).collect();
     let discarded_prefix = discarded_layer_prefix();
     remove_unless(&layout.directory("images"), |name| images.contains(name))?;
     remove_unless(&layout.directory("access"), |name| access.contains(OsStr::new(name)))?;
+
     // Downloads hold the store lock, so any partial files are abandoned.
     remove_unless(&layout.directory("partial"), |_| false)?;
     remove_unless(&layout.directory("blobs"), |name| blobs.contains(name))?;
     remove_unless(&layout.directory("seals"), |name| seals.contains(name))?;
     remove_unless(&layout.directory("layers"), |name| layers.contains(name))?;
+
     // Writers hold the store lock, so anything else in tmp was left by a crash.
     remove_unless(&layout.directory("tmp"), |name| name.starts_with(&discarded_prefix))
 }

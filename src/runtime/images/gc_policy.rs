@@ -44,8 +44,10 @@ impl DiskSpace {
 fn selected(mut unused: Vec<UnusedImage>, policy: &GcPolicy, space: DiskSpace, now: SystemTime) -> Vec<String> {
     unused.sort_by(|a, b| (a.last_used, &a.id).cmp(&(b.last_used, &b.id)));
     let age = |image: &UnusedImage| now.duration_since(image.last_used).unwrap_or(Duration::ZERO);
+
     let mut to_free =
         if space.used_percent() >= policy.high_percent { space.bytes_to_free(policy.low_percent) } else { 0 };
+
     let mut selected = Vec::new();
     for image in unused {
         let expired = policy.max_age.is_some_and(|max_age| age(&image) > max_age);
@@ -54,6 +56,7 @@ fn selected(mut unused: Vec<UnusedImage>, policy: &GcPolicy, space: DiskSpace, n
             selected.push(image.id);
         }
     }
+
     selected
 }
 
@@ -70,7 +73,7 @@ impl Layout {
     }
 
     fn last_used(&self, image: &str) -> SystemTime {
-        let modified = fs::metadata(self.last_used_file(image)).and_then(|found| found.modified());
+        let modified = fs::metadata(self.last_used_file(image)).and_then(|metadata| metadata.modified());
         modified.unwrap_or(SystemTime::UNIX_EPOCH)
     }
 }
@@ -89,11 +92,11 @@ fn unused(store: &ImageStore) -> Result<Vec<UnusedImage>, RuntimeError> {
 pub(super) fn collect(store: &ImageStore, policy: &GcPolicy) -> Result<GcResult, RuntimeError> {
     let root = store.layout().directory("");
     collect_with(store, policy, SystemTime::now(), || {
-        let found = statvfs(&root)
+        let stats = statvfs(&root)
             .map_err(std::io::Error::from)
             .map_err(io_error(format!("image store {}", root.display())))?;
-        let bytes = |blocks: u64| blocks.saturating_mul(found.fragment_size());
-        Ok(DiskSpace { capacity: bytes(found.blocks()), available: bytes(found.blocks_available()) })
+        let bytes = |blocks: u64| blocks.saturating_mul(stats.fragment_size());
+        Ok(DiskSpace { capacity: bytes(stats.blocks()), available: bytes(stats.blocks_available()) })
     })
 }
 
@@ -104,6 +107,7 @@ fn collect_with(
     disk_space: impl Fn() -> Result<DiskSpace, RuntimeError>,
 ) -> Result<GcResult, RuntimeError> {
     let mut collected = GcResult::default();
+
     // Check before locking, so that a pass with nothing to do blocks no pull.
     while !selected(unused(store)?, policy, disk_space()?, now).is_empty() {
         let layout = store.layout();
@@ -112,14 +116,17 @@ fn collect_with(
         if selected.is_empty() {
             break;
         }
+
         for record in layout.references()?.iter().filter(|record| selected.contains(&record.image)) {
             layout.remove_reference(&record.reference)?;
         }
         sweep(layout)?;
+
         collected.removed += selected.len();
         tracing::info!(images = selected.len(), "removed unused images");
         // Shared layers count towards each image, so less space may have been freed than estimated. Check again.
     }
+
     collected.excess_usage_percent =
         Some(disk_space()?.used_percent()).filter(|used| *used >= policy.high_percent && policy.high_percent < 100);
     Ok(collected)
@@ -171,6 +178,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let store = ImageStore::open(ImageStoreConfig::at(dir.path())).unwrap();
         let layout = store.layout();
+
         let mut ids = Vec::new();
         for (name, pulled) in [("a", true), ("b", true), ("c", true), ("d", false)] {
             let config = format!(r#"{{"rootfs": {{"diff_ids": []}}, "author": "{name}"}}"#);
@@ -182,9 +190,11 @@ mod tests {
             layout.put_reference(&record).unwrap();
             ids.push(image);
         }
+
         let container = dir.path().join("container");
         fs::create_dir(&container).unwrap();
         store.acquire_lease(&ids[0], &container).unwrap().unwrap();
+
         let later = SystemTime::now() + Duration::from_secs(3600);
         let names = || -> Vec<String> { gc::list(&store).unwrap().into_iter().flat_map(|image| image.names).collect() };
         // Each removed image frees ten bytes.
@@ -194,16 +204,19 @@ mod tests {
             free.set(40 - 10 * images);
             Ok(DiskSpace { capacity: 100, available: free.get() })
         };
+
         let collected = collect_with(&store, &POLICY, later, disk_space).unwrap();
         assert_eq!(collected, GcResult { removed: 2, excess_usage_percent: None });
         let mut left = names();
         left.sort();
         assert_eq!(left, ["r.example.com/a:1", "r.example.com/d:1"]);
+
         // Removing the container counts as the last use of its image.
         fs::remove_dir(&container).unwrap();
         store.release_lease(&container);
         let full = || Ok(DiskSpace { capacity: 100, available: 0 });
         assert_eq!(collect_with(&store, &POLICY, SystemTime::now(), full).unwrap().removed, 0);
+
         let collected = collect_with(&store, &POLICY, later, full).unwrap();
         assert_eq!(collected, GcResult { removed: 1, excess_usage_percent: Some(100) });
         assert_eq!(names(), ["r.example.com/d:1"]);

@@ -197,15 +197,18 @@ impl Layout {
         let mut hash = Sha256::new();
         let mut buffer = vec![0u8; 128 * 1024];
         let mut size = 0;
+
         loop {
             let read = source.read(&mut buffer).map_err(io_error("read image content"))?;
             if read == 0 {
                 break;
             }
+
             hash.update(&buffer[..read]);
             file.write_all(&buffer[..read]).map_err(io_error("write image content"))?;
             size += read as u64;
         }
+
         Ok((file, crate::hex::encode(&hash.finalize()), size))
     }
 

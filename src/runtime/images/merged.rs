@@ -42,6 +42,7 @@ pub(crate) fn resolve(layers: &[PathBuf], path: &Path) -> io::Result<Resolved> {
 pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[PathBuf]) -> io::Result<Resolved> {
     let root: Vec<&Path> = layers.iter().map(PathBuf::as_path).collect();
     let relative = |steps: &[Step<'_>]| steps.iter().map(|step| &step.name).collect::<PathBuf>();
+
     let mut steps: Vec<Step<'_>> = Vec::new();
     let mut rest = path.to_owned();
     for _ in 0..MAX_STEPS {
@@ -50,6 +51,7 @@ pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[Pat
             let path = Path::new("/").join(relative(&steps));
             return Ok(Resolved { path, file: steps.pop().and_then(|step| step.file) });
         };
+
         let mut next = components.as_path().to_owned();
         match first {
             Component::RootDir => steps.clear(),
@@ -61,6 +63,7 @@ pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[Pat
                 if mount_points.contains(&reached) {
                     return Ok(Resolved { path: reached.join(next), file: None });
                 }
+
                 let candidates = steps.last().map_or(&root, |step| &step.layers);
                 let step = lookup(candidates, &parent, name.to_owned())?;
                 match &step.file {
@@ -69,8 +72,10 @@ pub(crate) fn resolve_until(layers: &[PathBuf], path: &Path, mount_points: &[Pat
                 }
             }
         }
+
         rest = next;
     }
+
     Err(io::Error::other(format!("{}: too many levels of symbolic links or directories", path.display())))
 }
 
@@ -81,8 +86,9 @@ fn lookup<'a>(candidates: &[&'a Path], parent: &Path, name: OsString) -> io::Res
         let path = layer.join(parent).join(&step.name);
         let metadata = match fs::symlink_metadata(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-            found => found?,
+            outcome => outcome?,
         };
+
         let hides_lower = !metadata.is_dir() || sys::get_xattr(&path, OPAQUE_XATTR).is_ok_and(|value| value == b"y");
         if metadata.is_dir() {
             step.layers.push(layer);
@@ -94,6 +100,7 @@ fn lookup<'a>(candidates: &[&'a Path], parent: &Path, name: OsString) -> io::Res
             break;
         }
     }
+
     Ok(step)
 }
 
@@ -107,17 +114,20 @@ mod tests {
     fn lookups_honour_whiteouts_and_never_reach_the_host() {
         let dir = tempfile::tempdir().unwrap();
         let layers = ["top", "base"].map(|name| dir.path().join(name));
+
         for directory in ["top/merged", "top/opaque", "base/merged", "base/opaque", "base/deleted", "base/link"] {
             fs::create_dir_all(dir.path().join(directory)).unwrap();
             if directory.starts_with("base") {
                 fs::write(dir.path().join(directory).join("file"), "").unwrap();
             }
         }
+
         sys::set_xattr(&layers[0].join("opaque"), OPAQUE_XATTR, b"y").unwrap();
         mknod(&layers[0].join("deleted"), SFlag::S_IFCHR, Mode::empty(), 0).unwrap();
         for (link, target) in [("link", "/etc"), ("up", "../../merged"), ("loop", "loop")] {
             symlink(target, layers[0].join(link)).unwrap();
         }
+
         for (path, resolved, exists) in [
             ("/merged/file", "/merged/file", true),
             ("up/file", "/merged/file", true),
@@ -127,9 +137,10 @@ mod tests {
             ("/link/passwd", "/etc/passwd", false),
             ("/merged/..", "/", false),
         ] {
-            let found = resolve(&layers, Path::new(path)).unwrap();
-            assert_eq!((found.path.as_path(), found.file.is_some()), (Path::new(resolved), exists), "{path}");
+            let actual = resolve(&layers, Path::new(path)).unwrap();
+            assert_eq!((actual.path.as_path(), actual.file.is_some()), (Path::new(resolved), exists), "{path}");
         }
+
         assert!(resolve(&layers, Path::new("/loop")).is_err());
     }
 }

@@ -174,11 +174,13 @@ mod tests {
             platform: platform.map(|(os, architecture)| Platform { os: os.into(), architecture: architecture.into() }),
             ..Descriptor::default()
         };
+
         let arch = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
         let entries = [("a", None), ("b", Some(("linux", "s390x"))), ("c", Some(("linux", arch))), ("d", None)];
         let index = Index { manifests: entries.map(|(digest, platform)| entry(digest, platform)).into() };
-        let found: Vec<String> = index.candidates().into_iter().map(|entry| entry.digest).collect();
-        assert_eq!(found, ["c", "a", "d"]);
+        let digests: Vec<String> = index.candidates().into_iter().map(|entry| entry.digest).collect();
+        assert_eq!(digests, ["c", "a", "d"]);
+
         let config = |text: &str| serde_json::from_str::<Config>(text).unwrap();
         let text = format!(r#"{{"os":"linux","architecture":"{arch}","config":{{}},"rootfs":{{"diff_ids":[]}}}}"#);
         assert!(config(&text).matches_host());
@@ -188,6 +190,7 @@ mod tests {
     #[test]
     fn rejects_diff_ids_that_are_not_digests() {
         let good = format!("sha256:{}", "a".repeat(64));
+
         for bad in [
             "sha256:../../..",
             "sha256:/etc",

@@ -54,16 +54,19 @@ pub(crate) async fn pull(
     let parsed = reference::parse(text)?;
     let normalized = reference::normalise(text)?;
     let start = SystemTime::now();
+
     let lock = |name: String, exclusive| {
         let layout = store.layout().clone();
         blocking(move || layout.lock(&name, exclusive))
     };
+
     let _reference_lock = lock(format!("ref-{}", crate::hex::sha256(normalized.as_bytes())), true).await?;
     if let Some(record) = pulled_since(store, &normalized, start)?
         && store.layout().admits(&record, secrets)
     {
         return store.resolved(&record);
     }
+
     let _permit = store.acquire_pull_permit().await;
     let _store_lock = lock("store".to_owned(), false).await?;
     let (record, candidate) = match try_endpoints(store, &parsed, &normalized, secrets).await {
@@ -73,6 +76,7 @@ pub(crate) async fn pull(
             return Err(RuntimeError::ImagePull(format!("pull image \"{text}\": {reason}{hint}")));
         }
     };
+
     store.layout().put_access(&record, candidate.as_ref())?;
     store.layout().put_reference(&record)?;
     store.resolved(&record)
@@ -95,7 +99,8 @@ async fn loaded_image_hint(store: &ImageStore, normalized: &str) -> Option<Strin
 /// Returns the record if a concurrent pull has completed since `start`.
 fn pulled_since(store: &ImageStore, normalized: &str, start: SystemTime) -> Result<Option<RefRecord>, RuntimeError> {
     let name = format!("{}.json", crate::hex::sha256(normalized.as_bytes()));
-    let changed = std::fs::metadata(store.layout().directory("refs").join(name)).and_then(|found| found.modified());
+    let changed =
+        std::fs::metadata(store.layout().directory("refs").join(name)).and_then(|metadata| metadata.modified());
     if changed.is_ok_and(|changed| changed >= start) { store.layout().reference(normalized) } else { Ok(None) }
 }
 
@@ -120,9 +125,11 @@ async fn try_endpoints(
     let registries = store.registries();
     let known = known_digests(store, normalized).map_err(|error| error.to_string())?;
     let mut credentials = CredentialSources::new(registries, store.credential_cache(), secrets);
+
     let mut failures: Vec<String> = Vec::new();
     let mut denied = false;
     let mut had_credentials = false;
+
     for endpoint in endpoints(registries, parsed.registry(), parsed.repository()) {
         let settings = endpoint.settings(registries);
         let plain = endpoint.is_plain_http();
@@ -138,6 +145,7 @@ async fn try_endpoints(
                 continue;
             }
         };
+
         let candidates = credentials.for_endpoint(&endpoint).await;
         had_credentials |= !candidates.is_empty();
         let anonymous = candidates.is_empty().then_some(None);
@@ -158,6 +166,7 @@ async fn try_endpoints(
             }
         }
     }
+
     // Content pinned by digest is the same everywhere, so peers can serve it. Local blobs are not trusted, as they may
     // be private.
     if parsed.digest().is_some()
@@ -167,12 +176,14 @@ async fn try_endpoints(
     {
         return Ok((record, None));
     }
+
     if denied && !had_credentials {
         let repository = reference::repository(normalized);
         failures.push(format!(
             "no secret in imagePullSecrets of the pod or of its ServiceAccount is for {repository}, and the node has no credentials for it: if the image is private, add one"
         ));
     }
+
     failures.append(&mut credentials.problems);
     Err(failures.join("; "))
 }
@@ -187,8 +198,9 @@ async fn pull_from(
 ) -> Result<RefRecord, ResolveError> {
     let resolver = Resolver { store, session, image: normalized, known_digests: Mutex::new(known.clone()) };
     let source = BlobSource { store, session, image: normalized };
-    let found = resolver.resolve(parsed).await?;
-    let manifest = &found.manifest;
+
+    let resolved = resolver.resolve(parsed).await?;
+    let manifest = &resolved.manifest;
     resolver.config(&manifest.config.digest).await?;
 
     if let Some(share) = &store.disk_share {
@@ -202,9 +214,10 @@ async fn pull_from(
         download_layers(&source, manifest).await?;
         image = unpack(store, manifest).await;
     }
+
     let reference = normalized.to_owned();
-    let manifest = found.digest;
-    Ok(RefRecord { reference, manifest, image: image?, target: Some(found.target), pulled: true })
+    let manifest = resolved.digest;
+    Ok(RefRecord { reference, manifest, image: image?, target: Some(resolved.target), pulled: true })
 }
 
 async fn unpack(store: &ImageStore, manifest: &Manifest) -> Result<String, RuntimeError> {
@@ -237,11 +250,13 @@ async fn download_layers(source: &BlobSource<'_>, manifest: &Manifest) -> Result
             missing.push(layer);
         }
     }
+
     let mut downloads = Vec::new();
     for layer in missing {
         source.store.charge_blob(digest_hex(&layer.digest)?, layer.size)?;
         downloads.push(download(source, layer));
     }
+
     futures::stream::iter(downloads).buffer_unordered(MAX_PARALLEL_LAYERS).try_collect::<Vec<_>>().await?;
     Ok(())
 }

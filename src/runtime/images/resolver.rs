@@ -81,14 +81,17 @@ impl Resolver<'_> {
         if let Some(pinned) = pinned {
             pinned.clone_into(&mut target);
         }
+
         let bytes = match content {
             Some(content) => self.verify_and_store(&target, &content).map(|()| content)?,
             None => self.fetch(&target, ContentKind::Manifest).await?,
         };
+
         let index: Index = parse(&bytes, &target)?;
         if index.manifests.is_empty() {
             return Ok(ResolvedManifest { manifest: parse(&bytes, &target)?, digest: target.clone(), target });
         }
+
         // A stack: the preferred entry is last.
         let mut pending: Vec<Descriptor> = index.candidates().into_iter().rev().collect();
         for _ in 0..MAX_INDEX_ENTRIES {
@@ -99,11 +102,13 @@ impl Resolver<'_> {
                 pending.extend(inner.candidates().into_iter().rev());
                 continue;
             }
+
             let manifest: Manifest = parse(&bytes, &entry.digest)?;
             if entry.platform.is_some() || self.matches_platform(&manifest).await? {
                 return Ok(ResolvedManifest { manifest, digest: entry.digest, target });
             }
         }
+
         let message = format!("there is no image for linux/{}", std::env::consts::ARCH);
         Err(self.failure(message).into())
     }
@@ -122,6 +127,7 @@ impl Resolver<'_> {
         if let Some(bytes) = self.is_cached(digest)? {
             return Ok(bytes);
         }
+
         // Makes peers that request this blob wait for the download.
         let _arrival = self.store.downloads().begin(digest_hex(digest)?, 0);
         let content = match (self.fetch_from_peers(digest).await, self.session) {
@@ -132,10 +138,12 @@ impl Resolver<'_> {
                 ContentKind::Config => session.config(digest).await?,
             },
         };
+
         self.verify_and_store(digest, &content)?;
         if self.session.is_none_or(|session| session.credential.is_none()) {
             self.store.downloads().mark_public(digest_hex(digest)?);
         }
+
         Ok(content)
     }
 
@@ -165,10 +173,11 @@ impl Resolver<'_> {
 
     fn verify_and_store(&self, digest: &str, content: &[u8]) -> Result<(), ResolveError> {
         let hex = digest_hex(digest)?;
-        let found = crate::hex::sha256(content);
-        if found != hex {
-            return Err(self.failure(format!("sent sha256:{found} for {digest}")).into());
+        let actual_hex = crate::hex::sha256(content);
+        if actual_hex != hex {
+            return Err(self.failure(format!("sent sha256:{actual_hex} for {digest}")).into());
         }
+
         self.store.charge_blob(hex, content.len() as u64)?;
         self.store.layout().put_blob(content)?;
         self.known_digests.lock().insert(digest.to_owned());

@@ -41,13 +41,16 @@ impl ImageStore {
     pub fn register_self_image(&self, binary: &Path) -> Result<(), RuntimeError> {
         let context = format!("image {SELF_IMAGE} of {}", binary.display());
         let files = files(binary).map_err(io_error(&context))?;
+
         let mut size = 0;
         let mut identity = String::new();
         for (image_path, host_path) in &files {
-            let found = fs::metadata(host_path).map_err(io_error(&context))?;
-            size += found.len();
-            identity += &format!("{} {} {} {}\n", image_path.display(), found.ino(), found.len(), found.mtime());
+            let metadata = fs::metadata(host_path).map_err(io_error(&context))?;
+            size += metadata.len();
+            identity +=
+                &format!("{} {} {} {}\n", image_path.display(), metadata.ino(), metadata.len(), metadata.mtime());
         }
+
         // Hash the metadata to avoid reading the content. This is safe because the layer never leaves this host.
         let layer = format!("sha256:{}", crate::hex::sha256(identity.as_bytes()));
         let config = json!({
@@ -60,6 +63,7 @@ impl ImageStore {
             },
             "rootfs": { "type": "layers", "diff_ids": [layer] },
         });
+
         let _store = self.layout().lock("store", false)?;
         let image = self.layout().put_blob(config.to_string().as_bytes())?;
         let manifest = Manifest {
@@ -70,6 +74,7 @@ impl ImageStore {
         };
         let manifest = serde_json::to_vec(&manifest).map_err(io::Error::other).map_err(io_error(&context))?;
         let manifest = self.layout().put_blob(&manifest)?;
+
         let parsed: Config = self.layout().config(&image)?;
         for chain in parsed.chain_ids()? {
             let _layer = self.layout().lock(&format!("layer-{}", layer_name(&chain)), true)?;
@@ -83,10 +88,11 @@ impl ImageStore {
 
     fn link_layer(&self, chain: &str, files: &[(PathBuf, PathBuf)]) -> io::Result<()> {
         let layer_dir = self.layout().layer(chain);
-        let is_intact = |fingerprint| Fingerprint::compute(&layer_dir).is_ok_and(|found| found == fingerprint);
+        let is_intact = |fingerprint| Fingerprint::compute(&layer_dir).is_ok_and(|actual| actual == fingerprint);
         if self.layout().layer_fingerprint(chain).is_some_and(is_intact) {
             return Ok(());
         }
+
         let staging = tempfile::Builder::new().prefix("own-").tempdir_in(self.layout().directory("tmp"))?;
         for (image_path, host_path) in files {
             let file = staging.path().join(image_path);
@@ -97,6 +103,7 @@ impl ImageStore {
             }
         }
         make_directories_readable(staging.path())?;
+
         if layer_dir.exists() {
             fs::remove_dir_all(&layer_dir)?;
         }
@@ -131,7 +138,7 @@ fn files(binary: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
 
 /// Parses the loader's output: `NAME => PATH (ADDRESS)` for libraries, `PATH (ADDRESS)` for the loader itself.
 fn parse_libraries(output: &str) -> io::Result<Vec<(PathBuf, PathBuf)>> {
-    let mut found = Vec::new();
+    let mut libraries = Vec::new();
     for line in output.lines() {
         let line = line.split(" (0x").next().unwrap_or(line).trim();
         match line.split_once(" => ") {
@@ -140,16 +147,17 @@ fn parse_libraries(output: &str) -> io::Result<Vec<(PathBuf, PathBuf)>> {
             }
             Some((name, path)) if path.starts_with('/') => {
                 let name = Path::new(name).file_name().unwrap_or(OsStr::new(name)).to_owned();
-                found.push((Path::new(LIBRARY_DIR).join(name), fs::canonicalize(path)?));
+                libraries.push((Path::new(LIBRARY_DIR).join(name), fs::canonicalize(path)?));
             }
             None if line.starts_with('/') => {
                 // The binary refers to the loader by this exact path.
-                found.push((PathBuf::from(line.trim_start_matches('/')), fs::canonicalize(line)?));
+                libraries.push((PathBuf::from(line.trim_start_matches('/')), fs::canonicalize(line)?));
             }
             _ => {}
         }
     }
-    Ok(found)
+
+    Ok(libraries)
 }
 
 #[cfg(test)]
@@ -164,6 +172,7 @@ mod tests {
         let store = ImageStore::open(ImageStoreConfig::at(dir.path().join("store"))).unwrap();
         let binary = dir.path().join("program");
         fs::copy("/bin/true", &binary).unwrap();
+
         store.register_self_image(&binary).unwrap();
         let image = store.resolve(SELF_IMAGE, &[]).await.unwrap().unwrap();
         assert_eq!(store.pull(SELF_IMAGE, &[]).await.unwrap(), image);
@@ -171,11 +180,14 @@ mod tests {
             (image.config.entrypoint[0].as_str(), image.config.user.as_str()),
             ("/usr/local/bin/raftsman", USER)
         );
+
         let [layer] = &store.layers(&image.id).unwrap()[..] else { unreachable!("one layer") };
         assert_eq!(fs::metadata(layer.join(BINARY_PATH)).unwrap().ino(), fs::metadata(&binary).unwrap().ino());
+
         let mut chroot = Command::new("chroot");
         chroot.arg(layer).arg(format!("/{BINARY_PATH}")).env("LD_LIBRARY_PATH", format!("/{LIBRARY_DIR}"));
         assert!(chroot.status().unwrap().success(), "the image contains all required libraries");
+
         let bundle = HOST_CA_BUNDLES.iter().find_map(|path| fs::read(path).ok());
         assert_eq!(fs::read(layer.join(CA_BUNDLE_PATH)).ok(), bundle);
 
@@ -183,6 +195,7 @@ mod tests {
         fs::remove_file(layer.join(BINARY_PATH)).unwrap();
         store.register_self_image(&binary).unwrap();
         assert!(layer.join(BINARY_PATH).exists());
+
         store.prune().await.unwrap();
         assert!(store.resolve(SELF_IMAGE, &[]).await.unwrap().is_some());
 

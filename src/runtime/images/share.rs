@@ -78,6 +78,7 @@ impl ImageStore {
             // Check downloads first: once a download is deregistered, its blob is in place.
             let download = self.downloads().find(&hex);
             let is_public = self.downloads().public.lock().contains(&hex);
+
             let layout = self.layout().clone();
             let hex = hex.clone();
             let digest = digest.to_owned();
@@ -115,6 +116,7 @@ fn is_shareable(layout: &Layout, file: &File, digest: &str) -> Result<bool, Runt
     if file.read_at(&mut first, 0).map_err(io_error("image content"))? == 0 || first != *b"{" {
         return Ok(true);
     }
+
     let records = layout.references()?;
     let mut referrers = records.iter().filter(|record| {
         [Some(&record.manifest), Some(&record.image), record.target.as_ref()]
@@ -138,6 +140,7 @@ fn tail_file(file: Arc<File>, written: watch::Receiver<u64>, offset: u64) -> Blo
                 });
                 return Ok(Some((Bytes::from(chunk.await?), (file, written, position + length))));
             }
+
             // The download may restart from zero; the reader detects that by the digest.
             if written.changed().await.is_err() {
                 return Ok(None);

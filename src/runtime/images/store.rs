@@ -177,11 +177,13 @@ impl ImageStore {
                 manifest.layers.len()
             )));
         }
+
         let chain = config.chain_ids()?;
         for (position, layer) in manifest.layers.iter().enumerate() {
             let lower: Vec<PathBuf> = chain[..position].iter().rev().map(|id| self.layout.layer(id)).collect();
             self.unpack_layer(&layer.digest, &chain[position], &config.rootfs.diff_ids[position], &lower)?;
         }
+
         Ok(manifest.config.digest.clone())
     }
 
@@ -193,16 +195,19 @@ impl ImageStore {
             self.verified_layers.lock().remove(name);
             return false;
         }
+
         if self.verified_layers.lock().contains(name) {
             return true;
         }
+
         let intact = self
             .layout
             .layer_fingerprint(chain)
-            .is_some_and(|fingerprint| Fingerprint::compute(&directory).is_ok_and(|found| found == fingerprint));
+            .is_some_and(|fingerprint| Fingerprint::compute(&directory).is_ok_and(|actual| actual == fingerprint));
         if intact {
             self.verified_layers.lock().insert(name.to_owned());
         }
+
         intact
     }
 
@@ -210,18 +215,21 @@ impl ImageStore {
         if self.is_intact(chain) {
             return Ok(());
         }
+
         let _store_lock = self.layout.lock("store", false)?;
         let _layer_lock = self.layout.lock(&format!("layer-{}", layer_name(chain)), true)?;
         // Another process may have unpacked it while we waited for the locks.
         if self.is_intact(chain) {
             return Ok(());
         }
+
         let staging = match self.unpack_blob(digest, chain, diff_id, lower) {
             Err(_) if self.layout.remove_if_corrupt(digest)? => {
                 return Err(RuntimeError::Transient(format!("layer {digest} was damaged on the disk")));
             }
             unpacked => unpacked?,
         };
+
         self.put_layer(chain, staging).map_err(io_error(format!("layer {digest}")))?;
         self.verified_layers.lock().insert(layer_name(chain).to_owned());
         Ok(())
@@ -232,11 +240,12 @@ impl ImageStore {
         let target = self.layout.layer(chain);
         let fingerprint = Fingerprint::compute(staging.path())?;
         sys::sync_file_system(&File::open(staging.path())?)?;
+
         match Fingerprint::compute(&target) {
             // Unpacked by an earlier version that wrote no fingerprint.
-            Ok(found) if found == fingerprint => {}
-            found => {
-                if found.is_ok() {
+            Ok(existing) if existing == fingerprint => {}
+            existing => {
+                if existing.is_ok() {
                     // Running containers may still use the old directory.
                     let discarded = tempfile::Builder::new()
                         .prefix(&discarded_layer_prefix())
@@ -246,6 +255,7 @@ impl ImageStore {
                 fs::rename(staging.keep(), &target)?;
             }
         }
+
         self.layout.put_layer_fingerprint(chain, &fingerprint).map_err(io::Error::other)
     }
 
@@ -258,6 +268,7 @@ impl ImageStore {
     ) -> Result<tempfile::TempDir, RuntimeError> {
         let path = self.layout.blob(digest_hex(digest)?);
         let blob = File::open(&path).map_err(io_error(format!("layer {digest}")))?;
+
         let staging = tempfile::Builder::new()
             .prefix("layer-")
             .tempdir_in(self.layout.directory("tmp"))
@@ -270,12 +281,14 @@ impl ImageStore {
             // Bytes after the end of the archive count towards the digest.
             .and_then(|()| io::copy(&mut stream, &mut io::sink()));
         unpacked.map_err(io_error(format!("unpack layer {digest}")))?;
-        let found = format!("sha256:{}", crate::hex::encode(&stream.hash.finalize()));
-        if found != diff_id {
+
+        let actual = format!("sha256:{}", crate::hex::encode(&stream.hash.finalize()));
+        if actual != diff_id {
             return Err(RuntimeError::ImagePull(format!(
-                "layer {digest} unpacks to {found}, but the image's configuration says {diff_id}"
+                "layer {digest} unpacks to {actual}, but the image's configuration says {diff_id}"
             )));
         }
+
         Ok(staging)
     }
 }
@@ -326,13 +339,14 @@ impl Images for ImageStore {
         let store = self.clone();
         let text = text.to_owned();
         let secrets = secrets.to_vec();
+
         blocking(move || {
-            let found: Vec<RefRecord> = match reference::image_id(&text) {
+            let records: Vec<RefRecord> = match reference::image_id(&text) {
                 // Any reference to the image is sufficient.
                 Some(_) => store.layout.references()?.into_iter().filter(|record| record.image == text).collect(),
                 None => Vec::from_iter(store.layout.reference(&reference::normalise(&text)?)?),
             };
-            let admitted = found.iter().find(|record| store.layout.admits(record, &secrets));
+            let admitted = records.iter().find(|record| store.layout.admits(record, &secrets));
             Ok(admitted.and_then(|record| store.verify_and_resolve(record)))
         })
         .await

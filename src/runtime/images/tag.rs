@@ -11,14 +11,17 @@ impl ImageStore {
         if normalized.contains('@') || reference::image_id(name).is_some() {
             return Err(RuntimeError::InvalidImageName(format!("\"{name}\" is a digest: use a name, such as web:1")));
         }
+
         let _lock = self.layout().lock("store", false)?;
-        let found = match reference::image_id(image) {
+        let source = match reference::image_id(image) {
             Some(_) => self.layout().image(image)?,
             None => self.layout().reference(&reference::normalise(image)?)?,
         };
-        let record = found.ok_or_else(|| RuntimeError::Invalid(format!("there is no image \"{image}\" here")))?;
+        let record = source.ok_or_else(|| RuntimeError::Invalid(format!("there is no image \"{image}\" here")))?;
+
         let tagged = RefRecord { reference: normalized.clone(), target: None, pulled: false, ..record };
         self.layout().put_reference(&tagged)?;
+
         // An untagged image was referenced by its ID.
         self.layout().remove_reference(&tagged.image)?;
         Ok(normalized)

@@ -101,10 +101,12 @@ impl Extensions {
         while !bytes.is_empty() {
             let (key, value, rest) = pax_record(bytes).ok_or_else(|| invalid("malformed PAX header"))?;
             bytes = rest;
+
             if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {
                 self.xattrs.push((String::from_utf8_lossy(name).into_owned(), value.to_vec()));
                 continue;
             }
+
             match key {
                 _ if value.is_empty() => {}
                 b"path" => self.path = Some(path_of(value)),
@@ -124,6 +126,7 @@ impl Extensions {
                 _ => {}
             }
         }
+
         Ok(())
     }
 }
@@ -137,18 +140,22 @@ impl<R: Read> TarReader<R> {
     pub fn next(&mut self) -> io::Result<Option<Entry>> {
         let mut extensions = Extensions::default();
         let mut budget = MAX_METADATA;
+
         loop {
             let Some(header) = self.header()? else { return Ok(None) };
             let kind = header.entry_type();
             let size = or_zero(&header.as_old().size, header.entry_size())?;
+
             use EntryType::{GNULongLink, GNULongName, XGlobalHeader, XHeader};
             if !matches!(kind, XHeader | XGlobalHeader | GNULongName | GNULongLink) {
                 return self.entry(&header, size, extensions).map(Some);
             }
+
             budget = budget.checked_sub(size).ok_or_else(|| invalid("an entry has more than 1 MiB of metadata"))?;
             let mut bytes = Vec::new();
             self.begin(size)?;
             self.copy(size, &mut bytes)?;
+
             match kind {
                 XHeader => extensions.add_pax(&bytes)?,
                 GNULongName => extensions.path = Some(path_of(&bytes)),
@@ -161,6 +168,7 @@ impl<R: Read> TarReader<R> {
     /// Writes the content of the entry that [`Self::next`] returned last. Holes stay holes.
     pub fn extract(&mut self, entry: &Entry, file: &mut File) -> io::Result<()> {
         let Some(Sparse { size, map }) = &entry.sparse else { return self.copy(entry.stored, file) };
+
         let mut end = 0;
         let mut left = entry.stored;
         for extent in map.chunks(2) {
@@ -168,11 +176,13 @@ impl<R: Read> TarReader<R> {
             if offset < end || length > left || offset.saturating_add(length) > *size {
                 return Err(invalid("the sparse map does not match the file"));
             }
+
             file.seek(SeekFrom::Start(offset))?;
             self.copy(length, file)?;
             end = offset.saturating_add(length);
             left = left - length;
         }
+
         file.set_len(*size)
     }
 
@@ -182,6 +192,7 @@ impl<R: Read> TarReader<R> {
         if std::mem::take(&mut self.unread) - skipped >= BLOCK {
             return Err(truncated());
         }
+
         let mut header = Header::new_old();
         let read = io::copy(&mut self.stream.by_ref().take(BLOCK), &mut &mut header.as_mut_bytes()[..])?;
         if read == 0 || header.as_bytes().iter().all(|byte| *byte == 0) {
@@ -190,11 +201,13 @@ impl<R: Read> TarReader<R> {
         if read < BLOCK {
             return Err(truncated());
         }
+
         let mut expected = header.clone();
         expected.set_cksum();
         if header.cksum()? != expected.cksum()? {
             return Err(invalid("tar header checksum mismatch"));
         }
+
         Ok(Some(header))
     }
 
@@ -209,12 +222,14 @@ impl<R: Read> TarReader<R> {
             }
             kind => kind,
         };
+
         // Other kinds have no content, whatever their size field says.
         let mut stored = if kind == EntryType::Regular { extensions.size.unwrap_or(size) } else { 0 };
         self.begin(stored)?;
         if extensions.inline_map {
             extensions.sparse_map = self.inline_sparse_map(&mut stored)?;
         }
+
         let device = match kind {
             EntryType::Char | EntryType::Block => {
                 let major = header.device_major()?.unwrap_or(0);
@@ -223,6 +238,7 @@ impl<R: Read> TarReader<R> {
             }
             _ => 0,
         };
+
         let raw = header.as_old();
         let mtime = || header.mtime().ok().and_then(|seconds| i64::try_from(seconds).ok());
         Ok(Entry {
@@ -243,12 +259,14 @@ impl<R: Read> TarReader<R> {
     /// Reads the extents of a GNU sparse header and its continuation blocks; returns the file's size.
     fn gnu_sparse_map(&mut self, header: &Header, map: &mut Vec<u64>) -> io::Result<u64> {
         let gnu = header.as_gnu().ok_or_else(|| invalid("sparse file without a GNU header"))?;
+
         let mut add = |extents: &[GnuSparseHeader]| -> io::Result<()> {
             for extent in extents.iter().filter(|extent| !extent.is_empty()) {
                 map.extend([extent.offset()?, extent.length()?]);
             }
             Ok(())
         };
+
         add(&gnu.sparse)?;
         let mut continues = gnu.is_extended();
         for _ in 0..MAX_METADATA / BLOCK {
@@ -260,6 +278,7 @@ impl<R: Read> TarReader<R> {
             add(block.sparse())?;
             continues = block.is_extended();
         }
+
         Err(invalid("the sparse map is larger than 1 MiB"))
     }
 
@@ -269,8 +288,10 @@ impl<R: Read> TarReader<R> {
         let mut line = Vec::new();
         for _ in 0..MAX_METADATA / BLOCK {
             *stored = stored.checked_sub(BLOCK).ok_or_else(|| invalid("malformed sparse map"))?;
+
             let mut block = Vec::new();
             self.copy(BLOCK, &mut block)?;
+
             for byte in block {
                 if byte != b'\n' {
                     line.push(byte);
@@ -282,6 +303,7 @@ impl<R: Read> TarReader<R> {
                 }
             }
         }
+
         Err(invalid("the sparse map is larger than 1 MiB"))
     }
 

@@ -51,10 +51,12 @@ mod tests {
             fs::write(layer.join("name"), layer.file_name().unwrap().as_encoded_bytes()).unwrap();
         }
         fs::write(layers[1].join("old"), "x").unwrap();
+
         for count in [1, 2] {
             let target = dir.path().join(count.to_string());
             fs::create_dir(&target).unwrap();
             mount_layers(&layers[..count], &target).unwrap();
+
             let contents = (fs::read_to_string(target.join("name")).unwrap(), target.join("old").exists());
             let write_failed = fs::write(target.join("new"), "x").is_err();
             sys::detach(&target).unwrap();

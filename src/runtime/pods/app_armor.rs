@@ -26,9 +26,11 @@ pub(crate) fn ensure_profile(security: &Security) -> Result<Option<String>, Runt
     if security.app_armor.is_none() {
         return Ok(None);
     }
+
     let to_error = |error: io::Error| RuntimeError::Transient(format!("AppArmor: {error}"));
     let loaded = has_app_armor().then(|| fs::read_to_string(PROFILES_PATH)).transpose().map_err(to_error)?;
     let name = choose(security, loaded.as_deref()).map_err(RuntimeError::Transient)?;
+
     if name == Some(DEFAULT_PROFILE) {
         // Load once per process, because an earlier version may have loaded different rules, and again if the profile
         // was removed.
@@ -39,6 +41,7 @@ pub(crate) fn ensure_profile(security: &Security) -> Result<Option<String>, Runt
             *replaced = true;
         }
     }
+
     Ok(name.map(str::to_owned))
 }
 
@@ -85,9 +88,11 @@ mod tests {
             let security = Security { app_armor: app_armor.clone(), privileged, ..Security::default() };
             choose(&security, loaded).map(|name| name.unwrap_or("none").to_owned()).unwrap_or_else(|error| error)
         };
+
         let loaded = Some("web (enforce)\nweb (old) (complain)\n");
         let default = Some(AppArmor::RuntimeDefault);
         let localhost = |name: &str| Some(AppArmor::Localhost(name.to_owned()));
+
         assert_eq!(chosen(&None, false, loaded), "none");
         assert_eq!(chosen(&default, false, loaded), DEFAULT_PROFILE);
         assert_eq!([chosen(&default, true, loaded), chosen(&default, false, None)], ["none", "none"]);
@@ -97,6 +102,7 @@ mod tests {
         );
         assert!(chosen(&localhost("we"), false, loaded).starts_with("apparmor profile not found we:"));
         assert!(chosen(&localhost("web"), false, None).ends_with("AppArmor is not enabled on the host"));
+
         assert!(DEFAULT_PROFILE_RULES.contains(&format!("profile {DEFAULT_PROFILE} ")));
     }
 }

@@ -35,6 +35,7 @@ impl Client {
         while sent < bytes.len() {
             let fds = if sent == 0 { fds } else { &[] };
             let rest = &bytes[sent..];
+
             self.stream.writable().await?;
             match self.stream.try_io(Interest::WRITABLE, || sys::send_with_fds(&self.stream, rest, fds)) {
                 Ok(more) => sent += more,
@@ -42,6 +43,7 @@ impl Client {
                 Err(error) => return Err(error),
             }
         }
+
         Ok(())
     }
 
@@ -51,6 +53,7 @@ impl Client {
             if let Some(reply) = self.inbox.next()? {
                 return Ok(Some(reply));
             }
+
             self.stream.readable().await?;
             let stream = &self.stream;
             let inbox = &mut self.inbox;

@@ -29,29 +29,33 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
     if !is_safe_name(&spec.name) {
         return Err(RuntimeError::Invalid(format!("container name \"{}\" is not a valid directory name", spec.name)));
     }
+
     let _lock = inner.lock_container(uid, &spec.name).await;
     let paths = inner.config.pod(uid);
     let context = error_context(&spec.name, uid);
-    if let Some(found) = find(inner, uid, &spec.name, spec.attempt)? {
-        if found.state.is_some() {
-            return Ok(found.record.id);
+
+    if let Some(existing) = find(inner, uid, &spec.name, spec.attempt)? {
+        if existing.state.is_some() {
+            return Ok(existing.record.id);
         }
         // An earlier start was interrupted before anything ran.
-        delete_container(inner, uid, &found).await?;
+        delete_container(inner, uid, &existing).await?;
     }
+
     let worker = inner.clone();
     let pod_uid = uid.to_owned();
     let container_spec = spec.clone();
     let request = blocking(move || prepare(&worker, &pod_uid, &container_spec)).await?;
     let id = request.id.clone();
+
     match client::call(&paths.directory, &Request::Start(Box::new(request))).await {
         Ok(Reply::Started { .. }) => {
             pipes::sync(inner, uid).await;
             Ok(id)
         }
         Ok(Reply::Unfit { message }) => {
-            if let Some(found) = find(inner, uid, &spec.name, spec.attempt)? {
-                delete_container(inner, uid, &found).await?;
+            if let Some(unfit) = find(inner, uid, &spec.name, spec.attempt)? {
+                delete_container(inner, uid, &unfit).await?;
             }
             Err(RuntimeError::Transient(format!("{context}: {message}")))
         }
@@ -68,18 +72,20 @@ pub(crate) async fn start(inner: &Arc<Inner>, uid: &str, spec: &ContainerSpec) -
 }
 
 fn find(inner: &Inner, uid: &str, name: &str, attempt: u32) -> Result<Option<StoredContainer>, RuntimeError> {
-    let mut found = status::containers(&inner.config.pod(uid))?.into_iter();
-    Ok(found.find(|container| container.record.spec.name == name && container.record.spec.attempt == attempt))
+    let mut stored = status::containers(&inner.config.pod(uid))?.into_iter();
+    Ok(stored.find(|container| container.record.spec.name == name && container.record.spec.attempt == attempt))
 }
 
 fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContainer, RuntimeError> {
     let context = error_context(&spec.name, uid);
     let paths = inner.config.pod(uid);
     let pod = status::read_record(&paths, uid)?;
+
     let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
     let id = crate::hex::sha256(format!("{uid}/{}/{}/{stamp}", spec.name, spec.attempt).as_bytes());
     let directory = paths.container(&id);
     fs::create_dir_all(&directory).map_err(io_error(&context))?;
+
     let request = inner.images.acquire_lease(&spec.image_id, &directory).and_then(|image| match image {
         Some(image) => write_container_config(inner, &pod, spec, &id, &image),
         None => Err(RuntimeError::ImageAbsent(format!("{context}: image {} no longer exists", spec.image_id))),
@@ -88,6 +94,7 @@ fn prepare(inner: &Inner, uid: &str, spec: &ContainerSpec) -> Result<StartContai
         let _ = fs::remove_dir_all(&directory);
         inner.images.release_lease(&directory);
     }
+
     request
 }
 
@@ -103,16 +110,19 @@ fn write_container_config(
     let paths = inner.config.pod(&pod.uid);
     let directory = paths.container(id);
     let layers = inner.images.layers(&image.id)?;
+
     let in_container = |error: RuntimeError| match error {
         RuntimeError::Transient(reason) => RuntimeError::Transient(format!("{context}: {reason}")),
         RuntimeError::RunsAsRoot(reason) => RuntimeError::RunsAsRoot(format!("{context}: {reason}")),
         error => RuntimeError::Invalid(format!("{context}: {error}")),
     };
+
     let accounts = Accounts::read(&layers).map_err(io_error(&context))?;
     let user = users::resolve(&spec.security, &image.config.user, &accounts).map_err(in_container)?;
     if let Some(first) = first_id {
         id_ranges::to_host_user(&user, *first).map_err(in_container)?;
     }
+
     let app_armor = app_armor::ensure_profile(&spec.security)?;
     if let Some(name) = spec.security.seccomp_profile.as_ref().filter(|_| !spec.security.privileged) {
         if !status::processes(&paths)?.is_some_and(|processes| processes.own_seccomp) {
@@ -122,19 +132,23 @@ fn write_container_config(
         }
         seccomp::copy_profile(&inner.config.seccomp_dir, name, &directory)?;
     }
+
     let cgroup = format!("{}/{id}", inner.config.pod_cgroup(&pod.uid));
     let message = directory.join(MESSAGE_FILE);
     let devices = if spec.security.privileged { host_devices(Path::new("/dev"), pod.own_users) } else { Vec::new() };
     let pid_ns = pid_namespace(inner, pod, spec)?;
+
     // A privileged container has access to the host anyway, and its mounts may propagate there.
     let needs_guard = rootfs::check(&layers, &spec.mounts).map_err(io_error(&context))? && !spec.security.privileged;
     let guard = needs_guard.then(|| MountGuard::create(&directory)).transpose().map_err(io_error(&context))?;
     rootfs::make_nested_mount_points(&spec.mounts, &paths.file("volumes")).map_err(io_error(&context))?;
+
     let root = if pod.own_users { stage::root() } else { directory.join("rootfs") };
     let image_volumes = match spec.security.read_only_root {
         true => rootfs::image_volumes(&image.config, &layers, &root, &directory).map_err(io_error(&context))?,
         false => Vec::new(),
     };
+
     let mut config = oci::build_spec(&SpecInputs {
         pod,
         container: spec,
@@ -155,6 +169,7 @@ fn write_container_config(
     })?;
     let staged =
         if pod.own_users { staging::rewrite_for_user_namespace(&mut config, &paths.directory) } else { Vec::new() };
+
     let log = log_paths::container_log(&inner.config.log_dir, pod, &spec.name, spec.attempt);
     let container = ContainerRecord {
         id: id.to_owned(),
@@ -169,12 +184,14 @@ fn write_container_config(
         log: Some(log.clone()),
         created_at: SystemTime::now(),
     };
+
     let written = fs::write(&message, b"")
         .and_then(|()| fs::set_permissions(&message, fs::Permissions::from_mode(0o666)))
         .and_then(|()| log_paths::link(&inner.config.log_dir, pod, &spec.name, spec.attempt, id))
         .and_then(|()| record::write_volatile(&directory.join("config.json"), &config))
         .and_then(|()| record::write(&directory.join(CONTAINER_FILE), &container));
     written.map_err(io_error(&context))?;
+
     Ok(StartContainer {
         id: id.to_owned(),
         cgroup,
@@ -201,10 +218,12 @@ fn pid_namespace(inner: &Inner, pod: &PodSpec, spec: &ContainerSpec) -> Result<P
     let paths = inner.config.pod(&pod.uid);
     let default = PidNamespace::for_pod(pod, &paths.directory);
     let (PidNamespace::Private, Some(target)) = (&default, &spec.target) else { return Ok(default) };
+
     let targets = status::containers(&paths)?
         .into_iter()
         .filter(|container| container.record.spec.name == *target && container.is_running());
     let mut processes = targets.filter_map(|container| container.state?.process);
+
     match processes.find(|process| sys::start_time(process.pid) == Some(process.start_time)) {
         Some(process) => Ok(PidNamespace::Joined(format!("/proc/{}/ns/pid", process.pid).into())),
         None => {
@@ -225,7 +244,7 @@ fn bidirectional_source(mount: &Mount) -> Option<PathBuf> {
 /// The host's device nodes, for a privileged container.
 fn host_devices(directory: &Path, world_accessible_only: bool) -> Vec<HostDevice> {
     let skipped = ["pts", "shm", "fd", "mqueue", "console", ".udev", "ptmx"];
-    let mut found = Vec::new();
+    let mut devices = Vec::new();
     for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
         let Ok(metadata) = fs::symlink_metadata(entry.path()) else {
             continue;
@@ -233,12 +252,14 @@ fn host_devices(directory: &Path, world_accessible_only: bool) -> Vec<HostDevice
         if entry.file_name().to_str().is_none_or(|name| skipped.contains(&name)) {
             continue;
         }
+
         let kind = metadata.file_type();
         if world_accessible_only && metadata.mode() & if kind.is_dir() { 0o001 } else { 0o006 } == 0 {
             continue;
         }
+
         if kind.is_dir() {
-            found.extend(host_devices(&entry.path(), world_accessible_only));
+            devices.extend(host_devices(&entry.path(), world_accessible_only));
         } else if kind.is_char_device() || kind.is_block_device() {
             let letter = if kind.is_char_device() { 'c' } else { 'b' };
             let device = metadata.rdev();
@@ -247,24 +268,26 @@ fn host_devices(directory: &Path, world_accessible_only: bool) -> Vec<HostDevice
             let mode = metadata.mode() & 0o777;
             let uid = metadata.uid();
             let gid = metadata.gid();
-            found.push(HostDevice { path: entry.path(), kind: letter, major, minor, mode, uid, gid });
+            devices.push(HostDevice { path: entry.path(), kind: letter, major, minor, mode, uid, gid });
         }
     }
-    found.sort();
-    found
+
+    devices.sort();
+    devices
 }
 
 /// Removes an exited container and its logs.
 pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str, name: &str, attempt: u32) -> Result<(), RuntimeError> {
     let _lock = inner.lock_container(uid, name).await;
-    let Some(found) = find(inner, uid, name, attempt)? else {
+    let Some(stored) = find(inner, uid, name, attempt)? else {
         return Ok(());
     };
-    if found.is_running() {
+    if stored.is_running() {
         return Err(RuntimeError::Invalid(format!("{} is running; stop it first", error_context(name, uid))));
     }
-    delete_container(inner, uid, &found).await?;
-    let log = found.log(&inner.config.pod(uid));
+
+    delete_container(inner, uid, &stored).await?;
+    let log = stored.log(&inner.config.pod(uid));
     for path in std::iter::once(log.clone()).chain((1..8).map(|n| rotated_path(&log, n))) {
         match fs::remove_file(&path) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -273,18 +296,20 @@ pub(crate) async fn remove(inner: &Arc<Inner>, uid: &str, name: &str, attempt: u
             _ => {}
         }
     }
+
     Ok(())
 }
 
-async fn delete_container(inner: &Arc<Inner>, uid: &str, found: &StoredContainer) -> Result<(), RuntimeError> {
-    let context = error_context(&found.record.spec.name, uid);
+async fn delete_container(inner: &Arc<Inner>, uid: &str, stored: &StoredContainer) -> Result<(), RuntimeError> {
+    let context = error_context(&stored.record.spec.name, uid);
     let paths = inner.config.pod(uid);
-    let request = Request::Remove { id: found.record.id.clone(), cgroup: found.record.cgroup.clone() };
+    let request = Request::Remove { id: stored.record.id.clone(), cgroup: stored.record.cgroup.clone() };
     client::call(&paths.directory, &request).await.map_err(|error| error.into_runtime_error(&context))?;
+
     let worker = inner.clone();
-    let directory = found.directory.clone();
+    let directory = stored.directory.clone();
     let uid = uid.to_owned();
-    let container = found.record.clone();
+    let container = stored.record.clone();
     blocking(move || {
         let pod = status::read_record(&paths, &uid)?.spec;
         log_paths::unlink(&worker.config.log_dir, &pod, &container.spec.name, &container.id);

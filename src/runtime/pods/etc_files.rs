@@ -36,10 +36,12 @@ fn pod_hosts(spec: &PodSpec, addresses: &[IpAddr]) -> String {
          fe00::1\tip6-allnodes\n\
          fe00::2\tip6-allrouters\n",
     );
+
     for address in addresses {
         let names: Vec<&str> = spec.fqdn.as_deref().into_iter().chain([spec.hostname.as_str()]).collect();
         text.push_str(&format!("{address}\t{}\n", names.join("\t")));
     }
+
     text
 }
 
@@ -88,15 +90,19 @@ mod tests {
         let header = "# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
             fe00::0\tip6-localnet\nfe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n";
         let aliases = "\n# Entries added by HostAliases.\n10.1.2.3\ta\tb.c\n";
+
         assert_eq!(hosts_content(&spec, address, ""), format!("{header}10.244.1.7\tweb-1\n{aliases}"));
         assert_eq!(hosts_content(&spec, &[], ""), format!("{header}{aliases}"));
+
         let plain = PodSpec { host_aliases: Vec::new(), ..spec.clone() };
         assert_eq!(hosts_content(&plain, address, ""), format!("{header}10.244.1.7\tweb-1\n"));
         let both = [address[0], "fd00::7".parse().unwrap()];
         assert_eq!(hosts_content(&plain, &both, ""), format!("{header}10.244.1.7\tweb-1\nfd00::7\tweb-1\n"));
+
         let named = PodSpec { fqdn: Some("web-1.sub.ns.svc.cluster.local".to_owned()), ..plain };
         let line = "10.244.1.7\tweb-1.sub.ns.svc.cluster.local\tweb-1\n";
         assert_eq!(hosts_content(&named, address, ""), format!("{header}{line}"));
+
         let host = PodSpec { host_network: true, ..spec };
         let first = "# Kubernetes-managed hosts file (host network).\n";
         assert_eq!(hosts_content(&host, &[], "10.0.0.9 db\n"), format!("{first}10.0.0.9 db\n{aliases}"));

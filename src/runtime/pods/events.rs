@@ -11,10 +11,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn wait_until(inner: &Inner, timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
     let mut events = inner.events.subscribe();
     let deadline = Instant::now() + timeout;
+
     loop {
         if condition() {
             return true;
         }
+
         let now = Instant::now();
         if now >= deadline {
             return false;

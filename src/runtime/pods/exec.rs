@@ -62,6 +62,7 @@ impl StdioPipes {
             pipes.requested[0] = true;
             pipes.stdin = Some((receiver, FdStream::new(write)?));
         }
+
         for (index, sender) in outputs.into_iter().enumerate() {
             let Some(sender) = sender else { continue };
             let (read, write) = pipe()?;
@@ -69,6 +70,7 @@ impl StdioPipes {
             pipes.requested[index + 1] = true;
             pipes.outputs.push((FdStream::new(read)?, sender));
         }
+
         Ok(pipes)
     }
 
@@ -107,17 +109,19 @@ pub(crate) async fn exec(
     request: ExecRequest,
     io: AttachIo,
 ) -> Result<i32, RuntimeError> {
-    let found = running_container(inner, uid, &request.container)?;
-    let record = &found.record;
+    let running = running_container(inner, uid, &request.container)?;
+    let record = &running.record;
     let context = format!("exec in container \"{}\" of pod {uid}", request.container);
     if request.command.is_empty() {
         return Err(RuntimeError::Invalid(format!("{context}: no command specified")));
     }
+
     let mut user = User::from(&record.user);
     if let Some(first) = status::read_record(&inner.config.pod(uid), uid)?.first_id {
         // The process sets its IDs before it enters the user namespace, so it needs host IDs.
         user = id_ranges::to_host_user(&user, first)?;
     }
+
     let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
     let mut env = record.env.clone();
     if request.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
@@ -126,11 +130,13 @@ pub(crate) async fn exec(
     let process =
         oci::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
     let process = serde_json::from_value(process).map_err(io::Error::from).map_err(io_error(&context))?;
+
     let AttachIo { stdin, stdout, stderr, resize } = io;
     let (pipes, stdin, stdout) = match request.tty {
         true => (StdioPipes::default(), stdin, stdout),
         false => (StdioPipes::new(stdin, [stdout, stderr]).map_err(io_error(&context))?, None, None),
     };
+
     let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(io_error(&context))?;
     let start = StartExec {
         id: record.id.clone(),
@@ -144,9 +150,11 @@ pub(crate) async fn exec(
         .call(&Request::Exec(Box::new(start)), &pipes.raw_fds())
         .await
         .map_err(|error| error.into_runtime_error(&context))?;
+
     let mut input = JoinSet::new();
     let mut output = OutputTasks::new();
     pipes.copy(&mut input, &mut output);
+
     if request.tty {
         let master = client
             .take_fd()
@@ -157,6 +165,7 @@ pub(crate) async fn exec(
         if let Some(size) = resize.as_mut().and_then(|sizes| sizes.try_recv().ok()) {
             let _ = sys::set_terminal_size(terminal.file(), size.width, size.height);
         }
+
         output.copy(terminal.clone(), stdout);
         if let Some(receiver) = stdin {
             let writer = terminal.clone();
@@ -170,6 +179,7 @@ pub(crate) async fn exec(
             input.spawn_boxed(resize_terminal(sizes, terminal));
         }
     }
+
     let code = exit_code(&mut client, &context).await?;
     output.finish().await;
     Ok(code)
@@ -196,26 +206,31 @@ async fn exit_code(client: &mut Client, context: &str) -> Result<i32, RuntimeErr
 
 /// Attaches to a container's standard streams until it exits or the client disconnects.
 pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: AttachIo) -> Result<(), RuntimeError> {
-    let found = running_container(inner, uid, name)?;
+    let running = running_container(inner, uid, name)?;
     let context = format!("attach to container \"{name}\" of pod {uid}");
+
     let AttachIo { stdin, stdout, stderr, mut resize } = io;
-    let stdin = stdin.filter(|_| found.record.spec.stdin || found.record.spec.tty);
-    let stderr = stderr.filter(|_| !found.record.spec.tty);
+    let stdin = stdin.filter(|_| running.record.spec.stdin || running.record.spec.tty);
+    let stderr = stderr.filter(|_| !running.record.spec.tty);
     // With piped input, the supervisor ends the session at EOF. Returning earlier would lose input that it has not read
     // yet.
-    let piped_input = stdin.is_some() && !found.record.spec.tty;
+    let piped_input = stdin.is_some() && !running.record.spec.tty;
     let listeners: Vec<mpsc::Sender<Bytes>> = [&stdout, &stderr].into_iter().flatten().cloned().collect();
     let pipes = StdioPipes::new(stdin, [stdout, stderr]).map_err(io_error(&context))?;
+
     let mut client = Client::connect(&inner.config.pod(uid).directory).map_err(io_error(&context))?;
-    let request = Request::Attach { id: found.record.id.clone(), streams: pipes.requested };
+    let request = Request::Attach { id: running.record.id.clone(), streams: pipes.requested };
     client.call(&request, &pipes.raw_fds()).await.map_err(|error| error.into_runtime_error(&context))?;
+
     if let Some(size) = resize.as_mut().and_then(|sizes| sizes.try_recv().ok()) {
         let first = Request::Resize { width: size.width, height: size.height };
         client.send(&first, &[]).await.map_err(io_error(&context))?;
     }
+
     let mut input = JoinSet::new();
     let mut output = OutputTasks::new();
     pipes.copy(&mut input, &mut output);
+
     let disconnected = async {
         for listener in &listeners {
             listener.closed().await;
@@ -223,6 +238,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
         while input.join_next().await.is_some() {}
     };
     tokio::pin!(disconnected);
+
     loop {
         let size = async {
             match &mut resize {
@@ -245,6 +261,7 @@ pub(crate) async fn attach(inner: &Arc<Inner>, uid: &str, name: &str, io: Attach
             },
         }
     }
+
     output.finish().await;
     Ok(())
 }

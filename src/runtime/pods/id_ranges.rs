@@ -30,6 +30,7 @@ pub(crate) fn allocate(config: &PodsConfig, uid: &str) -> Result<u32, RuntimeErr
             Err(error) => return Err(error),
         }
     }
+
     let delegated = ["/etc/subuid", "/etc/subgid"].map(|path| fs::read_to_string(path).unwrap_or_default());
     choose(uid, &delegated.join("\n"), &taken).ok_or_else(|| {
         RuntimeError::Transient(format!(
@@ -43,11 +44,13 @@ pub(crate) fn allocate(config: &PodsConfig, uid: &str) -> Result<u32, RuntimeErr
 fn choose(uid: &str, delegated: &str, taken: &BTreeSet<u32>) -> Option<u32> {
     let entries: Vec<(&str, Range<u64>)> = delegated.lines().filter_map(parse_subid_line).collect();
     let range = entries.iter().find(|(name, _)| *name == SUBID_OWNER).map_or(DEFAULT_ID_RANGE, |(_, ids)| ids.clone());
+
     let size = u64::from(USERNS_ID_COUNT);
     // Exclude the host's own first block, and `u32::MAX`, which is not a valid ID.
     let from = range.start.max(size).div_ceil(size);
     let to = range.end.min(u32::MAX.into()) / size;
     let count = to.checked_sub(from).filter(|count| *count > 0)?;
+
     let offset = Sha256::digest(uid).iter().take(4).fold(0, |sum, byte| sum << 8 | u64::from(*byte));
     let is_reserved = |first: &u64| {
         entries.iter().any(|(name, ids)| *name != SUBID_OWNER && ids.start < first + size && *first < ids.end)

@@ -90,6 +90,7 @@ pub(crate) async fn copy_out(stream: &FdStream, sender: Option<mpsc::Sender<Byte
         let _ = running.changed().await;
         tokio::time::sleep(EXIT_GRACE).await;
     });
+
     loop {
         let bytes = tokio::select! {
             biased;
@@ -99,6 +100,7 @@ pub(crate) async fn copy_out(stream: &FdStream, sender: Option<mpsc::Sender<Byte
         let Some(bytes) = bytes else { return };
         deliver(sender.as_ref(), bytes).await;
     }
+
     let mut left = MAX_PIPE_SIZE;
     while left > 0
         && let Some(bytes) = stream.read_buffered()
@@ -136,10 +138,12 @@ mod tests {
         // A background child keeps the pipe open.
         let mut child = File::from(write);
         child.write_all(&[b'x'; CHUNK_SIZE + 100]).unwrap();
+
         let stream = FdStream::new(read).unwrap();
         let (sender, mut receiver) = mpsc::channel(1);
         sender.send(Bytes::new()).await.unwrap();
         let exited = watch::channel(()).1;
+
         let client = async {
             let mut received = 0;
             loop {
@@ -148,6 +152,7 @@ mod tests {
                 received += bytes.len();
             }
         };
+
         assert_eq!(tokio::join!(copy_out(&stream, Some(sender), exited), client).1, CHUNK_SIZE + 100);
     }
 }

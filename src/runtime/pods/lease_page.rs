@@ -62,6 +62,7 @@ mod tests {
         let writer = LeasePage::open(&path).unwrap();
         let reader = LeasePage::open(&path).unwrap();
         assert_eq!(reader.read(), FencingLease::default());
+
         let lease = FencingLease { epoch: 3, until: Duration::from_secs(77) };
         writer.write(lease);
         assert_eq!(reader.read(), lease);
@@ -69,6 +70,7 @@ mod tests {
         assert!(!reader.read().admits(3, Duration::from_secs(77)), "expired");
         assert!(!reader.read().admits(2, Duration::from_secs(1)), "earlier epoch");
         assert!(!FencingLease { epoch: 0, until: Duration::MAX }.admits(0, Duration::ZERO), "never admitted");
+
         let after_reboot = LeasePage { boot: reader.boot ^ 1, ..reader };
         assert_eq!(after_reboot.read(), FencingLease::default());
     }

@@ -96,11 +96,11 @@ impl Inner {
     pub(crate) fn other_agent_mounts(&self) -> Vec<PathBuf> {
         let mut cached = self.other_agent_mounts.lock();
         match &*cached {
-            Some((scanned_at, found)) if scanned_at.elapsed() < OTHER_MOUNTS_TTL => found.clone(),
+            Some((scanned_at, mounts)) if scanned_at.elapsed() < OTHER_MOUNTS_TTL => mounts.clone(),
             _ => {
-                let found = sys::other_agent_mounts(&self.config.pods(), &self.config.pins()).unwrap_or_default();
-                *cached = Some((Instant::now(), found.clone()));
-                found
+                let mounts = sys::other_agent_mounts(&self.config.pods(), &self.config.pins()).unwrap_or_default();
+                *cached = Some((Instant::now(), mounts.clone()));
+                mounts
             }
         }
     }
@@ -137,11 +137,13 @@ impl LocalPods {
                 config.state_dir.display()
             )));
         }
+
         // The directory holds Secret volumes and container files.
         sys::ensure_private_dir(&config.state_dir).map_err(io_error(config.state_dir.display()))?;
         for directory in [config.pods(), config.pins(), config.trash()] {
             fs::create_dir_all(&directory).map_err(io_error(directory.display()))?;
         }
+
         // Pins stay in this mount namespace; volumes must propagate to the supervisors' namespaces.
         if sys::self_bind(&config.pins()).map_err(io_error("namespaces"))? {
             sys::make_private(&config.pins()).map_err(io_error("namespaces"))?;
@@ -151,14 +153,18 @@ impl LocalPods {
             sys::make_private(&config.pods()).map_err(io_error("pods"))?;
             sys::make_shared(&config.pods()).map_err(io_error("pods"))?;
         }
+
         sys::become_subreaper().map_err(io_error("subreaper"))?;
         let hierarchies = Hierarchies::detect().map_err(io_error("cgroups"))?;
         hierarchies.create(&config.supervisors_cgroup(), false).map_err(io_error("cgroups"))?;
+
         let lease = config.lease_page.parent().map_or(Ok(()), fs::create_dir_all);
         let lease = lease.and_then(|()| LeasePage::open(&config.lease_page)).map_err(io_error("fencing"))?;
+
         for entry in fs::read_dir(config.trash()).into_iter().flatten().flatten() {
             let _ = sandbox::remove_pod_dir(&entry.path());
         }
+
         let inner = Arc::new(Inner {
             config,
             hierarchies,
@@ -175,10 +181,11 @@ impl LocalPods {
         });
         let monitor_guard = Arc::new(MonitorGuard(Arc::clone(&inner)));
 
-        let mut found: Vec<String> = status::uids(&inner.config)?;
-        found.retain(|uid| !inner.config.pod(uid).released().exists());
-        let starts = found.into_iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid));
+        let mut unreleased: Vec<String> = status::uids(&inner.config)?;
+        unreleased.retain(|uid| !inner.config.pod(uid).released().exists());
+        let starts = unreleased.into_iter().map(|uid| crate::pods::monitor::watch(inner.clone(), uid));
         futures::future::join_all(starts).await;
+
         Ok(Self { inner, _monitor_guard: monitor_guard })
     }
 
@@ -284,19 +291,21 @@ impl Pods for LocalPods {
 
     async fn writable_paths(&self, uid: &str) -> Result<BTreeMap<String, Vec<PathBuf>>, RuntimeError> {
         let paths = self.inner.config.pod(validate_uid(uid)?);
+
         crate::images::blocking(move || {
             let running = status::containers(&paths)?.into_iter().filter(StoredContainer::is_running);
-            let writable = running.map(|found| {
-                let log = found.log(&paths).parent().map(Path::to_owned);
-                let volumes = Some(found.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());
-                let upper = found.directory.join("upper");
-                let message =
-                    Some(found.directory.join(crate::supervisor::protocol::MESSAGE_FILE)).filter(|path| path.exists());
+            let writable = running.map(|container| {
+                let log = container.log(&paths).parent().map(Path::to_owned);
+                let volumes = Some(container.directory.join(super::rootfs::EMPTY_VOLUMES)).filter(|path| path.exists());
+                let upper = container.directory.join("upper");
+                let message = Some(container.directory.join(crate::supervisor::protocol::MESSAGE_FILE))
+                    .filter(|path| path.exists());
                 (
-                    found.record.spec.name.clone(),
+                    container.record.spec.name.clone(),
                     std::iter::once(upper).chain(volumes).chain(message).chain(log).collect(),
                 )
             });
+
             Ok(writable.collect())
         })
         .await

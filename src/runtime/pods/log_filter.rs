@@ -54,6 +54,7 @@ impl LogFilter {
         {
             return;
         }
+
         let before = out.len();
         if self.timestamps && !self.in_line {
             out.extend_from_slice(line.time.as_bytes());
@@ -64,6 +65,7 @@ impl LogFilter {
             out.push(b'\n');
         }
         self.in_line = line.partial;
+
         if let Some(bytes_left) = &mut self.bytes_left {
             let added = (out.len() - before) as u64;
             if added > *bytes_left {
@@ -85,7 +87,8 @@ pub(crate) fn tail_start(content: &[u8], lines: u64) -> (usize, u64) {
     if lines == 0 {
         return (content.len(), 0);
     }
-    let mut found = 0;
+
+    let mut counted = 0;
     let mut start = content.len();
     let mut end = content.len();
     while end > 0 {
@@ -93,15 +96,17 @@ pub(crate) fn tail_start(content: &[u8], lines: u64) -> (usize, u64) {
         let line = &content[line_start..end];
         // Partial entries belong to the entry that completes the line.
         if end == content.len() || !parse(line).is_some_and(|line| line.partial) {
-            if found == lines {
+            if counted == lines {
                 break;
             }
-            found += 1;
+            counted += 1;
         }
+
         start = line_start;
         end = line_start;
     }
-    (start, found)
+
+    (start, counted)
 }
 
 #[cfg(test)]
@@ -157,9 +162,10 @@ mod tests {
     #[test]
     fn tails_count_whole_lines() {
         let tail = |lines| {
-            let (start, found) = tail_start(LOG.as_bytes(), lines);
-            (LOG[start..].lines().count(), found)
+            let (start, counted) = tail_start(LOG.as_bytes(), lines);
+            (LOG[start..].lines().count(), counted)
         };
+
         assert_eq!(tail(0), (0, 0));
         assert_eq!(tail(1), (1, 1));
         assert_eq!(tail(2), (2, 2));
@@ -172,13 +178,14 @@ mod tests {
         let log =
             format!("{LOG}2026-01-01T00:00:05.000000000Z stdout P the-\n2026-01-01T00:00:05.000000000Z stdout P end\n");
         let tail = |lines| {
-            let (start, found) = tail_start(log.as_bytes(), lines);
+            let (start, counted) = tail_start(log.as_bytes(), lines);
             let mut view =
                 LogFilter::new(&LogOptions { tail_lines: Some(lines), ..Default::default() }, SystemTime::now());
             let mut out = Vec::new();
             log[start..].lines().for_each(|line| view.push(line.as_bytes(), &mut out));
-            (String::from_utf8(out).unwrap(), found)
+            (String::from_utf8(out).unwrap(), counted)
         };
+
         assert_eq!(tail(1), ("the-end".to_owned(), 1));
         assert_eq!(tail(2), ("four words are here\nthe-end".to_owned(), 2));
         assert_eq!(tail(9).1, 5);

@@ -82,13 +82,16 @@ mod tests {
         let pod = PodSpec { uid: "u-1".into(), namespace: "prod".into(), name: "web-0".into(), ..PodSpec::default() };
         let log = container_log(&root, &pod, "main", 2);
         assert_eq!(log, root.join("pods/prod_web-0_u-1/main/2.log"));
+
         fs::create_dir_all(log.parent().unwrap()).unwrap();
         fs::write(&log, "line").unwrap();
         link(&root, &pod, "main", 2, "c0ffee").unwrap();
         link(&root, &pod, "main", 2, "c0ffee").unwrap();
+
         fs::rename(&root, dir.path().join("mounted")).unwrap();
         let link = dir.path().join("mounted/containers/web-0_prod_main-c0ffee.log");
         assert_eq!(fs::read_to_string(&link).unwrap(), "line");
+
         unlink(&dir.path().join("mounted"), &pod, "main", "c0ffee");
         assert!(fs::symlink_metadata(&link).is_err());
     }

@@ -42,6 +42,7 @@ pub(crate) async fn logs(
     let uid = uid.to_owned();
     let name = name.to_owned();
     let reader = blocking(move || LogReader::open(&worker, &uid, &name, &options)).await?;
+
     let (sender, receiver) = mpsc::channel(16);
     task::spawn(async move {
         if let Err(error) = reader.run(&sender).await {
@@ -80,6 +81,7 @@ impl LogReader {
     fn open(inner: &Inner, uid: &str, name: &str, options: &LogOptions) -> Result<Self, RuntimeError> {
         let paths = inner.config.pod(uid);
         status::read_record(&paths, uid)?;
+
         let mut attempts = status::containers(&paths)?;
         attempts.retain(|attempt| attempt.record.spec.name == name);
         attempts.sort_by_key(|attempt| attempt.record.spec.attempt);
@@ -89,8 +91,10 @@ impl LogReader {
             let which = if options.previous { "previous terminated container" } else { "container" };
             RuntimeError::NotFound(format!("{which} \"{name}\" of pod {uid}"))
         })?;
+
         let path = attempt.log(&paths);
         let context = format!("log of container \"{name}\" of pod {uid}");
+
         let mut inotify = None;
         if options.follow {
             // Watch before the first read, so that no write is missed.
@@ -102,6 +106,7 @@ impl LogReader {
             watcher.watch(&attempt.directory).map_err(io_error(&context))?;
             inotify = Some(watcher);
         }
+
         Ok(Self {
             files: open_log_files(&path, options.tail_lines).map_err(io_error(&context))?,
             path,
@@ -124,16 +129,19 @@ impl LogReader {
             }
             current = Some(file);
         }
+
         let Some(inotify) = self.inotify.take().filter(|_| self.follow) else {
             return Ok(());
         };
         let inotify = sys::register(inotify, Interest::READABLE).map_err(io_error(&context))?;
+
         loop {
             // Check before reading, so that everything written before the exit is read.
             let exited = has_exited(&self.container);
             if !self.catch_up(&mut current, sender).await? || exited {
                 return Ok(());
             }
+
             tokio::select! {
                 ready = tokio::time::timeout(POLL_INTERVAL, inotify.readable()) => {
                     if let Ok(Ok(mut ready)) = ready {
@@ -153,17 +161,20 @@ impl LogReader {
             {
                 return Ok(false);
             }
-            let open_inode = current.as_ref().and_then(|file| file.metadata().ok()).map(|found| found.ino());
-            let newest = fs::metadata(&self.path).ok().map(|found| found.ino());
+
+            let open_inode = current.as_ref().and_then(|file| file.metadata().ok()).map(|metadata| metadata.ino());
+            let newest = fs::metadata(&self.path).ok().map(|metadata| metadata.ino());
             if newest.is_none() || open_inode == newest {
                 return Ok(true);
             }
+
             // The log was rotated: finish the old file before opening the new one.
             if let Some(file) = current
                 && !self.drain(file, sender).await?
             {
                 return Ok(false);
             }
+
             *current = File::open(&self.path).ok();
             if current.is_none() {
                 return Ok(true);
@@ -178,6 +189,7 @@ impl LogReader {
             if read == 0 {
                 return Ok(true);
             }
+
             let mut out = Vec::new();
             for piece in buffer[..read].split_inclusive(|byte| *byte == b'\n') {
                 self.partial_line.extend_from_slice(piece);
@@ -187,6 +199,7 @@ impl LogReader {
                     self.partial_line.clear();
                 }
             }
+
             if !out.is_empty() && sender.send(Ok(out.into())).await.is_err() {
                 return Ok(false);
             }
@@ -199,8 +212,9 @@ impl LogReader {
 
 /// Opens the files of a log, oldest first, each with its start offset.
 fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>> {
-    let mut found = Vec::new();
+    let mut files = Vec::new();
     let mut remaining = tail;
+
     for n in 0..MAX_ROTATED_FILES {
         let name = if n == 0 { path.to_owned() } else { rotated_path(path, n) };
         let mut file = match File::open(name) {
@@ -209,21 +223,24 @@ fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>
             Err(error) if error.kind() == io::ErrorKind::NotFound => break,
             Err(error) => return Err(error),
         };
+
         let mut start = 0;
         if let Some(lines) = remaining {
             let mut content = Vec::new();
             file.read_to_end(&mut content)?;
-            let (from, found_lines) = tail_start(&content, lines);
+            let (from, counted) = tail_start(&content, lines);
             start = from as u64;
-            remaining = Some(lines - found_lines);
+            remaining = Some(lines - counted);
         }
-        found.push((file, start));
+
+        files.push((file, start));
         if remaining == Some(0) {
             break;
         }
     }
-    found.reverse();
-    Ok(found)
+
+    files.reverse();
+    Ok(files)
 }
 
 fn has_exited(container: &Path) -> bool {

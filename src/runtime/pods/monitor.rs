@@ -64,12 +64,14 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
     let lock = tokio::time::timeout(RESTART_TIMEOUT, inner.lock_supervisor(uid)).await.map_err(|_| {
         RuntimeError::Transient(format!("pod {uid}: its new supervisor is not ready after {RESTART_TIMEOUT:?}"))
     })?;
+
     if !status::is_supervisor_alive(&inner.config.pod(uid))? {
         restart_supervisor(inner, uid, lock).await?;
     } else {
         // If the agent restarted in a new mount namespace, the namespace pins are gone although the namespaces exist.
         let worker = inner.clone();
         let uid = uid.to_owned();
+
         blocking(move || {
             let paths = worker.config.pod(&uid);
             let record = status::read_record(&paths, &uid)?;
@@ -82,6 +84,7 @@ async fn ensure_supervisor(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeE
         })
         .await?;
     }
+
     Ok(())
 }
 
@@ -92,6 +95,7 @@ async fn restart_supervisor(
 ) -> Result<(), RuntimeError> {
     pipes::sync(inner, uid).await;
     let paths = inner.config.pod(uid);
+
     let running: Vec<ProcessId> = status::containers(&paths)?
         .iter()
         .filter(|container| container.is_running())
@@ -104,6 +108,7 @@ async fn restart_supervisor(
         sandbox::pin_namespaces(&paths, &record.spec, holder.pid, pause)
             .map_err(crate::images::io_error(format!("pod {uid}: pin namespaces")))?;
     }
+
     // The containers may have been reparented to this process; then only it can collect their exit status.
     for process in running.iter().copied() {
         task::spawn(report_exit(Arc::downgrade(inner), uid.to_owned(), process));
@@ -111,16 +116,19 @@ async fn restart_supervisor(
     if !running.is_empty() {
         task::spawn(reap_strays(running));
     }
+
     let guard = earlier.and_then(|processes| processes.guard);
     let worker = inner.clone();
     let name = uid.to_owned();
     blocking(move || {
         // This closure runs on when its monitor is aborted, so it owns the lock.
         let _lock = lock;
+
         // Recreate the cgroups and mounts, which a reboot removes.
         let paths = worker.config.pod(&name);
         sandbox::ensure_resources(&worker, &status::read_record(&paths, &name)?, &paths)?;
         sandbox::spawn_supervisor(&worker, &name)?;
+
         // The new supervisor has killed the old one's guard, which was reparented to this process. Reap it.
         if let Some(guard) = guard {
             task::spawn(pidfd::wait_for_exit(guard));
@@ -144,6 +152,7 @@ async fn report_exit(inner: Weak<Inner>, uid: String, process: ProcessId) {
     let Some(exit) = pidfd::wait_for_exit(process).await else {
         return;
     };
+
     let request = Request::Reaped { process, code: exit.code, signal: exit.signal };
     for _ in 0..MAX_REPORT_ATTEMPTS {
         let Some(paths) = inner.upgrade().map(|inner| inner.config.pod(&uid)) else {
@@ -161,6 +170,7 @@ async fn report_exit(inner: Weak<Inner>, uid: String, process: ProcessId) {
 async fn reap_strays(adopted: Vec<ProcessId>) {
     let own_session = sys::session_of(std::process::id() as i32);
     let adopted_pids: HashSet<i32> = adopted.iter().map(|process| process.pid).collect();
+
     loop {
         // Check before reaping, so that one more pass runs after the last container has exited.
         let last = !adopted.iter().any(|process| sys::start_time(process.pid) == Some(process.start_time));
@@ -172,6 +182,7 @@ async fn reap_strays(adopted: Vec<ProcessId>) {
                 sys::wait_child(child);
             }
         }
+
         if last {
             return;
         }
@@ -189,6 +200,7 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
         if !paths.record().exists() || paths.released().exists() {
             return;
         }
+
         if !std::mem::take(&mut has_supervisor)
             && let Err(error) = ensure_supervisor(&strong, &uid).await
         {
@@ -200,17 +212,20 @@ async fn monitor(inner: Weak<Inner>, uid: String, mut has_supervisor: bool) {
             delay = (delay * 2).min(MAX_RETRY_DELAY);
             continue;
         }
+
         delay = RETRY_DELAY;
         pipes::sync(&strong, &uid).await;
         // Events from before the subscription are lost.
         strong.notify(&uid);
         let supervisor = status::processes(&paths).ok().flatten().map(|processes| processes.supervisor);
         drop(strong);
+
         let events = forward_events(&inner, &uid, &paths.directory);
         let Some(supervisor) = supervisor else {
             events.await;
             continue;
         };
+
         // The connection can outlive the supervisor: a child that has not reached execve shares it.
         let mut exit = pin!(pidfd::wait_for_exit(supervisor));
         tokio::select! {

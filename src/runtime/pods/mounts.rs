@@ -55,6 +55,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
     let privileged = container.security.privileged;
     let sys_mode = if privileged { "rw" } else { "ro" };
     let shm = if pod.host_ipc { PathBuf::from("/dev/shm") } else { directory.join("shm") };
+
     // Image volumes come first: their sources are paths in the root file system, which no other mount may redirect, and
     // they must not hide a claim mounted at the same path.
     let image_volume = |ImageVolume { source, target }: &ImageVolume| json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rw"] });
@@ -72,6 +73,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
     ]);
     mounts.extend(cgroup_mounts(inputs, sys_mode));
     mounts.push(bind(&shm, Path::new("/dev/shm"), false));
+
     let is_user_mount = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
     let read_only_root = container.security.read_only_root;
     // The kubelet's hosts file stays writable under a read-only root, unlike the files that containerd provides.
@@ -81,6 +83,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
         (directory.join("resolv.conf"), "/etc/resolv.conf", read_only_root),
     ];
     let message = (inputs.termination_message.to_owned(), container.termination_message_path.as_str(), false);
+
     let mut ordered: Vec<(PathBuf, Value)> = Vec::new();
     for (source, target, read_only) in
         etc_files.into_iter().chain([message]).filter(|(_, target, _)| !target.is_empty())
@@ -92,10 +95,12 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
             ordered.push((target, mount));
         }
     }
+
     for mount in &container.mounts {
         ordered.push((mount.target.clone(), volume(mount, &destination(&container.mounts, mount))));
     }
     ordered.sort_by_key(|(target, _)| depth(target));
+
     mounts.extend(inputs.mount_guard.map(MountGuard::first));
     mounts.extend(ordered.into_iter().map(|(_, mount)| mount));
     mounts.extend(inputs.mount_guard.map(MountGuard::last));
@@ -109,11 +114,13 @@ fn volume(mount: &Mount, destination: &Path) -> Value {
             if mount.all_read_only {
                 bound["options"][2] = json!("rro");
             }
+
             bound["options"][1] = json!(match mount.propagation {
                 MountPropagation::None => "rprivate",
                 MountPropagation::HostToContainer => "rslave",
                 MountPropagation::Bidirectional => "rshared",
             });
+
             bound
         }
         MountSource::Tmpfs(size) => {
@@ -134,10 +141,12 @@ fn cgroup_mounts(inputs: &SpecInputs<'_>, mode: &str) -> Vec<Value> {
         // (nsdelegate).
         return vec![bind(target, target, false)];
     }
+
     if inputs.unified || !shared {
         let options = ["nosuid", "noexec", "nodev", "relatime", mode];
         return vec![json!({ "destination": target, "type": "cgroup", "source": "cgroup", "options": options })];
     }
+
     // libcontainer would look up its process in the host's /proc by its PID in the pod's namespace, and find the wrong
     // process or none.
     let options = ["nosuid", "noexec", "nodev", "mode=755", "size=64k"];
@@ -152,6 +161,7 @@ fn cgroup_mounts(inputs: &SpecInputs<'_>, mode: &str) -> Vec<Value> {
             }));
         }
     }
+
     mounts
 }
 

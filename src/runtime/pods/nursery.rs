@@ -52,6 +52,7 @@ impl Nursery {
             connection = Connection::open(config)?;
             connection.send_request(directory, stdout, stderr)?;
         }
+
         let pid = connection.receive_pid()?;
         *slot = Some(connection);
         Ok(pid)
@@ -62,6 +63,7 @@ impl Connection {
     fn open(config: &PodsConfig) -> io::Result<Self> {
         let (socket, child_socket) =
             socketpair(AddressFamily::Unix, SockType::SeqPacket, None, SockFlag::SOCK_CLOEXEC)?;
+
         let binary = &config.supervisor_exe;
         let process = Command::new(binary)
             .args(&config.supervisor_args)
@@ -72,6 +74,7 @@ impl Connection {
             .stdout(Stdio::null())
             .spawn()
             .map_err(|error| io::Error::new(error.kind(), format!("run {}: {error}", binary.display())))?;
+
         Ok(Self { socket, process })
     }
 

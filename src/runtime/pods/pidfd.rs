@@ -33,10 +33,12 @@ pub(crate) async fn wait_for_exit(process: ProcessId) -> Option<ExitInfo> {
 pub(crate) async fn wait_for_namespace_init(init: ProcessId) -> Option<ExitInfo> {
     let namespace_of = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/pid")).ok();
     let mut exit = pin!(wait_for_exit(init));
+
     loop {
         if let Ok(status) = tokio::time::timeout(REAP_DELAY, &mut exit).await {
             return status;
         }
+
         let Some(namespace) = namespace_of(init.pid) else { continue };
         for child in sys::children() {
             if child != init.pid && namespace_of(child).as_ref() == Some(&namespace) {

@@ -27,6 +27,7 @@ impl Pipes {
 pub(crate) async fn sync(inner: &Arc<Inner>, uid: &str) {
     let worker = inner.clone();
     let uid = uid.to_owned();
+
     // If the state cannot be read, the open pipes stay open until the next call.
     let _ = blocking(move || {
         // Lock before reading the state, so that the newest state is applied last.
@@ -37,12 +38,14 @@ pub(crate) async fn sync(inner: &Arc<Inner>, uid: &str) {
             pipes.remove(&uid);
             return Ok(());
         }
+
         let open = pipes.entry(uid).or_default();
-        open.retain(|id, _| running.iter().any(|found| found.record.id == *id));
-        for found in running.iter().filter(|found| !found.record.spec.tty) {
-            open.entry(found.record.id.clone())
-                .or_insert_with(|| open_pipes(&found.directory).into_iter().map(|(_, file)| file).collect());
+        open.retain(|id, _| running.iter().any(|container| container.record.id == *id));
+        for container in running.iter().filter(|container| !container.record.spec.tty) {
+            open.entry(container.record.id.clone())
+                .or_insert_with(|| open_pipes(&container.directory).into_iter().map(|(_, file)| file).collect());
         }
+
         Ok(())
     })
     .await;

@@ -22,6 +22,7 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
             problems.push(error.to_string());
         }
     };
+
     match Hierarchies::detect() {
         Ok(hierarchies) => {
             // Kill the whole tree at once. On a hybrid host the supervisors' v2 cgroup also holds the containers'
@@ -31,19 +32,23 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
         }
         Err(error) => record_error(Err(error)),
     }
+
     for uid in status::uids(config).unwrap_or_default() {
         log_paths::remove_pod_logs(config, &uid);
         let Ok(Some(processes)) = status::processes(&config.pod(&uid)) else {
             continue;
         };
+
         let deadline = Instant::now() + KILL_TIMEOUT;
         while pidfd::is_alive(processes.supervisor).unwrap_or(true) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
+
     record_error(sys::unmount_below(&[&config.pins(), &config.pods()]));
     // The page may not exist.
     let _ = fs::remove_file(&config.lease_page);
+
     if problems.is_empty() {
         for directory in [config.pins(), config.pods(), config.trash()] {
             if directory.exists()
@@ -53,5 +58,6 @@ pub fn purge(config: &PodsConfig) -> Vec<String> {
             }
         }
     }
+
     problems
 }

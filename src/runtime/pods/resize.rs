@@ -23,38 +23,44 @@ fn apply(inner: &Inner, uid: &str, desired: &Resize) -> Result<(), RuntimeError>
     let context = format!("pod {}/{}", pod.spec.namespace, pod.spec.name);
     let group = inner.config.pod_cgroup(uid);
     let before = pod.spec.size();
+
     let (running, exited): (Vec<_>, Vec<_>) =
         status::containers(&paths)?.into_iter().partition(StoredContainer::is_running);
+
     let mut changes = Vec::new();
     let mut violations = check_memory_limit(inner, &group, "pod", before.memory, desired.pod.memory);
-    for found in running {
-        let Some(limits) = desired.containers.get(&found.record.spec.name) else { continue };
-        let subject = format!("container {:?}", found.record.spec.name);
+    for container in running {
+        let Some(limits) = desired.containers.get(&container.record.spec.name) else { continue };
+        let subject = format!("container {:?}", container.record.spec.name);
         violations.extend(check_memory_limit(
             inner,
-            &found.record.cgroup,
+            &container.record.cgroup,
             &subject,
-            found.record.spec.limits.memory,
+            container.record.spec.limits.memory,
             limits.memory,
         ));
-        changes.push((found, limits));
+        changes.push((container, limits));
     }
+
     if !violations.is_empty() {
         return Err(RuntimeError::Transient(format!("cannot decrease memory limits: {}", violations.join(", "))));
     }
+
     let set_pod_size = |set_pod_size: PodSize| PodLimits::from(set_pod_size).apply(&inner.hierarchies, &group);
     set_pod_size(before.envelope(desired.pod)).map_err(io_error(&context))?;
-    for (mut found, limits) in changes {
-        PodLimits::from(limits).apply(&inner.hierarchies, &found.record.cgroup).map_err(io_error(&context))?;
-        found.record.spec.limits.clone_from(limits);
-        record::write(&found.directory.join(CONTAINER_FILE), &found.record).map_err(io_error(&context))?;
+    for (mut container, limits) in changes {
+        PodLimits::from(limits).apply(&inner.hierarchies, &container.record.cgroup).map_err(io_error(&context))?;
+        container.record.spec.limits.clone_from(limits);
+        record::write(&container.directory.join(CONTAINER_FILE), &container.record).map_err(io_error(&context))?;
     }
+
     // An exited container keeps its cgroup, and cgroup v1 rejects a CPU quota below that of a child.
     let cpu_quota = desired.pod.cpu_quota;
-    for found in exited.iter().filter(|found| found.record.spec.limits.cpu_quota > cpu_quota) {
+    for container in exited.iter().filter(|container| container.record.spec.limits.cpu_quota > cpu_quota) {
         let lowered = PodLimits::from(PodSize { cpu_shares: None, cpu_quota, memory: None });
-        lowered.apply(&inner.hierarchies, &found.record.cgroup).map_err(io_error(&context))?;
+        lowered.apply(&inner.hierarchies, &container.record.cgroup).map_err(io_error(&context))?;
     }
+
     set_pod_size(desired.pod).map_err(io_error(&context))?;
     let PodSize { cpu_shares, cpu_quota, memory } = desired.pod;
     pod.spec.cpu_shares = cpu_shares;
@@ -72,6 +78,7 @@ fn check_memory_limit(
     limit: Option<i64>,
 ) -> Vec<String> {
     let Some(limit) = limit.filter(|limit| before.is_none_or(|before| *limit < before)) else { return Vec::new() };
+
     let used = cgroup::memory_usage(&inner.hierarchies, group).and_then(|used| i64::try_from(used).ok());
     let used = used.filter(|used| *used >= limit);
     used.map(|used| format!("attempting to set {subject} memory limit ({limit}) below current usage ({used})"))

@@ -21,10 +21,12 @@ pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<bool> {
     if merged::resolve(layers, dev)?.path != dev {
         return Err(io::Error::other("the image's /dev is a symbolic link; it must be a directory"));
     }
+
     let mut ordered: Vec<&Mount> = mounts.iter().collect();
     ordered.sort_by_key(|mount| depth(&mount.target));
     let mut mounted: Vec<PathBuf> = ["/proc", "/dev", "/sys"].map(PathBuf::from).into();
     let mut needs_guard = false;
+
     for mount in ordered {
         let path = merged::resolve_until(layers, &destination(mounts, mount), &mounted)?.path;
         let target = &mount.target;
@@ -34,11 +36,13 @@ pub(crate) fn check(layers: &[PathBuf], mounts: &[Mount]) -> io::Result<bool> {
         if path == dev {
             return Err(io::Error::other(format!("mountPath {target:?} is the image's link to /dev; mount at /dev")));
         }
+
         // `/dev` has no links yet.
         let in_dev = path.parent() == Some(dev) && path.file_name().is_some();
         needs_guard |= !in_dev && mounted.iter().any(|outer| path.starts_with(outer) && path != *outer);
         mounted.push(path);
     }
+
     Ok(needs_guard)
 }
 
@@ -54,6 +58,7 @@ pub(crate) fn image_volumes(
     if image.volumes.len() > MAX_IMAGE_VOLUMES {
         return Err(io::Error::other(format!("the image declares more than {MAX_IMAGE_VOLUMES} volumes")));
     }
+
     let mut present = Vec::new();
     let mut absent = Vec::new();
     for declared in &image.volumes {
@@ -62,6 +67,7 @@ pub(crate) fn image_volumes(
         if target.to_str().is_none() {
             return Err(io::Error::other(format!("the image's volume {declared:?} links to a name that is not UTF-8")));
         }
+
         let relative = target.strip_prefix("/").unwrap_or(&target);
         match file {
             Some((_, metadata)) if metadata.is_dir() => {
@@ -75,6 +81,7 @@ pub(crate) fn image_volumes(
             _ => {}
         }
     }
+
     present.append(&mut absent);
     Ok(present)
 }
@@ -86,11 +93,13 @@ pub(crate) fn make_nested_mount_points(mounts: &[Mount], pod_volumes: &Path) -> 
         let target = normalize(&inner.target);
         let Some((outer, relative)) = enclosing(mounts, &target) else { continue };
         let (true, MountSource::Bind(volume)) = (outer.read_only, &outer.source) else { continue };
-        let found = sys::open_beneath(&subpath::open_path_fd(volume)?, relative, libc::O_PATH);
+
+        let opened = sys::open_beneath(&subpath::open_path_fd(volume)?, relative, libc::O_PATH);
         // A symlink that leaves the volume is resolved later, in the container.
-        if !found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
+        if !opened.is_err_and(|error| error.kind() == io::ErrorKind::NotFound) {
             continue;
         }
+
         let is_file = matches!(&inner.source, MountSource::Bind(source) if source.exists() && !source.is_dir());
         let created = match volume.starts_with(pod_volumes) {
             true => create_mount_point(volume, relative, is_file),
@@ -103,6 +112,7 @@ pub(crate) fn make_nested_mount_points(mounts: &[Mount], pod_volumes: &Path) -> 
             ))
         })?;
     }
+
     Ok(())
 }
 

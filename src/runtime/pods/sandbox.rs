@@ -35,6 +35,7 @@ pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStat
     if paths.released().exists() {
         return Err(released_error(&spec.uid));
     }
+
     let is_recorded = paths.record().exists();
     if !is_recorded {
         let inner = inner.clone();
@@ -42,11 +43,13 @@ pub(crate) async fn create(inner: &Arc<Inner>, spec: &PodSpec) -> Result<PodStat
         let paths = paths.clone();
         blocking(move || prepare(&inner, &spec, &paths)).await?;
     }
+
     if is_recorded || paths.file(PROCESS_FILE).exists() {
         monitor::watch(inner.clone(), spec.uid.clone()).await?;
     } else {
         monitor::watch_new(inner, spec.uid.clone()).await?;
     }
+
     let config = inner.config.clone();
     let uid = spec.uid.clone();
     blocking(move || status::pod(&config, &uid)).await
@@ -92,14 +95,17 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
     if paths.released().exists() {
         return Err(released_error(uid));
     }
+
     let record = status::read_record(&paths, uid)?;
     let spec = &record.spec;
     let context = format!("pod {}/{}: supervisor", spec.namespace, spec.name);
+
     // Every pod has its own UTS namespace, so a missing pin means that the namespaces will be new.
     if !sys::is_mount_point(&paths.pins.join("uts")) {
         record::write_volatile(&paths.sandbox_record(), &SandboxRecord { since: SystemTime::now() })
             .map_err(io_error(&context))?;
     }
+
     let boot = BootConfig {
         hostname: spec.nodename().to_owned(),
         first_id: record.first_id,
@@ -119,6 +125,7 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
         termination_grace: spec.termination_grace,
     };
     record::write_volatile(&paths.file(BOOT_FILE), &boot).map_err(io_error(&context))?;
+
     let log = fs::OpenOptions::new()
         .create(true)
         .append(true)
@@ -129,6 +136,7 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
     let pid =
         inner.nursery.spawn_supervisor(&inner.config, &paths.directory, &stdout, &log).map_err(io_error(&context))?;
     drop(stdout);
+
     let mut message = String::new();
     fs::File::from(ready_pipe).read_to_string(&mut message).map_err(io_error(&context))?;
     if message != "ready\n" {
@@ -137,6 +145,7 @@ pub(crate) fn spawn_supervisor(inner: &Inner, uid: &str) -> Result<(), RuntimeEr
         let reason = if reason.is_empty() { exit.as_str() } else { reason };
         return Err(RuntimeError::Transient(format!("{context}: {reason}")));
     }
+
     pin_namespaces(
         &paths,
         spec,
@@ -152,6 +161,7 @@ fn reap_failed_supervisor(pid: i32) -> String {
         let exit = sys::wait_child(pid)?;
         Some(exit.signal.map_or_else(|| format!("exited with code {}", exit.code), |signal| format!("signal {signal}")))
     };
+
     let deadline = Instant::now() + GRACEFUL_EXIT_TIMEOUT;
     loop {
         if let Some(exit) = exit() {
@@ -170,6 +180,7 @@ fn reap_failed_supervisor(pid: i32) -> String {
 /// Pins a pod's namespaces with bind mounts, so that they and their paths outlive the supervisor.
 pub(crate) fn pin_namespaces(paths: &PodPaths, spec: &PodSpec, pid: i32, pause: Option<i32>) -> io::Result<()> {
     fs::create_dir_all(&paths.pins)?;
+
     let kinds = [
         ("net", !spec.host_network, Some(pid)),
         ("ipc", !spec.host_ipc, Some(pid)),
@@ -184,6 +195,7 @@ pub(crate) fn pin_namespaces(paths: &PodPaths, spec: &PodSpec, pid: i32, pause: 
             sys::bind_file(Path::new(&format!("/proc/{holder}/ns/{name}")), &target)?;
         }
     }
+
     Ok(())
 }
 
@@ -191,6 +203,7 @@ pub(crate) async fn set_addresses(inner: &Arc<Inner>, uid: &str, addresses: Vec<
     let _lock = inner.lock_pod(uid).await;
     let paths = inner.config.pod(uid);
     let uid = uid.to_owned();
+
     blocking(move || {
         let mut record = status::read_record(&paths, &uid)?;
         record.address = addresses.first().copied();
@@ -221,6 +234,7 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     let paths = inner.config.pod(uid);
     status::read_record(&paths, uid)?;
     ensure_stopped(&paths, uid)?;
+
     // Write the marker first, so that the pod is never restarted even if the rest fails.
     let mark = |complete| {
         record::write(&paths.released(), &ReleaseRecord { whole: complete })
@@ -228,10 +242,12 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     };
     mark(false)?;
     kill_processes(inner, uid).await?;
+
     let worker = inner.clone();
     let name = uid.to_owned();
     blocking(move || remove_runtime_files(&worker, &name)).await?;
     mark(true)?;
+
     inner.notify(uid);
     Ok(())
 }
@@ -273,17 +289,21 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
     if let Some(monitor) = inner.monitors.lock().remove(uid) {
         monitor.abort();
     }
+
     // Let a restart in progress record its supervisor. If it hangs, go on with the processes that are recorded.
     let _lock = tokio::time::timeout(KILL_TIMEOUT, inner.lock_supervisor(uid)).await;
     inner.pipes.release(uid);
+
     let paths = inner.config.pod(uid);
     if !paths.directory.exists() && !paths.pins.exists() {
         return Ok(());
     }
+
     let worker = inner.clone();
     let group = inner.config.pod_cgroup(uid);
     blocking(move || cgroup::kill_all(&worker.hierarchies, &group, KILL_TIMEOUT).map_err(io_error("remove pod")))
         .await?;
+
     if let Some(processes) = status::processes(&paths)? {
         // Ask first, so that the supervisor reaps the processes just killed.
         let _ = tokio::time::timeout(GRACEFUL_EXIT_TIMEOUT, client::call(&paths.directory, &Request::Shutdown)).await;
@@ -291,6 +311,7 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
             if let Ok(Some(handle)) = sys::PidFd::open(process.pid, process.start_time) {
                 handle.kill(libc::SIGKILL);
             }
+
             let exit = async {
                 match processes.pause == Some(process) {
                     true => pidfd::wait_for_namespace_init(process).await,
@@ -302,6 +323,7 @@ async fn kill_processes(inner: &Arc<Inner>, uid: &str) -> Result<(), RuntimeErro
             }
         }
     }
+
     Ok(())
 }
 
@@ -311,6 +333,7 @@ fn unmount(paths: &PodPaths) -> io::Result<()> {
     let entries = |directory: &Path| -> Vec<PathBuf> {
         fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
     };
+
     let volumes = entries(&paths.file("volumes")).into_iter();
     for mount_point in volumes.chain(entries(&paths.pins)).chain([paths.shm()]) {
         let mut left = MAX_STACKED_MOUNTS;
@@ -322,6 +345,7 @@ fn unmount(paths: &PodPaths) -> io::Result<()> {
             }
         }
     }
+
     unmount_external_volumes(&paths.directory)
 }
 
@@ -354,6 +378,7 @@ fn unmount_entries(directory: &Path) -> io::Result<()> {
             _ => Ok(()),
         }
     };
+
     for entry in fs::read_dir(directory).into_iter().flatten() {
         let mount_point = entry?.path();
         let mut left = MAX_STACKED_MOUNTS;
@@ -368,6 +393,7 @@ fn unmount_entries(directory: &Path) -> io::Result<()> {
             }
         }
     }
+
     remove_empty(directory)
 }
 
@@ -379,14 +405,16 @@ pub(crate) fn remove_pod_dir(directory: &Path) -> io::Result<()> {
 /// Removes the pod's mounts, namespaces and cgroup.
 fn remove_resources(inner: &Inner, uid: &str, context: &str) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
-    let has_bidirectional_mount = |found: &StoredContainer| {
-        found.record.spec.mounts.iter().any(|mount| mount.propagation == MountPropagation::Bidirectional)
+    let has_bidirectional_mount = |container: &StoredContainer| {
+        container.record.spec.mounts.iter().any(|mount| mount.propagation == MountPropagation::Bidirectional)
     };
+
     // With bidirectional propagation, containers may have mounted foreign data anywhere in the volumes. It must not be
     // deleted.
     if status::containers(&paths)?.iter().any(has_bidirectional_mount) {
         sys::unmount_below(&[&paths.file("volumes")]).map_err(io_error(context))?;
     }
+
     unmount(&paths).map_err(io_error(context))?;
     cgroup::remove(&inner.hierarchies, &inner.config.pod_cgroup(uid)).map_err(io_error(context))?;
     ignore_not_found(fs::remove_dir_all(&paths.pins), context)
@@ -402,11 +430,13 @@ fn ignore_not_found(result: io::Result<()>, context: &str) -> Result<(), Runtime
 fn delete_pod_state(inner: &Inner, uid: &str) -> Result<(), RuntimeError> {
     let paths = inner.config.pod(uid);
     let context = format!("remove pod {uid}");
+
     for container in status::containers(&paths)? {
         inner.images.release_lease(&container.directory);
     }
     remove_resources(inner, uid, &context)?;
     log_paths::remove_pod_logs(&inner.config, uid);
+
     // Rename first, so that a crash leaves no half-deleted pod.
     let stamp = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_nanos());
     let trash = inner.config.trash().join(format!("{uid}-{stamp}"));

@@ -18,12 +18,15 @@ pub(crate) fn copy_profile(profiles: &Path, name: &Path, container: &Path) -> Re
         if !name.components().all(|component| matches!(component, Component::Normal(_) | Component::CurDir)) {
             return Err(io::Error::other("its name must be relative, without \"..\""));
         }
+
         let mut text = Vec::new();
         if File::open(&path)?.take(MAX_PROFILE_BYTES + 1).read_to_end(&mut text)? as u64 > MAX_PROFILE_BYTES {
             return Err(io::Error::other(format!("file is larger than {MAX_PROFILE_BYTES} bytes")));
         }
+
         compile_profile(&text)?;
         fs::write(container.join(SECCOMP_FILE), text)
     })();
+
     copied.map_err(|error| RuntimeError::Transient(format!("cannot load seccomp profile {path:?}: {error}")))
 }

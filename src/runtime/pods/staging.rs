@@ -18,6 +18,7 @@ pub(crate) fn rewrite_for_user_namespace(spec: &mut Value, directory: &Path) -> 
         let source = PathBuf::from(std::mem::replace(path, json!(at)).as_str().unwrap_or_default());
         items.push(StagedMount { source, at, ..staged });
     };
+
     spec["root"]["path"] = json!(stage::root());
     for mount in spec["mounts"].as_array_mut().into_iter().flatten().filter(|mount| mount["type"] == "bind") {
         // Image volumes are part of the root file system, which is already staged.
@@ -25,6 +26,7 @@ pub(crate) fn rewrite_for_user_namespace(spec: &mut Value, directory: &Path) -> 
         if source.starts_with(CGROUPS) || source.starts_with(stage::root()) {
             continue;
         }
+
         let has = |option: &str| mount["options"].as_array().is_some_and(|items| items.contains(&json!(option)));
         let staged = StagedMount {
             mapped: Some(format!("the volume at {}", mount["destination"].as_str().unwrap_or_default())),
@@ -34,6 +36,7 @@ pub(crate) fn rewrite_for_user_namespace(spec: &mut Value, directory: &Path) -> 
         };
         add_to_stage(&mut mount["source"], staged);
     }
+
     if let Some(namespaces) = spec["linux"]["namespaces"].as_array_mut() {
         for path in namespaces.iter_mut().filter_map(|namespace| namespace.get_mut("path")) {
             add_to_stage(path, StagedMount::default());
@@ -41,5 +44,6 @@ pub(crate) fn rewrite_for_user_namespace(spec: &mut Value, directory: &Path) -> 
         // Not staged: it is opened while the process is still root on the host.
         namespaces.push(json!({ "type": "user", "path": directory.join(user_namespace_file()) }));
     }
+
     items
 }

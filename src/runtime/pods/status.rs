@@ -131,10 +131,12 @@ impl StoredContainer {
             }
             _ => ContainerPhase::Created,
         };
+
         let process = self.state.as_ref().and_then(|state| state.process);
         let spec = &self.record.spec;
         let image = if spec.image_digest.is_empty() { &spec.image_id } else { &spec.image_digest };
         let user = &self.record.user;
+
         ContainerStatus {
             user: Some(ContainerUser { uid: user.uid, gid: user.gid, groups: user.groups.clone() }),
             id: self.record.id.clone(),
@@ -171,8 +173,8 @@ pub(crate) fn uids(config: &PodsConfig) -> Result<Vec<String>, RuntimeError> {
 }
 
 pub(crate) fn read_record(paths: &PodPaths, uid: &str) -> Result<PodRecord, RuntimeError> {
-    let found = record::read(&paths.record()).map_err(io_error(format!("pod {uid}")))?;
-    found.ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))
+    let pod_record = record::read(&paths.record()).map_err(io_error(format!("pod {uid}")))?;
+    pod_record.ok_or_else(|| RuntimeError::NotFound(format!("pod {uid}")))
 }
 
 /// `None` if the pod's release has not started.
@@ -205,16 +207,18 @@ pub(crate) fn containers(paths: &PodPaths) -> Result<Vec<StoredContainer>, Runti
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
         result => result.map_err(io_error(parent.display()))?,
     };
-    let mut found: Vec<StoredContainer> = Vec::new();
+
+    let mut stored: Vec<StoredContainer> = Vec::new();
     for entry in entries {
         let directory = entry.map_err(io_error(parent.display()))?.path();
         if let Some(record) = read_intact(&directory.join(CONTAINER_FILE))? {
             let state = read_intact(&directory.join(STATE_FILE))?;
-            found.push(StoredContainer { record, state, directory });
+            stored.push(StoredContainer { record, state, directory });
         }
     }
-    found.sort_by_key(|container| (container.record.created_at, container.record.spec.attempt));
-    Ok(found)
+
+    stored.sort_by_key(|container| (container.record.created_at, container.record.spec.attempt));
+    Ok(stored)
 }
 
 /// The latest attempt of a container.
@@ -226,10 +230,12 @@ pub(crate) fn newest(paths: &PodPaths, name: &str) -> Result<Option<StoredContai
 pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeError> {
     let paths = config.pod(uid);
     let record = read_record(&paths, uid)?;
+
     let release = read_release(&paths);
     let release_started = release.is_some();
     let released = release.is_some_and(|release| release.whole);
     let ready = !release_started && is_supervisor_alive(&paths)?;
+
     let sandbox: Option<SandboxRecord> = read_intact(&paths.sandbox_record())?;
     let netns = (!record.spec.host_network).then(|| paths.pins.join("net"));
     let containers = containers(&paths)?.iter().map(StoredContainer::status).collect();
@@ -238,22 +244,24 @@ pub(crate) fn pod(config: &PodsConfig, uid: &str) -> Result<PodStatus, RuntimeEr
     let addresses = record.addresses();
     let spec = record.spec;
     let sandbox_created_at = sandbox.map(|sandbox| sandbox.since);
+
     Ok(PodStatus { spec, netns, addresses, fence, ready, sandbox_created_at, released, containers })
 }
 
 /// All pods with an intact record. Fails rather than omit an unreadable pod, because the agent frees the interface and
 /// volumes of a pod that is not listed.
 pub(crate) fn pods(config: &PodsConfig) -> Result<Vec<PodStatus>, RuntimeError> {
-    let mut found = Vec::new();
+    let mut statuses = Vec::new();
     for uid in uids(config)? {
         match pod(config, &uid) {
-            Ok(status) => found.push(status),
+            Ok(status) => statuses.push(status),
             Err(RuntimeError::NotFound(_)) => {}
             Err(_) if matches!(read_intact::<PodRecord>(&config.pod(&uid).record()), Ok(None)) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(found)
+
+    Ok(statuses)
 }
 
 /// See [`crate::interface::Pods::pods_named`].

@@ -69,6 +69,7 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
         .into_iter()
         .filter(|container| container.record.spec.name == name && container.is_running())
         .collect();
+
     for container in running {
         let id = &container.record.id;
         let graceful = stop_signal(&container.record.stop_signal);
@@ -76,6 +77,7 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
             if timeout.is_zero() {
                 continue;
             }
+
             let deadline = Instant::now() + timeout;
             // Retry, because the supervisor may be restarting.
             while let Err(RequestError::Unreachable(_)) =
@@ -87,15 +89,18 @@ pub(crate) async fn stop(inner: &Arc<Inner>, uid: &str, name: &str, grace: Durat
                     break;
                 }
             }
+
             let left = deadline.saturating_duration_since(Instant::now());
             if wait_until(inner, left, || has_exited(&container.directory)).await {
                 break;
             }
         }
+
         if !has_exited(&container.directory) {
             return Err(RuntimeError::Transient(format!("container \"{name}\" of pod {uid} did not exit")));
         }
     }
+
     Ok(())
 }
 

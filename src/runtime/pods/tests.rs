@@ -19,8 +19,8 @@ fn assert_superset(old: &Value, new: &Value, path: &str) {
     match (old, new) {
         (Value::Object(old), Value::Object(new)) => {
             for (key, value) in old {
-                let found = new.get(key).unwrap_or_else(|| panic!("{path}.{key} is no longer written"));
-                assert_superset(value, found, &format!("{path}.{key}"));
+                let new_value = new.get(key).unwrap_or_else(|| panic!("{path}.{key} is no longer written"));
+                assert_superset(value, new_value, &format!("{path}.{key}"));
             }
         }
         _ => assert_eq!(old, new, "{path}"),
@@ -49,11 +49,13 @@ fn assert_compatible<T: Serialize + DeserializeOwned>(old: &Value, name: &str) {
         |value: &Value| serde_json::from_value::<T>(value.clone()).unwrap_or_else(|error| panic!("{name}: {error}"));
     let now = serde_json::to_value(read(old)).unwrap();
     assert_superset(old, &now, name);
+
     let mut later = old.clone();
     each_record(&mut later, &|entries| {
         entries.insert("of_a_later_version".to_owned(), json!({"some": ["thing"]}));
     });
     assert_eq!(serde_json::to_value(read(&later)).unwrap(), now, "{name}");
+
     let mut earlier = now.clone();
     let added = [
         "guard",
@@ -87,14 +89,14 @@ fn files_are_read_across_versions() {
 #[test]
 fn log_path_falls_back_to_legacy_location() {
     let paths = PodPaths { directory: "/state/pods/1".into(), pins: "/state/namespaces/1".into() };
-    let mut found = StoredContainer {
+    let mut container = StoredContainer {
         record: serde_json::from_value(golden()["container.json"].clone()).unwrap(),
         state: None,
         directory: "/state/pods/1/containers/c1".into(),
     };
-    assert_eq!(found.log(&paths), std::path::Path::new("/state/pods/1/logs/web/2.log"));
-    found.record.log = Some("/var/log/pods/default_web_1/web/2.log".into());
-    assert_eq!(found.log(&paths), std::path::Path::new("/var/log/pods/default_web_1/web/2.log"));
+    assert_eq!(container.log(&paths), std::path::Path::new("/state/pods/1/logs/web/2.log"));
+    container.record.log = Some("/var/log/pods/default_web_1/web/2.log".into());
+    assert_eq!(container.log(&paths), std::path::Path::new("/var/log/pods/default_web_1/web/2.log"));
 }
 
 #[test]
@@ -106,9 +108,11 @@ fn frames_are_read_across_versions() {
     for (index, reply) in golden["replies"].as_array().unwrap().iter().enumerate() {
         assert_compatible::<Reply>(reply, &format!("reply {index}"));
     }
+
     // A complete frame as bytes on the wire.
     let bytes = encode_frame(&golden["requests"][1]).unwrap();
     assert_eq!(bytes[..4], u32::try_from(bytes.len() - 4).unwrap().to_be_bytes());
+
     let (mut left, right) = std::os::unix::net::UnixStream::pair().unwrap();
     std::io::Write::write_all(&mut left, &bytes).unwrap();
     let mut inbox = FrameReader::default();

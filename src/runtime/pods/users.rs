@@ -39,11 +39,12 @@ impl Accounts {
 }
 
 fn read(layers: &[PathBuf], path: &str) -> io::Result<String> {
-    let found = merged::resolve(layers, Path::new(path))?.file;
-    let Some((file, metadata)) = found.filter(|(_, metadata)| metadata.is_file()) else { return Ok(String::new()) };
+    let resolved = merged::resolve(layers, Path::new(path))?.file;
+    let Some((file, metadata)) = resolved.filter(|(_, metadata)| metadata.is_file()) else { return Ok(String::new()) };
     if metadata.len() > MAX_ACCOUNT_FILE {
         return Err(io::Error::other(format!("the image's {path} is larger than {MAX_ACCOUNT_FILE} bytes")));
     }
+
     let mut bytes = Vec::new();
     File::open(file)?.read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
@@ -59,6 +60,7 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
         Some((name, group)) => (name, Some(group)),
         None => (image_user, None),
     };
+
     let requested = match security.run_as_user {
         Some(uid) => uid.to_string(),
         None if name.is_empty() => "0".to_owned(),
@@ -73,20 +75,24 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
     let uid = uid.ok_or_else(|| {
         RuntimeError::Transient(format!("user \"{requested}\" is not in the image's /etc/passwd; set runAsUser"))
     })?;
+
     let text = uid.to_string();
     let account = by_name.or_else(|| entries(&accounts.passwd).find(|fields| fields.get(2) == Some(&text.as_str())));
     let account = account.unwrap_or_default();
+
     let group = if security.run_as_user.is_some() { None } else { group };
     let gid = match (security.run_as_group, group) {
         (Some(gid), _) => gid,
         (None, Some(group)) => group_id(group, accounts)?,
         (None, None) => account.get(3).and_then(|gid| gid.parse().ok()).unwrap_or(0),
     };
+
     if security.run_as_non_root && uid == 0 {
         return Err(RuntimeError::RunsAsRoot(
             "container has runAsNonRoot and image will run as root; set runAsUser".to_owned(),
         ));
     }
+
     let mut groups = security.supplemental_groups.clone();
     if let Some(login) = account.first().filter(|login| !login.is_empty() && !security.strict_groups) {
         let member = entries(&accounts.group)
@@ -95,14 +101,17 @@ pub(crate) fn resolve(security: &Security, image_user: &str, accounts: &Accounts
     }
     groups.sort_unstable();
     groups.dedup();
+
     // As a supplementary group it survives a set-group-id program, so permissions that deny the group still hold.
     groups.retain(|group| *group != gid);
     groups.insert(0, gid);
+
     if let Some(id) = groups.iter().chain([&uid]).find(|id| **id > MAX_ID) {
         return Err(RuntimeError::Transient(format!(
             "the image's user or group id {id} is larger than {MAX_ID}; set runAsUser and runAsGroup"
         )));
     }
+
     let home = account.get(5).filter(|home| !home.is_empty()).copied();
     Ok(User { uid, gid, groups, home: home.unwrap_or(if uid == 0 { "/root" } else { "/" }).to_owned() })
 }

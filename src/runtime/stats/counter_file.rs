@@ -51,6 +51,7 @@ impl CounterFile {
 fn read_from_start(file: &File) -> Option<String> {
     let mut bytes = Vec::new();
     let mut chunk = [0; 4096];
+
     loop {
         let length = file.read_at(&mut chunk, bytes.len() as u64).ok()?;
         bytes.extend_from_slice(&chunk[..length]);

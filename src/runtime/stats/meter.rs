@@ -74,6 +74,7 @@ impl Meter {
             mount.map(|mount| CounterFile::new(cgroup_path(mount, group).join(name))).unwrap_or_default()
         };
         let stat = file("memory", "memory.stat");
+
         Self {
             group: group.to_owned(),
             cpu: match is_v1("cpuacct") {
@@ -220,15 +221,18 @@ mod tests {
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             fs::write(path, text).unwrap();
         };
+
         let mut mountinfo = format!("1 0 0:1 / {}/unified rw - cgroup2 cgroup2 rw\n", root.display());
         for (controller, file, text) in V1.into_iter().filter(|(controller, ..)| in_v1.contains(controller)) {
             put(format!("{controller}/a/pod/{file}"), text);
             mountinfo += &format!("1 0 0:1 / {}/{controller} rw - cgroup cgroup rw,{controller}\n", root.display());
         }
+
         put("unified/cgroup.controllers".to_owned(), "cpu io memory pids\n");
         if in_v1.len() < 5 {
             V2.into_iter().for_each(|(file, text)| put(format!("unified/a/pod/{file}"), text));
         }
+
         Hierarchies::from_mountinfo(&mountinfo)
     }
 
@@ -244,12 +248,14 @@ mod tests {
             page_faults: Some(11),
             major_page_faults: Some(2),
         };
+
         let activity = ActivityCounters {
             throttling: Some(ThrottlingCounters { periods: 10, throttled_periods: 4, throttled_nanos: 7000 }),
             tasks: Some(6),
             oom_kills: Some(1),
             disks: vec![DiskCounters { device: (8, 0), reads: 1, writes: 2, read_bytes: 512, written_bytes: 1024 }],
         };
+
         let layouts: [&[&str]; 3] = [&["cpu", "cpuacct", "memory", "pids", "blkio"], &[], &["cpu", "cpuacct"]];
         for in_v1 in layouts {
             let root = tempfile::tempdir().unwrap();
@@ -257,6 +263,7 @@ mod tests {
             let mut meter = Meter::new(&hierarchies, "/a/pod", None);
             assert_eq!(meter.resources(), Some(ResourceCounters { cpu: 764_272_873_000, memory }), "{in_v1:?}");
             assert_eq!(meter.activity(), activity, "{in_v1:?}");
+
             let mut gone = Meter::new(&hierarchies, "/a/gone", None);
             assert_eq!((gone.resources(), gone.activity()), (None, ActivityCounters::default()));
         }
@@ -267,6 +274,7 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let mut meter = Meter::new(&hierarchies(root.path(), &[]), "/a/pod", None);
         let put = |file: &str, text: &str| fs::write(root.path().join("unified/a/pod").join(file), text).unwrap();
+
         // Sets the statistics to `value`, and returns what the meter reports.
         let mut report = |value: u64| {
             put("memory.stat", &format!("anon {value}\ninactive_file 0\n"));
@@ -277,15 +285,19 @@ mod tests {
             assert_eq!((activity.tasks, activity.disks[0].writes), (Some(rss), value));
             rss
         };
+
         assert_eq!([report(1), report(2)], [1, 2], "not settled");
         advance(SETTLE_TIME).await;
         assert_eq!([report(3), report(4)], [3, 3], "idle");
+
         advance(MAX_AGE).await;
         assert_eq!([report(5), report(6)], [5, 5], "read again when too old");
+
         put("cpu.stat", "usage_usec 764272874\n");
         assert_eq!([report(7), report(8)], [7, 8], "used CPU time");
         advance(SETTLE_TIME).await;
         assert_eq!([report(9), report(10)], [9, 9], "idle again");
+
         put("memory.current", "4096\n");
         assert_eq!(report(11), 11, "memory was reclaimed");
         advance(SETTLE_TIME).await;

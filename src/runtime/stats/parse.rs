@@ -10,12 +10,14 @@ pub(super) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [Option<u6
     let mut values = [None; N];
     let mut missing = N;
     let mut rest = text.as_bytes();
+
     while missing > 0 && !rest.is_empty() {
         let line = rest;
         let length = skip_past(&mut rest, b' ');
         if length == line.len() || line[length] != b' ' {
             continue;
         }
+
         let mut index = 0;
         while index < N {
             if names[index].len() == length && line.starts_with(names[index].as_bytes()) {
@@ -25,8 +27,10 @@ pub(super) fn fields<const N: usize>(text: &str, names: [&str; N]) -> [Option<u6
             }
             index += 1;
         }
+
         skip_past(&mut rest, b'\n');
     }
+
     values
 }
 
@@ -68,6 +72,7 @@ pub(super) fn memory(stat: &str, usage: u64, v2: bool) -> Option<MemoryCounters>
         "total_pgmajfault",
     ];
     const V2: [&str; 7] = ["inactive_file", "anon", "file", "file_mapped", "swap", "pgfault", "pgmajfault"];
+
     let [inactive, rss, cache, mapped_file, swap, page_faults, major_page_faults] =
         fields(stat, if v2 { V2 } else { V1 });
     Some(MemoryCounters {
@@ -90,6 +95,7 @@ pub(super) fn host_memory(meminfo: &str) -> Option<MemoryCounters> {
     let [total, free, inactive, rss, cache, mapped_file, swap_total, swap_free] =
         fields(meminfo, names).map(|kib| kib.map(|kib| kib.saturating_mul(1024)));
     let usage = total?.saturating_sub(free?);
+
     Some(MemoryCounters {
         usage,
         working_set: usage.saturating_sub(inactive?),
@@ -131,6 +137,7 @@ pub(super) fn disks_v2(stat: &str) -> Vec<DiskCounters> {
         }
         Some(disk)
     };
+
     stat.lines().filter_map(disk).collect()
 }
 
@@ -143,6 +150,7 @@ pub(super) fn disks_v1(operations: &str, bytes: &str) -> Vec<DiskCounters> {
             if index == disks.len() {
                 disks.push(DiskCounters { device, ..DiskCounters::default() });
             }
+
             match (direction, is_bytes) {
                 ("Read", false) => disks[index].reads = value,
                 ("Write", false) => disks[index].writes = value,
@@ -152,6 +160,7 @@ pub(super) fn disks_v1(operations: &str, bytes: &str) -> Vec<DiskCounters> {
             }
         }
     }
+
     disks
 }
 
@@ -184,8 +193,8 @@ mod tests {
         let text = "MemTotal:       24683768 kB\nMemFree:        21279780 kB\nMemAvailable:   23088792 kB\n\
                     Inactive:        2002288 kB\nInactive(anon):  1093216 kB\nInactive(file):   909072 kB\n\
                     SwapTotal:  10 kB\nSwapFree:  7 kB\n";
-        let found = host_memory(text).unwrap();
-        assert_eq!((found.working_set, found.swap), ((24_683_768 - 21_279_780 - 909_072) * 1024, 3072));
+        let counters = host_memory(text).unwrap();
+        assert_eq!((counters.working_set, counters.swap), ((24_683_768 - 21_279_780 - 909_072) * 1024, 3072));
         assert_eq!(host_memory("MemTotal: 5 kB\n"), None);
     }
 
@@ -193,8 +202,8 @@ mod tests {
     fn fields_match_whole_names_at_the_start_of_a_line() {
         let text =
             "file_mapped 1\nactive_file 2\nx file 3\n\nbare\nfile   40 kB\nmax max\nbig 18446744073709551616\nend 0";
-        let found = fields(text, ["end", "file", "bare", "max", "big", "absent"]);
-        assert_eq!(found, [Some(0), Some(40), None, None, None, None]);
+        let values = fields(text, ["end", "file", "bare", "max", "big", "absent"]);
+        assert_eq!(values, [Some(0), Some(40), None, None, None, None]);
         assert_eq!(fields("cut", ["cut"]), [None]);
     }
 

@@ -64,6 +64,7 @@ impl Sample {
         let earlier: HashMap<&str, u64> = before.pods.iter().flat_map(PodSample::totals).collect();
         // Pods and containers missing from the earlier sample started at zero.
         let usage = |id: &str, now: Reading| usage(earlier.get(id).copied().unwrap_or(0), now, window);
+
         let pods = self.pods.iter().map(|pod| PodUsage {
             uid: pod.uid.clone(),
             namespace: pod.namespace.clone(),
@@ -79,6 +80,7 @@ impl Sample {
                 })
                 .collect(),
         });
+
         MachineUsage {
             time: SystemTime::now(),
             window,
@@ -93,6 +95,7 @@ impl PodSample {
         let group = config.pod_cgroup(&pod.spec.uid);
         let running =
             pod.containers.iter().filter(|container| matches!(container.phase, ContainerPhase::Running { .. }));
+
         // A container that has just exited may have no cgroup.
         let containers: Vec<ContainerSample> = running
             .filter_map(|container| {
@@ -103,6 +106,7 @@ impl PodSample {
         if containers.is_empty() {
             return None;
         }
+
         Some(Self {
             uid: pod.spec.uid.clone(),
             namespace: pod.spec.namespace.clone(),
@@ -149,10 +153,13 @@ pub(super) mod tests {
             let pod = &usage.pods[0];
             (usage.machine.cpu_rate, pod.usage.cpu_rate, pod.containers[0].usage)
         };
+
         let usage = |cpu_rate| Usage { cpu_total: 31_000, cpu_rate, memory: 4096 };
         assert_eq!(after(15, 31_000, "first"), (2_000, 2_000, usage(2_000)));
+
         // A new attempt counts from zero.
         assert_eq!(after(10, 31_000, "second"), (3_000, 3_000, usage(3_100)));
+
         // An empty window or a decreasing counter gives a rate of zero.
         assert_eq!(after(0, 1_000, "first").0, 0);
         assert_eq!(after(1, 0, "first").0, 0);

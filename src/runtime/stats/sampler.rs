@@ -43,6 +43,7 @@ impl Sampler {
                 first
             }
         };
+
         let now = read().await?;
         let usage = now.since(&before);
         *last = Some((now, usage.clone()));
@@ -62,6 +63,7 @@ mod tests {
         let sampler = Sampler::default();
         let reads = AtomicU32::new(0);
         let start = Instant::now();
+
         // Simulate one fully busy CPU.
         let read = || async {
             reads.fetch_add(1, Ordering::Relaxed);
@@ -73,12 +75,16 @@ mod tests {
             assert_eq!(usage.machine.cpu_rate, 1_000_000_000);
             (usage.window.as_secs(), reads.swap(0, Ordering::Relaxed))
         };
+
         assert_eq!(query().await, (1, 2), "two readings make a rate");
         assert_eq!(query().await, (1, 0), "cached result");
+
         advance(Duration::from_secs(15)).await;
         assert_eq!(query().await, (15, 1), "window since the last request");
+
         advance(Duration::from_secs(3600)).await;
         assert_eq!(query().await, (1, 2), "a stale sample is discarded");
+
         // Of two concurrent requests, only one samples.
         advance(Duration::from_secs(3600)).await;
         let (first, second) = tokio::join!(sampler.usage(read), sampler.usage(read));

@@ -15,6 +15,7 @@ pub(crate) fn in_child<T>(
     inspect: impl FnOnce(i32, i32) -> io::Result<T>,
 ) -> io::Result<T> {
     let (mut parent_end, mut child_end) = UnixStream::pair()?;
+
     // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
@@ -23,6 +24,7 @@ pub(crate) fn in_child<T>(
             let _ = child_end.write_all(&serde_json::to_vec(&result).unwrap_or_default());
             let _ = child_end.shutdown(Shutdown::Write);
             let _ = child_end.read(&mut [0]);
+
             // SAFETY: exits the child immediately, without flushing or dropping any of the parent's state.
             unsafe { libc::_exit(0) }
         }
@@ -33,6 +35,7 @@ pub(crate) fn in_child<T>(
                 let result: Result<i32, String> = serde_json::from_slice(&bytes)?;
                 inspect(child.as_raw(), result.map_err(io::Error::other)?)
             });
+
             drop(parent_end);
             waitpid(child, None)?;
             inspected

@@ -85,12 +85,14 @@ impl Container {
         if state.exit.is_some() {
             return Ok(None);
         }
+
         let rebooted = is_other_boot(&state.boot_id, &record::boot_id());
         let adopted = match state.process.filter(|_| !rebooted) {
             Some(process) => PidFd::open(process.pid, process.start_time)?,
             None => None,
         };
         let is_dead = rebooted || (state.process.is_some() && adopted.is_none());
+
         let start = match record::read::<StartContainer>(&directory.join(START_FILE)) {
             Ok(Some(start)) => start,
             // The start file is not synced, so a power cut or a disk failure may lose it. The latter needs no reboot.
@@ -104,12 +106,14 @@ impl Container {
             Ok(None) => return Err(io::Error::new(io::ErrorKind::NotFound, format!("{START_FILE} is missing"))),
             Err(error) => return Err(error),
         };
+
         // The log's work files are not synced either. Their loss must not keep an exit from being recorded.
         let log = match (!rebooted).then(|| LogWriter::resume(&directory, &start.log)) {
             Some(Ok(log)) => log,
             Some(Err(error)) if !is_dead => return Err(error),
             _ => LogWriter::create(&directory, &start.log)?,
         };
+
         let mut container = Self {
             log,
             outputs: Vec::new(),
@@ -124,6 +128,7 @@ impl Container {
         if !container.start.tty {
             container.outputs = Output::reopen(&container.directory);
         }
+
         if let Some((code, signal, at)) = container.state.ended {
             container.adopted = None;
             container.exit = Some(ProcessExit {
@@ -141,6 +146,7 @@ impl Container {
             // Created but never started: the previous supervisor died in between.
             process.kill(libc::SIGKILL);
         }
+
         Ok(Some(container))
     }
 
@@ -201,6 +207,7 @@ impl Container {
                 return None;
             }
         };
+
         output.eof = chunk == ReadOutcome::Eof;
         match chunk {
             ReadOutcome::Bytes(count) => Some((output.stream, count)),
@@ -236,12 +243,14 @@ impl Container {
         if first {
             self.state.exit = self.collect_exit(hierarchies);
         }
+
         if let Err(error) = self.save() {
             if first {
                 log_error(&format!("container {}: failed to record its exit, will retry: {error}\n", self.start.id));
             }
             return Err(error);
         }
+
         if let Err(error) = log::remove_work_files(&self.directory) {
             log_error(&format!("container {}: {error}\n", self.start.id));
         }
@@ -257,10 +266,12 @@ impl Container {
     fn collect_exit(&mut self, hierarchies: &Hierarchies) -> Option<Exit> {
         let mut buffer = vec![0; log::BUFFER_SIZE];
         self.drain(&mut buffer);
+
         let ended = self.exit.as_ref()?;
         if let Err(error) = self.log.close(&mut buffer) {
             log_error(&format!("container {}: log: {error}\n", self.start.id));
         }
+
         let oom_killed = ended.code != 0 && cgroup::oom_kills(hierarchies, &self.start.cgroup) > 0;
         Some(Exit {
             code: ended.code,
@@ -414,10 +425,12 @@ mod tests {
         let directory = container_dir(pod.path(), "one");
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join(START_FILE), "").unwrap();
+
         let mut state =
             ContainerState { boot_id: record::boot_id(), process: None, started_at: None, ended: None, exit: None };
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").is_err(), "the container may still be running");
+
         state.boot_id = "another".to_owned();
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").unwrap().is_none());
@@ -431,6 +444,7 @@ mod tests {
         let directory = container_dir(pod.path(), "one");
         fs::create_dir_all(&directory).unwrap();
         fs::write(directory.join(START_FILE), "").unwrap();
+
         let pid = std::process::id() as i32;
         let start_time = sys::start_time(pid).unwrap();
         let process = Some(ProcessId { pid, start_time });
@@ -438,6 +452,7 @@ mod tests {
             ContainerState { boot_id: record::boot_id(), process, started_at: None, ended: None, exit: None };
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").is_err(), "the process is still running");
+
         state.process = Some(ProcessId { pid, start_time: start_time + 1 });
         record::write(&directory.join(STATE_FILE), &state).unwrap();
         assert!(Container::adopt(pod.path(), "one").unwrap().is_none());

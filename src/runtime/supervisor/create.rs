@@ -70,6 +70,7 @@ fn run(
     let mut outputs = Vec::new();
     let mut input = None;
     let listener = if start.tty { Some(sys::bind_listener(&directory.join("console.sock"))?) } else { None };
+
     let streams = if start.tty {
         Streams { fds: [dev_null()?, dev_null()?, dev_null()?], console: Some(directory.join("console.sock")) }
     } else {
@@ -86,14 +87,17 @@ fn run(
         };
         Streams { fds: [stdin, stdout, stderr], console: None }
     };
+
     if let Some(&UserNamespace { first_id, .. }) = users {
         // The pod's root user cannot chown files owned by the host's root.
         streams.fds.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), (first_id, first_id)));
     }
+
     let (mut failure, report) = report_pipe()?;
     let executor =
         new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
     let executor = PodExecutor { is_init: true, ..executor };
+
     let [stdin, stdout, stderr] = streams.fds;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())
         .with_executor(executor)
@@ -107,10 +111,12 @@ fn run(
         .with_systemd(false)
         .build();
     drop(report);
+
     let mut created = built.map_err(|error| start_failure(&error))?;
     let pid = created.pid().map(|pid| pid.as_raw()).ok_or_else(|| io::Error::other("the container has no process"))?;
     let start_time =
         sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process exited immediately"))?;
+
     if users.is_some() {
         // The pod's root user may not write this file either.
         let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
@@ -130,6 +136,7 @@ fn run(
         input = Some(self::new_input(master.try_clone()?)?);
         outputs.push(Output::terminal(master));
     }
+
     let mut container = Container {
         log: LogWriter::create(directory, &start.log)?,
         directory: directory.to_owned(),
@@ -147,12 +154,14 @@ fn run(
         exit: None,
         start,
     };
+
     // Record before starting, so that no container ever runs unrecorded.
     container.save()?;
     created.start().map_err(|error| start_failure(&error))?;
     if let Some(failure) = read_failure(&mut failure) {
         return Err(failure);
     }
+
     container.state.started_at = Some(SystemTime::now());
     container.save()?;
     Ok(container)

@@ -32,6 +32,7 @@ pub(crate) fn exec(
 ) -> Result<ExecProcess, StartFailure> {
     let before = open_descriptors();
     let result = run(pod, container, users, request, streams);
+
     // Remove the sockets that libcontainer leaves behind.
     let runtime = pod.join(RUNTIME_STATE).join(&request.id);
     for entry in fs::read_dir(&runtime).into_iter().flatten().flatten() {
@@ -39,6 +40,7 @@ pub(crate) fn exec(
             let _ = fs::remove_file(entry.path());
         }
     }
+
     if result.is_err() {
         close_leaked_fds(&before);
     }
@@ -55,6 +57,7 @@ fn run(
     let tty = request.process.terminal().unwrap_or(false);
     let console = container.directory.join("exec-console.sock");
     let listener = if tty { Some(sys::bind_listener(&console)?) } else { None };
+
     let user = request.process.user();
     let (mut failure, report) = report_pipe()?;
     let executor = new_executor(
@@ -68,11 +71,14 @@ fn run(
     let proc = fs::File::open("/proc")?;
     let executor =
         PodExecutor { users: users.map(|users| (users.namespace.as_raw_fd(), proc.as_raw_fd())), ..executor };
+
     if users.is_some() {
         stage::create_dirs()?;
     }
+
     let process = tempfile::Builder::new().prefix("exec-").tempfile_in(&container.directory)?;
     serde_json::to_writer(&process, &request.process).map_err(io::Error::from)?;
+
     let [stdin, stdout, stderr] = streams.map(|stream| stream.map_or_else(dev_null, Ok));
     let pid = ContainerBuilder::new(request.id.clone(), SyscallType::default())
         .with_executor(executor)
@@ -87,9 +93,11 @@ fn run(
         .with_process(Some(process.path()))
         .build();
     drop(report);
+
     if let Some(failure) = read_failure(&mut failure) {
         return Err(failure);
     }
+
     let pid = pid.map_err(|error| start_failure(&error))?.as_raw();
     let terminal = listener.map(|listener| take_terminal(&listener)).transpose()?;
     let _ = fs::remove_file(&console);

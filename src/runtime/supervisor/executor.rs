@@ -119,22 +119,27 @@ impl PodExecutor {
             // Lets the user reopen /dev/stdout. Devices such as /dev/null keep their owner.
             chown_stream(stream, self.owner);
         }
+
         // With host capabilities, never write through a path that the pod's root user could have mounted over.
         let _ = match self.users {
             Some((_, proc)) => set_oom_score_adj(&proc, self.oom_score_adj),
             None => fs::File::open("/proc").and_then(|proc| set_oom_score_adj(&proc, self.oom_score_adj)),
         };
+
         if let Some((users, _)) = self.users {
             // SAFETY: plain integers; the descriptor is open.
             nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
                 .map_err(|error| StartFailure::new(format!("failed to enter the pod's user namespace: {error}")))?;
         }
+
         // Otherwise a path through /proc/self/fd could reach files that the container must not see.
         close_other_fds(self.report);
         working_dir::enter(&self.cwd)
             .map_err(|error| StartFailure::new(format!("working directory \"{}\" {error}", self.cwd)))?;
+
         reset_signals();
         raftsman_sys::restore_transparent_huge_pages();
+
         // As in runc, load the seccomp profile as late as the kernel allows, so that it need not permit the earlier
         // steps.
         if no_new_privileges {
@@ -172,6 +177,7 @@ fn apply_mount_propagation(spec: &Spec) -> io::Result<()> {
     const NONE: Option<&str> = None;
     let has = |bind: &Mount, option: &str| bind.options().iter().flatten().any(|existing| existing == option);
     let binds = || spec.mounts().iter().flatten().filter(|mount| mount.typ().as_deref() == Some("bind"));
+
     for bind in binds() {
         let mut mount_point = bind.destination().as_path();
         if mount_point == Path::new(LATE_DEV) {
@@ -183,17 +189,20 @@ fn apply_mount_propagation(spec: &Spec) -> io::Result<()> {
             let _ = fs::remove_dir(mount_point);
             mount_point = Path::new(DEV);
         }
+
         let flag = match (has(bind, "rprivate"), has(bind, "rslave")) {
             (true, _) => MsFlags::MS_PRIVATE,
             (false, true) => MsFlags::MS_SLAVE,
             (false, false) => continue,
         };
+
         // Propagation cannot be restored once cut off, so do not recurse into a nested volume that needs more of it.
         let needs_more = |inner: &Mount| has(inner, "rshared") || flag == MsFlags::MS_PRIVATE && has(inner, "rslave");
         let non_recursive =
             binds().any(|inner| inner.destination().starts_with(bind.destination()) && needs_more(inner));
         let _ = mount(NONE, mount_point, NONE, if non_recursive { flag } else { flag | MsFlags::MS_REC }, NONE);
     }
+
     Ok(())
 }
 
@@ -210,13 +219,13 @@ fn close_other_fds(report: RawFd) {
 
 /// Changes the owner of a stream if it is a pipe or a terminal.
 pub(crate) fn chown_stream(stream: RawFd, (uid, gid): (u32, u32)) {
-    // SAFETY: `found` is plain data that fstat fills in; the descriptors are open or the calls fail.
+    // SAFETY: `stat` is plain data that fstat fills in; the descriptors are open or the calls fail.
     unsafe {
-        let mut found: libc::stat = std::mem::zeroed();
-        if libc::fstat(stream, &mut found) != 0 {
+        let mut stat: libc::stat = std::mem::zeroed();
+        if libc::fstat(stream, &mut stat) != 0 {
             return;
         }
-        let kind = found.st_mode & libc::S_IFMT;
+        let kind = stat.st_mode & libc::S_IFMT;
         if kind == libc::S_IFIFO || libc::isatty(stream) == 1 {
             libc::fchown(stream, uid, gid);
         }
@@ -248,6 +257,7 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
     let Some(program) = args.first().filter(|program| !program.is_empty()) else {
         return StartFailure::new("no command specified by the container or its image".to_owned());
     };
+
     let search_path = env.iter().rev().find_map(|variable| variable.strip_prefix("PATH=")).unwrap_or_default();
     let mut failure = None;
     for candidate in candidates(program, search_path) {
@@ -264,6 +274,7 @@ fn execute(args: &[String], env: &[String]) -> StartFailure {
             error => failure = Some(format!("exec \"{candidate}\": {}", error.desc())),
         }
     }
+
     match failure {
         Some(message) => StartFailure::new(message),
         None if program.contains('/') => StartFailure::new(format!("exec \"{program}\": no such file or directory")),
@@ -295,10 +306,12 @@ mod tests {
         fs::write(&other, "kept").unwrap();
         sys::mount_tmpfs(&volume, "size=64k").unwrap();
         std::os::unix::fs::symlink(&other, volume.join("oom_score_adj")).unwrap();
+
         let written = set_oom_score_adj(&fs::File::open(dir.path()).unwrap(), 1000);
         sys::detach(&volume).unwrap();
         assert!(written.is_err());
         assert_eq!(fs::read_to_string(other).unwrap(), "kept");
+
         let current = fs::read_to_string("/proc/self/oom_score_adj").unwrap().trim().parse().unwrap();
         set_oom_score_adj(&fs::File::open("/proc").unwrap(), current).unwrap();
     }

@@ -38,8 +38,8 @@ pub(crate) struct FenceRecord {
 impl FenceRecord {
     /// Reads a pod's record. One from an earlier boot is ignored.
     pub(crate) fn read(directory: &Path) -> io::Result<Self> {
-        let found = record::read::<Self>(&directory.join(FENCE_FILE))?;
-        Ok(found.filter(|record| record.boot_id == record::boot_id()).unwrap_or_default())
+        let stored = record::read::<Self>(&directory.join(FENCE_FILE))?;
+        Ok(stored.filter(|record| record.boot_id == record::boot_id()).unwrap_or_default())
     }
 }
 
@@ -115,6 +115,7 @@ impl Fence {
         let gate = Gate::new(status.epoch)?;
         let timer = TimerFd::new(ClockId::CLOCK_BOOTTIME, TimerFlags::TFD_NONBLOCK | TimerFlags::TFD_CLOEXEC)?;
         let guard = guard::spawn(&lease, &gate, &freezer, &volumes)?;
+
         let mut fence = Self {
             directory: directory.to_owned(),
             lease,
@@ -130,6 +131,7 @@ impl Fence {
             volumes,
             shutdown_started: false,
         };
+
         fence.enforce();
         Ok(fence)
     }
@@ -161,6 +163,7 @@ impl Fence {
         if !self.guard_missing {
             return;
         }
+
         if self.guard_started_at.elapsed() >= RETRY_DELAY {
             self.guard_started_at = Instant::now();
             match self.replace_guard() {
@@ -168,6 +171,7 @@ impl Fence {
                 Err(error) => log_error(&format!("failed to restart the fence guard: {error}\n")),
             }
         }
+
         let retry_at = sys::boottime().saturating_add(RETRY_DELAY);
         let lease = self.lease.read();
         let until = if lease.admits(self.gate.epoch(), sys::boottime()) { lease.until } else { retry_at };
@@ -182,6 +186,7 @@ impl Fence {
     /// Freezes the pod unless the lease admits it. Returns true if its status changed.
     pub(crate) fn enforce(&mut self) -> bool {
         let _ = self.timer.wait();
+
         let epoch = self.gate.epoch();
         let lease = self.lease.read();
         if lease.admits(epoch, sys::boottime()) {
@@ -192,16 +197,19 @@ impl Fence {
             self.wake_at(lease.until);
             return false;
         }
+
         if !self.volumes.volumes.is_empty() {
             // Do not wait for the freeze: a process that is blocked on the storage delays it.
             let _ = self.freezer.freeze();
             self.shut_down_volumes();
         }
+
         if let Err(error) = self.freezer.freeze_and_wait() {
             log_error(&format!("cannot freeze the pod: {error}\n"));
             self.wake_at(sys::boottime().saturating_add(RETRY_DELAY));
         }
         self.gate.close(epoch);
+
         let newly_frozen = self.status.epoch != 0;
         if newly_frozen {
             self.status = FenceStatus { epoch: 0, frozen: true, ..self.status };
@@ -217,6 +225,7 @@ impl Fence {
         if !lease.admits(epoch, sys::boottime()) {
             return Ok(false);
         }
+
         if !self.volumes.volumes.is_empty() {
             // Volumes are fenced for one epoch. This process may not have noticed yet that it has ended.
             self.enforce();
@@ -225,10 +234,12 @@ impl Fence {
             // The processes are killed before they are thawed. Their exits are collected as usual.
             let _ = cgroup::kill_all(&self.hierarchies, &self.group, Duration::ZERO);
         }
+
         self.status = FenceStatus { epoch, frozen: false, ..self.status };
         self.write_record()?;
         self.gate.admit(epoch);
         self.thaw();
+
         // This process may have been paused for any length of time, so check the lease again.
         self.enforce();
         Ok(self.admits())
@@ -243,16 +254,19 @@ impl Fence {
         if self.gate.epoch() != epoch || !self.admits() || self.status.volumes_shut_down {
             return Ok(false);
         }
+
         volume_fence::open(&volume)?;
         let before = self.volumes.clone();
         self.volumes.epoch = epoch;
         self.volumes.volumes.retain(|other| other.mount_point != volume.mount_point);
         self.volumes.volumes.push(volume);
+
         if let Err(error) = self.write_record().and_then(|()| self.replace_guard()) {
             self.volumes = before;
             self.save();
             return Err(error);
         }
+
         Ok(self.admits())
     }
 
@@ -261,10 +275,12 @@ impl Fence {
         if !self.admits() || self.status.volumes_shut_down {
             return Ok(false);
         }
+
         let before = self.volumes.clone();
         self.volumes.volumes.retain(|volume| volume.mount_point != mount_point);
         // The old guard has done nothing if the lease is still valid after it was killed.
         let removed = self.replace_guard().map(|()| self.admits());
+
         match removed {
             Ok(true) => self.save(),
             _ => self.volumes = before,

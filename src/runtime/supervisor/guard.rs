@@ -35,6 +35,7 @@ pub(crate) fn spawn(
     let pid = std::process::id() as i32;
     let supervisor = sys::start_time(pid).map(|start| PidFd::open(pid, start)).transpose()?.flatten();
     let supervisor = supervisor.ok_or_else(|| io::Error::other("/proc is not mounted"))?;
+
     // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
     match unsafe { fork() }? {
         ForkResult::Child => {
@@ -91,18 +92,21 @@ fn watch(
             sys::sleep_until(lease.until);
             continue;
         }
+
         // Freeze before closing the gate, because nothing checks again afterwards.
         if freezer.freeze().is_err() {
             exit_if_pod_is_gone(freezer);
             std::thread::sleep(RETRY_DELAY);
             continue;
         }
+
         let closed = gate.close(epoch);
         // Wake the supervisor, to record the freeze or to thaw a pod that was admitted meanwhile.
         supervisor.1.kill(libc::SIGCHLD);
         if !closed {
             continue;
         }
+
         volumes.shut_down(lease);
         while gate.epoch() == 0 {
             let busy = gate.is_busy();

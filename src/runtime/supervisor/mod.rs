@@ -64,6 +64,7 @@ pub fn main(args: &[String]) -> i32 {
     if args.first().is_some_and(|arg| arg == crate::faults::helper::SUBCOMMAND) {
         return crate::faults::helper::run(args.get(1..).unwrap_or_default());
     }
+
     match start(args) {
         Ok(mut server) => {
             report("ready\n");

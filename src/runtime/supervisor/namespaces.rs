@@ -29,8 +29,10 @@ pub(crate) fn enter(directory: &Path, boot: &BootConfig) -> io::Result<Sandbox> 
     let _ = nix::unistd::setsid();
     nix::unistd::setgroups(&[])?;
     sys::become_subreaper()?;
+
     // The OOM killer should prefer containers. This fails without CAP_SYS_RESOURCE.
     let _ = fs::write("/proc/self/oom_score_adj", "-999");
+
     let mut fresh_network = false;
     let kinds = [
         ("net", CloneFlags::CLONE_NEWNET, boot.host_network),
@@ -42,6 +44,7 @@ pub(crate) fn enter(directory: &Path, boot: &BootConfig) -> io::Result<Sandbox> 
         namespaces.map(|(name, flag, _)| (name, flag, open_pinned(&boot.pins.join(name)))).collect();
     let any_pin = namespaces.iter().find_map(|(_, _, pin)| pin.as_ref());
     let users = boot.first_id.map(|first| UserNamespace::open(first, any_pin)).transpose()?;
+
     for (name, flag, pin) in namespaces {
         fresh_network |= name == "net" && pin.is_none();
         match (pin, &users) {
@@ -50,12 +53,15 @@ pub(crate) fn enter(directory: &Path, boot: &BootConfig) -> io::Result<Sandbox> 
             (None, None) => unshare(flag)?,
         }
     }
+
     let pid_pin = open_pinned(&boot.pins.join("pid"));
     let host = propagation::open_mount_namespace()?;
     enter_mount_namespace(directory, boot)?;
+
     // Read the mount table only now that it is short.
     let hierarchies = Hierarchies::detect()?;
     hierarchies.enter(&boot.cgroup, std::process::id() as i32)?;
+
     nix::unistd::sethostname(&boot.hostname)?;
     if fresh_network {
         sys::loopback_up()?;
@@ -72,11 +78,13 @@ pub(crate) fn enter(directory: &Path, boot: &BootConfig) -> io::Result<Sandbox> 
     if !boot.share_pid || boot.host_pid {
         return Ok(Sandbox { pause: None, hierarchies, host, users });
     }
+
     let handle = directory.join(pause::NAMESPACE_FILE);
     if let Some(pin) = pid_pin {
         bind_handle(&pin, &handle)?;
         return Ok(Sandbox { pause: None, hierarchies, host, users });
     }
+
     let pause = pause::spawn(directory, users.as_ref())?;
     sys::bind_file(Path::new(&format!("/proc/{}/ns/pid", pause.pid)), &handle)?;
     Ok(Sandbox { pause: Some(pause), hierarchies, host, users })
@@ -95,6 +103,7 @@ fn set_sysctls(boot: &BootConfig, fresh_network: bool) -> io::Result<()> {
             let _ = fs::write(format!("/proc/sys/net/ipv4/{name}"), value);
         }
     }
+
     for (name, value) in &boot.sysctls {
         fs::write(sysctl_path(name), value)
             .map_err(|error| io::Error::new(error.kind(), format!("set sysctl {name} to \"{value}\": {error}")))?;

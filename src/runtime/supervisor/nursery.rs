@@ -44,11 +44,13 @@ fn serve(socket: &Stdin) -> io::Result<bool> {
         Err(nix::Error::EINTR) => return Ok(true),
         polled => polled?,
     };
+
     let mut buffer = vec![0; MAX_PATH_BYTES];
     let (length, streams) = sys::recv_with_fds(socket, &mut buffer)?;
     if length == 0 {
         return Ok(false);
     }
+
     let directory = Path::new(OsStr::from_bytes(buffer.get(..length).unwrap_or_default()));
     let pid = fork_supervisor(directory, streams)?;
     sys::send_with_fds(socket, &pid.to_le_bytes(), &[])?;
@@ -63,6 +65,7 @@ fn fork_supervisor(directory: &Path, streams: Vec<OwnedFd>) -> io::Result<i32> {
         ForkResult::Parent { child } => {
             drop((pid_writer, streams));
             waitpid(child, None)?;
+
             let mut pid = [0; 4];
             File::from(pid_reader).read_exact(&mut pid)?;
             Ok(i32::from_le_bytes(pid))
@@ -89,6 +92,7 @@ fn fork_supervisor(directory: &Path, streams: Vec<OwnedFd>) -> io::Result<i32> {
 /// Continues as if started as `raftsman pod-supervisor DIRECTORY`.
 fn supervise(directory: &Path, streams: Vec<OwnedFd>) -> i32 {
     let Some(path) = directory.to_str() else { return 1 };
+
     let redirected = (|| -> io::Result<()> {
         let null = File::open("/dev/null")?;
         dup2(null.as_raw_fd(), 0)?;
@@ -98,9 +102,11 @@ fn supervise(directory: &Path, streams: Vec<OwnedFd>) -> i32 {
         Ok(())
     })();
     drop(streams);
+
     if redirected.is_err() {
         return 1;
     }
+
     sys::set_process_title(&["raftsman", super::COMMAND, path]);
     super::main(&[path.to_owned()])
 }

@@ -104,11 +104,13 @@ impl Output {
                 Err(error) => return Err(error),
             }
         }
+
         let mut buffer = vec![0; limit];
         let outcome = self.read(&mut buffer);
         if let ReadOutcome::Bytes(read) = outcome {
             file.write_all_at(&buffer[..read], offset)?;
         }
+
         Ok(outcome)
     }
 

@@ -18,14 +18,17 @@ pub(crate) fn mount_root(directory: &Path, layers: &[PathBuf]) -> io::Result<Pat
         fs::create_dir_all(directory.join(name))?;
     }
     check(directory, layers.len())?;
+
     let open = |layer: &PathBuf| {
         let opened = OpenOptions::new().read(true).custom_flags(libc::O_PATH | libc::O_DIRECTORY).open(layer);
         opened.map_err(|error| io::Error::new(error.kind(), format!("image layer {}: {error}", layer.display())))
     };
     let opened = layers.iter().map(open).collect::<io::Result<Vec<File>>>()?;
+
     let names: Vec<String> = opened.iter().map(|layer| layer.as_raw_fd().to_string()).collect();
     let dir = directory.display();
     let options = format!("lowerdir={},upperdir={dir}/upper,workdir={dir}/work", names.join(":"));
+
     let before = std::env::current_dir()?;
     std::env::set_current_dir("/proc/self/fd")?;
     let mounted = mount(Some("overlay"), &target, Some("overlay"), MsFlags::empty(), Some(options.as_str()));
@@ -34,6 +37,7 @@ pub(crate) fn mount_root(directory: &Path, layers: &[PathBuf]) -> io::Result<Pat
         let error = io::Error::from(error);
         io::Error::new(error.kind(), format!("mount the root file system with overlayfs: {error}"))
     })?;
+
     Ok(target)
 }
 

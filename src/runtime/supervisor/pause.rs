@@ -26,6 +26,7 @@ const UID: u32 = 65_535;
 pub(crate) fn spawn(directory: &Path, users: Option<&UserNamespace>) -> io::Result<ProcessId> {
     let root = directory.join("pause");
     fs::create_dir_all(&root)?;
+
     let pid = match users {
         // A PID namespace is owned by the user namespace of its creator.
         Some(users) => in_child(|| users.enter().and_then(|()| fork_init(&root)), |_, pid| Ok(pid))?,
@@ -36,6 +37,7 @@ pub(crate) fn spawn(directory: &Path, users: Option<&UserNamespace>) -> io::Resu
             pid
         }
     };
+
     let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("the pause process exited immediately"))?;
     Ok(ProcessId { pid, start_time })
 }
@@ -58,18 +60,22 @@ fn fork_init(root: &Path) -> io::Result<i32> {
 /// reaps forever.
 fn run(root: &Path) -> nix::Result<()> {
     const NONE: Option<&str> = None;
+
     unshare(CloneFlags::CLONE_NEWNS)?;
     mount(NONE, "/", NONE, MsFlags::MS_PRIVATE | MsFlags::MS_REC, NONE)?;
+
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     mount(Some("tmpfs"), root, Some("tmpfs"), flags, Some("size=4k,mode=0555"))?;
     nix::unistd::chdir(root)?;
     nix::unistd::pivot_root(".", ".")?;
     umount2(".", MntFlags::MNT_DETACH)?;
+
     // SAFETY: closes every descriptor; this process uses none of them.
     unsafe {
         libc::syscall(libc::SYS_close_range, 0, libc::c_uint::MAX, 0);
         libc::prctl(libc::PR_SET_NAME, c"pause".as_ptr());
     }
+
     nix::unistd::setresgid(Gid::from_raw(UID), Gid::from_raw(UID), Gid::from_raw(UID))?;
     nix::unistd::setresuid(Uid::from_raw(UID), Uid::from_raw(UID), Uid::from_raw(UID))?;
     // SAFETY: plain integers.
@@ -77,6 +83,7 @@ fn run(root: &Path) -> nix::Result<()> {
         libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0);
         libc::prctl(libc::PR_SET_DUMPABLE, 0, 0, 0, 0);
     }
+
     let mut signals = SigSet::empty();
     signals.add(Signal::SIGCHLD);
     signals.thread_block()?;

@@ -19,16 +19,19 @@ pub(crate) fn share(host: &File, path: &Path) -> io::Result<()> {
     if sys::is_shared_mount(path)? {
         return Ok(());
     }
+
     let original = open_mount_namespace()?;
     let directory = std::env::current_dir()?;
     setns(host, CloneFlags::CLONE_NEWNS)?;
     let cloned = sys::clone_tree(path);
     setns(&original, CloneFlags::CLONE_NEWNS)?;
     std::env::set_current_dir(directory)?;
+
     sys::move_tree(&cloned?, path)?;
     if sys::is_shared_mount(path)? {
         return Ok(());
     }
+
     let message =
         format!("{} is not on a shared mount of the host: share it first (mount --make-shared)", path.display());
     Err(io::Error::other(message))

@@ -77,9 +77,11 @@ fn mount_root(directory: &Path, layers: &[PathBuf], users: &UserNamespace) -> io
         stage_mount(&staged, users)?;
         mapped.push(staged.at);
     }
+
     let overlay = overlay::mount_root(directory, &mapped).map_err(|error| {
         io::Error::other(format!("{error}; layers with mapped ids (hostUsers: false) need Linux 5.19 or newer"))
     })?;
+
     chown(&overlay, Some(users.first_id), Some(users.first_id))?;
     sys::move_tree(&sys::clone_tree(&overlay)?, &root())?;
     mapped.iter().try_for_each(|layer| sys::detach(layer))
@@ -88,6 +90,7 @@ fn mount_root(directory: &Path, layers: &[PathBuf], users: &UserNamespace) -> io
 fn stage_mount(staged: &StagedMount, users: &UserNamespace) -> io::Result<()> {
     let tree = sys::clone_tree(&staged.source)?;
     let kind = File::from(tree.try_clone()?).metadata()?.file_type();
+
     // As in runc, a device keeps its owner, so the pod can use it only if it is world-accessible.
     if let Some(description) = staged.mapped.as_ref().filter(|_| !kind.is_char_device() && !kind.is_block_device()) {
         sys::map_ids(&tree, &users.namespace).map_err(|error| {
@@ -98,10 +101,12 @@ fn stage_mount(staged: &StagedMount, users: &UserNamespace) -> io::Result<()> {
             ))
         })?;
     }
+
     if staged.read_only {
         // The container's root user cannot undo a read-only flag set before its namespace was created.
         sys::make_read_only(&tree, staged.all_read_only)?;
     }
+
     match kind.is_dir() {
         true => fs::create_dir(&staged.at)?,
         false => drop(File::create(&staged.at)?),

@@ -33,9 +33,11 @@ impl VolumeFence {
         if self.volumes.is_empty() {
             return;
         }
+
         // In a later epoch, the expiry is unknown and the volumes may already be attached elsewhere.
         let flush_until =
             if lease.epoch == self.epoch { lease.until.saturating_add(FLUSH_GRACE_PERIOD) } else { Duration::ZERO };
+
         // SAFETY: this process is single-threaded, so the child is not limited to async-signal-safe calls.
         match unsafe { fork() } {
             Ok(ForkResult::Parent { .. }) => {}
@@ -93,8 +95,10 @@ fn shut_down(volume: &FencedVolume, flush_until: Duration) -> io::Result<()> {
         Err(_) if sys::is_shut_down(&volume.mount_point) => return Ok(()),
         root => root?,
     };
+
     flush(&root, flush_until);
     sys::shut_down_file_system(&root)?;
+
     // ext4 keeps committed metadata in the device's page cache, and would write it back even after a shutdown.
     let device = File::open(&volume.device)?;
     if device.metadata()?.rdev() != volume.device_number {

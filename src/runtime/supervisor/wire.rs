@@ -45,9 +45,11 @@ impl FrameReader {
         if length > MAX_FRAME_BYTES {
             return Err(io::Error::new(io::ErrorKind::InvalidData, format!("frame of {length} bytes")));
         }
+
         let Some(json) = self.bytes.get(4..4 + length) else {
             return Ok(None);
         };
+
         let message = serde_json::from_slice(json)?;
         self.bytes.drain(..4 + length);
         Ok(Some(message))
@@ -82,6 +84,7 @@ mod tests {
         let (passed, _other) = UnixStream::pair().unwrap();
         send(&left, &Reply::Started { pid: 7 }, &[passed.as_raw_fd()]).unwrap();
         send(&left, &Reply::Done, &[]).unwrap();
+
         let mut inbox = FrameReader::default();
         assert!(inbox.fill(&right).unwrap());
         assert!(matches!(inbox.next::<Reply>().unwrap(), Some(Reply::Started { pid: 7 })));
@@ -91,6 +94,7 @@ mod tests {
             inbox.fill(&right).unwrap();
             assert!(matches!(inbox.next::<Reply>().unwrap(), Some(Reply::Done)));
         }
+
         drop(left);
         assert!(!inbox.fill(&right).unwrap());
     }
@@ -100,12 +104,15 @@ mod tests {
         let (mut left, right) = UnixStream::pair().unwrap();
         let bytes = encode_frame(&Request::Ping).unwrap();
         left.write_all(&bytes[..5]).unwrap();
+
         let mut inbox = FrameReader::default();
         inbox.fill(&right).unwrap();
         assert!(inbox.next::<Request>().unwrap().is_none());
+
         left.write_all(&bytes[5..]).unwrap();
         inbox.fill(&right).unwrap();
         assert!(inbox.next::<Request>().unwrap().is_some());
+
         left.write_all(&[0xff; 8]).unwrap();
         inbox.fill(&right).unwrap();
         assert!(inbox.next::<Request>().is_err());

@@ -115,6 +115,7 @@ mod tests {
         symlink("../../..", dir.path().join("srv/up")).unwrap();
         symlink("/nothing", dir.path().join("lost")).unwrap();
         symlink("/round", dir.path().join("round")).unwrap();
+
         in_root(dir.path(), || {
             for (path, expected) in [
                 ("/", "/"),
@@ -126,9 +127,11 @@ mod tests {
                 enter(path).unwrap();
                 assert_eq!(std::env::current_dir().unwrap().to_str(), Some(expected), "{path}");
             }
+
             assert!(matches!(enter("/lost"), Err(EnterError::Open(_))));
             assert!(matches!(enter("/round"), Err(EnterError::UnsafeLink)));
         });
+
         assert!(dir.path().join("srv/new/one").is_dir() && !dir.path().join("nothing").exists());
     }
 

@@ -77,6 +77,7 @@ async fn start_writer(machine: &TestHost, pods: &LocalPods, spec: &PodSpec) -> R
     pods.create_pod(spec).await.unwrap();
     let volume = pods.pod_dir(&spec.uid).join("volumes/v");
     std::fs::create_dir_all(&volume).unwrap();
+
     let mut container = machine.shell("c", "while :; do echo x >> /v/lines; sleep 0.02; done");
     container.mounts = vec![raftsman_runtime::interface::Mount {
         source: raftsman_runtime::interface::MountSource::Bind(volume.clone()),
@@ -85,6 +86,7 @@ async fn start_writer(machine: &TestHost, pods: &LocalPods, spec: &PodSpec) -> R
         all_read_only: false,
         propagation: Default::default(),
     }];
+
     pods.start_container(&spec.uid, &container).await?;
     Ok(OutputFile(volume.join("lines")))
 }
@@ -118,12 +120,15 @@ pub fn pid_of(machine: &TestHost, uid: &str, role: &str) -> Pid {
 async fn fenced_pod_freezes_on_lease_expiry_and_thaws_when_admitted() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
+
     let error = start_writer(&machine, &pods, &fenced("a")).await.err().unwrap();
     assert!(matches!(&error, RuntimeError::Transient(message) if message.contains("frozen")), "{error}");
     assert!(!pods.admit_pod("a", 1).await.unwrap(), "there is no lease");
+
     let renewer = LeaseRenewer::start(&pods, 1);
     assert!(!pods.admit_pod("a", 2).await.unwrap(), "the lease has a different epoch");
     assert!(pods.admit_pod("a", 1).await.unwrap());
+
     let lines = start_writer(&machine, &pods, &fenced("a")).await.unwrap();
     let unfenced = start_writer(&machine, &pods, &pod("free")).await.unwrap();
     lines.wait_for_growth().await;
@@ -133,18 +138,22 @@ async fn fenced_pod_freezes_on_lease_expiry_and_thaws_when_admitted() {
     let guard = pid_of(&machine, "a", "guard");
     kill(guard, Signal::SIGKILL).unwrap();
     wait_until(|| pid_of(&machine, "a", "guard") != guard).await;
+
     // With timely renewals, the pod runs past the first expiry.
     let first = boottime() + SHORT_TTL * 2;
     wait_until(|| boottime() > first).await;
     lines.wait_for_growth().await;
     assert!(!fence_status(&pods, "a").await.frozen);
+
     drop(renewer);
     wait_until_frozen(&pods, "a").await;
     assert_not_running(&lines).await;
     unfenced.wait_for_growth().await;
     assert!(pods.pod("free").await.unwrap().fence.is_none());
+
     pods.set_lease(lease(1, LONG_TTL));
     assert_not_running(&lines).await;
+
     let exec = raftsman_runtime::interface::ExecRequest {
         container: "c".to_owned(),
         command: vec!["true".to_owned()],
@@ -153,6 +162,7 @@ async fn fenced_pod_freezes_on_lease_expiry_and_thaws_when_admitted() {
     };
     let error = pods.exec("a", exec.clone(), crate::kit::NO_IO).await.unwrap_err();
     assert!(error.to_string().contains("frozen"), "{error}");
+
     let renewer = LeaseRenewer::start(&pods, 2);
     assert!(pods.admit_pod("a", 2).await.unwrap());
     lines.wait_for_growth().await;
@@ -174,11 +184,13 @@ async fn lease_is_enforced_when_agent_or_supervisor_is_dead_or_stopped() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     let renewer = LeaseRenewer::start(&pods, 1);
+
     let uids = ["stopped", "guardless", "killed", "orphaned", "sigterm"];
     for uid in uids {
         pods.create_pod(&fenced(uid)).await.unwrap();
         assert!(pods.admit_pod(uid, 1).await.unwrap());
     }
+
     let mut lines = Vec::new();
     for uid in uids {
         lines.push(start_writer(&machine, &pods, &fenced(uid)).await.unwrap());
@@ -186,35 +198,42 @@ async fn lease_is_enforced_when_agent_or_supervisor_is_dead_or_stopped() {
     for lines in &lines {
         lines.wait_for_growth().await;
     }
+
     // The supervisor is stopped: its guard freezes the pod. The guard is stopped: the supervisor does.
     let stopped = pid_of(&machine, "stopped", "supervisor");
     kill(stopped, Signal::SIGSTOP).unwrap();
     kill(pid_of(&machine, "guardless", "guard"), Signal::SIGSTOP).unwrap();
+
     // The supervisor is killed and replaced: no container stops, and the new supervisor enforces the lease.
     let killed = pid_of(&machine, "killed", "supervisor");
     kill(killed, Signal::SIGKILL).unwrap();
     wait_until(|| pid_of(&machine, "killed", "supervisor") != killed).await;
     wait_until(|| machine.config.state_dir.join("pods/killed/supervisor.sock").exists()).await;
     lines[2].wait_for_growth().await;
+
     // Drop the agent, then kill the supervisor.
     drop(renewer);
     let expiry = pods.lease().until;
     drop(pods);
     kill(pid_of(&machine, "orphaned", "supervisor"), Signal::SIGKILL).unwrap();
+
     // Send SIGTERM, as every process receives during host shutdown.
     for role in ["supervisor", "guard"] {
         kill(pid_of(&machine, "sigterm", role), Signal::SIGTERM).unwrap();
     }
+
     wait_until(|| boottime() > expiry + Duration::from_millis(500)).await;
     for lines in &lines {
         assert_not_running(lines).await;
     }
+
     // A new agent starts. The pods stay frozen until it admits them.
     kill(stopped, Signal::SIGCONT).unwrap();
     let pods = machine.agent().await;
     for lines in &lines {
         assert_not_running(lines).await;
     }
+
     pods.set_lease(lease(2, LONG_TTL));
     for (uid, lines) in uids.iter().zip(&lines) {
         wait_until_frozen(&pods, uid).await;
@@ -222,6 +241,7 @@ async fn lease_is_enforced_when_agent_or_supervisor_is_dead_or_stopped() {
         lines.wait_for_growth().await;
         assert_eq!(pods.pod(uid).await.unwrap().containers.len(), 1, "{uid} was started again");
     }
+
     kill(pid_of(&machine, "guardless", "guard"), Signal::SIGCONT).unwrap();
 }
 
@@ -230,19 +250,23 @@ async fn pod_is_frozen_after_suspend_past_lease_expiry() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     let renewer = LeaseRenewer::start(&pods, 1);
+
     pods.create_pod(&fenced("a")).await.unwrap();
     assert!(pods.admit_pod("a", 1).await.unwrap());
     let lines = start_writer(&machine, &pods, &fenced("a")).await.unwrap();
     lines.wait_for_growth().await;
+
     // Simulate a host suspend, which stops the container's processes too.
     let stopped = [pid_of(&machine, "a", "supervisor"), pid_of(&machine, "a", "guard")];
     let container_pid = pods.pod("a").await.unwrap().containers[0].pid.unwrap();
     for pid in stopped.iter().chain([&Pid::from_raw(container_pid)]) {
         kill(*pid, Signal::SIGSTOP).unwrap();
     }
+
     drop(renewer);
     let expiry = pods.lease().until;
     wait_until(|| boottime() > expiry).await;
+
     for pid in &stopped {
         kill(*pid, Signal::SIGCONT).unwrap();
     }

@@ -86,10 +86,12 @@ async fn nothing_is_written_after_the_lease_expires_without_the_agent() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.set_lease(lease(1, LONG_TTL));
+
     let mut disks = Vec::new();
     for uid in ["guardless", "orphaned", "unfenced"] {
         disks.push(start_pod(&machine, &pods, uid).await);
     }
+
     // Supervisors and guards sleep until the expiry that they read last, so restart the guards and wake the supervisors.
     let expiring = lease(1, Duration::from_secs(5));
     pods.set_lease(expiring);
@@ -97,16 +99,19 @@ async fn nothing_is_written_after_the_lease_expires_without_the_agent() {
         assert!(pods.fence_volume(uid, 1, &disk.volume).await.unwrap());
     }
     assert!(pods.unfence_volume("unfenced", &disks[2].volume.mount_point).await.unwrap());
+
     disks.iter().for_each(Disk::make_dirty);
     drop(pods);
     kill(pid_of(&machine, "guardless", "guard"), Signal::SIGSTOP).unwrap();
     kill(pid_of(&machine, "orphaned", "supervisor"), Signal::SIGKILL).unwrap();
     wait_until(|| boottime() > expiring.until).await;
+
     for (uid, disk) in ["guardless", "orphaned"].into_iter().zip(&disks) {
         wait_for_shutdown(&machine, uid).await;
         assert!(sys::is_shut_down(&disk.volume.mount_point));
         assert_eq!(disk.unmount(), 0, "{uid}");
     }
+
     assert!(!sys::is_shut_down(&disks[2].volume.mount_point));
     assert!(disks[2].unmount() > 0);
 
@@ -128,9 +133,11 @@ async fn volume_is_shut_down_without_a_flush_when_a_new_epoch_begins_early() {
     let pods = machine.agent().await;
     pods.set_lease(lease(1, LONG_TTL));
     let disk = start_pod(&machine, &pods, "a").await;
+
     let other = FencedVolume { mount_point: machine.directory.clone(), ..disk.volume.clone() };
     let error = pods.fence_volume("a", 1, &other).await.unwrap_err();
     assert!(error.to_string().contains("is not mounted at"), "{error}");
+
     disk.make_dirty();
     pods.set_lease(lease(2, LONG_TTL));
     assert!(pods.admit_pod("a", 2).await.unwrap());

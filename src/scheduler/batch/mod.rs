@@ -58,11 +58,13 @@ impl Batch {
             self.reset();
             return scheduler.schedule(index, pod, extenders);
         }
+
         if self.template.as_ref().is_some_and(|template| is_equivalent(template, pod))
             && let Some(decision) = self.next(scheduler, index, pod)
         {
             return decision;
         }
+
         self.reset();
         let (decision, scores) = scheduler.search(index, pod, extenders);
         if let Decision::Bind(_) = decision
@@ -72,6 +74,7 @@ impl Batch {
             self.last = self.nodes.pop();
             self.template = Some(pod.clone());
         }
+
         decision
     }
 

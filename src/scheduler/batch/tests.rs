@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 fn pod_spec(kind: u8) -> Value {
     let cpu = |cpu: &str| json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu, "memory": "100Mi"}}}]}});
     let preferred = json!([{"weight": 9, "preference": {"matchExpressions": [{"key": "disk", "operator": "Exists"}]}}]);
+
     match kind {
         0 => json!({}),
         1 => cpu("300m"),
@@ -37,14 +38,17 @@ proptest! {
             }
             node(&format!("n{position}"), change)
         }).collect());
+
         let mut index = testing::index(&cluster);
         let scheduler = Scheduler::default();
         let mut batch = Batch::default();
+
         for (round, kind) in kinds.iter().enumerate() {
             for number in 0..15 {
                 let name = format!("p{round}-{number}");
                 cluster.put(pod(&name, pod_spec(*kind)));
                 let info = testing::pod_info(&cluster, &name);
+
                 let (unbatched, scores) = scheduler.search(&index, &info, ExtenderInput::default());
                 match batch.schedule(&scheduler, &index, &info, ExtenderInput::default()) {
                     Decision::Bind(node) => {

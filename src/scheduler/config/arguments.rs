@@ -183,6 +183,7 @@ fn scoring(file: &StrategyFile) -> Result<Scoring, String> {
             ));
         }
     };
+
     let resources = resources(&file.resources)?;
     let default = Scoring::default();
     Ok(Scoring { strategy, resources: if resources.is_empty() { default.resources } else { resources } })
@@ -194,6 +195,7 @@ fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
     if points.is_empty() {
         return Err(format!("{name}: at least one point must be specified"));
     }
+
     let mut shape: Vec<(i64, i64)> = Vec::new();
     for point in points {
         let used = check_range(&format!("{name}.utilization"), point.utilization, 0, 100)?;
@@ -203,6 +205,7 @@ fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
         }
         shape.push((used, score * (crate::plugins::MAX_NODE_SCORE / MAX_SHAPE_SCORE)));
     }
+
     Ok(shape)
 }
 
@@ -254,6 +257,7 @@ impl PluginArgs {
                     let Some(value) = value else { return Ok(default) };
                     check_range(name, value, 0, max).map(|number| usize::try_from(number).unwrap_or(default))
                 };
+
                 let percent = args.min_candidate_nodes_percentage;
                 self.candidates = CandidateLimits {
                     percent: number("minCandidateNodesPercentage", percent, default.percent, 100)?,
@@ -265,6 +269,7 @@ impl PluginArgs {
             }
             other => return Err(format!("{other:?} takes no arguments")),
         }
+
         Ok(())
     }
 }

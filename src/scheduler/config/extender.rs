@@ -108,8 +108,10 @@ pub fn validate(extenders: &[Extender]) -> Vec<String> {
             report("httpTimeout: must be a duration such as 5s");
         }
     }
+
     if extenders.iter().filter(|extender| !extender.bind_verb.is_empty()).count() > 1 {
         errors.push("extenders: only one can have a bindVerb".to_owned());
     }
+
     errors
 }

@@ -63,6 +63,7 @@ pub fn validate(plugins: &Plugins, names: &[&str]) -> Vec<String> {
         ("postBind", &plugins.post_bind),
         ("multiPoint", &plugins.multi_point),
     ];
+
     let mut errors = Vec::new();
     for (point, set) in sets {
         for plugin in &set.enabled {
@@ -75,6 +76,7 @@ pub fn validate(plugins: &Plugins, names: &[&str]) -> Vec<String> {
                 errors.push(format!("plugins.{point}.enabled: the weight of {name} is not between 0 and 1000000"));
             }
         }
+
         for plugin in &set.disabled {
             let name = plugin.name.as_str();
             if BUILT_IN.contains(&name) && lookup(set, name).is_some_and(|(enabled, _)| !enabled) {
@@ -88,5 +90,6 @@ pub fn validate(plugins: &Plugins, names: &[&str]) -> Vec<String> {
             }
         }
     }
+
     errors
 }

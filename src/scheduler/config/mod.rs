@@ -77,6 +77,7 @@ fn profile(file: &ProfileFile, is_only: bool, global_percentage: Option<usize>) 
     let plugins = plugins::all(&PluginArgs::default());
     let names: Vec<&str> = plugins.iter().map(|plugin| plugin.name()).collect();
     let mut problems = extension_points::validate(&file.plugins, &names);
+
     let name = match file.scheduler_name.as_deref() {
         None | Some("") if is_only => DEFAULT_SCHEDULER_NAME,
         None | Some("") => {
@@ -85,6 +86,7 @@ fn profile(file: &ProfileFile, is_only: bool, global_percentage: Option<usize>) 
         }
         Some(name) => name,
     };
+
     let mut arguments = PluginArgs::default();
     let mut seen = BTreeSet::new();
     for config in &file.plugin_config {
@@ -95,13 +97,16 @@ fn profile(file: &ProfileFile, is_only: bool, global_percentage: Option<usize>) 
             problems.push(format!("pluginConfig {}: {reason}", config.name));
         }
     }
+
     let percentage = percentage(file.percentage_of_nodes_to_score).unwrap_or_else(|reason| {
         problems.push(reason);
         None
     });
+
     if !problems.is_empty() {
         return Err(problems);
     }
+
     let plugin_settings = plugins
         .iter()
         .map(|plugin| extension_points::settings(&file.plugins, plugin.name(), plugin.weight()))
@@ -123,6 +128,7 @@ impl Configuration {
     /// All validation errors, each with its field path.
     pub fn parse(json: &Value) -> Result<Self, Vec<String>> {
         let file: File = serde_json::from_value(json.clone()).map_err(|error| vec![error.to_string()])?;
+
         let mut problems = Vec::new();
         if file.kind != "KubeSchedulerConfiguration" || file.api_version != "kubescheduler.config.k8s.io/v1" {
             problems.push(format!(
@@ -130,6 +136,7 @@ impl Configuration {
                 file.api_version, file.kind
             ));
         }
+
         let mut config = Self::default();
         let mut seconds = |name: &str, value: Option<i64>, default: Duration| match value.map(u64::try_from) {
             None => default,
@@ -145,10 +152,12 @@ impl Configuration {
         if config.max_backoff < config.initial_backoff {
             problems.push("podMaxBackoffSeconds: must not be less than podInitialBackoffSeconds".to_owned());
         }
+
         let global_percentage = percentage(file.percentage_of_nodes_to_score).unwrap_or_else(|reason| {
             problems.push(reason);
             None
         });
+
         let default = [ProfileFile::default()];
         let profiles = if file.profiles.is_empty() { &default[..] } else { &file.profiles[..] };
         config.profiles.clear();
@@ -163,12 +172,14 @@ impl Configuration {
                 }
             }
         }
+
         problems.extend(extender::validate(&file.extenders));
         let managed = file.extenders.iter().flat_map(|extender| &extender.managed_resources);
         let ignored: Vec<String> =
             managed.filter(|resource| resource.ignored_by_scheduler).map(|resource| resource.name.clone()).collect();
         config.profiles.iter_mut().for_each(|profile| profile.arguments.ignored.extend(ignored.iter().cloned()));
         config.extenders = file.extenders;
+
         if problems.is_empty() { Ok(config) } else { Err(problems) }
     }
 }

@@ -41,6 +41,7 @@ fn reports_all_errors_with_field_paths() {
         "extenders": [{"urlPrefix": "file:///", "prioritizeVerb": "p", "httpTimeout": "soon"}],
     })));
     let errors = errors.unwrap_err().join("\n");
+
     for expected in [
         "percentageOfNodesToScore: 101",
         "podMaxBackoffSeconds: must be greater than 0",
@@ -57,6 +58,7 @@ fn reports_all_errors_with_field_paths() {
     ] {
         assert!(errors.contains(expected), "{expected} is not in:\n{errors}");
     }
+
     let other = Configuration::parse(&json!({"apiVersion": "v1", "kind": "Pod"})).unwrap_err();
     assert!(other[0].starts_with("found v1 Pod"), "{other:?}");
 }
@@ -72,6 +74,7 @@ fn profile_enables_plugins_per_extension_point() {
     let settings = |name: &str| {
         parsed.profiles[0].plugin_settings[plugins.iter().position(|plugin| plugin.name() == name).unwrap()]
     };
+
     assert_eq!(settings("NodeResourcesFit"), PluginSettings { filters: true, weight: 7 });
     assert_eq!(settings("TaintToleration"), PluginSettings { filters: false, weight: 3 });
     assert_eq!(settings("ImageLocality"), PluginSettings { filters: false, weight: 4 });
@@ -84,6 +87,7 @@ fn outcome(profile: Value, objects: Vec<Value>, new: Value) -> String {
     let parsed = read(json!({"profiles": [profile]}));
     let mut cluster = cluster(objects);
     cluster.put(new);
+
     match Scheduler::from_profile(&parsed.profiles[0]).schedule(
         &index(&cluster),
         &pod_info(&cluster, "p"),

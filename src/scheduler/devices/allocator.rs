@@ -56,25 +56,30 @@ impl<'a> Allocator<'a> {
         if !self.claims.allocated.iter().all(|claim| claim.is_available_on(node)) {
             return Err("resourceclaim not available on the node".into());
         }
+
         let pools: Vec<_> = self.index.devices.pools(&node.name).filter(|(_, pool)| pool.may_serve(node)).collect();
         let problem = pools.iter().find_map(|(id, pool)| Some((*id, pool.problem?)));
         let devices = pools.iter().flat_map(|(_, pool)| &pool.devices);
         let devices: Vec<&'a PoolDevice> = devices.filter(|device| device.scope().contains(node)).collect();
+
         let mut candidates = Vec::new();
         for request in &self.requests {
             let candidates_for = |alternative| self.candidates(request, alternative, &devices, problem);
             candidates.push(request.alternatives.iter().map(candidates_for).collect::<Result<Vec<_>, String>>()?);
         }
+
         let steps = self.steps.get().clamp(MIN_STEPS_PER_NODE, MAX_STEPS_PER_NODE);
         let claims = &self.claims.unallocated[..];
         let requests = &self.requests[..];
         let mut search = Search { claims, requests, candidates: &candidates, picks: Vec::new(), steps };
-        let found = search.run();
+        let outcome = search.run();
+
         self.index.devices.spent.fetch_add((steps - search.steps) as u64, Ordering::Relaxed);
-        if !matches!(found, Ok(true)) {
+        if !matches!(outcome, Ok(true)) {
             self.steps.set(self.steps.get().saturating_sub(steps - search.steps));
         }
-        match found {
+
+        match outcome {
             Ok(true) => Ok(search.picks),
             Ok(false) => Err("cannot allocate all claims".into()),
             Err(Exhausted) => Err("timed out trying to allocate devices".into()),
@@ -108,7 +113,8 @@ impl<'a> Allocator<'a> {
                 "{claim}, request {name}: asks for all devices, but resource pool {pool} is currently {problem}"
             ));
         }
-        let mut found = Vec::new();
+
+        let mut matching = Vec::new();
         for device in devices {
             let free = alternative.admin || self.index.devices.is_free_for(&device.id, &claim.object.key);
             let usable = free && device.is_supported() && alternative.tolerates(device);
@@ -117,11 +123,12 @@ impl<'a> Allocator<'a> {
                     // All matching devices are requested, and this one is unavailable.
                     return Ok(None);
                 }
-                found.push(*device);
+                matching.push(*device);
             }
         }
-        let count = alternative.count.unwrap_or(found.len());
-        Ok((1..=found.len()).contains(&count).then_some(Candidates { count, devices: found }))
+
+        let count = alternative.count.unwrap_or(matching.len());
+        Ok((1..=matching.len()).contains(&count).then_some(Candidates { count, devices: matching }))
     }
 
     fn matches(&self, alternative: &Alternative, device: &PoolDevice) -> Result<bool, String> {
@@ -133,6 +140,7 @@ impl<'a> Allocator<'a> {
             self.index.devices.spent.fetch_add(before - budget.remaining(), Ordering::Relaxed);
             matched
         };
+
         if alternative.has_capacity(device) {
             self.match_cache.borrow_mut().entry(key).or_insert_with(evaluate).clone()
         } else {

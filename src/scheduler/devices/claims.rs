@@ -45,31 +45,37 @@ impl Claims {
     pub fn for_pod(view: &View, pod: &PodInfo) -> Result<Self, String> {
         let namespace = pod.key.namespace();
         let pod_name = format!("{}/{}", pod.key.namespace(), pod.key.name());
+
         let mut claims = Self::default();
         for source in pod.device_claims() {
             let name = source.claim().ok_or_else(|| format!("pod {pod_name:?}: ResourceClaim not created yet"))?;
             let key = Key::new(&DEVICE_CLAIMS, namespace, name);
             let (object, typed) = objects::get::<ResourceClaim>(view, &key)
                 .ok_or_else(|| format!("could not find ResourceClaim \"{namespace}/{name}\""))?;
+
             if object.meta.deleting {
                 return Err(format!("resourceclaim {name:?} is being deleted"));
             }
+
             let is_own = object.meta.owners.iter().any(|owner| owner.controller && owner.uid == pod.meta.uid);
             if matches!(source, ClaimSource::Generated(_)) && !is_own {
                 return Err(format!(
                     "ResourceClaim {namespace}/{name} was not created for Pod {pod_name} (Pod is not owner)"
                 ));
             }
+
             if devices::consumers(&typed).len() >= MAX_CONSUMERS_PER_CLAIM
                 && !devices::is_reserved_for(&typed, &pod.meta.uid)
             {
                 return Err("resourceclaim in use".to_owned());
             }
+
             let list = if devices::is_allocated(&typed) { &mut claims.allocated } else { &mut claims.unallocated };
             if list.iter().all(|other| other.object.key != key) {
                 list.push(Claim { object, typed });
             }
         }
+
         Ok(claims)
     }
 }

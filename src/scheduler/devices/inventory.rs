@@ -58,9 +58,11 @@ impl Inventory {
                 events.push(ClusterEvent::Devices);
             }
         }
+
         if self.revision == Some(view.revision()) {
             return;
         }
+
         let after = self.revision.replace(view.revision()).filter(|after| *after < view.revision());
         let changed = after.and_then(|after| {
             let [claims, slices, classes] =
@@ -72,6 +74,7 @@ impl Inventory {
             let known = self.slices.keys().chain(self.allocated.keys()).chain(self.in_flight.keys()).cloned();
             known.chain(objects::keys(view, &DEVICE_CLAIMS)).chain(objects::keys(view, &DEVICE_SLICES)).collect()
         });
+
         let mut touched = HashSet::new();
         let mut devices_changed = false;
         for key in changed {
@@ -88,12 +91,14 @@ impl Inventory {
                 }
             });
         }
+
         for id in touched {
             match self.pools.get_mut(&id) {
                 Some(pool) if !pool.slices.is_empty() => pool.refresh(),
                 _ => drop(self.pools.remove(&id)),
             }
         }
+
         if devices_changed {
             events.push(ClusterEvent::Devices);
         }
@@ -109,6 +114,7 @@ impl Inventory {
             }
             touched.push(id);
         }
+
         if let Some(slice) = object.and_then(objects::decode::<ResourceSlice>) {
             let id = format!("{}/{}", slice.spec.driver, slice.spec.pool.name);
             let node = slice.spec.node_name.clone();
@@ -117,6 +123,7 @@ impl Inventory {
             self.slices.insert(key.clone(), (id.clone(), node));
             touched.push(id);
         }
+
         touched
     }
 
@@ -126,6 +133,7 @@ impl Inventory {
         if self.in_flight.get(key).is_some_and(|assumed| object.is_none_or(|now| now.revision != assumed.revision)) {
             previous.extend(self.in_flight.remove(key).into_iter().flat_map(|assumed| assumed.devices));
         }
+
         let claim = object.and_then(objects::decode::<ResourceClaim>);
         let current: Vec<String> =
             claim.iter().flat_map(|claim| devices::exclusive_ids(devices::results(claim))).collect();
@@ -135,6 +143,7 @@ impl Inventory {
         if !current.is_empty() {
             self.allocated.insert(key.clone(), current);
         }
+
         self.release(key, previous)
     }
 
@@ -151,6 +160,7 @@ impl Inventory {
                 freed = true;
             }
         }
+
         freed
     }
 

@@ -85,19 +85,20 @@ impl Pool {
 
     /// Recomputes `devices` and `problem` from the slices.
     pub fn refresh(&mut self) {
-        let mut found = Vec::new();
+        let mut pool_devices = Vec::new();
         let mut count = 0_i64;
         for slice in self.newest() {
             count += 1;
             for (position, device) in slice.spec.devices.iter().flatten().enumerate() {
                 let id = devices::id(&slice.spec.driver, &slice.spec.pool.name, &device.name);
-                found.push(PoolDevice { id, slice: slice.clone(), position });
+                pool_devices.push(PoolDevice { id, slice: slice.clone(), position });
             }
         }
+
         let complete = self.newest().all(|slice| slice.spec.pool.resource_slice_count == count);
-        let distinct = found.iter().map(|device| &device.id).collect::<HashSet<_>>().len() == found.len();
+        let distinct = pool_devices.iter().map(|device| &device.id).collect::<HashSet<_>>().len() == pool_devices.len();
         self.problem = (!complete).then_some("being updated").or((!distinct).then_some("invalid"));
-        self.devices = if self.problem.is_none() { found } else { Vec::new() };
+        self.devices = if self.problem.is_none() { pool_devices } else { Vec::new() };
     }
 
     /// Whether the pool may have devices for the node.

@@ -56,6 +56,7 @@ impl Request {
                 );
                 all.push(Self { claim: position, alternatives });
             }
+
             if minimum > MAX_DEVICES_PER_CLAIM {
                 let claim = claim.display_name();
                 return Err(format!(
@@ -63,6 +64,7 @@ impl Request {
                 ));
             }
         }
+
         Ok(all)
     }
 }
@@ -73,6 +75,7 @@ fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result
             |sub: &DeviceSubRequest| Alternative::new(claim, format!("{}/{}", request.name, sub.name), sub, index);
         return request.first_available.iter().flatten().map(compile).collect();
     };
+
     let sub_request = DeviceSubRequest {
         name: String::new(),
         allocation_mode: exactly.allocation_mode,
@@ -82,6 +85,7 @@ fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result
         selectors: exactly.selectors,
         tolerations: exactly.tolerations,
     };
+
     let admin = exactly.admin_access == Some(true);
     Ok(vec![Alternative { admin, ..Alternative::new(claim, request.name.clone(), &sub_request, index)? }])
 }
@@ -114,8 +118,8 @@ impl Alternative {
         let driver = &device.slice().driver;
         self.capacity.iter().all(|(name, minimum)| {
             let mut all = device.device().capacity.iter().flatten();
-            let found = all.find(|(own, _)| split_qualified_name(own, driver) == split_qualified_name(name, driver));
-            found
+            let entry = all.find(|(own, _)| split_qualified_name(own, driver) == split_qualified_name(name, driver));
+            entry
                 .and_then(|(_, capacity)| capacity.value.0.parse::<Quantity>().ok())
                 .is_some_and(|capacity| capacity >= *minimum)
         })

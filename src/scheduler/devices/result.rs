@@ -26,6 +26,7 @@ pub fn allocation(claim: &Claim, assignments: &Assignments<'_>, node: &str) -> A
         results: non_empty(assignments.iter().map(result).collect()),
         config: non_empty(config(claim, assignments)),
     };
+
     AllocationResult {
         devices: Some(devices),
         node_selector: node_selector(assignments, node),
@@ -41,12 +42,14 @@ fn non_empty<T>(all: Vec<T>) -> Option<Vec<T>> {
 fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationConfiguration> {
     let mut served: Vec<&Alternative> = assignments.iter().map(|(alternative, _)| *alternative).collect();
     served.dedup_by(|first, other| first.name == other.name);
+
     let mut all = Vec::new();
     for (position, alternative) in served.iter().enumerate() {
         let same_class = |other: &&&Alternative| other.class.metadata.name == alternative.class.metadata.name;
         if served[..position].iter().any(|other| same_class(&other)) {
             continue;
         }
+
         let requests: Vec<String> = served.iter().filter(same_class).map(|other| other.name.clone()).collect();
         all.extend(alternative.class.spec.config.iter().flatten().map(|config| DeviceAllocationConfiguration {
             source: "FromClass".to_owned(),
@@ -54,6 +57,7 @@ fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationC
             opaque: config.opaque.clone(),
         }));
     }
+
     for config in claim.typed.spec.devices.iter().flat_map(|devices| devices.config.iter().flatten()) {
         if config.requests.as_ref().is_none_or(Vec::is_empty)
             || served.iter().any(|alternative| alternative.is_targeted_by(&config.requests))
@@ -63,6 +67,7 @@ fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationC
             all.push(DeviceAllocationConfiguration { source: "FromClaim".to_owned(), requests, opaque });
         }
     }
+
     all
 }
 
@@ -70,6 +75,7 @@ fn config(claim: &Claim, assignments: &Assignments<'_>) -> Vec<DeviceAllocationC
 fn node_selector(assignments: &Assignments<'_>, node: &str) -> Option<NodeSelector> {
     let mut labels = Vec::new();
     let mut fields = Vec::new();
+
     for (_, device) in assignments {
         let scope = if device.device().binds_to_node == Some(true) { NodeScope::Node(node) } else { device.scope() };
         match scope {
@@ -90,6 +96,7 @@ fn node_selector(assignments: &Assignments<'_>, node: &str) -> Option<NodeSelect
             NodeScope::All => {}
         }
     }
+
     let term = NodeSelectorTerm { match_expressions: non_empty(labels), match_fields: non_empty(fields) };
     (term != NodeSelectorTerm::default()).then(|| NodeSelector { node_selector_terms: vec![term] })
 }

@@ -53,6 +53,7 @@ impl<'s, 'a> Search<'s, 'a> {
     fn has_enough(&self) -> bool {
         let mut needed = 0;
         let mut available = HashSet::new();
+
         for (request, candidates) in self.requests.iter().zip(self.candidates) {
             let Some(min_count) = candidates.iter().flatten().map(|candidate| candidate.count).min() else {
                 return false;
@@ -64,6 +65,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 );
             }
         }
+
         needed <= available.len()
     }
 
@@ -72,6 +74,7 @@ impl<'s, 'a> Search<'s, 'a> {
         let Some(alternatives) = self.candidates.get(request) else { return Ok(true) };
         let claim = self.requests[request].claim;
         let picked = self.picks.iter().filter(|pick| self.requests[pick.request].claim == claim).count();
+
         for (alternative, candidates) in alternatives.iter().enumerate() {
             if let Some(Candidates { count, devices }) = candidates
                 && picked + count <= MAX_DEVICES_PER_CLAIM
@@ -81,6 +84,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 return Ok(true);
             }
         }
+
         Ok(false)
     }
 
@@ -90,18 +94,21 @@ impl<'s, 'a> Search<'s, 'a> {
         if missing == 0 {
             return self.satisfy(request + 1);
         }
+
         for (position, device) in devices.iter().enumerate().take((devices.len() + 1).saturating_sub(missing)) {
             self.steps = self.steps.checked_sub(1 + self.picks.len()).ok_or(Exhausted)?;
             let pick = Pick { request, alternative, device };
             if !self.allows(pick) {
                 continue;
             }
+
             self.picks.push(pick);
             if self.pick(target, missing - 1, &devices[position + 1..])? {
                 return Ok(true);
             }
             self.picks.pop();
         }
+
         Ok(false)
     }
 
@@ -120,6 +127,7 @@ impl<'s, 'a> Search<'s, 'a> {
         if self.picks.iter().any(|other| std::ptr::eq(other.device, pick.device) && conflicts(other)) {
             return false;
         }
+
         let constraints = request::requests_and_constraints(&self.claims[claim]).1.iter();
         constraints.filter(|constraint| alternative.is_targeted_by(&constraint.requests)).all(|constraint| {
             let others = self.picks.iter().filter(|other| {
@@ -152,6 +160,8 @@ fn attribute<'o>(device: &'o PoolDevice, name: &str) -> Option<&'o DeviceAttribu
     let all = device.device().attributes.as_ref()?;
     let driver = &device.slice().driver;
     let (domain, short) = split_qualified_name(name, driver);
-    let found = all.get(name).or_else(|| all.get(short).filter(|_| domain == driver))?;
-    (found.bool.is_some() || found.int.is_some() || found.string.is_some() || found.version.is_some()).then_some(found)
+
+    let attribute = all.get(name).or_else(|| all.get(short).filter(|_| domain == driver))?;
+    (attribute.bool.is_some() || attribute.int.is_some() || attribute.string.is_some() || attribute.version.is_some())
+        .then_some(attribute)
 }

@@ -51,6 +51,7 @@ pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Bud
     if selectors.is_empty() {
         return Ok(true);
     }
+
     let inputs = Inputs::new().with_device(&device.slice().driver, device.device());
     for Selector { label, expression } in selectors {
         match expression.evaluate(&inputs, budget) {
@@ -60,5 +61,6 @@ pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Bud
             Err(error) => return Err(format!("{label}: CEL runtime error: {error}")),
         }
     }
+
     Ok(true)
 }

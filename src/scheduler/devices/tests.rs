@@ -98,6 +98,7 @@ impl Fixture {
                 .trim_start_matches("0/2 nodes are available: ")
                 .to_owned();
         }
+
         let claim = self.cluster.json(&claim_key(name));
         let results = claim.list("status.allocation.devices.results").iter();
         let results = results.map(|result| format!(" {}={}", result.text("request"), result.text("device")));
@@ -119,19 +120,23 @@ fn third_pod_waits_until_one_of_two_devices_is_released() {
     ["a", "b", "c"].iter().for_each(|name| fixture.add_claim_and_pod(name, single_request(json!({}))));
     fixture.settle_after_backoff();
     assert_eq!(["a", "b", "c"].map(|name| fixture.outcome(name)), ["n2 r=d0", "n2 r=d1", NONE_LEFT]);
+
     let claim = fixture.cluster.json(&claim_key("a"));
     assert_eq!(claim["metadata"]["finalizers"], json!([FINALIZER]));
     assert_eq!(claim["status"]["reservedFor"][0]["name"], "a");
     let only = json!({"key": "metadata.name", "operator": "In", "values": ["n2"]});
     assert_eq!(claim["status"]["allocation"]["nodeSelector"], json!({"nodeSelectorTerms": [{"matchFields": [only]}]}));
+
     fixture.cluster.put(pod("plain", json!({})));
     fixture.settle();
     fixture.cluster.advance(9);
     assert!(fixture.plan().is_empty(), "an unrelated pod does not trigger a retry");
+
     // A new leader rebuilds the allocations.
     fixture.driver = SchedulerDriver::default();
     fixture.settle_after_backoff();
     assert_eq!(fixture.outcome("c"), NONE_LEFT);
+
     fixture.cluster.edit(&claim_key("b"), |claim| claim["status"] = json!({}));
     fixture.settle_after_backoff();
     assert_eq!(fixture.outcome("c"), "n2 r=d1");
@@ -181,17 +186,21 @@ fn pods_sharing_a_claim_follow_its_device() {
 fn honours_count_selectors_constraints_and_preference_order() {
     let numa = |value: i64| cel(&format!("device.attributes['x.io'].numa == {value}"));
     let allocate = |requested: Value| Fixture::new(vec![slice("n1", devices(&[0, 1, 1]))]).allocate("a", requested);
+
     assert_eq!(allocate(single_request(json!({"count": 2}))), "n1 r=d0 r=d1");
     assert_eq!(allocate(single_request(json!({"count": 4}))), NONE_LEFT);
     assert_eq!(allocate(single_request(json!({"allocationMode": "All", "selectors": numa(1)}))), "n1 r=d1 r=d2");
     assert_eq!(allocate(single_request(json!({"allocationMode": "All", "selectors": numa(2)}))), NONE_LEFT);
+
     let two = json!([request("r", json!({})), request("s", json!({}))]);
     assert_eq!(allocate(json!({"requests": two, "constraints": [{"matchAttribute": "x.io/numa"}]})), "n1 r=d1 s=d2");
     assert_eq!(allocate(json!({"requests": two, "constraints": [{"matchAttribute": "y.io/numa"}]})), NONE_LEFT);
     let distinct = json!({"constraints": [{"distinctAttribute": "x.io/numa"}]});
     assert_eq!(allocate(merged(single_request(json!({"count": 3})), &distinct)), NONE_LEFT);
+
     let narrow = json!([request("r", json!({})), request("s", json!({"selectors": numa(0)}))]);
     assert_eq!(allocate(json!({"requests": narrow})), "n1 r=d1 s=d0", "the first request backtracks");
+
     let choice = |name: &str, count: i64| json!({"name": name, "deviceClassName": "gpu", "count": count});
     let listed =
         json!({"requests": [{"name": "r", "firstAvailable": [choice("many", 4), choice("two", 2), choice("one", 1)]}]});
@@ -220,13 +229,16 @@ fn uses_only_the_newest_complete_generation_of_a_pool() {
         let pool = json!({"generation": 2, "resourceSliceCount": 2});
         merged(slice("n1", json!([{"name": device}])), &json!({"metadata": {"name": name}, "spec": {"pool": pool}}))
     };
+
     let mut fixture = Fixture::new(vec![slice("n1", json!([{"name": "old"}])), part("first", "new")]);
     assert_eq!(fixture.allocate("a", single_request(json!({}))), NONE_LEFT);
     let all = fixture.allocate("b", single_request(json!({"allocationMode": "All"})));
     assert!(all.ends_with("asks for all devices, but resource pool x.io/n1 is currently being updated"), "{all}");
+
     fixture.cluster.put(part("second", "new"));
     fixture.settle_after_backoff();
     assert_eq!(fixture.outcome("a"), NONE_LEFT, "duplicate device name");
+
     fixture.cluster.put(part("second", "newer"));
     fixture.settle_after_backoff();
     assert_eq!(fixture.outcome("a"), "n1 r=new");
@@ -241,9 +253,11 @@ fn allocation_has_node_selector_and_config() {
     };
     let mut fixture =
         Fixture::new(vec![shared("all", json!({"allNodes": true})), shared("rack", json!({"nodeSelector": rack}))]);
+
     let opaque = |source: &str| json!({"driver": "x.io", "parameters": {"of": source}});
     fixture.cluster.put(object("DeviceClass", "gpu", json!({"config": [{"opaque": opaque("class")}]})));
     fixture.allocate("a", merged(single_request(json!({})), &json!({"config": [{"opaque": opaque("claim")}]})));
+
     let results = json!([{"request": "r", "driver": "x.io", "pool": "all", "device": "d0"}]);
     let config = json!([
         {"source": "FromClass", "requests": ["r"], "opaque": opaque("class")}, {"source": "FromClaim", "opaque": opaque("claim")},
@@ -252,6 +266,7 @@ fn allocation_has_node_selector_and_config() {
         fixture.cluster.json(&claim_key("a"))["status"]["allocation"],
         json!({"devices": {"results": results, "config": config}})
     );
+
     assert_eq!(fixture.allocate("b", single_request(json!({}))), "n2 r=d0");
     assert_eq!(fixture.cluster.json(&claim_key("b"))["status"]["allocation"]["nodeSelector"], rack);
 }
@@ -267,6 +282,7 @@ fn skips_tainted_small_and_unsupported_devices() {
         {"name": "large", "capacity": {"memory": {"value": "8Gi"}}},
     ]);
     let mut fixture = Fixture::new(vec![slice("n1", offered)]);
+
     assert_eq!(
         fixture.allocate("a", single_request(json!({"capacity": {"requests": {"memory": "2Gi"}}}))),
         "n1 r=large"
@@ -286,14 +302,18 @@ fn claim_errors_are_reported_on_the_pod() {
         fixture.allocate("a", single_request(json!({"deviceClassName": "fpga"}))),
         "request r: device class fpga does not exist"
     );
+
     let many = "claim x/b: number of requested devices 9223372036854775807 exceeds the claim limit of 32";
     assert_eq!(fixture.allocate("b", single_request(json!({"count": i64::MAX}))), many);
+
     let error =
         fixture.allocate("c", single_request(json!({"selectors": cel("device.attributes['x.io'].model == 'a'")})));
     assert!(error.ends_with("1 claim x/c: selector #0: CEL runtime error: no such key: model"), "{error}");
+
     fixture.add_pod("d", "absent");
     fixture.settle();
     assert_eq!(fixture.outcome("d"), "could not find ResourceClaim \"x/absent\"");
+
     fixture.cluster.put(object("DeviceClass", "fpga", json!({})));
     fixture.settle_after_backoff();
     assert_eq!(fixture.outcome("a"), "n1 r=d0");
@@ -306,14 +326,17 @@ fn pod_waits_silently_for_a_generated_claim_and_is_then_bound_at_once() {
     fixture.cluster.put(in_x(object("ResourceClaimTemplate", "t", json!({"spec": {}}))));
     let entries = json!([{"name": "d", "resourceClaimTemplateName": "t"}]);
     let pod = fixture.cluster.put(pod("a", json!({"spec": {"resourceClaims": entries}})));
+
     let plan = fixture.plan();
     assert!(plan.is_empty() && plan.requeue_after > Some(Duration::from_secs(1)), "{plan}");
+
     let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "a", "uid": &*pod.meta.uid, "controller": true});
     let claim = in_x(object("ResourceClaim", "a", json!({"devices": single_request(json!({}))})));
     fixture.cluster.put(merged(claim, &json!({"metadata": {"ownerReferences": [owner]}})));
     fixture.cluster.edit(&pod.key, |pod| {
         set(pod, "status.resourceClaimStatuses", json!([{"name": "d", "resourceClaimName": "a"}]))
     });
+
     fixture.settle();
     assert_eq!(fixture.outcome("a"), "n1 r=d0");
 }

@@ -23,17 +23,21 @@ pub enum ClaimWrites {
 /// Why the node cannot run the pod.
 pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrites, String> {
     let mut written = allocations(index, pod, node)?;
+
     let lacks_finalizer =
         |(claim, new): &(Claim, Option<AllocationResult>)| new.is_some() && !devices::is_protected(&claim.typed);
     let needs_finalizers = written.iter().any(lacks_finalizer);
     written.retain(|entry| !needs_finalizers || lacks_finalizer(entry));
+
     for (claim, allocation) in &written {
         let results = allocation.as_ref().and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
         index.devices.assume(&claim.object, devices::exclusive_ids(results.unwrap_or_default()), needs_finalizers);
     }
+
     if needs_finalizers {
         return Ok(ClaimWrites::AddFinalizers(written.iter().map(|(claim, _)| add_finalizer(claim)).collect()));
     }
+
     let reserve = |(claim, allocation): &(Claim, Option<AllocationResult>)| {
         let mut status =
             json!({ "reservedFor": devices::consumers_with_pod(&claim.typed, pod.key.name(), &pod.meta.uid) });

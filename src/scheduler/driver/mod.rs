@@ -82,8 +82,10 @@ impl SchedulerDriver {
         let fallback = Scheduler::default();
         let queue_config = QueueConfig::from_config(config);
         let schedulers = Schedulers { profiles, fallback, extenders: config.extenders.clone(), queue_config };
+
         let state = Mutex::new(State::new(&schedulers.queue_config));
         let has_taken_over = AtomicBool::new(false);
+
         Self {
             schedulers,
             extender_results,
@@ -200,6 +202,7 @@ impl Controller for SchedulerDriver {
             *guard = state;
             self.has_taken_over.store(true, Ordering::Relaxed);
         }
+
         // Take the state out while planning, so that after a panic the index is rebuilt instead of left half updated.
         let State { mut index, mut queue, deferred_events } =
             std::mem::replace(&mut *guard, State::new(&self.schedulers.queue_config));
@@ -209,6 +212,7 @@ impl Controller for SchedulerDriver {
             queue
                 .requeue_matching(|rejected, pod| self.schedulers.for_pod(pod).matches(&events, rejected, pod, &index));
         }
+
         let (ready, busy) = queue.ready(now.mono, MAX_PODS_PER_PLAN);
         let state = State { index, queue, deferred_events };
         let plan = Plan::none();
@@ -229,6 +233,7 @@ impl Controller for SchedulerDriver {
             rejected,
             reserved: HashSet::new(),
         };
+
         planner.emit_deferred_events();
         for key in ready {
             let start = Instant::now();
@@ -240,6 +245,7 @@ impl Controller for SchedulerDriver {
             }
             planner.report_attempt(&key, start.elapsed(), attempt);
         }
+
         let Planner { mut state, mut plan, needs_replan, .. } = planner;
         if busy || needs_replan || !state.deferred_events.is_empty() {
             plan.requeue(Duration::ZERO);
@@ -247,10 +253,12 @@ impl Controller for SchedulerDriver {
             plan.requeue(delay);
         }
         self.metrics.set_pending(state.queue.lengths());
+
         // Drop the snapshot, which would otherwise pin all objects replaced since.
         state.index.view = View::default();
         state.index.is_connected = None;
         *guard = state;
+
         plan
     }
 }

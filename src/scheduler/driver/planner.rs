@@ -49,6 +49,7 @@ impl Planner<'_> {
         } else {
             deferred_events.len().min(MAX_PODS_PER_PLAN)
         };
+
         for (key, uid, node) in deferred_events.drain(..count) {
             let stored = index.view.get(&key).filter(|stored| stored.meta.uid == uid);
             if let Some(stored) = stored.filter(|stored| stored.meta.field("spec.nodeName") == Some(&*node)) {
@@ -82,12 +83,14 @@ impl Planner<'_> {
         let index = &mut self.state.index;
         let queue = &mut self.state.queue;
         let now = self.now;
+
         let Some(queued) = queue.get(key) else {
             return;
         };
         let object = queued.object.clone();
         let mut info = queued.info.clone();
         let gated = queued.gated;
+
         // Most pods are bound without being decoded.
         let decode = || objects::decode::<Pod>(&object);
         if gated {
@@ -96,9 +99,11 @@ impl Planner<'_> {
             self.plan.chain(update.into_iter().collect());
             return queue.gate(key);
         }
+
         let schedulers = self.schedulers;
         let extender_results = self.extender_results;
         let scheduler = schedulers.for_pod(&info);
+
         let has_devices = !info.device_claims().is_empty() && scheduler.has_filter(devices::PLUGIN_NAME);
         if has_devices && index.devices.has_pending_write(&info) {
             // The pod stays ready.
@@ -111,6 +116,7 @@ impl Planner<'_> {
         if has_devices && devices::awaits_generated_claims(&index.view, &info) && !queue.has_waited(key) {
             return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
         }
+
         if !info.claims.is_empty() {
             let Some(pod) = decode() else { return queue.gate(key) };
             let mut volumes = VolumeRequirements::from_pod(&index.view, &object, &pod);
@@ -118,6 +124,7 @@ impl Planner<'_> {
             for supply in &mut volumes.supplies {
                 supply.free.retain(|(volume, _)| !self.reserved.contains(&volume.key));
             }
+
             if volumes.waiting && volumes.error.is_none() {
                 // The PVCs already have a selected node and wait for their volumes.
                 self.batch.reset();
@@ -126,28 +133,34 @@ impl Planner<'_> {
                 }
                 return queue.wait_for(key, now.mono, scheduler.plugin_mask("VolumeBinding"));
             }
+
             info = Arc::new(with_volumes(&info, volumes));
         }
+
         let pod = if schedulers.extenders.is_empty() { None } else { decode() };
         if pod.is_none() && !schedulers.extenders.is_empty() {
             return queue.gate(key);
         }
+
         let extenders_with = |verb: fn(&Extender) -> bool| {
             pod.as_ref().map(|pod| schedulers.interested_extenders(pod, verb)).unwrap_or_default()
         };
         let node_extenders = extenders_with(Extender::checks_nodes);
         let preempting = extenders_with(|extender| !extender.preempt_verb.is_empty());
+
         let response = extender_results.take(key, &object.meta.uid);
         if let Some(ExtenderResponse::Failed(reason)) = response {
             let plugins = PluginMask::ALL;
             let preemption = Preemption::NotEligible(String::new());
             return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
         }
+
         let extender_input = ExtenderInput {
             checks_nodes: !node_extenders.is_empty(),
             checks_victims: !preempting.is_empty(),
             response: response.as_ref(),
         };
+
         // Capacity reserved for a nominated pod is unavailable to others, so their rejections do not apply to it.
         let reusable = !extender_input.checks_nodes && index.nomination(key).is_none();
         let cached = self.rejected.iter().find(|(other, _)| reusable && is_equivalent(other, &info));
@@ -155,6 +168,7 @@ impl Planner<'_> {
         let start = Instant::now();
         let decision = decision.unwrap_or_else(|| self.batch.schedule(scheduler, index, &info, extender_input));
         self.metrics.record_algorithm(start.elapsed());
+
         match decision {
             // The pod stays ready: the next plan runs after this one is executed and finds the response.
             Decision::CallExtenders(ask) => {
@@ -176,6 +190,7 @@ impl Planner<'_> {
                             let preemption = Preemption::NotEligible(String::new());
                             return self.mark_unschedulable(&object, &info, (reason.to_owned(), plugins, preemption));
                         }
+
                         index.assume(&info, &node, true);
                         return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
                     }
@@ -185,6 +200,7 @@ impl Planner<'_> {
                         return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));
                     }
                 };
+
                 let unselected =
                     info.placement.as_ref().map(|placement| &placement.volumes.unselected[..]).unwrap_or_default();
                 if !unselected.is_empty()
@@ -193,17 +209,20 @@ impl Planner<'_> {
                     self.plan.chain(actions::reserve_volumes(&placement.volumes, selected, &mut self.reserved));
                 }
                 index.assume(&info, &node, !unselected.is_empty());
+
                 if unselected.is_empty() {
                     let binder = extenders_with(|extender| !extender.bind_verb.is_empty());
                     chain.push(match &binder[..] {
                         [] => actions::bind(&object, &node),
                         _ => actions::request(&object, binder, ExtenderCall::Bind(node.clone())),
                     });
+
                     if self.busy {
                         self.state.deferred_events.push_back((key.clone(), object.meta.uid.clone(), node));
                     } else {
                         chain.push(actions::scheduled_event(&object, &node));
                     }
+
                     self.plan.chain(chain);
                     self.result = Some(AttemptResult::Scheduled);
                     queue.record_attempt(key, now.mono, None);
@@ -226,6 +245,7 @@ impl Planner<'_> {
         let (message, plugins, preemption) = failure;
         let key = &object.key;
         let Some(pod) = objects::decode::<Pod>(object) else { return self.state.queue.gate(key) };
+
         self.result = Some(AttemptResult::Unschedulable);
         let nominated = match &preemption {
             Preemption::Victims { node, victims } => {
@@ -238,11 +258,13 @@ impl Planner<'_> {
                 None
             }
         };
+
         let status_update =
             actions::mark_unschedulable(object, &pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
         let mut chain: Vec<Action> = status_update.into_iter().collect();
         chain.push(objects::event(object, ("v1", "Pod"), false, "FailedScheduling", message.clone()));
         self.plan.chain(chain);
+
         if nominated.is_some() {
             self.state.queue.wait_for(key, self.now.mono, plugins);
         } else {
@@ -254,6 +276,7 @@ impl Planner<'_> {
     /// Evicts the victims and nominates the pod for their node.
     fn preempt(&mut self, object: &Object, info: &Arc<PodInfo>, node: &str, victims: &[Arc<PodInfo>]) {
         self.metrics.record_preemption(victims.len());
+
         let State { index, queue, .. } = &mut self.state;
         for victim in victims {
             let typed =
@@ -263,6 +286,7 @@ impl Planner<'_> {
             }
             index.mark_preempted(&victim.key);
         }
+
         // Lower-priority pods lose their nomination for this node and are requeued.
         let lower = index.nominees(node).iter().filter(|other| other.priority < info.priority);
         for other in lower.cloned().collect::<Vec<_>>() {
@@ -272,6 +296,7 @@ impl Planner<'_> {
             }
             queue.requeue(&other.key);
         }
+
         index.nominate(info, node);
     }
 }
@@ -293,6 +318,7 @@ fn is_equivalent(rejected: &PodInfo, pod: &PodInfo) -> bool {
             && pod.device_claims().is_empty()
             && pod.placement.as_ref().is_some_and(|placement| placement.spread.is_empty())
     };
+
     let (Some(other_placement), Some(placement)) = (&rejected.placement, &pod.placement) else { return false };
     is_independent(rejected)
         && is_independent(pod)

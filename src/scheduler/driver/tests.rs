@@ -94,19 +94,24 @@ fn unschedulable_pod_is_reported_once_and_waits_for_a_relevant_event() {
     let mut big = pod("big", "2");
     set(&mut big, "metadata.generation", 1);
     cluster.put(big);
+
     let driver = SchedulerDriver::default();
     step(&mut cluster, &driver);
     let message = "0/1 nodes are available: 1 Insufficient cpu. preemption: 0/1 nodes are available: 1 Preemption is not \
                    helpful for scheduling.";
+
     let json = cluster.json(&key("big"));
     let condition = raftsman_apimachinery::meta::condition(&json, "PodScheduled").unwrap();
     let actual = (condition.text("status"), condition.text("reason"), condition.text("message"));
     assert_eq!(actual, ("False", "Unschedulable", message));
     assert_eq!(condition.int("observedGeneration"), Some(1));
+
     let event = cluster.view().list(&objects::EVENTS, None).next().map(|event| cluster.json(&event.key)).unwrap();
     assert_eq!((event.text("reason"), event.text("message")), ("FailedScheduling", message));
+
     cluster.advance(5);
     assert!(step(&mut cluster, &driver).is_empty(), "no relevant event occurred");
+
     cluster.edit(&Key::new(&objects::NODES, "", "n1"), |node| set(node, "status.allocatable.cpu", "2"));
     step(&mut cluster, &driver);
     assert_eq!(node_of(&cluster, "big"), "n1");
@@ -119,11 +124,14 @@ fn freed_capacity_is_used_after_backoff() {
     cluster.put(pod("first", "1"));
     let driver = SchedulerDriver::default();
     step(&mut cluster, &driver);
+
     cluster.put(pod("second", "1"));
     step(&mut cluster, &driver);
+
     cluster.edit(&key("first"), |pod| set(pod, "status.phase", "Succeeded"));
     let plan = step(&mut cluster, &driver);
     assert!(plan.is_empty() && plan.requeue_after == Some(Duration::from_millis(250)), "{plan}");
+
     cluster.advance(1);
     step(&mut cluster, &driver);
     assert_eq!(node_of(&cluster, "second"), "n1");
@@ -143,9 +151,11 @@ fn respects_priority_gates_and_scheduler_name() {
         object["spec"][field] = value;
         cluster.put(object);
     }
+
     step(&mut cluster, &SchedulerDriver::default());
     let nodes = ["a-low", "b-high", "c-gated", "d-other"].map(|name| node_of(&cluster, name));
     assert_eq!(nodes, ["", "n1", "", ""]);
+
     let json = cluster.json(&key("c-gated"));
     assert_eq!(
         raftsman_apimachinery::meta::condition(&json, "PodScheduled").unwrap().text("reason"),
@@ -159,10 +169,12 @@ fn failed_binding_holds_no_resources() {
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "1"));
     cluster.put(pod("a", "1"));
+
     let driver = SchedulerDriver::default();
     let now = cluster.now();
     let plan = driver.plan(&cluster.view(), &queue_key(), &now);
     assert_eq!(plan.actions().next().unwrap().verb(), "bind");
+
     // The plan is never executed, and the pod is deleted.
     cluster.remove(&key("a"));
     cluster.put(pod("b", "1"));
@@ -200,6 +212,7 @@ proptest! {
         let mut cluster = Cluster::default();
         let driver = SchedulerDriver::default();
         let name = |kind: char, number: u8| format!("{kind}{number}");
+
         for step_ in steps {
             cluster.advance(20);
             match step_ {
@@ -215,8 +228,10 @@ proptest! {
                 Step::Schedule => schedule(&mut cluster, &driver)?,
             }
         }
+
         cluster.advance(120);
         schedule(&mut cluster, &driver)?;
+
         let fresh = testing::index(&cluster);
         {
             let mut state = driver.state.lock();
@@ -227,6 +242,7 @@ proptest! {
             };
             prop_assert_eq!(used(index), used(&fresh));
         }
+
         for object in cluster.view().list(&objects::PODS, None) {
             let pod: Arc<Pod> = object.typed(raftsman_decode::decoded).unwrap();
             if pods::node_name(&pod).is_none() && !pods::is_terminal(&pod) {
@@ -297,16 +313,20 @@ fn storage_cluster() -> Cluster {
 fn selects_node_for_claim_and_binds_pod_once_the_claim_is_bound() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();
+
     cluster.put(with_claim("a", "data"));
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("0/2 nodes are available: persistentvolumeclaim \"data\" not found."), "{text}");
+
     cluster.put(class("local", raftsman_api::volumes::LOCAL_PATH, "WaitForFirstConsumer"));
     let data = cluster.put(claim("data", "local")).key.clone();
     cluster.advance(1);
     step(&mut cluster, &driver);
     assert_eq!(node_of(&cluster, "a"), "", "the volume does not exist yet");
+
     let selected_node = cluster.json(&data).at("metadata.annotations")[SELECTED_NODE].as_str().unwrap().to_owned();
     assert!(step(&mut cluster, &driver).is_empty(), "the node is selected only once");
+
     // Provision the volume on the other node: the pod must follow the volume.
     let other = if selected_node == "n1" { "n2" } else { "n1" };
     cluster.put(volume_on("v", other, "local"));
@@ -314,6 +334,7 @@ fn selects_node_for_claim_and_binds_pod_once_the_claim_is_bound() {
         set(claim, "spec.volumeName", "v");
         set(claim, "status.phase", "Bound");
     });
+
     step(&mut cluster, &driver);
     assert_eq!(node_of(&cluster, "a"), other);
 }
@@ -322,16 +343,20 @@ fn selects_node_for_claim_and_binds_pod_once_the_claim_is_bound() {
 fn an_ephemeral_volume_needs_a_claim_that_its_pod_owns() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();
+
     cluster.put(volume_on("v", "n1", "local"));
     let mut existing = claim("db-data", "local");
     set(&mut existing, "spec.volumeName", "v");
     set(&mut existing, "status.phase", "Bound");
     let existing = cluster.put(existing).key.clone();
+
     let mut db = pod("db", "1");
     set(&mut db, "spec.volumes", json!([{"name": "data", "ephemeral": {}}]));
     let uid = cluster.put(db).meta.uid.to_string();
+
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("pod is not owner") && node_of(&cluster, "db").is_empty(), "{text}");
+
     let owner = json!([{"apiVersion": "v1", "kind": "Pod", "name": "db", "uid": uid, "controller": true}]);
     cluster.edit(&existing, |claim| set(claim, "metadata.ownerReferences", owner));
     cluster.advance(1);
@@ -358,25 +383,30 @@ fn local_path_class_respects_allowed_topologies() {
 fn static_volumes_determine_the_node_of_their_first_consumer() {
     let mut cluster = storage_cluster();
     let driver = SchedulerDriver::default();
+
     cluster.put(class("hand", "kubernetes.io/no-provisioner", "WaitForFirstConsumer"));
     cluster.put(class("now", "kubernetes.io/no-provisioner", "Immediate"));
     let data = cluster.put(claim("data", "hand")).key.clone();
     cluster.put(claim("unbound", "now"));
     cluster.put(with_claim("a", "data"));
     cluster.put(with_claim("b", "unbound"));
+
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("2 node(s) didn't find available persistent volumes to bind"), "{text}");
     assert!(text.contains("pod has unbound immediate PersistentVolumeClaims"), "{text}");
+
     cluster.put(volume_on("v", "n2", "hand"));
     cluster.advance(1);
     step(&mut cluster, &driver);
     assert_eq!(cluster.json(&data).at("metadata.annotations")[SELECTED_NODE], "n2");
+
     // The claim is bound to a volume on a nonexistent node.
     cluster.put(volume_on("w", "n9", "hand"));
     cluster.edit(&data, |claim| {
         set(claim, "spec.volumeName", "w");
         set(claim, "status.phase", "Bound");
     });
+
     cluster.advance(1);
     let text = step(&mut cluster, &driver).to_string();
     assert!(
@@ -391,6 +421,7 @@ fn a_pod_reserves_static_volumes_for_all_of_its_claims_or_for_none() {
     cluster.put(class("hand", "kubernetes.io/no-provisioner", "WaitForFirstConsumer"));
     let volumes = [("v1", "n1"), ("v2", "n2"), ("v3", "n2"), ("v4", "n2")]
         .map(|(name, node)| cluster.put(volume_on(name, node, "hand")).key.clone());
+
     for name in ["a", "b"] {
         let mut sources = Vec::new();
         for suffix in [1, 2] {
@@ -402,6 +433,7 @@ fn a_pod_reserves_static_volumes_for_all_of_its_claims_or_for_none() {
         set(&mut pod, "spec.volumes", json!(sources));
         cluster.put(pod);
     }
+
     let text = step(&mut cluster, &SchedulerDriver::default()).to_string();
     assert!(text.contains("2 node(s) didn't find available persistent volumes to bind"), "{text}");
     let claims = volumes.map(|key| cluster.json(&key).text("spec.claimRef.name").to_owned());
@@ -455,12 +487,14 @@ fn preempts_lower_priority_pods_and_reserves_the_capacity() {
         cluster.put(pod_with_priority(name, 1, "1"));
     }
     step(&mut cluster, &driver);
+
     cluster.put(pod_with_priority("high", 10, "1"));
     cluster.put(pod_with_priority("also", 9, "1"));
     let text = step(&mut cluster, &driver).to_string();
     assert!(text.contains("Normal Preempted: Preempted by pod u"), "{text}");
     let json = cluster.json(&key("high"));
     assert_eq!(json.text("status.nominatedNodeName"), "n1");
+
     // Each preemptor has its own victim.
     for name in ["low-1", "low-2"] {
         let json = cluster.json(&key(name));
@@ -468,14 +502,17 @@ fn preempts_lower_priority_pods_and_reserves_the_capacity() {
         assert_eq!((target.text("status"), target.text("reason")), ("True", "PreemptionByScheduler"));
         assert!(json.has("metadata.deletionTimestamp"), "{json}");
     }
+
     // A pod that arrives while the victims terminate neither gets their capacity nor preempts more pods.
     cluster.put(pod_with_priority("late", 5, "1"));
     cluster.advance(1);
     let text = step(&mut cluster, &driver).to_string();
     assert!(!text.contains("delete"), "{text}");
+
     cluster.remove(&key("low-1"));
     step(&mut cluster, &driver);
     assert_eq!([node_of(&cluster, "high"), node_of(&cluster, "late")], ["n1", ""]);
+
     cluster.remove(&key("low-2"));
     cluster.advance(1);
     step(&mut cluster, &driver);
@@ -489,13 +526,16 @@ fn higher_priority_pod_takes_over_a_nomination() {
     cluster.put(node("n1", "1"));
     cluster.put(pod_with_priority("low", 1, "1"));
     step(&mut cluster, &driver);
+
     cluster.put(pod_with_priority("mid", 5, "1"));
     step(&mut cluster, &driver);
     assert_eq!(cluster.json(&key("mid")).text("status.nominatedNodeName"), "n1");
+
     cluster.put(pod_with_priority("high", 10, "1"));
     step(&mut cluster, &driver);
     let nominated = ["mid", "high"].map(|name| cluster.json(&key(name)).text("status.nominatedNodeName").to_owned());
     assert_eq!(nominated, ["", "n1"]);
+
     cluster.remove(&key("low"));
     cluster.advance(1);
     step(&mut cluster, &driver);
@@ -508,20 +548,24 @@ fn pod_is_requeued_only_by_events_relevant_to_its_plugin() {
     let driver = SchedulerDriver::default();
     cluster.put(node("n1", "4"));
     cluster.edit(&Key::new(&objects::NODES, "", "n1"), |node| set(node, "metadata.labels", json!({"h": "n1"})));
+
     let term = json!({"topologyKey": "h", "labelSelector": {"matchLabels": {"app": "db"}}});
     let mut web = pod("web", "1");
     set(&mut web, "spec.affinity.podAffinity", json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]}));
     cluster.put(web);
     step(&mut cluster, &driver);
     cluster.advance(5);
+
     let labelled = |name: &str, app: &str| {
         let mut pod = pod(name, "1");
         set(&mut pod, "metadata.labels", json!({"app": app}));
         set(&mut pod, "spec.nodeName", "n1");
         pod
     };
+
     cluster.put(labelled("other", "other"));
     assert!(step(&mut cluster, &driver).is_empty(), "another pod does not help");
+
     cluster.put(labelled("db", "db"));
     step(&mut cluster, &driver);
     assert_eq!(node_of(&cluster, "web"), "n1");
@@ -534,18 +578,20 @@ fn equivalent_pods_get_the_same_rejection() {
     for n in 0..300 {
         cluster.put(pod(&format!("p{n:03}"), "800m"));
     }
+
     let driver = SchedulerDriver::default();
     let first = step(&mut cluster, &driver);
     assert!(!first.to_string().contains("Scheduled:"), "Scheduled Events are deferred while pods are pending");
     let second = step(&mut cluster, &driver).to_string();
     assert_eq!(second.matches("Normal Scheduled: Successfully assigned").count(), 1, "{second}");
+
     let pods = cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)).collect::<Vec<_>>();
-    let node_of = pods.iter().filter(|pod| pod.has("spec.nodeName")).count();
+    let bound_count = pods.iter().filter(|pod| pod.has("spec.nodeName")).count();
     let is_rejected = |pod: &&Value| {
         raftsman_apimachinery::meta::condition(pod, "PodScheduled")
-            .is_some_and(|is_rejected| is_rejected.text("message").contains("Insufficient cpu"))
+            .is_some_and(|condition| condition.text("message").contains("Insufficient cpu"))
     };
-    assert_eq!((node_of, pods.iter().filter(is_rejected).count()), (1, 299));
+    assert_eq!((bound_count, pods.iter().filter(is_rejected).count()), (1, 299));
 }
 
 #[derive(Debug, Clone)]
@@ -577,6 +623,7 @@ proptest! {
             let key = Key::new(&objects::NODES, "", &format!("n{n}"));
             cluster.edit(&key, |node| set(node, "metadata.labels", json!({"host": n.to_string()})));
         }
+
         let driver = SchedulerDriver::default();
         for op in ops.into_iter().chain([Op::Schedule, Op::Schedule]) {
             cluster.advance(11);
@@ -595,18 +642,21 @@ proptest! {
                 }
                 Op::Schedule => {
                     schedule(&mut cluster, &driver)?;
+
                     let mut held = std::collections::BTreeSet::new();
                     for pod in cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)) {
                         let node = pod.text("spec.nodeName").to_owned();
                         let app = pod.text("metadata.labels.app").to_owned();
                         prop_assert!(node.is_empty() || held.insert((node, app)), "two pods of one app share a node: {pod}");
                     }
+
                     // Finish terminating pods.
                     let view = cluster.view();
                     view.list(&objects::PODS, None).filter(|pod| pod.meta.deleting).for_each(|pod| cluster.remove(&pod.key));
                 }
             }
         }
+
         // With no new pods, every nominated pod gets its node.
         for _ in 0..3 {
             cluster.advance(61);
@@ -614,6 +664,7 @@ proptest! {
             let view = cluster.view();
             view.list(&objects::PODS, None).filter(|pod| pod.meta.deleting).for_each(|pod| cluster.remove(&pod.key));
         }
+
         for pod in cluster.view().list(&objects::PODS, None).map(|pod| cluster.json(&pod.key)) {
             prop_assert!(pod.has("spec.nodeName") || !pod.has("status.nominatedNodeName"), "{pod}");
         }
@@ -631,6 +682,7 @@ fn extenders_are_called_between_plans() {
     });
     let extender_results = Arc::new(ExtenderResults::default());
     let driver = SchedulerDriver::new(&Configuration::parse(&config).unwrap(), extender_results.clone());
+
     let mut cluster = Cluster::default();
     for name in ["n1", "n2", "n3"] {
         cluster.put(node(name, "4"));
@@ -643,9 +695,11 @@ fn extenders_are_called_between_plans() {
         json!([{"name": "c", "resources": {"requests": {"example.com/coffee": "1"}}}]),
     );
     let uid = cluster.put(thirsty).meta.uid.clone();
+
     let plan = step(&mut cluster, &driver);
     assert!(!node_of(&cluster, "plain").is_empty(), "no extender is interested in this pod");
     assert_eq!(plan.requeue_after, Some(Duration::ZERO));
+
     let extender_call = |plan: &Plan| {
         let request = |action: &Action| match action {
             Action::Query { request, .. } => serde_json::from_value::<crate::ExtenderRequest>(request.clone()).ok(),
@@ -653,6 +707,7 @@ fn extenders_are_called_between_plans() {
         };
         plan.actions().find_map(request).map(|request| request.ask)
     };
+
     let Some(ExtenderCall::Nodes(mut nodes)) = extender_call(&plan) else { panic!("no extender call: {plan}") };
     nodes.sort_unstable();
     assert_eq!(nodes, ["n1", "n2", "n3"].map(Arc::from));
@@ -680,6 +735,7 @@ fn ignores_pods_of_other_schedulers() {
         "profiles": [{"schedulerName": "one"}, {"schedulerName": "two"}],
     });
     let driver = SchedulerDriver::new(&Configuration::parse(&config).unwrap(), Arc::default());
+
     let mut cluster = Cluster::default();
     cluster.put(node("n1", "4"));
     for scheduler in ["one", "two", "three", ""] {
@@ -687,6 +743,7 @@ fn ignores_pods_of_other_schedulers() {
         set(&mut pod, "spec.schedulerName", scheduler);
         cluster.put(pod);
     }
+
     step(&mut cluster, &driver);
     assert_eq!(["pone", "ptwo", "pthree", "p"].map(|name| node_of(&cluster, name)), ["n1", "n1", "", ""]);
 }

@@ -56,6 +56,7 @@ impl DomainCache {
         if let Some(cache) = self.0.lock().get(&cache_key) {
             return cache.clone();
         }
+
         let mut domains = Domains { honors_taints: constraint.honors_taints, ..Domains::default() };
         let mut values: HashSet<&str> = HashSet::new();
         for node in nodes.iter() {
@@ -72,13 +73,16 @@ impl DomainCache {
                 values.extend(node.label(constraint.key()));
             }
         }
+
         domains.count = values.len();
         let domains = Arc::new(domains);
+
         let mut cache = self.0.lock();
         if cache.len() >= CACHE_CAPACITY {
             cache.clear();
         }
         cache.insert(cache_key, domains.clone());
+
         domains
     }
 }

@@ -81,9 +81,11 @@ impl Index {
         let mut events = ClusterEvents::default();
         // Set the view first: matching terms needs its namespaces.
         self.view = view.clone();
+
         for key in std::mem::take(&mut self.preempted) {
             self.pods.set_preempted(&key, false);
         }
+
         let written: Vec<Key> = self.assumed.extract_if(|_, keep| !*keep).map(|(key, _)| key).collect();
         let taken: Vec<(Arc<PodInfo>, NodeId)> = written.iter().filter_map(|key| self.unplace(key)).collect();
         if view.revision() != self.revision || !self.synced {
@@ -94,6 +96,7 @@ impl Index {
                 events.push(ClusterEvent::PodLeft { pod, node: Some(node) });
             }
         }
+
         std::mem::take(&mut self.freed).into_iter().for_each(|freed| events.push(freed));
         self.devices.sync(view, &mut events);
         events
@@ -125,6 +128,7 @@ impl Index {
         let behind = !self.synced || view.revision() < after;
         self.revision = view.revision();
         self.synced = true;
+
         let followed = [&objects::NODES, &objects::SERVICES, &objects::PODS].map(|all| view.changes_after(all, after));
         let [Ok(nodes), Ok(services), Ok(pods)] = followed else {
             return self.rebuild(view, queue, events);
@@ -132,11 +136,13 @@ impl Index {
         if behind {
             return self.rebuild(view, queue, events);
         }
+
         // Only an object's last revision matters. Deletions are kept, because the name may have been reused.
         let is_current = |change: &Change| view.get(change.key()).is_some_and(|now| now.revision == change.revision);
         for change in nodes.chain(services).chain(pods).filter(|change| change.deleted || is_current(change)) {
             self.update(change.key(), |index| index.apply_change(change, queue, events));
         }
+
         let resources = [
             &objects::CLAIMS,
             &objects::VOLUMES,
@@ -151,6 +157,7 @@ impl Index {
                 events.push(ClusterEvent::Wildcard);
                 continue;
             };
+
             for change in changes {
                 let key = change.key();
                 events.push(match key.resource {
@@ -170,6 +177,7 @@ impl Index {
         let devices = std::mem::take(&mut self.devices);
         let parser = std::mem::take(&mut self.parser);
         *self = Self { view: view.clone(), devices, parser, revision: self.revision, synced: true, ..Self::default() };
+
         queue.remove_missing(|key| view.get(key).is_some());
         let mut discarded = ClusterEvents::default();
         for resource in [&objects::NODES, &objects::SERVICES, &objects::PODS] {
@@ -177,6 +185,7 @@ impl Index {
                 self.update(&object.key, |index| index.put(object, queue, &mut discarded));
             }
         }
+
         events.push(ClusterEvent::Wildcard);
     }
 
@@ -224,20 +233,24 @@ impl Index {
         if object.meta.deleting {
             return self.remove_node(object.key.name(), events);
         }
+
         let attributes = NodeAttributes::new(object.key.name(), &typed);
         let before = self.nodes.put(attributes);
         let after = self.nodes.find(object.key.name()).map(NodeInfo::attributes);
+
         if let (Some(before), Some(after)) = (&before, &after)
             && before.eq_ignoring_images(after)
         {
             return;
         }
+
         let same_topology = matches!((&before, &after),
             (Some(before), Some(after)) if before.labels == after.labels
                 && (before.taints == after.taints || !self.domains.depends_on_taints()));
         if !same_topology {
             self.invalidate_domains();
         }
+
         events.push(ClusterEvent::Node { before, after });
     }
 
@@ -284,12 +297,14 @@ impl Index {
         let key = &object.key;
         self.remove_nomination(key);
         self.assumed.remove(key);
+
         // Most updates of a bound pod change only its status.
         let is_on_node =
             |cached: &PlacedPod| self.nodes.get(cached.node).is_some_and(|cached_node| *cached_node.name == *node);
         if self.pods.find(key).is_some_and(|cached| cached.info.is_unchanged(&info) && is_on_node(cached)) {
             return self.pods.refresh_metadata(object);
         }
+
         let info = Arc::new(info);
         let before = self.unplace(key);
         let node = self.place(info.clone(), node);
@@ -310,6 +325,7 @@ impl Index {
         let Some(info) = queue.put(object, pod) else {
             return self.remove_pod(&object.key, events);
         };
+
         match nominated.as_deref() {
             Some(node) => self.nominate(&info, node),
             None => self.withdraw_nomination(&object.key),

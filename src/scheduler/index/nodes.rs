@@ -39,6 +39,7 @@ impl NodeAttributes {
             let names = image.names.iter().flatten();
             names.map(|name| (name.clone(), image.size_bytes.unwrap_or(0)))
         });
+
         Self {
             name: name.into(),
             labels: node.metadata.labels.clone().unwrap_or_default(),
@@ -113,6 +114,7 @@ impl NodeInfo {
     pub fn remove_pod(&mut self, info: &PodInfo) {
         self.used.subtract(&info.requests);
         self.non_zero_used.subtract(&info.non_zero_requests);
+
         for port in &info.ports {
             if let Some(position) = self.ports.iter().position(|existing| existing == port) {
                 self.ports.swap_remove(position);
@@ -123,6 +125,7 @@ impl NodeInfo {
                 self.disks.swap_remove(position);
             }
         }
+
         for claim in &info.claims {
             let claim = full_name(info, claim);
             match self.claims.get_mut(&claim) {
@@ -190,15 +193,18 @@ impl Nodes {
         if let Some(id) = self.names.get(name) {
             return *id;
         }
+
         let id = self.free.pop().unwrap_or(self.slots.len());
         let name: Arc<str> = name.into();
         let attributes = Arc::new(NodeAttributes { name: name.clone(), ..NodeAttributes::default() });
         let node = Some(NodeInfo { id, attributes, ..NodeInfo::default() });
+
         match self.slots.get_mut(id) {
             Some(slot) => *slot = node,
             None => self.slots.push(node),
         }
         self.names.insert(name, id);
+
         id
     }
 

@@ -91,12 +91,14 @@ impl PodCount {
         let nodes = nodes.cloned();
         let mut entry =
             Self { counts: DomainCounts::empty(topology), terms, key: key.to_owned(), for_spreading, nodes };
+
         let first = query.terms.first().filter(|_| !entry.selects_nothing());
         for other in first.into_iter().flat_map(|first| pods.matching_term(first, view)) {
             if entry.matches(&other.info, view) {
                 entry.add(other.node, 1);
             }
         }
+
         entry
     }
 
@@ -169,6 +171,7 @@ impl PodCountCache {
         if let Some(entry) = lookup(&self.entries.lock()) {
             return entry;
         }
+
         let entry = Arc::new(PodCount::new(query, self.topology(nodes, query.key), pods, view));
         let mut entries = self.entries.lock();
         if entries.count >= CACHE_CAPACITY {
@@ -176,6 +179,7 @@ impl PodCountCache {
         }
         entries.count += 1;
         entries.buckets.entry(bucket).or_default().push(entry.clone());
+
         entry
     }
 

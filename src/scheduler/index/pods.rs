@@ -89,17 +89,20 @@ impl Pods {
     /// Adds a pod. Its key must not be present.
     pub fn insert(&mut self, info: Arc<PodInfo>, node: NodeId) -> PodId {
         let id = self.free.pop().unwrap_or(self.slots.len() as PodId);
+
         for bucket in bucket_keys(&info) {
             self.buckets.entry(bucket).or_default().insert(id);
         }
         *self.namespaces.entry(info.key.object.namespace.clone()).or_default() += 1;
         *self.priorities.entry(info.priority).or_default() += 1;
         self.ids.insert(info.key.clone(), id);
+
         let placed = Some(PlacedPod { info, node, preempted: false });
         match self.slots.get_mut(id as usize) {
             Some(slot) => *slot = placed,
             None => self.slots.push(placed),
         }
+
         id
     }
 
@@ -107,6 +110,7 @@ impl Pods {
         let id = self.ids.remove(key)?;
         let placed = self.slots.get_mut(id as usize)?.take()?;
         self.free.push(id);
+
         for bucket in bucket_keys(&placed.info) {
             if let Some(pods) = self.buckets.get_mut(&bucket) {
                 pods.remove(&id);
@@ -115,11 +119,13 @@ impl Pods {
                 }
             }
         }
+
         decrement(&mut self.namespaces, key.namespace());
         match self.priorities.get_mut(&placed.info.priority) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.priorities.remove(&placed.info.priority)),
         }
+
         Some((id, placed))
     }
 
@@ -144,11 +150,11 @@ impl Pods {
 
     /// The number of pods that use a PVC.
     pub fn claim_users(&self, namespace: &str, claim: &str) -> usize {
-        let found = self.buckets.get(&with_claim(namespace, claim)).into_iter().flatten();
+        let ids = self.buckets.get(&with_claim(namespace, claim)).into_iter().flatten();
         let uses = |pod: &&PlacedPod| {
             pod.info.key.namespace() == namespace && pod.info.claims.iter().any(|existing| **existing == *claim)
         };
-        found.filter_map(|id| self.get(*id)).filter(uses).count()
+        ids.filter_map(|id| self.get(*id)).filter(uses).count()
     }
 
     /// The pods in a namespace that match a selector, looked up by its most selective label.
@@ -156,15 +162,17 @@ impl Pods {
         let all = self.buckets.get(&in_namespace(namespace));
         let mut count = all.map_or(0, FxHashSet::len);
         let mut fewest: Vec<&FxHashSet<PodId>> = all.into_iter().collect();
+
         for requirement in selector.requirements().iter().filter(|requirement| requirement.operator == Operator::In) {
             let buckets = requirement.values.iter().map(|value| with_label(namespace, &requirement.key, value));
-            let found: Vec<&FxHashSet<PodId>> = buckets.filter_map(|bucket| self.buckets.get(&bucket)).collect();
-            let size = found.iter().map(|pods| pods.len()).sum();
+            let matching: Vec<&FxHashSet<PodId>> = buckets.filter_map(|bucket| self.buckets.get(&bucket)).collect();
+            let size = matching.iter().map(|pods| pods.len()).sum();
             if size < count {
                 count = size;
-                fewest = found;
+                fewest = matching;
             }
         }
+
         let selected = move |pod: &&PlacedPod| {
             pod.info.key.namespace() == namespace && selector.matches(|key| pod.info.label(key))
         };
@@ -181,6 +189,7 @@ impl Pods {
             let all = self.namespaces.keys().map(|namespace| &**namespace);
             namespaces.extend(all.filter(|namespace| term.matches_namespace(namespace, view)));
         }
+
         let selector = term.selector.as_ref();
         namespaces.into_iter().flat_map(move |namespace| {
             selector.into_iter().flat_map(move |selector| self.selected(namespace, selector))

@@ -25,6 +25,7 @@ impl Services {
                 self.selectors.remove(&bucket);
             }
         }
+
         let labels = service.and_then(|service| service.spec.as_ref()?.selector.as_ref());
         if let Some(selector) = labels.map(Selector::from_map) {
             let bucket = selector_bucket(key.namespace(), Some(&selector));
@@ -35,8 +36,9 @@ impl Services {
 
     /// The selectors of the Services that a pod belongs to.
     pub fn selecting<'a>(&'a self, pod: &'a PodInfo) -> impl Iterator<Item = &'a Selector> {
-        let found = pod_buckets(pod, pod.key.namespace()).filter_map(|bucket| self.selectors.get(&bucket)).flatten();
-        found
+        let candidates =
+            pod_buckets(pod, pod.key.namespace()).filter_map(|bucket| self.selectors.get(&bucket)).flatten();
+        candidates
             .filter(|(key, selector)| {
                 key.namespace() == pod.key.namespace() && selector.matches(|label| pod.label(label))
             })

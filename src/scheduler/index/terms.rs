@@ -66,6 +66,7 @@ impl ExistingTerms {
         let anti_affinity = terms.anti_affinity.iter().map(|term| (TermKind::RequiredAntiAffinity, term));
         let affinity = terms.affinity.iter().map(|term| (TermKind::RequiredAffinity, term));
         let preferred = terms.preferred.iter().map(|(weight, term)| (TermKind::Preferred(*weight), term));
+
         for (kind, term) in anti_affinity.chain(affinity).chain(preferred) {
             let bucket = term_bucket(term);
             let entries = self.0.entry(bucket).or_default();
@@ -76,6 +77,7 @@ impl ExistingTerms {
                     entries.push(ExistingTerm { term: term.clone(), kind, nodes: HashMap::new() });
                     entries.len() - 1
                 });
+
             if let Some(existing) = entries.get_mut(position) {
                 let count = existing.nodes.entry(node).or_default();
                 *count += delta;
@@ -86,6 +88,7 @@ impl ExistingTerms {
                     entries.swap_remove(position);
                 }
             }
+
             if entries.is_empty() {
                 self.0.remove(&bucket);
             }
@@ -96,8 +99,8 @@ impl ExistingTerms {
     pub fn selecting<'a>(&'a self, pod: &'a PodInfo, view: &'a View) -> impl Iterator<Item = &'a ExistingTerm> {
         let namespaces = [pod.key.namespace(), ""];
         let buckets = namespaces.into_iter().flat_map(move |namespace| pod_buckets(pod, namespace));
-        let found = (!self.0.is_empty()).then_some(buckets).into_iter().flatten();
-        found
+        let buckets_to_search = (!self.0.is_empty()).then_some(buckets).into_iter().flatten();
+        buckets_to_search
             .filter_map(|bucket| self.0.get(&bucket))
             .flatten()
             .filter(move |existing| existing.term.selects(pod, view))

@@ -42,6 +42,7 @@ fn constrained_pod(name: &str, app: u8, kind: u8) -> Value {
         let weighted = json!([{"weight": 7, "podAffinityTerm": term}]);
         json!({"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": weighted}}})
     };
+
     let spec = match kind % 8 {
         0 => json!({}),
         1 => required("podAntiAffinity", term("kubernetes.io/hostname")),
@@ -54,6 +55,7 @@ fn constrained_pod(name: &str, app: u8, kind: u8) -> Value {
         6 => required("podAffinity", merged(term(zone), &json!({"namespaceSelector": {"matchLabels": {"team": "t"}}}))),
         _ => preferred("podAffinity", term("kubernetes.io/hostname")),
     };
+
     pod(name, json!({"metadata": {"labels": {"app": app.to_string()}}, "spec": spec}))
 }
 
@@ -70,13 +72,16 @@ fn node_changes_do_not_rebuild_the_search_order() {
     let mut cluster = testing::cluster(Vec::new());
     let mut index = Index::default();
     let mut queue = SchedulingQueue::default();
+
     for (name, zone) in [("e", "z1"), ("d", "z2"), ("c", "z1"), ("b", "z3"), ("a", "z1"), ("b", "z2")] {
         cluster.put(in_zone(name, zone));
         index.sync(&cluster.view(), &mut queue);
         assert!(!index.nodes.order.is_built());
     }
+
     let names = |index: &Index| index.nodes.iter().map(|node| node.name.to_string()).collect::<Vec<_>>();
     assert_eq!(names(&index), ["a", "b", "c", "d", "e"]);
+
     cluster.remove(&Key::new(&objects::NODES, "", "a"));
     index.sync(&cluster.view(), &mut queue);
     assert_eq!(index.nodes.len(), 4);
@@ -89,14 +94,18 @@ fn taints_invalidate_only_constraints_that_honor_them() {
         let mut spreading = constrained_pod("p", 0, 3);
         spreading["spec"]["topologySpreadConstraints"][0]["nodeTaintsPolicy"] = json!(policy);
         let mut cluster = testing::cluster(vec![in_zone("n1", "z1"), in_zone("n2", "z2"), spreading]);
+
         let placement = testing::pod_info(&cluster, "p").placement.clone().unwrap();
         let constraint = &placement.spread[0];
         let domains = |index: &Index| index.domains.get(&index.nodes, constraint, &[constraint.key()], &placement);
+
         let mut index = testing::index(&cluster);
         let before = domains(&index);
+
         let taints = json!([{"key": "k", "effect": "NoSchedule"}]);
         cluster.edit(&Key::new(&objects::NODES, "", "n2"), |node| set(node, "spec.taints", taints));
         index.sync(&cluster.view(), &mut SchedulingQueue::default());
+
         let after = domains(&index);
         assert_eq!((Arc::ptr_eq(&before, &after), after.count), (is_reused, zones), "{policy}");
     }
@@ -112,12 +121,14 @@ proptest! {
         for kind in 0..8 {
             cluster.put(constrained_pod(&format!("asks-{kind}"), kind % 3, kind));
         }
+
         let mut index = Index::default();
         let mut queue = SchedulingQueue::default();
         for op in ops {
             let pod_key = |pod: u8| Key::new(&objects::PODS, "x", &format!("p{pod}"));
             let node_key = |node: u8| Key::new(&objects::NODES, "", &format!("n{node}"));
             let exists = |key: &Key| cluster.view().get(key).is_some();
+
             match op {
                 Op::Place(number, app, node) if !exists(&pod_key(number)) => {
                     let mut placed = constrained_pod(&format!("p{number}"), app, number);
@@ -140,6 +151,7 @@ proptest! {
                 Op::Label(team) => drop(cluster.put(namespace(if team == 0 { "t" } else { "u" }))),
                 _ => {}
             }
+
             index.sync(&cluster.view(), &mut queue);
             let fresh = testing::index(&cluster);
             for kind in 0..8 {

@@ -24,6 +24,7 @@ impl Topology {
             let Some(value) = node.label(key) else { continue };
             let next = values.len() as DomainId;
             let domain = *values.entry(value).or_insert(next);
+
             if domains.len() <= node.id {
                 domains.resize(node.id + 1, None);
             }
@@ -31,6 +32,7 @@ impl Topology {
                 *slot = Some(domain);
             }
         }
+
         Self { nodes: domains, count: values.len() }
     }
 

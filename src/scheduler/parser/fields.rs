@@ -154,6 +154,7 @@ impl PodFields<'_> {
             spec.scheduler_name = None;
             spec.tolerations = None;
             spec.topology_spread_constraints = None;
+
             if let Some(affinity) = &mut spec.affinity {
                 affinity.node = None;
             }
@@ -161,6 +162,7 @@ impl PodFields<'_> {
                 container.image = None;
             }
         }
+
         if let Some(status) = &mut self.status {
             status.resource_claim_statuses = None;
         }

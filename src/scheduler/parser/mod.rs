@@ -69,12 +69,14 @@ impl PodParser {
         if fields.status.as_ref().and_then(|status| status.phase.as_deref()).is_some_and(is_terminal_phase) {
             return Ok(ParsedPod::Terminal);
         }
+
         fields.drop_ignored_items();
         if let Some(node) = fields.spec.as_mut().and_then(|spec| spec.node_name.take()).filter(|node| !node.is_empty())
         {
             fields.drop_placement();
             return Ok(ParsedPod::Bound { info: self.pod_info(object, &fields, true)?, node });
         }
+
         let info = self.pod_info(object, &fields, false)?;
         Ok(ParsedPod::Pending(PendingPod {
             info,
@@ -96,15 +98,18 @@ impl PodParser {
         let selector_context = fields.selects_pods().then(|| (object.key.namespace(), &object.meta.labels[..]));
         let name = fields.has_ephemeral_volume().then(|| object.key.name());
         serde_json::to_writer(&mut key, &(is_bound, selector_context, name))?;
+
         if let Some((requirements, placement)) = self.templates.get(&key) {
             return Ok(PodInfo::new(object, requirements.clone(), placement.clone()));
         }
+
         #[cfg(test)]
         {
             self.decoded += 1;
         }
         let pod: Pod = raftsman_decode::decoded(&key[..pod_len])?;
         let info = if is_bound { PodInfo::for_bound(object, &pod) } else { PodInfo::for_pending(object, &pod) };
+
         self.evict_if_due();
         self.key_bytes += key.capacity();
         self.templates.insert(key, (info.requirements.clone(), info.placement.clone()));

@@ -11,6 +11,7 @@ fn variations() -> Vec<Value> {
     let status = |status: Value| json!({"status": status});
     let cpu = |cpu: &str| json!({"requests": {"cpu": cpu}});
     let volume = |source: Value| spec(json!({"volumes": [merged(json!({"name": "v"}), &source)]}));
+
     let term = json!({"topologyKey": "zone", "labelSelector": {}, "matchLabelKeys": ["app"]});
     let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": [term]});
     let spread = merged(term.clone(), &json!({"maxSkew": 1, "whenUnsatisfiable": "DoNotSchedule"}));
@@ -18,6 +19,7 @@ fn variations() -> Vec<Value> {
     let node_affinity = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [node_term]}});
     let ports = json!([{"containerPort": 80}, {"containerPort": 81, "hostPort": 8081}]);
     let resized = |name: &str| json!([{"name": name, "resources": cpu("2"), "allocatedResources": {"memory": "1Gi"}}]);
+
     vec![
         json!({"metadata": {"namespace": "y"}}),
         json!({"metadata": {"labels": {"app": "a"}}}),
@@ -89,6 +91,7 @@ fn siblings_share_one_decoded_template() {
             json!({"spec": {"nodeName": format!("n{number}"), "volumes": volumes}, "status": status}),
         )
     };
+
     let all: Vec<PodInfo> = (0..30).map(|number| parse(&mut parser, &cluster.put(sibling(number)))).collect();
     assert_eq!(parser.decoded, 1);
     assert!(all.iter().all(|info| Arc::ptr_eq(&info.requirements, &all[0].requirements)));

@@ -60,12 +60,14 @@ impl<'a> NodeEvaluator<'a> for Images<'a> {
                 Some(i128::from(*node.images.get(*image)?).max(0) * count.min(&self.nodes) / self.nodes)
             };
             let sum: i128 = self.present.iter().filter_map(size).sum();
+
             i64::try_from(
                 (sum.clamp(MIN_IMAGE_BYTES, max) - MIN_IMAGE_BYTES) * i128::from(MAX_NODE_SCORE)
                     / (max - MIN_IMAGE_BYTES),
             )
             .unwrap_or(0)
         };
+
         Some(nodes.iter().map(score).collect())
     }
 }

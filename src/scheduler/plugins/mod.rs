@@ -154,6 +154,7 @@ pub fn all(args: &PluginArgs) -> Vec<Box<dyn Plugin>> {
         [] => BalancedAllocation::default(),
         resources => BalancedAllocation { resources: resources.to_vec() },
     };
+
     vec![
         Box::new(node_unschedulable::NodeUnschedulable),
         Box::new(taint_toleration::TaintToleration),

@@ -62,12 +62,14 @@ impl Plugin for NodeAffinity {
         let Some(placement) = pod.placement.as_deref().filter(applies) else {
             return PreFilterResult::Skip;
         };
+
         // Terms are ORed, so one that names no node allows all.
         let by_term: Option<Vec<BTreeSet<&str>>> = required(placement).iter().map(names).collect();
         let node_names = by_term.filter(|terms| !terms.is_empty()).map(|terms| terms.into_iter().flatten().collect());
         if node_names.as_ref().is_some_and(BTreeSet::is_empty) {
             return PreFilterResult::Unschedulable("pod affinity terms conflict".to_owned());
         }
+
         PreFilterResult::evaluate(AffinityState { placement, added, node_names })
     }
 

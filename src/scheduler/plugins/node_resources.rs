@@ -67,6 +67,7 @@ impl Plugin for NodeResources {
     fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, index: &Index) -> bool {
         let requests = self.requests(pod);
         let has_room = |allocatable: &Amounts| requests.fits(allocatable, &Amounts::default());
+
         match event {
             ClusterEvent::Node { before, after: Some(after) } => {
                 has_room(&after.allocatable)

@@ -51,6 +51,7 @@ impl Scoring {
     /// The weighted mean of the resource scores. Each item is (weight, used, allocatable).
     pub fn node_score(&self, amounts: impl Iterator<Item = (i64, i128, i128)>) -> i64 {
         let ratio = matches!(self.strategy, Strategy::RequestedToCapacityRatio(_));
+
         let mut sum = 0_i64;
         let mut weights = 0_i64;
         for (weight, used, allocatable) in amounts.filter(|(.., allocatable)| *allocatable > 0) {
@@ -61,6 +62,7 @@ impl Scoring {
                 weights = weights.saturating_add(weight);
             }
         }
+
         match weights {
             ..=0 => 0,
             weights if ratio => (sum.saturating_add(weights / 2) / weights).min(MAX_NODE_SCORE),

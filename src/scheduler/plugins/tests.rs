@@ -12,10 +12,12 @@ fn node_with_pod(change: &Value) -> Vec<Value> {
             }},
         }),
     );
+
     let existing = json!({"spec": {"nodeName": "n1", "containers": [{
         "name": "c", "resources": {"requests": {"cpu": "400m"}},
         "ports": [{"containerPort": 1, "hostPort": 80, "hostIP": "10.0.0.1", "protocol": "TCP"}],
     }]}});
+
     vec![merged(base, change), pod("held", existing)]
 }
 
@@ -46,15 +48,18 @@ fn node_filters_report_their_reasons() {
     let soft = json!({"spec": {"taints": [{"key": "k", "effect": "PreferNoSchedule"}]}});
     let cordoned = json!({"spec": {"unschedulable": true}});
     let full = json!({"status": {"allocatable": {"pods": "1"}}});
+
     let selector = "1 node(s) didn't match Pod's node affinity/selector.";
     let ports = "1 node(s) didn't have free ports for the requested pod ports.";
     let taint = "1 node(s) had untolerated taint {k: v}.";
+
     let init = |policy: Value, cpu: &str| {
         let mut spec = requesting(json!({"cpu": "400m"}));
         spec["initContainers"] =
             json!([{"name": "i", "restartPolicy": policy, "resources": {"requests": {"cpu": cpu}}}]);
         spec
     };
+
     let cases = [
         (&none, json!({}), "n1"),
         (&none, requesting(json!({"cpu": "600m"})), "n1"),
@@ -93,6 +98,7 @@ fn node_filters_report_their_reasons() {
         (&none, port("", "UDP", 80), "n1"),
         (&none, port("", "TCP", 81), "n1"),
     ];
+
     for (change, spec, expected) in cases {
         assert_eq!(outcome(node_with_pod(change), pod("p", json!({"spec": spec.clone()}))), expected, "{spec}");
     }
@@ -129,15 +135,19 @@ fn required_pod_affinity_and_anti_affinity() {
     };
     let near = |label: &str| pod_with_term("podAffinity", label, ZONE, json!({}));
     let apart = |label: &str| pod_with_term("podAntiAffinity", label, ZONE, json!({}));
+
     assert_eq!(outcome(zones(&[("db", "b1")]), near("db")), "b1");
     assert_eq!(outcome(zones(&[("db", "b1")]), apart("db")), "a1");
+
     let unmet = "1 node(s) were unschedulable, 2 node(s) didn't match pod affinity rules.";
     assert_eq!(outcome(zones(&[("other", "b1")]), near("db")), unmet);
     let taken = "1 node(s) were unschedulable, 2 node(s) didn't match pod anti-affinity rules.";
     assert_eq!(outcome(zones(&[("db", "a1"), ("db", "b1")]), apart("db")), taken);
+
     // The first pod of a self-affine group may go anywhere; the second follows it.
     assert!(["a1", "b1"].contains(&outcome(zones(&[]), near("web")).as_str()));
     assert_eq!(outcome(zones(&[("web", "b1")]), near("web")), "b1");
+
     // Pods in other namespaces count if the term selects the namespace by name or label.
     let elsewhere = |overrides: Value| {
         let mut objects = zones(&[]);
@@ -147,6 +157,7 @@ fn required_pod_affinity_and_anti_affinity() {
         objects.extend([namespace, other]);
         outcome(objects, pod_with_term("podAffinity", "db", ZONE, overrides))
     };
+
     assert_eq!(elsewhere(json!({})), unmet);
     assert_eq!(elsewhere(json!({"namespaces": ["y"]})), "b1");
     assert_eq!(elsewhere(json!({"namespaceSelector": {"matchLabels": {"team": "t"}}})), "b1");
@@ -198,6 +209,7 @@ fn required_topology_spread() {
         let pods = pods.iter().enumerate().map(|(n, node)| app(&format!("q{n}"), "web", node));
         zones().into_iter().chain(pods).collect()
     };
+
     assert_eq!(outcome(with(&["a1"]), spread(json!({}))), "b1");
     assert!(
         ["a1", "b1"].contains(
@@ -205,24 +217,29 @@ fn required_topology_spread() {
                 .as_str()
         )
     );
+
     // An empty zone that the pod cannot use still counts towards the skew.
     let mut tainted = with(&["a1"]);
     tainted[1]["spec"]["taints"] = json!([{"key": "k", "effect": "NoSchedule"}]);
     let rejected = "1 node(s) didn't match pod topology spread constraints, 1 node(s) had untolerated taint {k: }.";
     assert_eq!(outcome(tainted.clone(), spread(json!({}))), rejected);
     assert_eq!(outcome(tainted, spread(json!({"nodeTaintsPolicy": "Honor"}))), "a1");
+
     // A zone excluded by the node selector does not count, unless `nodeAffinityPolicy` is `Ignore`.
     let selects = |policy: Value| merged(spread(policy), &json!({"spec": {"nodeSelector": {HOST: "a1"}}}));
     assert_eq!(outcome(with(&["a1"]), selects(json!({}))), "a1");
     let rejected =
         "1 node(s) didn't match Pod's node affinity/selector, 1 node(s) didn't match pod topology spread constraints.";
     assert_eq!(outcome(with(&["a1"]), selects(json!({"nodeAffinityPolicy": "Ignore"}))), rejected);
+
     // With fewer domains than `minDomains`, the global minimum is zero.
     let two = "2 node(s) didn't match pod topology spread constraints.";
     assert_eq!(outcome(with(&["a1", "b1"]), spread(json!({"minDomains": 3}))), two);
     assert_ne!(outcome(with(&["a1", "b1"]), spread(json!({"minDomains": 2}))), two);
+
     let missing = "1 node(s) didn't match pod topology spread constraints (missing required label).";
     assert_eq!(outcome(vec![node("a", json!({}))], spread(json!({}))), missing);
+
     // Only pods of the same version are counted.
     let versioned =
         merged(spread(json!({"matchLabelKeys": ["version"]})), &json!({"metadata": {"labels": {"version": "2"}}}));
@@ -244,6 +261,7 @@ fn volume_restrictions_zones_and_limits() {
     };
     let nodes = || vec![node("a", json!({}))];
     let with = |existing: Value| nodes().into_iter().chain([existing]).collect::<Vec<_>>();
+
     assert_eq!(outcome(with(disk("h", "a", false)), disk("p", "", true)), "1 node(s) had no available disk.");
     assert_eq!(outcome(with(disk("h", "a", true)), disk("p", "", true)), "a");
 
@@ -255,6 +273,7 @@ fn volume_restrictions_zones_and_limits() {
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "v", "labels": {ZONE: "b__c"}},
         "spec": {"csi": {"driver": "d.example", "volumeHandle": "1"}},
     });
+
     let uses = |name: &str, node: &str| {
         let mut pod =
             pod(name, json!({"spec": {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}}));
@@ -264,11 +283,14 @@ fn volume_restrictions_zones_and_limits() {
         pod
     };
     let objects = || vec![in_zone("a1", "a"), in_zone("b1", "b"), claim.clone(), volume.clone()];
+
     assert_eq!(outcome(objects(), uses("p", "")), "b1");
+
     let mut taken = objects();
     taken.push(uses("h", "b1"));
     let used = "2 node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode already in-use by another pod.";
     assert_eq!(outcome(taken, uses("p", "")), used);
+
     let mut limited = objects();
     limited.push(json!({
         "apiVersion": "storage.k8s.io/v1", "kind": "CSINode", "metadata": {"name": "b1"},
@@ -291,19 +313,23 @@ fn provisioning_respects_topology_and_capacity() {
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "data", "namespace": "x"},
         "spec": {"storageClassName": "fast", "accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "5Gi"}}},
     });
+
     let user =
         || pod("p", json!({"spec": {"volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}}));
     let objects = |nodes: &[(&str, &str)]| {
         let nodes = nodes.iter().map(|(name, zone)| in_zone(name, zone));
         nodes.chain([class.clone(), claim.clone()]).collect::<Vec<_>>()
     };
+
     assert_eq!(outcome(objects(&[("b1", "b"), ("c1", "c")]), user()), "b1");
     let nowhere = "1 node(s) didn't find available persistent volumes to bind.";
     assert_eq!(outcome(objects(&[("c1", "c")]), user()), nowhere);
+
     let mut counted = objects(&[("a1", "a"), ("b1", "b")]);
     counted.push(json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIDriver", "metadata": {"name": "d.example"},
         "spec": {"storageCapacity": true}}));
     assert_eq!(outcome(counted.clone(), user()), "2 node(s) did not have enough free storage.");
+
     for (zone, capacity) in [("a", "4Gi"), ("b", "6Gi")] {
         counted.push(json!({"apiVersion": "storage.k8s.io/v1", "kind": "CSIStorageCapacity",
             "metadata": {"name": zone, "namespace": "x"}, "storageClassName": "fast", "capacity": capacity,

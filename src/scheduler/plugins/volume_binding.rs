@@ -55,6 +55,7 @@ impl NodeEvaluator<'_> for Volumes<'_> {
         if !self.0.bound.iter().all(|volume| is_accessible(volume, node)) {
             return Some(Rejection::unresolvable("node(s) didn't match PersistentVolume's node affinity"));
         }
+
         for (supply, volume) in self.0.supplies.iter().zip(assign(&self.0.supplies, node)) {
             if volume.is_some() {
                 continue;
@@ -67,6 +68,7 @@ impl NodeEvaluator<'_> for Volumes<'_> {
                 _ => return Some(Rejection::unresolvable("node(s) didn't find available persistent volumes to bind")),
             }
         }
+
         None
     }
 }

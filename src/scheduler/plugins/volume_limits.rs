@@ -52,11 +52,13 @@ impl NodeEvaluator<'_> for Limits<'_> {
             let driver = csi.spec.drivers.iter().find(|known| known.name == driver)?;
             driver.allocatable.as_ref()?.count.and_then(|count| usize::try_from(count).ok())
         };
+
         let attached = node.claims.keys().filter_map(|claim| claim.split_once('/'));
         let attached: BTreeSet<CsiVolume> =
             attached.filter_map(|(namespace, claim)| csi_volume(view, namespace, claim)).collect();
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
         attached.union(&self.wanted).for_each(|(driver, _)| *count.entry(driver).or_default() += 1);
+
         // A driver for which the pod adds no volume may already be over its limit.
         let adds_volume = |driver: &str| self.wanted.difference(&attached).any(|(new, _)| new == driver);
         let over =

@@ -47,6 +47,7 @@ impl NodeEvaluator<'_> for Zones<'_> {
         if LABELS.iter().all(|(label, _)| node.label(label).is_none()) {
             return None;
         }
+
         let old = |label: &str| {
             LABELS.iter().rev().find(|(_, node_label)| *node_label == label).and_then(|(old, _)| node.label(old))
         };
@@ -54,6 +55,7 @@ impl NodeEvaluator<'_> for Zones<'_> {
             let value = node.label(label).or_else(|| old(label));
             value.is_some_and(|value| values.split("__").any(|wanted| wanted == value))
         };
+
         (!self.0.iter().all(fits)).then(|| Rejection::unresolvable("node(s) had no available volume zone"))
     }
 }

@@ -42,6 +42,7 @@ impl Budgets {
                 disrupted: status.disrupted_pods.unwrap_or_default().into_keys().collect(),
             })
         };
+
         // As upstream, an empty selector protects nothing from preemption.
         let all = index.view.list(&BUDGETS, None).filter_map(parse).filter(|budget| !budget.selector.is_everything());
         let mut all: Vec<Budget> = all.collect();
@@ -50,6 +51,7 @@ impl Budgets {
                 budget.allowed -= 1;
             }
         }
+
         Self(all)
     }
 

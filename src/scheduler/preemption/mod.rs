@@ -38,15 +38,18 @@ pub fn find_candidate<'a>(
 ) -> Result<Preemption, Vec<NodeVictims>> {
     let pod = state.pod;
     let index = state.index;
+
     if pod.placement.as_ref().is_some_and(|placement| placement.never_preempts) {
         return Ok(Preemption::NotEligible("not eligible due to preemptionPolicy=Never.".to_owned()));
     }
+
     let nominated = index.nomination(&pod.key);
     if let Some(node) = resolvable.iter().find(|node| Some(&node.name) == nominated)
         && index.pods.on_node(node).any(|other| other.is_terminating() && other.info.priority < pod.priority)
     {
         return Ok(Preemption::NotEligible("not eligible due to a terminating pod on the nominated node.".to_owned()));
     }
+
     let total = index.nodes.len();
     let mut reasons = Reasons::default();
     reasons.add(NOT_HELPFUL, total.saturating_sub(resolvable.len()));
@@ -54,25 +57,29 @@ pub fn find_candidate<'a>(
         reasons.add(NO_VICTIMS, resolvable.len());
         return Ok(Preemption::NotHelpful(reasons.message(total)));
     }
+
     let budgets = Budgets::from_index(index);
-    let mut found: Vec<Candidate<'a>> = Vec::new();
+    let mut candidates: Vec<Candidate<'a>> = Vec::new();
     for node in resolvable {
         match victims::select_victims(state, node, &budgets) {
-            Ok(candidate) => found.push(candidate),
+            Ok(candidate) => candidates.push(candidate),
             Err(rejection) => reasons.add_rejection(rejection),
         }
+
         // Stop once there are enough candidates and one violates no PodDisruptionBudget.
-        if found.len() >= min_candidates && found.iter().any(|candidate| candidate.violations == 0) {
+        if candidates.len() >= min_candidates && candidates.iter().any(|candidate| candidate.violations == 0) {
             break;
         }
     }
-    if extenders.checks_victims && !found.is_empty() {
+
+    if extenders.checks_victims && !candidates.is_empty() {
         let Some(ExtenderResponse::Victims(response)) = extenders.response else {
-            return Err(found.iter().map(Candidate::to_node_victims).collect());
+            return Err(candidates.iter().map(Candidate::to_node_victims).collect());
         };
-        found.retain_mut(|candidate| candidate.apply_extender_victims(response, index));
+        candidates.retain_mut(|candidate| candidate.apply_extender_victims(response, index));
     }
-    Ok(match found.into_iter().min_by_key(Candidate::cost) {
+
+    Ok(match candidates.into_iter().min_by_key(Candidate::cost) {
         Some(Candidate { node, victims, .. }) => Preemption::Victims { node: node.name.clone(), victims },
         None => Preemption::NotHelpful(reasons.message(total)),
     })

@@ -75,9 +75,11 @@ fn respects_disruption_budgets_when_possible() {
             "spec": {"selector": {"matchLabels": {"app": app}}}, "status": {"disruptionsAllowed": allowed},
         })
     };
+
     let two = |budget: Value| with(&["a", "b"], vec![running("a1", "a", 1, 4), running("b1", "b", 5, 4), budget]);
     assert_eq!(victims(two(budget("a1", 0)), incoming(10, 4)), "b: b1");
     assert_eq!(victims(two(budget("a1", 1)), incoming(10, 4)), "a: a1");
+
     // The budget is violated if there is no alternative.
     let one = with(&["a"], vec![running("a1", "a", 1, 2), running("a2", "a", 2, 2), budget("a1", 0)]);
     assert_eq!(
@@ -95,6 +97,7 @@ fn preempts_for_anti_affinity_and_topology_spread() {
     let new = merged(incoming(10, 1), &json!({"spec": {"affinity": anti_affinity}}));
     let objects = || with(&["a"], vec![running("shy", "a", 1, 1), running("other", "a", 0, 1)]);
     assert_eq!(victims(objects(), new), "a: shy");
+
     let constraint = json!([{
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "DoNotSchedule",
         "labelSelector": {"matchLabels": {"app": "shy"}},

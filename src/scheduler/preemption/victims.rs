@@ -79,17 +79,20 @@ pub fn select_victims<'a>(
     if lower().next().is_none() {
         return Err(Rejection::resolvable(NO_VICTIMS));
     }
+
     let mut rest = node.clone();
     for other in lower() {
         rest.remove_pod(&other.info);
         state.adjust(&other.info, node, -1);
     }
-    let found = match state.filter(&rest, node) {
+
+    let outcome = match state.filter(&rest, node) {
         Some((_, rejection)) => Err(rejection),
         None => Ok(()),
     };
+
     let mut removed: Vec<&Arc<PodInfo>> = Vec::new();
-    let found = found.map(|()| {
+    let outcome = outcome.map(|()| {
         // Terminating pods stay removed. Reprieve the others if possible, highest priority first.
         let mut reprievable: Vec<(&Arc<PodInfo>, StartTime)> = Vec::new();
         for other in lower() {
@@ -99,10 +102,12 @@ pub fn select_victims<'a>(
                 reprievable.push((&other.info, start_time(index, &other.info)));
             }
         }
+
         reprievable.sort_by_key(|(other, start_time)| (Reverse(other.priority), *start_time, other.key.clone()));
         let violated = budgets.violated(&reprievable.iter().map(|(other, _)| *other).collect::<Vec<_>>());
         let (protected, unprotected): (Vec<_>, Vec<_>) =
             reprievable.into_iter().zip(violated).partition(|(_, violates)| *violates);
+
         let mut victims = Vec::new();
         let mut violations = 0;
         for ((other, start_time), violates) in protected.into_iter().chain(unprotected) {
@@ -116,14 +121,17 @@ pub fn select_victims<'a>(
                 violations += usize::from(violates);
             }
         }
+
         victims.sort_by_key(|(other, start_time)| (Reverse(other.priority), *start_time));
         let start_time = victims.first().map_or(StartTime::MAX, |(_, start_time)| *start_time);
         Candidate { node, victims: victims.into_iter().map(|(victim, _)| victim).collect(), violations, start_time }
     });
+
     // Restore the cycle state.
-    if found.is_err() {
+    if outcome.is_err() {
         lower().for_each(|other| state.adjust(&other.info, node, 1));
     }
     removed.into_iter().for_each(|other| state.adjust(other, node, 1));
-    found
+
+    outcome
 }

@@ -105,16 +105,19 @@ impl SchedulingQueue {
             self.remove(&object.key);
             return None;
         }
+
         let previous = self.take(&object.key).filter(|previous| previous.object.meta.uid == object.meta.uid);
         // Other changes, such as the status that the scheduler writes itself, cannot make the pod schedulable.
         let same = previous.as_ref().filter(|previous| previous.gated == gated && previous.info.is_unchanged(&info));
         let info = Arc::new(same.map_or(info, |previous| previous.info.with_metadata_of(object)));
+
         let stage = match (&previous, same) {
             (_, Some(previous)) => previous.stage,
             (Some(QueuedPod { stage: Stage::Unschedulable { due, .. }, .. }), None) => Stage::Backoff(*due),
             (Some(QueuedPod { stage: Stage::Backoff(due), .. }), None) => Stage::Backoff(*due),
             _ => Stage::Ready,
         };
+
         let queued = QueuedPod {
             object: object.clone(),
             info: info.clone(),
@@ -230,6 +233,7 @@ impl SchedulingQueue {
             let delay = initial_backoff.saturating_mul(1_u32.checked_shl(queued.attempts).unwrap_or(u32::MAX));
             queued.waited = false;
             queued.attempts = (queued.attempts + 1).min(16);
+
             let due = now + delay.min(limit);
             rejected_by.map_or(Stage::Backoff(due), |plugins| Stage::Unschedulable {
                 plugins,

@@ -56,6 +56,7 @@ impl ReadyPods {
             let before = namespaces.range::<str, _>((Unbounded, Included(&*self.cursor)));
             let mut rotation: VecDeque<_> =
                 after.chain(before).take(limit - batch.len()).map(|(_, pods)| pods.iter()).collect();
+
             while let Some(mut pods) = rotation.pop_front() {
                 let Some((_, key)) = pods.next() else { continue };
                 batch.push(key.clone());
@@ -66,6 +67,7 @@ impl ReadyPods {
                 rotation.push_back(pods);
             }
         }
+
         batch
     }
 }

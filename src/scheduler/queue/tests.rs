@@ -48,11 +48,13 @@ fn events_are_tested_once_per_group_of_unschedulable_pods() {
     for key in queue.ready(Duration::ZERO, 100).0 {
         queue.record_attempt(&key, Duration::ZERO, Some(PluginMask::ALL));
     }
+
     let tested = Cell::new(0);
     queue.requeue_matching(|_, pod| {
         tested.set(tested.get() + 1);
         pod.label("app") == Some("1")
     });
+
     assert_eq!(tested.get(), 2);
     assert_eq!(queue.lengths(), QueueLengths { backoff: 50, unschedulable: 50, ..QueueLengths::default() });
 }

@@ -79,6 +79,7 @@ impl Scheduler {
             let default = PluginSettings { filters: true, weight: plugin.weight() };
             ProfilePlugin { settings: profile.plugin_settings.get(position).copied().unwrap_or(default), plugin }
         };
+
         let percentage = profile.percentage;
         let preempts = profile.preempts;
         let candidates = profile.arguments.candidates;
@@ -137,11 +138,13 @@ impl Scheduler {
     ) -> (Decision, Vec<NodeScore>) {
         let unschedulable =
             |message, plugins, preemption| (Decision::Unschedulable { message, plugins, preemption }, Vec::new());
+
         let total = index.nodes.len();
         if total == 0 {
             let message = "no nodes available to schedule pods".to_owned();
             return unschedulable(message, PluginMask::ALL, Preemption::NotEligible(String::new()));
         }
+
         let mut state = match CycleState::new(&self.plugins, pod, index) {
             Ok(state) => state,
             Err((plugins, reason)) => {
@@ -152,6 +155,7 @@ impl Scheduler {
                 return unschedulable(message, plugins, Preemption::NotHelpful(detail));
             }
         };
+
         // Try the nominated node first.
         if let Some(node) = index.nomination(&pod.key).and_then(|name| index.nodes.find(name))
             && state.filter(node, node).is_none()
@@ -159,18 +163,21 @@ impl Scheduler {
         {
             return self.select_node(&state, &[node], extenders);
         }
+
         let restricted = state.candidate_nodes();
         let start = start_index(pod, total);
         let nodes = || {
             let named = restricted.iter().flat_map(|(_, nodes)| nodes.iter().copied());
             named.chain(restricted.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
         };
+
         let feasible =
             nodes().filter(|node| state.fits(node) && extender_rejection(extenders.response, node).is_none());
         let feasible: Vec<&NodeInfo> = feasible.take(num_feasible_nodes_to_find(total, self.percentage)).collect();
         if !feasible.is_empty() {
             return self.select_node(&state, &feasible, extenders);
         }
+
         let mut reasons = Reasons::default();
         let mut plugins = PluginMask::default();
         let mut resolvable = Vec::new();
@@ -187,15 +194,18 @@ impl Scheduler {
                 reasons.add_rejection(rejection);
             }
         }
+
         if let Some((plugin, restricted)) = &restricted {
             plugins = plugins.with(*plugin);
             let name = self.plugins.get(*plugin).map_or("", |entry| entry.plugin.name());
             reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(restricted.len()));
         }
+
         let mut message = reasons.message(total);
         if !self.preempts {
             return unschedulable(message, plugins, Preemption::NotHelpful(String::new()));
         }
+
         let preemption =
             match preemption::find_candidate(&mut state, &resolvable, self.candidates.for_cluster(total), extenders) {
                 Ok(preemption) => preemption,
@@ -204,6 +214,7 @@ impl Scheduler {
         if let Preemption::NotHelpful(reason) | Preemption::NotEligible(reason) = &preemption {
             message = format!("{message} preemption: {reason}");
         }
+
         unschedulable(message, plugins, preemption)
     }
 

@@ -40,13 +40,16 @@ fn each_change_gets_the_next_revision() {
     let mut state = State::default();
     let a = key("pods", "a");
     let b = key("pods", "b");
+
     let applied = state.apply(1, &txn(vec![put(&a, "1"), put(&b, "2"), delete(&key("pods", "none")), delete(&a)]));
     assert_eq!(applied.outcome, Some(Outcome::Committed(vec![1, 2, 0, 3])));
     assert_eq!(applied.changes.iter().map(|change| change.revision).collect::<Vec<_>>(), [1, 2, 3]);
+
     let gone = &applied.changes[2];
     assert!(gone.deleted);
     assert_eq!(gone.object.json(), r#"{"metadata":{"resourceVersion":"3"},"data":"1"}"#);
     assert_eq!(gone.previous.as_ref().unwrap().revision, 1);
+
     let view = state.view();
     assert_eq!(view.get(&a), None);
     assert_eq!(text(&view, &b).unwrap(), r#"{"metadata":{"resourceVersion":"2"},"data":"2"}"#);
@@ -57,13 +60,16 @@ fn each_change_gets_the_next_revision() {
 fn object_bytes_tracks_creates_updates_deletes_and_loading() {
     let a = key("pods", "a");
     let b = key("secrets", "b");
+
     let mut state = State::default();
     state.apply(1, &txn(vec![put(&a, "first"), put(&b, "x")]));
     assert_eq!(state.view().object_bytes(), body("first").footprint() + body("x").footprint());
+
     // Past revision 10, which has one more digit.
     state.apply(1, &txn(vec![put(&a, "a longer text"); 10]));
     state.apply(1, &txn(vec![delete(&b), delete(&b)]));
     assert_eq!(state.view().object_bytes(), body("a longer text").footprint());
+
     let mut loaded = State::default();
     loaded.load(&a, 1, Some(Object::new(a.clone(), meta(""), &body("old"), 1)));
     loaded.load(&a, 2, Some(Object::new(a.clone(), meta(""), &body("newer"), 2)));
@@ -90,12 +96,14 @@ fn empty_table_is_retired_and_keeps_its_floor() {
     let pod = key("pods", "a");
     let custom = key("example.com/slas", "a");
     state.apply(1, &txn(vec![put(&pod, "1"), put(&custom, "2"), delete(&custom)]));
+
     let all = |resource: &Resource| Op::Compact { resource: resource.clone(), floor: u64::MAX };
     state.apply(1, &txn(vec![all(&pod.resource), all(&custom.resource)]));
     let view = state.view();
     assert_eq!(view.tables().map(|(resource, _)| resource).collect::<Vec<_>>(), [&pod.resource]);
     assert_eq!((view.tables_after(2).count(), view.tables_after(3).count()), (2, 1));
     assert_eq!(view.changes_after(&custom.resource, 2).err().map(|compacted| compacted.floor), Some(3));
+
     // A resource that is recreated with the same name keeps the old floor.
     state.apply(1, &txn(vec![put(&custom, "3")]));
     let view = state.view();
@@ -111,6 +119,7 @@ fn failed_compare_changes_nothing() {
     let object = Op::Put { key: a.clone(), meta: meta("u1"), body: body("1") };
     let deleting =
         Op::Put { key: key("pods", "d"), meta: Arc::new(Meta { deleting: true, ..Meta::default() }), body: body("1") };
+
     let cases = [
         (Compare::Absent(none.clone()), true, 0),
         (Compare::Absent(a.clone()), false, 1),
@@ -125,9 +134,11 @@ fn failed_compare_changes_nothing() {
         (Compare::Term(7), true, 0),
         (Compare::Term(6), false, 0),
     ];
+
     for (compare, holds, found) in cases {
         let mut state = State::default();
         state.apply(1, &txn(vec![object.clone(), deleting.clone()]));
+
         let attempt = Txn { compares: vec![Compare::Term(7), compare.clone()], ops: vec![put(&a, "2")], origin: None };
         let applied = state.apply(7, &attempt);
         if holds {
@@ -148,17 +159,22 @@ fn a_repeated_origin_gets_its_first_outcome() {
         ops: vec![put(&a, "1")],
         origin: Some(Origin { member: 1, session: 5, sequence, low_water }),
     };
+
     let first = state.apply(1, &create(0, 0));
     assert_eq!(first.outcome, Some(Outcome::Committed(vec![1])));
+
     let again = state.apply(2, &create(0, 0));
     assert_eq!(again, Applied { outcome: Some(Outcome::Committed(vec![1])), ..Applied::default() });
+
     // A new sequence is a new transaction; its low-water mark evicts the first outcome.
     assert_eq!(state.apply(2, &create(1, 1)).outcome, Some(Outcome::Failed { compare: 0, found: 1 }));
     assert_eq!(state.apply(2, &create(0, 0)).outcome, Some(Outcome::Expired));
+
     // A new session expires the old one. Members are independent.
     let newer = Txn { origin: Some(Origin { member: 1, session: 6, sequence: 0, low_water: 0 }), ..create(0, 0) };
     assert_eq!(state.apply(2, &newer).outcome, Some(Outcome::Failed { compare: 0, found: 1 }));
     assert_eq!(state.apply(2, &create(1, 1)).outcome, Some(Outcome::Expired));
+
     let other =
         Txn { origin: Some(Origin { member: 2, session: 1, sequence: 0, low_water: 0 }), ..txn(vec![delete(&a)]) };
     assert_eq!(state.apply(2, &other).outcome, Some(Outcome::Committed(vec![2])));
@@ -174,14 +190,17 @@ fn indexes_track_object_changes() {
         let meta = Meta { uid: uid.into(), owners: vec![owner], index, ..Meta::default() };
         Op::Put { key: a.clone(), meta: Arc::new(meta), body: body("1") }
     };
+
     state.apply(1, &txn(vec![owned("u1", "n1")]));
     let before = state.view();
     state.apply(1, &txn(vec![owned("u1", "n2")]));
     let after = state.view();
+
     assert_eq!(before.by_index("spec.nodeName", "n1").count(), 1);
     assert_eq!(after.by_index("spec.nodeName", "n1").count(), 0);
     assert_eq!(after.by_index("spec.nodeName", "n2").next().unwrap().key, a);
     assert_eq!((after.by_owner("owner").count(), after.by_uid("u1").is_some()), (1, true));
+
     state.apply(1, &txn(vec![delete(&a)]));
     let gone = state.view();
     assert_eq!((gone.by_owner("owner").count(), gone.by_uid("u1").is_some()), (0, false));
@@ -197,6 +216,7 @@ fn list_is_limited_to_its_namespace_and_continues_after_a_name() {
     state.apply(1, &txn(keys.iter().map(|key| put(key, "")).collect()));
     let view = state.view();
     let table = view.table(&pods).unwrap();
+
     let cases = [
         (None, None, "1234"),
         (None, Some(1), "34"),
@@ -206,10 +226,12 @@ fn list_is_limited_to_its_namespace_and_continues_after_a_name() {
         (Some("c"), Some(0), "4"),
         (Some("bb"), None, ""),
     ];
+
     for (namespace, after, expected) in cases {
         let listed = table.list(namespace, after.map(|at: usize| &keys[at].object));
         assert_eq!(listed.map(|object| object.key.name()).collect::<String>(), expected, "{namespace:?} {after:?}");
     }
+
     assert_eq!((table.get("b", "3").map(|object| object.revision), table.get("a", "3")), (Some(3), None));
 }
 
@@ -225,9 +247,11 @@ fn an_epoch_moves_the_revision_and_every_floor() {
     let mut state = State::default();
     let a = key("pods", "a");
     state.apply(1, &txn(vec![put(&a, "1"), put(&a, "2")]));
+
     let applied = state.apply(1, &txn(vec![Op::BeginEpoch { revision: 1000, epoch: 0 }]));
     assert_eq!((applied.dropped, applied.floors), (vec![1], vec![(Resource::from("pods"), 1000)]));
     assert_eq!((state.view().epoch(), state.revision(), state.base_floor()), (1, 1000, 1000));
+
     let applied = state.apply(1, &txn(vec![put(&key("secrets", "s"), "1")]));
     assert_eq!(applied.outcome, Some(Outcome::Committed(vec![1001])));
     for resource in ["pods", "secrets"] {
@@ -237,11 +261,13 @@ fn an_epoch_moves_the_revision_and_every_floor() {
         assert!(view.changes_after(&resource, 1000).is_ok(), "{resource}");
     }
     assert!(state.view().changes_after(&Resource::from("pods"), u64::MAX).unwrap().next().is_none());
+
     // The floor also applies to resources that have no table.
     let view = state.view();
     let nodes = Resource::from("nodes");
     assert!(view.changes_after(&nodes, 999).is_err() && view.table_at(&nodes, 999).is_err());
     assert!(view.changes_after(&nodes, 1000).is_ok() && view.table_at(&nodes, 1000).is_ok());
+
     // A new epoch takes the given number, unless that is not higher than the current one.
     for (given, taken) in [(70, 70), (70, 71), (3, 72)] {
         state.apply(1, &txn(vec![Op::BeginEpoch { revision: 0, epoch: given }]));
@@ -278,6 +304,7 @@ fn step() -> impl Strategy<Value = Step> {
         sequence,
         low_water: sequence.saturating_sub(behind),
     }));
+
     prop_oneof![
         12 => (proptest::collection::vec(compare, 0..2), proptest::collection::vec(op(), 1..4), origin)
             .prop_map(|(compares, ops, origin)| Step::Txn(Txn { compares, ops, origin })),
@@ -354,6 +381,7 @@ impl Stored {
 fn observable_state(state: &State) -> Vec<String> {
     let view = state.view();
     let mut out = vec![format!("{} {} {} {}", view.revision(), view.term(), view.epoch(), state.base_floor())];
+
     for (resource, table) in view.tables_after(0) {
         out.push(format!("{resource} floor {} bytes {}", table.floor(), table.history_bytes()));
         out.extend(
@@ -362,11 +390,13 @@ fn observable_state(state: &State) -> Vec<String> {
         let changes = table.changes_after(table.floor()).unwrap();
         out.extend(changes.map(|c| format!("{c:?} {}", String::from_utf8_lossy(&c.object.json()))));
     }
+
     for uid in 0..5 {
-        let mut found: Vec<String> = view.by_index("uid", &format!("u{uid}")).map(|o| format!("{o:?}")).collect();
-        found.sort();
-        out.push(format!("u{uid} {found:?}"));
+        let mut indexed: Vec<String> = view.by_index("uid", &format!("u{uid}")).map(|o| format!("{o:?}")).collect();
+        indexed.sort();
+        out.push(format!("u{uid} {indexed:?}"));
     }
+
     out.push(format!("{:?}", state.sessions()));
     out
 }
@@ -398,6 +428,7 @@ proptest! {
             let txn = step.txn(&state);
             let content = observable_state(&state);
             let applied = state.apply(0, &txn);
+
             if matches!(step, Step::Txn(_)) {
                 let taken: Vec<u64> = applied.changes.iter().map(|change| change.revision).collect();
                 prop_assert_eq!(&taken, &(before + 1..=state.revision()).collect::<Vec<_>>());
@@ -425,15 +456,16 @@ proptest! {
             state.apply(0, &txn);
             older.push(state.view());
         }
+
         let now = state.view();
         for view in &older {
             for resource in RESOURCES {
                 let Some(table) = now.table(&Resource::from(resource)) else { continue };
                 match table.at(view.revision()) {
                     Ok(then) => {
-                        let found: BTreeMap<_, _> =
+                        let actual: BTreeMap<_, _> =
                             then.list(None, None).map(|o| (o.key.to_string(), o.clone())).collect();
-                        prop_assert_eq!(found, objects(view, resource));
+                        prop_assert_eq!(actual, objects(view, resource));
                     }
                     Err(compacted) => prop_assert!(view.revision() < compacted.floor),
                 }
@@ -452,16 +484,17 @@ proptest! {
                 older = state.view();
             }
         }
+
         let now = state.view();
         for resource in RESOURCES {
-            let mut found = objects(&older, resource);
+            let mut replayed = objects(&older, resource);
             let Ok(changes) = now.changes_after(&Resource::from(resource), older.revision()) else { continue };
             for change in changes {
                 let name = change.key().to_string();
-                prop_assert_eq!(found.get(&name), change.previous.as_ref());
-                if change.deleted { found.remove(&name); } else { found.insert(name, change.object.clone()); }
+                prop_assert_eq!(replayed.get(&name), change.previous.as_ref());
+                if change.deleted { replayed.remove(&name); } else { replayed.insert(name, change.object.clone()); }
             }
-            prop_assert_eq!(found, objects(&now, resource));
+            prop_assert_eq!(replayed, objects(&now, resource));
         }
     }
 
@@ -473,10 +506,13 @@ proptest! {
             let txn = step.txn(&state);
             stored.write(&state.apply(term as u64, &txn));
         }
+
         let kept: BTreeSet<u64> = stored.changes.keys().copied().collect();
         prop_assert_eq!(kept, stored.needed(&state.view()));
+
         let mut loaded = stored.load(&state);
         prop_assert_eq!(observable_state(&loaded), observable_state(&state));
+
         // Both states behave identically afterwards.
         for step in steps.iter().rev() {
             let txn = step.txn(&state);

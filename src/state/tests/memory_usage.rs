@@ -71,6 +71,7 @@ fn pod(n: usize) -> (Meta, Value) {
     let volume = format!("kube-api-access-{}", random((n, "volume"), 5));
     let conditions = ["PodScheduled", "PodReadyToStartContainers", "Initialized", "ContainersReady", "Ready"]
         .map(|kind| json!({ "type": kind, "status": "True", "lastProbeTime": null, "lastTransitionTime": time(n) }));
+
     let json = json!({
         "metadata": {
             "name": pod_name(n), "uid": uid, "resourceVersion": "", "creationTimestamp": time(n), "owner": owner,
@@ -86,6 +87,7 @@ fn pod(n: usize) -> (Meta, Value) {
             "containerStatuses": [{ "containerID": random((n, "id"), 64), "other": random(6, 200), "time": time(n) }],
         },
     });
+
     let fields = [
         ("spec.nodeName", &*node),
         ("spec.restartPolicy", "Always"),
@@ -97,6 +99,7 @@ fn pod(n: usize) -> (Meta, Value) {
         ("status.podIPs", ""),
         ("status.nominatedNodeName", ""),
     ];
+
     let meta = Meta {
         uid: uid.into(),
         labels: ["app", "group", "pod-template-hash"].map(|key| (key.into(), owner[..10].into())).into(),
@@ -105,6 +108,7 @@ fn pod(n: usize) -> (Meta, Value) {
         index: vec![("pod-node".into(), node.into())],
         deleting: false,
     };
+
     (meta, json)
 }
 
@@ -114,6 +118,7 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
     let pod_uid = random(n, 36);
     let node = node_name(n);
     let uid = random((n, kind), 36);
+
     let (reason, source, host, message) = match kind {
         0 => ("SuccessfulCreate", "replicaset-controller", "", format!("Created pod: {pod}")),
         1 => ("Scheduled", "default-scheduler", "", format!("Successfully assigned {NAMESPACE}/{pod} to {node}")),
@@ -121,6 +126,7 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
         3 => ("Created", "kubelet", &*node, "Created container: web".into()),
         _ => ("Started", "kubelet", &*node, "Started container web".into()),
     };
+
     let json = json!({
         "apiVersion": "v1", "kind": "Event",
         "metadata": {
@@ -133,6 +139,7 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
         "reportingComponent": source, "reportingInstance": host,
         "firstTimestamp": time(n), "lastTimestamp": time(n), "count": 1,
     });
+
     let fields = [
         ("involvedObject.kind", "Pod"),
         ("involvedObject.namespace", NAMESPACE),
@@ -146,6 +153,7 @@ fn event(n: usize, kind: usize) -> (Meta, Value) {
         ("source", source),
         ("type", "Normal"),
     ];
+
     (Meta { uid: uid.into(), fields: fields.into_iter().collect(), ..Meta::default() }, json)
 }
 
@@ -156,18 +164,22 @@ fn bytes_per_object(resource: &str, count: usize, make: impl Fn(usize) -> (Meta,
         let json = value.to_string();
         let marker = r#""resourceVersion":""#;
         let at = json.find(marker).unwrap() + marker.len();
+
         let key = Key::new(&Resource::from(resource), NAMESPACE, value["metadata"]["name"].as_str().unwrap());
         let record = postcard::to_stdvec(&(key, meta, Body::spliced(json, at).unwrap())).unwrap();
         let (key, meta, body): (Key, Arc<Meta>, Body) = postcard::from_bytes(&record).unwrap();
         Object::new(key, meta, &body, 1_000_000 + n as u64)
     };
+
     let mut state = State::restored(2_000_000, 1, 0, 2_000_000, [], Default::default());
     for object in (0..count).map(object) {
         state.load(&object.key.clone(), object.revision, Some(object));
     }
+
     for expected in (0..count).map(object) {
         assert_eq!(**state.view().get(&expected.key).unwrap(), expected);
     }
+
     let before = ALLOCATED.get();
     drop(state);
     (before - ALLOCATED.get()) / count as isize
@@ -184,6 +196,7 @@ fn a_pod_with_five_events_fits_its_budget() {
 fn history_keeps_few_decoded_revisions() {
     const REVISIONS: usize = 2000;
     const DECODED_LEN: usize = 16 << 10;
+
     let key = Key::new(&Resource::from("apps/deployments"), NAMESPACE, "web");
     let mut state = State::default();
     for n in 0..REVISIONS {
@@ -191,8 +204,10 @@ fn history_keeps_few_decoded_revisions() {
         let applied = state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
         applied.changes[0].object.typed(|_| Ok::<_, ()>(vec![0_u8; DECODED_LEN])).unwrap();
     }
+
     let current = state.view().get(&key).unwrap().typed(|_| Err::<Vec<u8>, _>("decoded again"));
     assert_eq!(current.map(|decoded| decoded.len()), Ok(DECODED_LEN));
+
     let before = ALLOCATED.get();
     drop(state);
     let bytes = (before - ALLOCATED.get()) as usize;

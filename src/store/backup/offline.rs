@@ -38,6 +38,7 @@ impl Offline {
     ) -> Result<(Self, Loaded), StoreError> {
         let Environment { runner, transport, tree, engines, segment_bytes } = environment;
         let runner = Arc::new(runner);
+
         let settings = config.clone();
         let threads = runner.clone();
         let root = tree.clone();
@@ -45,6 +46,7 @@ impl Offline {
             rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new()))
                 .await;
         let OpenedStorage { log, log_thread, disk, loaded, disk_thread, .. } = opened.map_err(storage_error)??;
+
         let workers = vec![log_thread, disk_thread];
         Ok((Self { tree, transport, log, disk, runner, workers, _lock: lock }, loaded))
     }

@@ -94,8 +94,9 @@ impl Recovery {
     ) -> Result<Self, StoreError> {
         let (mut offline, loaded) = Offline::open_in(config, environment, lock).await?;
         let applied = loaded.progress.applied.map_or(0, |id| id.index());
-        let found = Self::replay_log(&mut offline, loaded).await;
-        let opened = match found {
+
+        let replayed = Self::replay_log(&mut offline, loaded).await;
+        let opened = match replayed {
             Ok(Some((machine, entries, last))) => Ok((machine, entries, last)),
             Ok(None) => Err(empty_directory_error(config)),
             Err(error) => Err(error),
@@ -107,10 +108,12 @@ impl Recovery {
                 return Err(error);
             }
         };
+
         let nodes = machine.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
         let committed = offline.log.read_committed().await.map_err(storage_error)?;
         let revision = machine.state().revision();
         let start = EpochStart::now(revision, machine.state().epoch());
+
         let plan = RecoveryPlan {
             member: config.member,
             name: config.members.iter().find(|m| m.id == config.member).map(|m| m.name.clone()).unwrap_or_default(),
@@ -122,6 +125,7 @@ impl Recovery {
             next_epoch: start.epoch,
             ..RecoveryPlan::default()
         };
+
         let mut this = Self { offline, plan, machine, entries, last, nodes };
         match this.probe_peers(config).await {
             Ok(()) => Ok(this),
@@ -140,9 +144,11 @@ impl Recovery {
         let mut next = loaded.progress.applied.map_or(0, |id| id.index() + 1);
         let mut last = loaded.progress.applied;
         let mut machine = StateMachine::new(loaded, published, offline.disk.clone(), offline.log.metrics());
+
         let mut entries = Vec::new();
         let mut reader = offline.log.get_log_reader().await;
         let end = offline.log.last_index().map_or(0, |index| index + 1);
+
         while next < end {
             let read = reader.limited_get_log_entries(next, end).await.map_err(storage_error)?;
             if read.is_empty() {
@@ -150,12 +156,14 @@ impl Recovery {
                     "the log does not hold entry {next}, which the state needs: cannot recover from this member"
                 )));
             }
+
             for entry in read {
                 last = Some(entry.log_id);
                 next = entry.log_id.index() + 1;
                 entries.push(machine.execute(entry).map_err(storage_error)?);
             }
         }
+
         Ok(last.map(|last| (machine, entries, last)))
     }
 
@@ -164,6 +172,7 @@ impl Recovery {
         let voters: Vec<u64> = self.machine.membership().voter_ids().collect();
         let lineage = lineage::read(&*self.offline.tree).map_err(storage_error)?;
         let transport = &*self.offline.transport;
+
         let others = voters.iter().filter(|id| **id != config.member);
         let probes = others.filter_map(|id| self.nodes.get(id).map(|node| (*id, node))).map(|(id, node)| async move {
             let probes = async { transport.peer(id, node)?.identity(config.member, PROBE_TIMEOUT).await };
@@ -171,10 +180,12 @@ impl Recovery {
             (id, node.clone(), probes.await.ok().filter(has_data))
         });
         let probes = futures::future::join_all(probes).await;
+
         self.plan.lost_voters =
             probes.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
         let responders = || probes.iter().filter_map(|(_, node, identity)| Some((&node.name, identity.as_ref()?)));
         self.plan.reachable = responders().map(|(name, _)| name.clone()).collect();
+
         // A replacement at a voter's address has no vote while the voters are unchanged. Otherwise this member is out
         // of date, and the cluster may be healthy.
         let own_voters = self.machine.membership().get_joint_config();
@@ -184,6 +195,7 @@ impl Recovery {
         };
         let reachable: Vec<&str> =
             responders().filter(|(_, identity)| !is_learner(identity)).map(|(name, _)| name.as_str()).collect();
+
         let needed = voters.len() / 2 + 1;
         // A learner adds nothing to a quorum, and must not split off from a single voter that still runs.
         let own_vote = usize::from(voters.contains(&config.member));
@@ -196,6 +208,7 @@ impl Recovery {
                 reachable.join(", ")
             )));
         }
+
         Ok(())
     }
 
@@ -234,15 +247,18 @@ impl Recovery {
     async fn write(&mut self) -> Result<(), StoreError> {
         // Write the new lineage first, so that no old member talks to this one even if a later step fails.
         lineage::write(&*self.offline.tree, lineage::generate()).map_err(storage_error)?;
+
         let membership = self.sole_voter_membership()?;
         let lost_voters = self.plan.lost_voters.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
         let records = voter_record_ops(lost_voters)
             .map_err(|error| StoreError::Storage(format!("failed to build the member records: {error}")))?;
+
         let revision = self.plan.next_revision;
         let epoch = self.plan.next_epoch;
         let epoch_entry = self.machine.begin_epoch(revision, epoch, records, membership);
         let mut entries = std::mem::take(&mut self.entries);
         entries.push(epoch_entry);
+
         let progress: Progress = self.machine.progress();
         self.offline.disk.enqueue(entries, progress).await.map_err(storage_error)?;
         drop(self.offline.disk.snapshot().await.map_err(storage_error)?);

@@ -47,20 +47,24 @@ pub struct RestoreSummary {
 /// The directory holds data, the backup is corrupt, or the disk fails. The directory is then unchanged.
 pub async fn restore<R: Read>(config: &StoreConfig, reader: &mut Reader<R>) -> Result<RestoreSummary, StoreError> {
     check_empty(&config.data_dir)?;
+
     // A directory that exists may be a mount point or a symbolic link, which a rename cannot replace.
     let exists = config.data_dir.is_dir();
     let _lock = exists.then(|| DirectoryLock::acquire(&config.data_dir)).transpose().map_err(storage_error)?;
     let staging = if exists { config.data_dir.join(STAGING_DIR) } else { sibling_staging_dir(&config.data_dir) };
     remove_staging(&staging)?;
+
     let result = populate(&StoreConfig { data_dir: staging.clone(), ..config.clone() }, reader).await;
     // Report the original error, not a cleanup error.
     let discard = |_: &StoreError| drop(remove_staging(&staging));
     let restored = result.inspect_err(discard)?;
+
     if exists {
         move_up(&staging, &config.data_dir)?;
     } else {
         rename_into_place(&staging, &config.data_dir).inspect_err(discard)?;
     }
+
     Ok(restored)
 }
 
@@ -96,9 +100,11 @@ async fn check_peers_empty(config: &StoreConfig, transport: &dyn Transport) -> R
         matches!(probe.await, Ok(PeerIdentity { last_log: Some(_), .. })).then_some(other.name.as_str())
     }));
     let non_empty: Vec<&str> = probe.await.into_iter().flatten().collect();
+
     if non_empty.is_empty() {
         return Ok(());
     }
+
     Err(StoreError::Storage(format!(
         "{} of this cluster answer and hold data: a backup can only be restored into a new cluster; stop them and empty DATA_DIR/store on each first",
         non_empty.join(" and ")
@@ -116,6 +122,7 @@ async fn write<R: Read>(
     let mut resources: BTreeSet<Resource> = BTreeSet::new();
     let mut seen = BTreeSet::new();
     let mut batch = Applied::default();
+
     while let Some(item) = reader.next_item().map_err(backup_error)? {
         let record = match item {
             Item::Key(_) => continue,
@@ -123,20 +130,24 @@ async fn write<R: Read>(
             Item::Object(record) if record.key.resource.as_str() == MEMBERS => continue,
             Item::Object(record) => record,
         };
+
         if record.revision > revision || !seen.insert(record.revision) {
             let reason = format!("{} has the invalid revision {}", record.key, record.revision);
             return Err(StoreError::Storage(format!("the backup is corrupt: {reason}")));
         }
+
         resources.insert(record.key.resource.clone());
         let object = Arc::new(Object::new(record.key, record.meta, &record.body, record.revision));
         batch.changes.push(Arc::new(Change { revision: record.revision, object, previous: None, deleted: false }));
         objects += 1;
+
         if batch.changes.len() == BATCH_SIZE {
             let full = std::mem::take(&mut batch);
             // The state is not valid until the last batch writes its progress.
             offline.disk.enqueue(vec![entry(full)], Progress::default()).await.map_err(storage_error)?;
         }
     }
+
     let floor = start.revision;
     batch.floors = resources.into_iter().map(|resource| (resource, floor)).collect();
     let first = LogId::new(0.into(), 0);
@@ -149,10 +160,12 @@ async fn write<R: Read>(
         base_floor: floor,
     };
     offline.disk.enqueue(vec![entry(batch)], progress).await.map_err(storage_error)?;
+
     // Taking a snapshot verifies that everything reached the disk.
     drop(offline.disk.snapshot().await.map_err(storage_error)?);
     offline.log.purge_durably(first).await.map_err(storage_error)?;
     lineage::write(&*offline.tree, lineage::generate()).map_err(storage_error)?;
+
     Ok(objects)
 }
 

@@ -36,6 +36,7 @@ impl StateDb {
         let mut rewritten = Vec::new();
         let mut bytes = 0;
         let mut next = None;
+
         self.engine.scan(&[record::CHANGE], &record::change_key(from), &mut |key, value| {
             let [revision] =
                 record::parse_key(record::CHANGE, key).ok_or_else(|| io::Error::other("invalid change key"))?;
@@ -43,18 +44,21 @@ impl StateDb {
                 next = Some(revision);
                 return Ok(false);
             }
+
             bytes += value.len();
             if let Some(record) = encrypted::reencrypt_record(encryptor, revision, value)? {
                 rewritten.push((key.to_vec(), record));
             }
             Ok(true)
         })?;
+
         if !rewritten.is_empty() {
             self.engine.write(&mut |batch| {
                 rewritten.iter().for_each(|(key, record)| batch.put(key, record));
                 Ok(())
             })?;
         }
+
         Ok(next)
     }
 

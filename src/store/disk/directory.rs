@@ -99,13 +99,16 @@ impl DataDir {
         if keys.is_empty() {
             return Ok(());
         }
+
         let (encryptor, settled) = self.sealer.with_peer_keys(keys)?;
         let mut db = StateDb::new(self.engines.open(snapshot.name())?);
+
         let mut from = Some(0);
         while let Some(at) = from {
             from = db.reencrypt(&encryptor, at)?;
         }
         db.flush()?;
+
         if !settled {
             // Superseded plaintext may remain in the SST files.
             self.sealer.mark_plaintext();
@@ -123,6 +126,7 @@ impl DataDir {
         let fresh = self.new_snapshot();
         let from = snapshot.open()?;
         let to = fresh.open()?;
+
         for (name, size) in snapshot.files()? {
             // SST files are immutable; everything else in a checkpoint (MANIFEST, CURRENT, OPTIONS) may change.
             if name.ends_with(".sst") {
@@ -131,6 +135,7 @@ impl DataDir {
                 copy_file(&*from, &*to, &name, size)?;
             }
         }
+
         to.sync_dir()?;
         Ok(fresh)
     }

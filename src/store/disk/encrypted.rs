@@ -47,14 +47,17 @@ pub(super) fn reencrypt_record(encryptor: &Encryptor, revision: u64, stored: &[u
     if !is_encrypted && !encryptor.encrypts(&key.resource) {
         return Ok(None);
     }
+
     let Record { previous, content, .. } = decode(stored)?;
     let Some((_, body)) = content else { return Ok(None) };
     if !is_encrypted {
         return encrypt_record(encryptor, revision, previous, stored).map(Some);
     }
+
     if encryptor.is_current(&body.json) {
         return Ok(None);
     }
+
     let encoded = encryptor.decrypt(&aad(revision), &body.json)?;
     let key: Key = decode_first(&encoded)?;
     if encryptor.encrypts(&key.resource) {
@@ -80,17 +83,21 @@ mod tests {
         let encryptor = Encryptor::for_test(&["secrets"]);
         let none = Encryptor::disabled();
         let plain = record("secrets", "hidden");
+
         assert_eq!(reencrypt_record(&encryptor, 7, &record("configmaps", "seen")).unwrap(), None);
         let encrypted = reencrypt_record(&encryptor, 7, &plain).unwrap().unwrap();
         assert!(!encrypted.windows(6).any(|part| part == b"hidden"));
         assert_eq!(reencrypt_record(&encryptor, 7, &encrypted).unwrap(), None);
+
         assert_eq!(encode(&decrypt_record(&encryptor, 7, &encrypted).unwrap()).unwrap(), plain);
         assert!(decrypt_record(&encryptor, 8, &encrypted).is_err(), "the ciphertext is bound to its revision");
         assert!(decrypt_record(&none, 7, &encrypted).is_err());
+
         // A member that encrypts nothing decrypts it with the sender's key.
         let sender_keys = encode(&(vec![[7u8; 32]], true)).unwrap();
         let (other, _) = Encryptor::disabled().with_peer_keys(&sender_keys).unwrap();
         assert_eq!(reencrypt_record(&other, 7, &encrypted).unwrap(), Some(plain));
+
         let tombstone = Record { key: Key::new(&"secrets".into(), "", "x"), previous: 1, content: None };
         assert_eq!(reencrypt_record(&encryptor, 7, &encode(&tombstone).unwrap()).unwrap(), None);
     }
@@ -103,12 +110,14 @@ mod tests {
         let mut state = State::default();
         state.apply(1, &report);
         state.apply(1, &level::raise(&state.view(), &[1], 1).unwrap());
+
         for revision in 3..6 {
             let stored = reencrypt_record(&encryptor, revision, &record("secrets", "hidden")).unwrap().unwrap();
             let Record { key, content, .. } = decode(&stored).unwrap();
             let (meta, body) = content.unwrap();
             state.load(&key, revision, Some(Object::new(key.clone(), meta, &body, revision)));
         }
+
         assert_eq!(level::cluster_level(&state.view()), level::ENCRYPTION);
     }
 }

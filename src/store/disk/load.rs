@@ -22,21 +22,25 @@ type StoredChange = (Key, u64, Option<Object>);
 
 pub(crate) fn load(db: &StateDb, encryptor: &Encryptor) -> io::Result<Loaded> {
     let progress = db.progress()?;
+
     let mut floors = Vec::new();
     db.scan(record::FLOOR, |key, value| {
         let name = std::str::from_utf8(key.get(1..).unwrap_or_default()).map_err(corrupt)?;
         floors.push((Resource::from(name), decode::<u64>(value)?));
         Ok(())
     })?;
+
     let sessions = sessions(db)?;
     let state =
         State::restored(progress.revision, progress.term, progress.epoch, progress.base_floor, floors, sessions);
+
     let mut loader = Loader::new(state);
     rt::pipeline(
         "raft-load",
         |emit| read_changes(db, encryptor, emit),
         |(key, revision, object): StoredChange| loader.add(&key, revision, object),
     )?;
+
     Ok(Loaded { state: loader.finish(), progress })
 }
 

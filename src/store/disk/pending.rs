@@ -65,6 +65,7 @@ impl Pending {
             for change in &entry.applied.changes {
                 self.bytes += change.object.json_len();
                 self.changes.insert(change.revision, change.as_ref().into());
+
                 // Check the resource first: reading the JSON may decompress it.
                 if change.key().resource.as_str() == level::CLUSTER
                     && let Some(level) = level::from_object(change.key(), &change.object.json())
@@ -73,15 +74,18 @@ impl Pending {
                     self.sealer.observe_level(level);
                 }
             }
+
             for revision in &entry.applied.dropped {
                 match self.changes.remove(revision) {
                     Some(never_written) => self.bytes -= never_written.object.json_len(),
                     None => self.dropped.push(*revision),
                 }
             }
+
             self.floors.extend(entry.applied.floors.iter().cloned());
             self.sessions_ended |= entry.applied.sessions_ended;
         }
+
         self.progress = Some(progress);
     }
 
@@ -100,11 +104,13 @@ impl Pending {
 
     pub(super) fn fill_batch(&mut self, batch: &mut dyn Batch) -> io::Result<()> {
         batch.reserve(self.bytes + self.changes.len() * RECORD_OVERHEAD);
+
         let mut encoded = Vec::new();
         for (revision, change) in &self.changes {
             encoded.clear();
             Record::encode(change, &mut encoded)?;
             let key = record::change_key(*revision);
+
             if change.deleted || !self.sealer.encrypts(&change.object.key.resource) {
                 batch.put(&key, &encoded);
             } else if self.can_encrypt() {
@@ -114,21 +120,25 @@ impl Pending {
                 batch.put(&key, &encoded);
             }
         }
+
         for revision in &self.dropped {
             batch.delete(&record::change_key(*revision));
         }
         for (resource, floor) in &self.floors {
             batch.put(&record::floor_key(resource.as_str()), &encode(floor)?);
         }
+
         if self.sessions_ended {
             batch.delete_range(&[record::SESSION], &[record::SESSION + 1]);
         }
         for (member, session) in self.sessions.take_dirty() {
             batch.put(&record::session_key(member), &encode(session)?);
         }
+
         if let Some(progress) = &self.progress {
             batch.put(record::PROGRESS, &encode(progress)?);
         }
+
         Ok(())
     }
 
@@ -183,19 +193,23 @@ mod tests {
             }
             (changes, dropped)
         };
+
         let (changes, dropped) = add(&mut pending, 0..100);
         assert!(dropped > 20, "{dropped} of {changes}");
         let mut written = Counted::default();
         pending.fill_batch(&mut written).unwrap();
         assert_eq!((written.puts, written.deletes), (changes - dropped, 0));
+
         pending.mark_written();
         assert!(!pending.is_dirty() && pending.bytes == 0);
+
         // Now some are in the database.
         let (changes, dropped) = add(&mut pending, 100..200);
         let mut written = Counted::default();
         pending.fill_batch(&mut written).unwrap();
         assert!(written.deletes > 0 && written.deletes < dropped, "{} of {dropped}", written.deletes);
         assert_eq!(written.puts + dropped, changes + written.deletes);
+
         let expected_bytes: usize = pending.changes.values().map(|change| change.object.json_len()).sum();
         assert_eq!(pending.bytes, expected_bytes);
     }

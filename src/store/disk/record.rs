@@ -65,9 +65,11 @@ impl Record {
         if change.deleted {
             return encode_into(&None::<()>, out);
         }
+
         // postcard's tag for `Some`.
         out.push(1);
         encode_into(&*object.meta, out)?;
+
         let (before, after, at) = object.body_parts();
         encode_length(before.len() + after.len(), out);
         out.extend_from_slice(&before);
@@ -136,6 +138,7 @@ mod tests {
         let meta = Arc::new(Meta { uid: "u".into(), labels: vec![("a".into(), "b".into())], ..Meta::default() });
         let long = format!("{{\"metadata\":{{\"resourceVersion\":\"\"}},\"x\":\"{}\"}}", "y".repeat(20_000));
         let spliced = Body::spliced(long, 32).unwrap();
+
         for body in [Body::plain("{}"), spliced, Body::plain("")] {
             let object = Arc::new(Object::new(key.clone(), meta.clone(), &body, 77));
             let older = Arc::new(Object::new(key.clone(), meta.clone(), &Body::plain("old"), 5));
@@ -144,6 +147,7 @@ mod tests {
                 let content = (!deleted).then(|| (meta.clone(), body.clone()));
                 let record = Record { key: key.clone(), previous: number, content };
                 let change = Change { revision: 77, object: object.clone(), previous, deleted };
+
                 let mut out = vec![9];
                 Record::encode(&(&change).into(), &mut out).unwrap();
                 assert_eq!(out[1..], encode(&record).unwrap());

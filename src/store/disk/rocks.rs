@@ -59,11 +59,13 @@ impl EngineFactory for Rocks {
         options.set_write_buffer_size(MEMTABLE_BYTES);
         options.set_ratelimiter(RATE_LIMIT_BYTES_PER_SEC, REFILL_PERIOD_MICROS, RATE_LIMITER_FAIRNESS);
         options.set_bytes_per_sync(BYTES_PER_SYNC);
+
         // The top levels are compacted too soon to be worth compressing.
         options.set_compression_per_level(&COMPRESSION_PER_LEVEL);
         let mut table = BlockBasedOptions::default();
         table.set_block_size(BLOCK_BYTES);
         options.set_block_based_table_factory(&table);
+
         options.set_keep_log_file_num(3);
         options.set_max_background_jobs(2);
         // Checksums are verified on every read anyway. This also rejects a database with a missing or truncated file,
@@ -71,6 +73,7 @@ impl EngineFactory for Rocks {
         options.set_paranoid_checks(true);
         // By then most of a busy resource's history has been deleted and need not be rewritten.
         options.set_level_zero_file_num_compaction_trigger(L0_COMPACTION_TRIGGER);
+
         let path = self.root.join(name);
         check_current_file(&path)?;
         let db = DB::open(&options, path).map_err(to_io_error)?;
@@ -99,6 +102,7 @@ impl Engine for Database {
         let mut options = ReadOptions::default();
         // Each block is read once.
         options.fill_cache(false);
+
         let mut records = self.db.raw_iterator_opt(options);
         records.seek(from);
         while let Some((key, value)) = records.item() {
@@ -107,6 +111,7 @@ impl Engine for Database {
             }
             records.next();
         }
+
         // A read error ends the iteration like the last record does.
         records.status().map_err(to_io_error)
     }
@@ -114,9 +119,11 @@ impl Engine for Database {
     fn write(&mut self, fill: &mut dyn FnMut(&mut dyn Batch) -> io::Result<()>) -> io::Result<()> {
         let mut batch = RocksBatch(WriteBatch::default());
         fill(&mut batch)?;
+
         let mut options = WriteOptions::default();
         options.disable_wal(true);
         self.db.write_opt(batch.0, &options).map_err(to_io_error)?;
+
         // RocksDB flushes a full memtable only when the next write begins. Writes are rare and large, so it would stay
         // in memory until then, beside the next batch and memtable. An empty write starts that flush now.
         options.set_no_slowdown(true);
@@ -135,14 +142,17 @@ impl Engine for Database {
         let weak = Arc::downgrade(&self.db);
         let root = self.root.clone();
         let open = move || weak.upgrade().ok_or_else(|| io::Error::other("the state database is closed"));
+
         let copied = open.clone();
         let copy = move |name: &str| {
             let db = copied()?;
             let copied = Checkpoint::new(&*db).and_then(|checkpoint| checkpoint.create_checkpoint(root.join(name)));
             copied.map_err(to_io_error)
         };
+
         let open_for_defragment = open.clone();
         let defragment = move || defragment(&*open_for_defragment()?);
+
         let compact = move || {
             let db = open()?;
             db.flush().map_err(to_io_error)?;
@@ -152,6 +162,7 @@ impl Engine for Database {
             db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
             Ok(())
         };
+
         Maintenance { checkpoint: Box::new(copy), compact: Box::new(compact), defragment: Box::new(defragment) }
     }
 }
@@ -164,12 +175,14 @@ fn defragment(db: &DB) -> io::Result<()> {
     if is_due(l0_files()?) {
         return Ok(());
     }
+
     db.flush().map_err(to_io_error)?;
     if !is_due(l0_files()?) {
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::ForceOptimized);
         db.compact_range_opt(None::<&[u8]>, None::<&[u8]>, &options);
     }
+
     Ok(())
 }
 
@@ -202,9 +215,11 @@ fn check_current_file(path: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         entries => entries?,
     };
+
     let names = entries.map(|entry| entry.map(|entry| entry.file_name())).collect::<io::Result<Vec<_>>>()?;
     // A directory without SST files may just have been created.
     let sst_file = names.iter().find(|name| name.to_string_lossy().ends_with(".sst"));
+
     match sst_file {
         Some(sst_file) if !names.iter().any(|name| name == "CURRENT") => {
             let text = format!(
@@ -236,6 +251,7 @@ mod tests {
     fn full_memtable_is_flushed_without_another_write() {
         let root = tempfile::tempdir().unwrap();
         let mut engine = Rocks::new(root.path()).open("state").unwrap();
+
         let value = vec![7; 4096];
         let records = (MEMTABLE_BYTES + (4 << 20)) / value.len();
         let written = engine.write(&mut |batch| {
@@ -243,6 +259,7 @@ mod tests {
             Ok(())
         });
         written.unwrap();
+
         let files = || std::fs::read_dir(root.path().join("state")).unwrap().map(|file| file.unwrap().path());
         let deadline = Instant::now() + Duration::from_secs(60);
         while !files().any(|path| path.extension().is_some_and(|end| end == "sst")) {

@@ -77,17 +77,20 @@ pub(crate) fn start(
     alarm: &Alarm,
 ) -> io::Result<(Disk, Loaded, Worker)> {
     let OpenState { db, loaded } = state;
+
     let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
     let checkpointer = Arc::new(Checkpointer::new(directory.clone(), db.maintenance()));
     let pending = Pending::new(&loaded.state, directory.sealer());
     let writer = Writer { directory, db: Some(db), pending, checkpointer: checkpointer.clone(), alarm: alarm.clone() };
     let thread = runner.spawn_thread("raft-state", writer.run(queue))?;
+
     let disk = Disk {
         commands,
         checkpointer,
         queue_bytes: Arc::new(Semaphore::new(MAX_QUEUED_BYTES as usize)),
         alarm: alarm.clone(),
     };
+
     Ok((disk, loaded, thread))
 }
 
@@ -200,6 +203,7 @@ impl Writer {
                         if !self.write().await {
                             return;
                         }
+
                         let result = match &mut self.db {
                             Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.sealer(), from),
                             Some(_) => Ok(Some(from)),
@@ -209,12 +213,15 @@ impl Writer {
                         if let Err(error) = &result {
                             self.alarm.raise("failed to re-encrypt the state", error);
                         }
+
                         drop(done.send(result));
                     }
                 }
             }
+
             rt::thread_sleep(BATCH_DELAY).await;
         }
+
         if self.write().await {
             self.close();
         }

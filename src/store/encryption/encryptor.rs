@@ -100,18 +100,21 @@ impl Encryptor {
     pub(crate) fn open(tree: Arc<dyn Tree>, settings: Option<&EncryptionConfig>) -> io::Result<Arc<Self>> {
         let metadata = MetadataFile::open(tree)?;
         let needed = metadata.get().needed;
+
         let Some(EncryptionConfig { keys: key_store, resources }) = settings else {
             return match needed.first() {
                 None => Ok(Self::disabled()),
                 Some(key) => Err(missing_key(&metadata, *key, "this member is configured with no keys")),
             };
         };
+
         let name = key_store.name();
         let filter = ResourceFilter::new(resources.clone());
         let disable = |reason: String| {
             tracing::warn!(reason, "encryption at rest is disabled on this master");
             Ok(Arc::new(Self::from_parts(None, reason, filter.clone(), Keyring::default(), MetadataFile::in_memory())))
         };
+
         let keyring = match key_store.read() {
             Ok(Some(text)) => Keyring::parse(&text).map_err(|reason| {
                 let problem = format!("{name} is damaged: {reason}");
@@ -141,9 +144,11 @@ impl Encryptor {
                 None => return disable(error.to_string()),
             },
         };
+
         if let Some(key) = needed.iter().find(|key| keyring.find(**key).is_none()) {
             return Err(missing_key(&metadata, *key, &format!("{name} does not hold it")));
         }
+
         let this = Self::from_parts(Some(key_store.clone()), String::new(), filter, keyring, metadata);
         if let Some(first) = this.primary_key_id() {
             this.require_key(first)?;
@@ -151,6 +156,7 @@ impl Encryptor {
                 this.drop_old_keys();
             }
         }
+
         Ok(Arc::new(this))
     }
 
@@ -252,6 +258,7 @@ impl Encryptor {
     pub(crate) fn decrypt(&self, context: &[u8], ciphertext: &[u8]) -> io::Result<Vec<u8>> {
         let damaged = || invalid(format!("encrypted data is damaged. {REPAIR_HINT}"));
         let (id, rest) = KeyId::split(ciphertext).ok_or_else(damaged)?;
+
         let keyring = self.keyring.read().clone();
         let Some(key) = keyring.find(id) else {
             return Err(missing_key(
@@ -263,6 +270,7 @@ impl Encryptor {
                 },
             ));
         };
+
         key.decrypt(context, rest).ok_or_else(damaged)
     }
 
@@ -302,10 +310,12 @@ impl Encryptor {
                 self.disabled_reason
             )));
         };
+
         let keyring = self.keyring.read().clone();
         if keyring.len() >= MAX_KEYS {
             return Err(io::Error::other("earlier keys are still in use: wait until re-encryption has finished"));
         }
+
         let key = Key::generate()?;
         let id = key.id;
         let keyring = keyring.with_primary(key);
@@ -316,6 +326,7 @@ impl Encryptor {
             );
             io::Error::new(error.kind(), text)
         })?;
+
         self.require_key(id)?;
         *self.keyring.write() = Arc::new(keyring);
         self.changed.send_replace(());
@@ -370,6 +381,7 @@ impl Encryptor {
                 level::ENCRYPTION
             )),
         };
+
         let left = self.needs_reencryption().then(|| {
             let (from, upto) = self.progress.lock().unwrap_or((0, u64::MAX));
             PendingReencryption {
@@ -377,6 +389,7 @@ impl Encryptor {
                 files,
             }
         });
+
         EncryptionStatus {
             key: self.primary_key_id().map(|key| key.to_string()),
             file: self.key_store.as_ref().map(|key_store| key_store.name()).unwrap_or_default(),

@@ -127,6 +127,7 @@ impl Reencryptor {
             let current = self.snapshot.lock().as_ref().and_then(|current| current.snapshot.number());
             covered >= Some(last) && current >= Some(number)
         };
+
         let mut requested = None;
         loop {
             let core = self.core()?;
@@ -139,6 +140,7 @@ impl Reencryptor {
                     let _ = raft.trigger().snapshot().await;
                 }
             }
+
             drop(core);
             rt::sleep(POLL_INTERVAL).await;
         }

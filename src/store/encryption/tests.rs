@@ -17,11 +17,13 @@ proptest! {
         let key = Key::new([5; 32]);
         let mut ciphertext = Vec::new();
         key.encrypt(b"here", &content, &mut ciphertext).unwrap();
+
         let (id, rest) = KeyId::split(&ciphertext).unwrap();
         prop_assert_eq!(id, key.id);
         prop_assert_eq!(key.decrypt(b"here", rest), Some(content));
         prop_assert_eq!(key.decrypt(b"there", rest), None);
         prop_assert_eq!(Key::new([6; 32]).decrypt(b"here", rest), None);
+
         let mut damaged = rest.to_vec();
         let at = at.index(damaged.len());
         damaged[at] ^= 1u8 << bit;
@@ -147,14 +149,17 @@ fn snapshot_receiver_decrypts_with_sender_keys() {
     let sender = open(sender_dir.path(), &Arc::default()).unwrap();
     let receiver = open(receiver_dir.path(), &Arc::default()).unwrap();
     assert!(sender.export_keys().unwrap().is_empty(), "before encryption is enabled");
+
     sender.observe_level(level::ENCRYPTION);
     let mut ciphertext = Vec::new();
     sender.encrypt(b"a", b"text", &mut ciphertext).unwrap();
     assert!(receiver.decrypt(b"a", &ciphertext).is_err());
+
     let (combined, settled) = receiver.with_peer_keys(&sender.export_keys().unwrap()).unwrap();
     assert!(!settled);
     assert_eq!(combined.decrypt(b"a", &ciphertext).unwrap(), b"text");
     assert_eq!(combined.primary_key_id(), receiver.primary_key_id());
+
     let exported: (Vec<[u8; 32]>, bool) = decode(&sender.export_keys().unwrap()).unwrap();
     assert_eq!(exported.0.len(), 1);
 }

@@ -11,11 +11,13 @@ pub(crate) fn read(files: &dyn Files, name: &str) -> io::Result<Option<Vec<u8>>>
     if !files.list()?.iter().any(|entry| entry == name) {
         return Ok(None);
     }
+
     // The writer or its disk may have failed before the rename was synced, so a power loss could still undo it.
     files.sync_dir()?;
     let file = files.open(name)?;
     let mut bytes = vec![0; usize::try_from(file.size()?).map_err(io::Error::other)?];
     file.read_at(&mut bytes, 0)?;
+
     match bytes.split_last_chunk::<4>() {
         Some((content, sum)) if crc32fast::hash(content).to_le_bytes() == *sum => Ok(Some(content.to_vec())),
         _ => {

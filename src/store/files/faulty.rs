@@ -85,6 +85,7 @@ impl Content {
                 if rng.below(2) == 0 {
                     self.durable.resize(self.live.len(), 0);
                 }
+
                 for (sector, versions) in &self.unsynced {
                     let at = sector * SECTOR;
                     let chosen = rng.below(versions.len() as u64 + 1) as usize;
@@ -95,6 +96,7 @@ impl Content {
                 }
             }
         }
+
         self.unsynced.clear();
         self.live.clone_from(&self.durable);
     }
@@ -162,9 +164,11 @@ impl FaultyFiles {
         disk.crashed = false;
         disk.fault = None;
         disk.operations = 0;
+
         for content in disk.files.values_mut() {
             content.crash(loss, rng);
         }
+
         if loss != Loss::Nothing {
             for change in std::mem::take(&mut disk.changes) {
                 if loss == Loss::Torn && rng.below(2) == 0 {
@@ -176,6 +180,7 @@ impl FaultyFiles {
             }
             disk.names.clone_from(&disk.durable_names);
         }
+
         Self(Arc::new(Mutex::new(disk)))
     }
 
@@ -211,6 +216,7 @@ impl Files for FaultyFiles {
     fn create(&self, name: &str) -> io::Result<Arc<dyn File>> {
         let mut disk = self.0.lock();
         assert!(!disk.names.contains_key(name), "{name} exists");
+
         let failing = disk.step()?;
         if !failing || disk.crashed {
             disk.next += 1;
@@ -218,9 +224,11 @@ impl Files for FaultyFiles {
             disk.files.insert(file, Content::default());
             disk.change(DirChange::Link(name.to_owned(), file));
         }
+
         if failing {
             return Err(injected_error());
         }
+
         let file = disk.next;
         Ok(Arc::new(FaultyFile { disk: self.0.clone(), file }))
     }
@@ -309,6 +317,7 @@ impl File for FaultyFile {
             let failing = disk.step()?;
             let crash = disk.crashed;
             let content = disk.files.get_mut(&file).unwrap();
+
             match (failing, crash) {
                 (false, _) => {
                     content.sync();

@@ -19,9 +19,11 @@ impl DirectoryLock {
     pub fn acquire(path: &Path) -> io::Result<Self> {
         let with_path =
             |error: io::Error| io::Error::new(error.kind(), format!("data directory {}: {error}", path.display()));
+
         // The directory holds every Secret of the cluster.
         std::fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(with_path)?;
         std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).map_err(with_path)?;
+
         let directory = File::open(path).map_err(with_path)?;
         match flock(&directory, FlockOperation::NonBlockingLockExclusive) {
             Ok(()) => Ok(Self(directory)),

@@ -125,7 +125,7 @@ struct RealFile {
 
 impl File for RealFile {
     fn size(&self) -> io::Result<u64> {
-        self.file.metadata().map(|found| found.len()).map_err(|error| path_error(&self.path, "stat", &error))
+        self.file.metadata().map(|metadata| metadata.len()).map_err(|error| path_error(&self.path, "stat", &error))
     }
 
     fn read_at(&self, into: &mut [u8], offset: u64) -> io::Result<()> {
@@ -147,21 +147,25 @@ impl File for RealFile {
 
     fn allocate(&self, bytes: u64) -> io::Result<()> {
         let failed = |error: io::Error| path_error(&self.path, "allocate", &error);
+
         self.file.set_len(0).map_err(failed)?;
         match fallocate(&self.file, FallocateFlags::empty(), 0, bytes) {
             // Without fallocate support, the writes below allocate the space.
             Ok(()) | Err(rustix::io::Errno::OPNOTSUPP) => {}
             Err(error) => return Err(failed(error.into())),
         }
+
         // Allocated extents count as unwritten until they are written: each first sync there would write metadata.
         let zeroes = vec![0; ZERO_CHUNK_BYTES + DIRECT_IO_ALIGNMENT];
         let zeroes = &zeroes[zeroes.as_ptr().align_offset(DIRECT_IO_ALIGNMENT).min(DIRECT_IO_ALIGNMENT)..];
+
         let mut offset = 0;
         while offset < bytes {
             let chunk_len = usize::try_from(bytes - offset).unwrap_or(ZERO_CHUNK_BYTES).min(ZERO_CHUNK_BYTES);
             self.write_durably(&zeroes[..chunk_len], offset)?;
             offset += chunk_len as u64;
         }
+
         Ok(())
     }
 
@@ -186,20 +190,23 @@ mod tests {
         let files = RealFiles::open(directory.path()).unwrap();
         let file = files.create("x").unwrap();
         file.allocate(16384).unwrap();
+
         let buffer: Vec<u8> = (0..16384u32).map(|n| (n % 251) as u8).collect();
         let begin = buffer.as_ptr().align_offset(4096);
         let mut expected = vec![0; 16384];
         for (from, to, length) in [(begin, 4096, 8192), (begin + 1, 512, 100), (begin, 8192, 4096), (3, 0, 4096)] {
-            let mut found = vec![0; 16384];
-            file.read_at(&mut found, 0).unwrap();
-            assert_eq!(found, expected);
+            let mut actual = vec![0; 16384];
+            file.read_at(&mut actual, 0).unwrap();
+            assert_eq!(actual, expected);
+
             file.write_durably(&buffer[from..from + length], to as u64).unwrap();
             expected[to..to + length].copy_from_slice(&buffer[from..from + length]);
         }
+
         files.rename("x", "y").unwrap();
-        let mut found = vec![0; 16384];
-        files.open("y").unwrap().read_at(&mut found, 0).unwrap();
-        assert_eq!(found, expected);
+        let mut actual = vec![0; 16384];
+        files.open("y").unwrap().read_at(&mut actual, 0).unwrap();
+        assert_eq!(actual, expected);
     }
 
     #[test]
@@ -209,19 +216,24 @@ mod tests {
         let file = files.create("x").unwrap();
         file.allocate(ZERO_CHUNK_BYTES as u64 + 5).unwrap();
         assert_eq!(file.size().unwrap(), ZERO_CHUNK_BYTES as u64 + 5);
+
         file.write_at(b"hello", ZERO_CHUNK_BYTES as u64).unwrap();
         file.sync_data().unwrap();
+
         files.create("y").unwrap();
         files.rename("x", "y").unwrap();
         files.sync_dir().unwrap();
         assert_eq!(files.list().unwrap(), ["y"]);
-        let mut found = [1; 7];
-        files.open("y").unwrap().read_at(&mut found, ZERO_CHUNK_BYTES as u64 - 2).unwrap();
-        assert_eq!(&found, b"\0\0hello");
-        let short = file.read_at(&mut found, ZERO_CHUNK_BYTES as u64).unwrap_err();
+
+        let mut buffer = [1; 7];
+        files.open("y").unwrap().read_at(&mut buffer, ZERO_CHUNK_BYTES as u64 - 2).unwrap();
+        assert_eq!(&buffer, b"\0\0hello");
+
+        let short = file.read_at(&mut buffer, ZERO_CHUNK_BYTES as u64).unwrap_err();
         assert_eq!(short.kind(), io::ErrorKind::UnexpectedEof);
         assert!(short.to_string().contains("a/b/x"), "{short}");
         assert_eq!(files.create("y").err().unwrap().kind(), io::ErrorKind::AlreadyExists);
+
         files.remove("y").unwrap();
         assert!(files.list().unwrap().is_empty());
         assert_eq!(files.open("y").err().unwrap().kind(), io::ErrorKind::NotFound);

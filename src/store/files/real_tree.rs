@@ -75,6 +75,7 @@ fn bytes_in(directory: &Path) -> io::Result<u64> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(0),
         entries => entries.map_err(failed)?,
     };
+
     let mut bytes = 0;
     for entry in entries {
         let entry = entry.map_err(failed)?;
@@ -86,6 +87,7 @@ fn bytes_in(directory: &Path) -> io::Result<u64> {
             Err(error) => return Err(failed(error)),
         }
     }
+
     Ok(bytes)
 }
 
@@ -99,19 +101,24 @@ mod tests {
         let tree = RealTree::open(&directory.path().join("data")).unwrap();
         let file = tree.directory("snapshots/7").unwrap().create("x").unwrap();
         file.write_at(b"hello", 0).unwrap();
+
         tree.directory("fresh").unwrap();
         tree.link("x", "snapshots/7", "fresh").unwrap();
         tree.rename("fresh", "state").unwrap();
         tree.sync("").unwrap();
+
         tree.remove("snapshots").unwrap();
         tree.remove("snapshots").unwrap();
         assert!(!tree.exists("snapshots").unwrap());
         assert!(!tree.exists("fresh").unwrap());
+
         tree.directory("snapshots/8").unwrap().create("y").unwrap().write_at(b"abc", 0).unwrap();
         assert_eq!(["state", "snapshots", "absent"].map(|name| tree.total_bytes(name).unwrap()), [5, 3, 0]);
-        let mut found = [0; 5];
-        tree.directory("state").unwrap().open("x").unwrap().read_at(&mut found, 0).unwrap();
-        assert_eq!(&found, b"hello");
+
+        let mut content = [0; 5];
+        tree.directory("state").unwrap().open("x").unwrap().read_at(&mut content, 0).unwrap();
+        assert_eq!(&content, b"hello");
+
         let absent = tree.link("x", "snapshots/7", "state").unwrap_err();
         assert_eq!(absent.kind(), io::ErrorKind::NotFound);
     }

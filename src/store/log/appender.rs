@@ -89,10 +89,12 @@ impl Appender {
             frame: Vec::new(),
             metrics: Arc::default(),
         };
+
         if this.segments.is_empty() {
             this.next_segment(0)?;
         }
         this.retire()?;
+
         Ok(this)
     }
 
@@ -107,17 +109,20 @@ impl Appender {
             let message = format!("log entry {index} appended out of order, expected {next}");
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
+
         if self.records.len() > self.options.group_bytes {
             self.commit()?;
         }
         if self.count == 0 {
             self.first = index;
         }
+
         let encrypted = encryption::encrypt(&self.options.sealer, entry)?;
         group::push_entry(encrypted.as_ref().unwrap_or(entry), &mut self.records)?;
         self.count += 1;
         self.last = Some(index);
         self.needs_sync = true;
+
         Ok(())
     }
 
@@ -202,6 +207,7 @@ impl Appender {
             Head { memory: self.hard_state.clone(), truncate: self.truncate, first: self.first, count: self.count };
         // The oldest needed segment is known only after a segment is chosen; assume the longest encoding.
         head.memory.first_segment = u64::MAX;
+
         let length = frame::framed_len(group::encode_head(&head)?.len() + self.records.len()) as u64;
         if self.segments.back().is_none_or(|segment| self.end + length > segment.size) {
             self.next_segment(length)?;
@@ -209,10 +215,12 @@ impl Appender {
         let Some(segment) = self.segments.back().cloned() else {
             return Err(io::Error::other("the log has no segment to write to"));
         };
+
         let purged = self.hard_state.purged.map(|id| id.index());
         let oldest = self.log.index.lock().oldest_above(purged).map(|group| group.location.segment.number);
         self.hard_state.first_segment = oldest.unwrap_or(segment.number);
         head.memory.first_segment = self.hard_state.first_segment;
+
         let stamp = Stamp { number: self.next_group, incarnation: self.incarnation };
         // Align the buffer to a block, as direct I/O requires.
         self.frame.clear();
@@ -221,6 +229,7 @@ impl Appender {
         let begin = self.frame.as_ptr().align_offset(BLOCK).min(BLOCK);
         self.frame.resize(begin, 0);
         frame::encode(stamp, &[&head_bytes, &self.records], &mut self.frame);
+
         let started = Instant::now();
         segment.file.write_durably(&self.frame[begin..], self.end)?;
         self.metrics.fsync.observe_duration(started.elapsed());
@@ -230,15 +239,18 @@ impl Appender {
         self.log.index.lock().add(&head, GroupLocation { segment, offset: self.end, length, stamp });
         self.end += length as u64;
         self.next_group += 1;
+
         self.written = self.hard_state.clone();
         self.truncate = None;
         self.count = 0;
         self.records.clear();
         self.needs_sync = false;
+
         if self.frame.capacity() > MAX_BUFFER_BYTES {
             self.frame = Vec::new();
             self.records = Vec::new();
         }
+
         self.retire()?;
         self.prepare_next();
         Ok(())
@@ -270,6 +282,7 @@ impl Appender {
                     Arc::new(self.pool.prepare(self.newest, self.next_group, min_space)?)
                 }
             };
+
             let fits = DATA_OFFSET + min_space <= segment.size;
             // A segment that is too small stays in place, empty, until it is retired.
             self.segments.push_back(segment);
@@ -286,11 +299,13 @@ impl Appender {
         if !half || !self.prepared.is_empty() || self.pending.is_some() {
             return;
         }
+
         self.newest += 1;
         let (done, pending) = mpsc::channel();
         let pool = self.pool.clone();
         let number = self.newest;
         let floor = self.next_group;
+
         (self.options.background)(Box::new(move || {
             if let Some(prepared) = pool.prepare_ahead(number, floor) {
                 let _ = done.send(prepared);

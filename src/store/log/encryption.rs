@@ -20,6 +20,7 @@ fn context(index: u64) -> [u8; 11] {
 /// Returns the encrypted entry, or `None` if the entry is stored as it is.
 pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option<Entry>> {
     let EntryPayload::Normal(Command(command)) = &entry.payload else { return Ok(None) };
+
     let is_sensitive = encryptor.may_need_encryption(command);
     let enabled = encryptor.is_enabled();
     if !enabled && encryptor.may_raise_level(command) {
@@ -28,6 +29,7 @@ pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option
             encryptor.observe_level(level);
         }
     }
+
     if !is_sensitive {
         return Ok(None);
     }
@@ -35,6 +37,7 @@ pub(super) fn encrypt(encryptor: &Encryptor, entry: &Entry) -> io::Result<Option
         encryptor.mark_plaintext();
         return Ok(None);
     }
+
     let mut bytes = ENCRYPTED_PREFIX.to_vec();
     encryptor.encrypt(&context(entry.index()), command, &mut bytes)?;
     Ok(Some(Entry::new_normal(entry.log_id(), Command(bytes.into()))))

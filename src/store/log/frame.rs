@@ -67,6 +67,7 @@ pub(crate) fn encode(stamp: Stamp, pieces: &[&[u8]], out: &mut Vec<u8>) {
     let length: usize = pieces.iter().map(|piece| piece.len()).sum();
     let begin = out.len();
     out.reserve(framed_len(length));
+
     let prefix = u32::try_from(length).unwrap_or(u32::MAX).to_le_bytes();
     let mut part = 0;
     let mut remaining = PAYLOAD_BYTES;
@@ -77,12 +78,14 @@ pub(crate) fn encode(stamp: Stamp, pieces: &[&[u8]], out: &mut Vec<u8>) {
                 part += 1;
                 remaining = PAYLOAD_BYTES;
             }
+
             let (now, rest) = piece.split_at(remaining.min(piece.len()));
             out.extend_from_slice(now);
             remaining -= now.len();
             piece = rest;
         }
     }
+
     out.resize(out.len() + remaining, 0);
     finish_sector(stamp, part, out);
     out.resize(begin + framed_len(length), 0);
@@ -101,6 +104,7 @@ pub(crate) fn decode_sector(bytes: &[u8]) -> Sector {
     let (Some((covered, sum)), true) = (bytes.split_last_chunk::<4>(), bytes.len() == SECTOR) else {
         return Sector::Corrupt;
     };
+
     // The checksum of zeroes is not zero, so a valid sector never looks empty.
     if *sum == [0; 4] && *bytes == [0; SECTOR] {
         return Sector::Empty;
@@ -108,6 +112,7 @@ pub(crate) fn decode_sector(bytes: &[u8]) -> Sector {
     if crc32c::crc32c(covered) != u32::from_le_bytes(*sum) {
         return Sector::Corrupt;
     }
+
     let stamp = Stamp { number: u64_at(covered, PAYLOAD_BYTES), incarnation: u32_at(covered, PAYLOAD_BYTES + 8) };
     Sector::Part(stamp, u32_at(covered, PAYLOAD_BYTES + 12))
 }
@@ -117,28 +122,33 @@ pub(crate) fn decode(bytes: &[u8]) -> Decoded {
     let Some(first) = bytes.get(..SECTOR) else {
         return Decoded::Absent(None);
     };
+
     let stamp = match decode_sector(first) {
         Sector::Empty => return Decoded::Absent(None),
         Sector::Corrupt => return Decoded::Corrupt(0),
         Sector::Part(stamp, 0) => stamp,
         Sector::Part(stamp, _) => return Decoded::Absent(Some(stamp.number)),
     };
+
     let length = u32_at(first, 0) as usize;
     if framed_len(length) > bytes.len() {
         return Decoded::Corrupt(0);
     }
+
     let mut contents = Vec::with_capacity(length + PAYLOAD_BYTES);
     let mut torn = false;
     for (part, bytes) in bytes.chunks_exact(SECTOR).take(sectors(length)).enumerate() {
         match decode_sector(bytes) {
             Sector::Corrupt => return Decoded::Corrupt(part * SECTOR),
-            found => torn |= found != Sector::Part(stamp, part as u32),
+            sector => torn |= sector != Sector::Part(stamp, part as u32),
         }
         contents.extend_from_slice(&bytes[if part == 0 { PREFIX_BYTES } else { 0 }..PAYLOAD_BYTES]);
     }
+
     if torn {
         return Decoded::Torn(stamp);
     }
+
     contents.truncate(length);
     Decoded::Complete { stamp, contents, length: framed_len(length) }
 }
@@ -190,6 +200,7 @@ mod tests {
             assert_eq!((out.len(), out.len() % BLOCK), (framed_len(length), 0));
             assert_eq!(decode(&out), Decoded::Complete { stamp: STAMPED, contents, length: out.len() });
         }
+
         assert_eq!(framed_len(8 * PAYLOAD_BYTES - PREFIX_BYTES), BLOCK);
         assert_eq!(framed_len(8 * PAYLOAD_BYTES - PREFIX_BYTES + 1), 2 * BLOCK);
         assert_eq!(decode(&[0; BLOCK]), Decoded::Absent(None));
@@ -221,6 +232,7 @@ mod tests {
                 encode(Stamp { number: 7, incarnation: 2 }, &[&contents], &mut before);
             }
             before.resize(out.len(), 0);
+
             let count = sectors(length);
             let mut all = true;
             for part in 0..count {
@@ -231,6 +243,7 @@ mod tests {
                     all = false;
                 }
             }
+
             let none = (0..count).all(|part| new >> (part % 64) & 1 == 0);
             match decode(&before) {
                 Decoded::Complete { stamp, .. } if stamp == STAMPED => prop_assert!(all),

@@ -52,15 +52,18 @@ pub(crate) fn push_entry(entry: &Entry, out: &mut Vec<u8>) -> io::Result<()> {
 pub(crate) fn split(contents: &[u8]) -> io::Result<(Head, Vec<&[u8]>)> {
     let (head, mut rest) = split_record(contents)?;
     let head: Head = decode(head)?;
+
     let mut entries = Vec::new();
     while !rest.is_empty() {
         let (entry, after) = split_record(rest)?;
         entries.push(entry);
         rest = after;
     }
+
     if entries.len() as u64 != head.count {
         return Err(invalid(&format!("{} entries, but its header says {}", entries.len(), head.count)));
     }
+
     Ok((head, entries))
 }
 

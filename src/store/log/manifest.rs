@@ -46,16 +46,20 @@ impl Manifest {
         let owner = (cluster.to_owned(), member);
         let contents =
             Contents { form: FORMAT_VERSION, owner, incarnation: 0, newest: 0, durable: 0, rejoining: false };
+
         if files.list()?.iter().any(|name| name == TEMP_NAME) {
             files.remove(TEMP_NAME)?;
         }
         let file = files.create(TEMP_NAME)?;
         file.allocate(2 * BLOCK as u64)?;
+
         let mut this = Self { file, contents, number: 0, next_slot: 0 };
         this.store()?;
+
         files.rename(TEMP_NAME, NAME)?;
         files.sync_dir()?;
         this.file = files.open(NAME)?;
+
         Ok(this)
     }
 
@@ -72,13 +76,15 @@ impl Manifest {
                 format!("unexpected size of {size} bytes"),
             ));
         }
+
         let mut newest: Option<(u64, u64, Vec<u8>)> = None;
         let mut number = 0;
         for slot in 0..2 {
             let offset = slot * BLOCK as u64;
             let mut bytes = vec![0; BLOCK];
             file.read_at(&mut bytes, offset)?;
-            number = frame::newest_number(&bytes).map_or(number, |(found, _)| number.max(found));
+
+            number = frame::newest_number(&bytes).map_or(number, |(newest_in_slot, _)| number.max(newest_in_slot));
             match frame::decode(&bytes) {
                 Decoded::Corrupt(at) => {
                     return Err(Corruption::error(&directory, NAME, offset + at as u64, "checksum mismatch"));
@@ -91,9 +97,11 @@ impl Manifest {
                 Decoded::Complete { .. } | Decoded::Torn(_) | Decoded::Absent(_) => {}
             }
         }
+
         let Some((_, slot, bytes)) = newest else {
             return Err(Corruption::error(&directory, NAME, 0, "neither of its two copies is complete"));
         };
+
         let invalid = |error: io::Error| Corruption::error(&directory, NAME, slot * BLOCK as u64, error.to_string());
         let contents: Contents = decode(&bytes).map_err(invalid)?;
         if contents.form != FORMAT_VERSION {
@@ -102,6 +110,7 @@ impl Manifest {
                 contents.form
             )));
         }
+
         let (owner, owner_member) = &contents.owner;
         if (owner.as_str(), *owner_member) != (cluster, member) {
             return Err(io::Error::other(format!(
@@ -109,6 +118,7 @@ impl Manifest {
                  data directory"
             )));
         }
+
         Ok(Self { file, contents, number, next_slot: 1 - slot })
     }
 
@@ -127,10 +137,12 @@ impl Manifest {
         if frame::framed_len(bytes.len()) > BLOCK {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, "the cluster ID is too long"));
         }
+
         self.number += 1;
         let stamp = Stamp { number: self.number, incarnation: self.contents.incarnation };
         let mut out = Vec::new();
         frame::encode(stamp, &[&bytes], &mut out);
+
         self.file.write_at(&out, self.next_slot * BLOCK as u64)?;
         self.file.sync_data()?;
         self.next_slot = 1 - self.next_slot;

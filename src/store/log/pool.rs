@@ -42,6 +42,7 @@ impl Pool {
     ) -> io::Result<Self> {
         let highest = files.list()?.iter().filter_map(|name| segment::id(name)).max().unwrap_or(0);
         let free = Mutex::new(Free { spares, retired: Vec::new() });
+
         Ok(Self {
             files,
             manifest,
@@ -97,9 +98,10 @@ impl Pool {
         let spare = {
             let mut free = self.free.lock();
             free.collect();
-            let found = free.spares.iter().position(|spare| spare.size == size && !self.is_old(&spare.name));
-            found.map(|at| free.spares.swap_remove(at))
+            let position = free.spares.iter().position(|spare| spare.size == size && !self.is_old(&spare.name));
+            position.map(|at| free.spares.swap_remove(at))
         };
+
         match spare {
             Some(spare) => Ok(spare),
             None => Spare::create(&*self.files, self.next_id.fetch_add(1, Ordering::Relaxed), size),
@@ -132,6 +134,7 @@ impl Pool {
             let mut free = self.free.lock();
             free.retired.extend(segments);
             free.collect();
+
             // Remove files that cannot be recycled first.
             let is_unusable = |spare: &Spare| spare.size != self.segment_size || self.is_old(&spare.name);
             free.spares.sort_by_key(is_unusable);
@@ -140,6 +143,7 @@ impl Pool {
             let keep = free.spares.len() - surplus;
             free.spares.split_off(keep)
         };
+
         for spare in surplus {
             self.files.remove(&spare.name)?;
         }

@@ -35,6 +35,7 @@ impl LogReader {
         if start >= end {
             return Ok(Vec::new());
         }
+
         let (cached, first) = {
             let cache = self.shared.cache.lock();
             (cache.range(start, end), cache.first())
@@ -43,12 +44,14 @@ impl LogReader {
         if start >= disk_end {
             return ensure_contiguous(truncate_to_bytes(cached, limit));
         }
+
         let log = self.log.clone();
         let read = rt::blocking(move || log.range(start, disk_end, limit)).await?;
         let mut entries = read.inspect_err(|error| self.alarm.raise("failed to read the Raft log", error))?;
         if entries.last().is_none_or(|last| last.index() + 1 == disk_end) {
             entries.extend(cached);
         }
+
         ensure_contiguous(truncate_to_bytes(entries, limit))
     }
 }
@@ -99,6 +102,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
             Bound::Excluded(end) => *end,
             Bound::Unbounded => u64::MAX,
         };
+
         self.read(start, end, usize::MAX).await
     }
 

@@ -45,12 +45,14 @@ pub(crate) struct Recovered {
 pub(crate) fn recover(files: &dyn Files, contents: &Contents) -> io::Result<Recovered> {
     let directory = files.display_path();
     let (segments, spares) = open_segments(files, &directory, contents)?;
+
     let mut scan = Scan { directory: &directory, recovered: Recovered { spares, ..Recovered::default() }, tail: None };
     let mut buffer = Vec::new();
     for segment in &segments {
         scan.read(segment, &mut buffer)?;
     }
     let Scan { mut recovered, tail, .. } = scan;
+
     let last = recovered.next_group.saturating_sub(1);
     if last < contents.durable {
         let reason = format!("synced group {} is missing; the last group is {last}", contents.durable);
@@ -58,6 +60,7 @@ pub(crate) fn recover(files: &dyn Files, contents: &Contents) -> io::Result<Reco
             tail.as_ref().map_or((manifest::NAME, 0), |tail| (tail.location.segment.name.as_str(), tail.end));
         return Err(Corruption::error(&directory, name, at, reason));
     }
+
     let first = segments.first().map_or(0, |segment| segment.number);
     let Some(tail) = tail else {
         recovered.next_group = contents.durable + 1;
@@ -67,9 +70,11 @@ pub(crate) fn recover(files: &dyn Files, contents: &Contents) -> io::Result<Reco
     if recovered.hard_state.first_segment < first {
         return Err(missing(&directory, recovered.hard_state.first_segment, contents.newest));
     }
+
     tail.rewrite()?;
     recovered.last = last_entry(&directory, &recovered)?;
     recovered.end = tail.end;
+
     let newest = tail.location.segment.number;
     let (used, ahead): (Vec<_>, Vec<_>) = segments.into_iter().partition(|segment| segment.number <= newest);
     recovered.prepared = ahead.into();
@@ -86,6 +91,7 @@ fn open_segments(
     let mut by_number = BTreeMap::new();
     let mut spares = Vec::new();
     let mut damaged = Vec::new();
+
     for name in files.list()? {
         if segment::is_unfinished(&name) {
             files.remove(&name)?;
@@ -104,9 +110,11 @@ fn open_segments(
             }
         }
     }
+
     if let Some((name, at)) = damaged.into_iter().next() {
         return Err(Corruption::error(directory, &name, at, "checksum mismatch in the first block"));
     }
+
     let mut segments = VecDeque::new();
     for number in (1..=contents.newest).rev() {
         match by_number.remove(&number) {
@@ -115,6 +123,7 @@ fn open_segments(
             None => break,
         }
     }
+
     // Segments before a gap are unused: if any were needed, the newest group would say so.
     spares.extend(by_number.into_values().map(Segment::into_spare));
     Ok((segments.into(), spares))
@@ -155,6 +164,7 @@ impl Scan<'_> {
         let mut at = DATA_OFFSET as usize;
         // The number of the very first group is not known in advance.
         let mut expected = self.tail.as_ref().map_or(segment.floor, |_| self.recovered.next_group);
+
         while at < bytes.len() {
             match frame::decode(&bytes[at..]) {
                 Decoded::Corrupt(relative) => {
@@ -171,6 +181,7 @@ impl Scan<'_> {
                 Decoded::Complete { .. } | Decoded::Torn(_) | Decoded::Absent(_) => break,
             }
         }
+
         match frame::newest_number(&bytes[at.min(bytes.len())..]) {
             Some((later, relative)) if later > expected => {
                 let reason = format!("group {expected} is missing, but group {later} exists at byte {}", at + relative);
@@ -191,6 +202,7 @@ impl Scan<'_> {
         let offset = at as u64;
         let (head, _) = group::split(contents)
             .map_err(|error| Corruption::error(self.directory, &segment.name, offset, error.to_string()))?;
+
         let location = GroupLocation { segment: segment.clone(), offset, length, stamp };
         self.recovered.index.add(&head, location.clone());
         self.recovered.hard_state = head.memory;

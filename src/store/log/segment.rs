@@ -58,17 +58,20 @@ impl Segment {
         let directory = files.display_path();
         let file = files.open(name)?;
         let size = file.size()?;
+
         let mut block = vec![0; BLOCK];
         if size < BLOCK as u64 {
             return Ok(Opened::Corrupt(name.to_owned(), size));
         }
         file.read_at(&mut block, 0)?;
+
         let name = name.to_owned();
         let (stamp, contents) = match frame::decode(&block) {
             Decoded::Complete { stamp, contents, .. } => (stamp, contents),
             Decoded::Torn(_) | Decoded::Absent(_) => return Ok(Opened::Unused(Spare { name, size, file })),
             Decoded::Corrupt(at) => return Ok(Opened::Corrupt(name, at as u64)),
         };
+
         let header: Header =
             decode(&contents).map_err(|error| Corruption::error(&directory, &name, 0, error.to_string()))?;
         if header.owner != *owner {
@@ -80,6 +83,7 @@ impl Segment {
             let reason = format!("size is {size} bytes, expected {}", header.size);
             return Err(Corruption::error(&directory, &name, size.min(header.size), reason));
         }
+
         Ok(Opened::Segment(Self { name, number: stamp.number, floor: header.floor, size, file }))
     }
 
@@ -95,7 +99,7 @@ impl Segment {
         let mut bytes = vec![0; length];
         self.file.read_at(&mut bytes, offset)?;
         match frame::decode(&bytes) {
-            Decoded::Complete { stamp: found, contents, .. } if found == stamp => Ok(contents),
+            Decoded::Complete { stamp: actual, contents, .. } if actual == stamp => Ok(contents),
             Decoded::Corrupt(at) => {
                 Err(Corruption::error(directory, &self.name, offset + at as u64, "checksum mismatch"))
             }
@@ -121,9 +125,11 @@ impl Spare {
             }
             return Err(error);
         }
+
         file.sync_data()?;
         files.rename(&unfinished, &name)?;
         files.sync_dir()?;
+
         // Reopen under the final name, for error messages.
         let file = files.open(&name)?;
         Ok(Self { name, size, file })

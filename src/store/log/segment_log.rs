@@ -73,6 +73,7 @@ impl OpenLog {
         let progress = Progress::default();
         let files = progress.track(files);
         let lock = files.lock()?;
+
         let names = files.list()?;
         let mut manifest = if names.iter().any(|name| name == manifest::NAME) {
             Manifest::open(&*files, cluster, member)?
@@ -86,15 +87,18 @@ impl OpenLog {
         } else {
             Manifest::create(&*files, cluster, member)?
         };
+
         let mut recovered = recover(&*files, manifest.contents())?;
         // If an earlier process was killed, directory entries may be only in the kernel's cache.
         files.sync_dir()?;
+
         manifest.update(|contents| {
             contents.incarnation += 1;
             contents.durable = recovered.next_group.saturating_sub(1);
         })?;
         let incarnation = manifest.contents().incarnation;
         let newest = manifest.contents().newest;
+
         let manifest = Arc::new(Mutex::new(manifest));
         let index = Mutex::new(std::mem::take(&mut recovered.index));
         let sealer = options.sealer.clone();
@@ -106,11 +110,13 @@ impl OpenLog {
             sealer,
             old_files,
         });
+
         let pool = Pool::new(files, manifest, options.segment_bytes, std::mem::take(&mut recovered.spares))?;
         let vote = recovered.hard_state.vote;
         let committed = recovered.hard_state.committed;
         let purged = recovered.hard_state.purged;
         let last = recovered.last;
+
         let appender = Appender::new(lock, log.clone(), pool, options, recovered, newest, incarnation)?;
         Ok(Self { log, appender, vote, committed, purged, last, progress })
     }
@@ -145,6 +151,7 @@ impl SegmentLog {
         let groups = self.index.lock().range(start, end, limit);
         let mut out = Vec::new();
         let mut bytes = 0;
+
         for indexed in groups {
             let IndexedGroup { location, base, first, last } = indexed;
             let contents =
@@ -152,20 +159,24 @@ impl SegmentLog {
             let corrupt =
                 |reason: String| Corruption::error(&self.directory, &location.segment.name, location.offset, reason);
             let (_, entries) = group::split(&contents).map_err(|error| corrupt(error.to_string()))?;
+
             for index in first.max(start)..=last {
                 if index >= end || bytes > limit {
                     return Ok(out);
                 }
+
                 let at = usize::try_from(index - base).unwrap_or(usize::MAX);
                 let encoded = entries.get(at).ok_or_else(|| corrupt(format!("entry {index} is not in its group")))?;
                 let entry: Entry = decode(encoded).map_err(|error| corrupt(error.to_string()))?;
                 if entry.index() != index {
                     return Err(corrupt(format!("found entry {} in place of entry {index}", entry.index())));
                 }
+
                 bytes += encoded.len();
                 out.push(encryption::decrypt(&self.sealer, entry)?);
             }
         }
+
         Ok(out)
     }
 }

@@ -66,6 +66,7 @@ impl LogStorage {
         alarm: &Alarm,
     ) -> io::Result<(Self, Worker)> {
         let OpenLog { log, appender, vote, committed, purged, last, progress } = opened;
+
         let mut cache = Cache::new(cache_bytes);
         cache.set_written(last.map(|last| last.index()));
         let state = Mutex::new(MemoryState { vote, purged, last, committed, appends: VecDeque::new() });
@@ -73,6 +74,7 @@ impl LogStorage {
         let writing = AtomicBool::new(false);
         let metrics = appender.metrics();
         let shared = Arc::new(Shared { cache: Mutex::new(cache), state, queued_bytes, writing, progress, metrics });
+
         let (writes, queue) = mpsc::unbounded_channel();
         let thread = runner.spawn_thread("raft-log", writer::run(appender, shared.clone(), queue, alarm.clone()))?;
         Ok((Self { log, shared, writes, alarm: alarm.clone() }, thread))
@@ -215,6 +217,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
                 bytes += size;
                 cache.push(entry.clone(), size);
             }
+
             let mut state = self.shared.state.lock();
             if let Some(last) = entries.last() {
                 state.last = Some(last.log_id());
@@ -224,6 +227,7 @@ impl RaftLogStorage<TypeConfig> for LogStorage {
             }
             state.committed
         };
+
         self.shared.queued_bytes.fetch_add(bytes, Ordering::Relaxed);
         self.shared.metrics.logged_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         self.send(Write::Append { entries, bytes, committed, done: callback })

@@ -93,11 +93,13 @@ pub(crate) async fn run(
             batch.drain(..).for_each(|write| waiters.add(write));
         } else {
             let mut written = shared.cache.lock().written_mark();
+
             shared.progress.increment();
             shared.writing.store(true, Ordering::Release);
             let result = write(&mut log, batch.drain(..), &mut waiters, &mut written);
             rt::step().await;
             shared.writing.store(false, Ordering::Release);
+
             match result {
                 Ok(()) => shared.cache.lock().set_written(written),
                 Err(error) => {
@@ -106,9 +108,11 @@ pub(crate) async fn run(
                 }
             }
         }
+
         shared.queued_bytes.fetch_sub(waiters.bytes, Ordering::Relaxed);
         waiters.complete(failure.as_deref());
     }
+
     log.set_committed(shared.state.lock().committed);
     if failure.is_none()
         && let Err(error) = log.close()
@@ -132,6 +136,7 @@ fn write(
         }
         waiters.add(write);
     }
+
     result?;
     log.flush()
 }
@@ -144,6 +149,7 @@ fn stage(log: &mut Appender, write: &Write, written: &mut Option<u64>) -> io::Re
                 log.append(entry)?;
                 *written = Some(entry.index());
             }
+
             Ok(())
         }
         Write::Vote { vote, .. } => {

@@ -47,6 +47,7 @@ impl Admission {
             count = count.checked_add(1)?;
             bytes = bytes.saturating_add(size);
         }
+
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX).min(self.max_bytes);
         let count = self.count.clone().try_acquire_many_owned(count).ok()?;
         let bytes = self.bytes.clone().try_acquire_many_owned(bytes).ok()?;
@@ -72,19 +73,24 @@ mod tests {
     fn enforces_both_limits_and_releases_capacity() {
         let admission = Admission::new(3, 100);
         assert!(admission.is_idle());
+
         let first = admission.admit([60]).unwrap();
         assert!(!admission.is_idle());
         assert!(admission.admit([41]).is_none(), "too many bytes");
         assert!(admission.admit([1, 1, 1]).is_none(), "too many requests");
+
         let second = admission.admit([20, 20]).unwrap();
         assert_eq!(admission.available(), (0, 0));
+
         drop(first);
         assert_eq!(admission.available(), (1, 60));
         drop(second);
+
         let oversized = admission.admit([1_000]).unwrap();
         assert!(admission.admit([1]).is_none());
         drop(oversized);
         assert_eq!(admission.available(), (3, 100));
+
         assert!(admission.admit([MAX_TXN_BYTES]).is_some());
         assert!(admission.admit([MAX_TXN_BYTES + 1]).is_none(), "larger than an entry may be");
     }

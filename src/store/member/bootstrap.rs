@@ -91,6 +91,7 @@ impl BootstrapInfo {
     pub(crate) async fn read(config: &StoreConfig) -> Result<Self, StoreError> {
         let configured = config.members.iter().filter(|member| member.id != config.member);
         let configured = configured.map(|other| (other.id, other.into())).collect();
+
         let saved = match config.peers_file.clone() {
             None => None,
             Some(peers_file) => {
@@ -100,6 +101,7 @@ impl BootstrapInfo {
                 read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|saved| (saved, file))
             }
         };
+
         Ok(Self { configured, is_founder: !config.joined, saved })
     }
 
@@ -159,6 +161,7 @@ pub(crate) fn decide(
     let responders = || responses.values().flatten();
     let votes = responders().filter_map(|identity| identity.vote).chain(own_vote);
     let vote = votes.max_by_key(|vote| vote.leader_id.term()).map(uncommitted);
+
     match responders().filter_map(|identity| identity.last_log).max() {
         None if all_responded || may_form.is_err() => {
             may_form.clone()?;
@@ -174,6 +177,7 @@ pub(crate) fn decide(
             if members.get_node(&me).is_none() {
                 return Err("this master is not a member yet; add it with `raftsman members add`".into());
             }
+
             for voters in members.get_joint_config() {
                 // Every majority must include a responder that has its data; one with an empty disk does not count.
                 let needed = voters.len() - (voters.len() / 2 + 1) + 1;
@@ -187,6 +191,7 @@ pub(crate) fn decide(
                     ));
                 }
             }
+
             Ok(Start::Rejoin(vote))
         }
     }
@@ -229,6 +234,7 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
     loop {
         let requests =
             others.iter().map(async |(id, node)| (*id, query_identity(transport, config.member, *id, node).await));
+
         let mut errors = Vec::new();
         let mut responses = Responses::new();
         for (id, response) in join_all(requests).await {
@@ -241,6 +247,7 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
             }
             responses.insert(id, response.ok());
         }
+
         let current = newest_membership(&responses).into_iter().flat_map(|members| members.nodes());
         let mut changed = false;
         for (id, node) in current.filter(|(id, _)| **id != config.member) {
@@ -249,6 +256,7 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
         if responses.values().flatten().all(|identity| identity.last_log.is_none()) {
             changed |= add_callers(core, &mut others);
         }
+
         if changed {
             continue;
         }
@@ -256,6 +264,7 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
             others = info.others(config.member);
             continue;
         }
+
         let lineage = lineage_of(&responses);
         let start = lineage.clone().and_then(|_| decide(config.member, &info.may_form(), &responses, own.1));
         match start.and_then(|start| Ok((start, lineage?))) {
@@ -270,6 +279,7 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
                 }
             }
         }
+
         rt::sleep(Duration::from_millis(100)).await;
     }
 }

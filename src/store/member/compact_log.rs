@@ -74,16 +74,20 @@ fn plan(stats: LogStats, limits: Limits) -> Plan {
     let count = stats.end.saturating_sub(stats.begin).max(1);
     // Assume entries of equal size: only file sizes are known.
     let bytes_of = |entries: u64| mul_div(stats.bytes, entries, count);
+
     let divisor = if stats.snapshot_age >= EARLY_SNAPSHOT_AGE { EARLY_SNAPSHOT_DIVISOR } else { 1 };
     let snapshot = bytes_of(stats.applied.saturating_sub(stats.snapshot)) >= limits.snapshot_bytes.div_ceil(divisor);
+
     // A restart scans the whole log, so large entries must not make the margin large.
     let keep = limits.keep.min(mul_div(count, limits.snapshot_bytes / 2, stats.bytes));
     // A member that is receiving a snapshot has acknowledged less than that snapshot, so all entries after it are kept.
     let wanted = stats.snapshot.saturating_sub(keep).min(stats.replicated.unwrap_or(u64::MAX));
+
     let too_long = stats.bytes > limits.log_bytes;
     // Purge to three quarters of the limit, so that this does not repeat for every entry.
     let retained = mul_div(count, limits.log_bytes / 4 * 3, stats.bytes.max(1));
     let forced = if too_long { stats.end.saturating_sub(retained).min(stats.snapshot) } else { 0 };
+
     let upto = wanted.max(forced);
     Plan {
         snapshot: snapshot || (too_long && stats.applied > stats.snapshot),
@@ -169,10 +173,12 @@ fn log_stats(raft: &Raft, bytes: u64, newest_snapshot: &mut (u64, Instant)) -> L
     let metrics = metrics.borrow_watched();
     let after = |id: &Option<LogId>| id.as_ref().map_or(0, |id| id.index() + 1);
     let others = metrics.replication.as_ref().map(|all| all.iter().filter(|(id, _)| **id != metrics.id));
+
     let snapshot = after(&metrics.snapshot);
     if snapshot != newest_snapshot.0 {
         *newest_snapshot = (snapshot, Instant::now());
     }
+
     LogStats {
         begin: after(&metrics.purged),
         snapshot,

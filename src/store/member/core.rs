@@ -147,6 +147,7 @@ impl Core {
             (StoreError::Storage(_), Some(reason)) => StoreError::Storage(reason),
             (error, _) => error,
         };
+
         let is_first = self.ended.send_if_modified(|ended| {
             let is_first = ended.is_none();
             if is_first {
@@ -157,6 +158,7 @@ impl Core {
         if !is_first {
             return;
         }
+
         self.leadership.send_if_modified(|leadership| leadership.leading.take().is_some());
         self.health.send_replace(Health { ready: false, reason: error.to_string() });
     }

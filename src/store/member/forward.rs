@@ -73,6 +73,7 @@ pub(crate) async fn serve_forwarding(core: Weak<Core>, mut queue: ForwardQueue) 
         while !rest.is_empty() {
             let Ok(slot) = in_flight.clone().acquire_owned().await else { return };
             let Some(core) = core.upgrade() else { return };
+
             // Callers may have given up meanwhile.
             rest.retain(|pending| !pending.responder.is_closed());
             let later = rest.split_off(next_batch_len(&rest));
@@ -80,6 +81,7 @@ pub(crate) async fn serve_forwarding(core: Weak<Core>, mut queue: ForwardQueue) 
             if request.is_empty() {
                 break;
             }
+
             rt::spawn(async move {
                 core.send_batch(request).await;
                 drop(slot);
@@ -103,6 +105,7 @@ fn next_batch_len(pending: &[PendingProposal]) -> usize {
 impl Core {
     async fn send_batch(&self, request: Vec<PendingProposal>) {
         let Some(leader) = request.first().map(|first| first.leader) else { return };
+
         let mut txns = Vec::with_capacity(request.len());
         let mut responders = Vec::with_capacity(request.len());
         let mut permits = Vec::with_capacity(request.len());
@@ -111,15 +114,18 @@ impl Core {
             responders.push(responder);
             permits.push(permit);
         }
+
         let (mut attempts, error) = self.propose_to_leader(leader, txns).await;
         // A missing result means an unknown outcome.
         attempts.resize_with(responders.len(), || {
             Attempt::Unknown("the leader returned no result for this proposal".into())
         });
+
         drop(permits);
         for (responder, attempt) in responders.into_iter().zip(attempts) {
             let _ = responder.send(attempt);
         }
+
         // Only after responding: callers stop waiting once they see that this member was removed.
         if let Some(error) = error {
             self.handle_peer_error(&error);
@@ -129,6 +135,7 @@ impl Core {
     async fn propose_to_leader(&self, leader: u64, txns: Vec<Bytes>) -> (Vec<Attempt<Bytes>>, Option<PeerError>) {
         let count = txns.len();
         let all = |attempt: Attempt<Bytes>| (vec![attempt; count], None);
+
         let mut states = self.raft_state.subscribe();
         let state = states.borrow_and_update().clone();
         if state.leader != Some(leader) {
@@ -137,10 +144,12 @@ impl Core {
         let Some(node) = state.members.get_node(&leader) else {
             return all(Attempt::Rejected(format!("leader {leader} is not a known member")));
         };
+
         let peer = match self.transport.peer(leader, node) {
             Ok(peer) => peer,
             Err(error) => return all(Attempt::Rejected(error.to_string())),
         };
+
         // On a leader change callers retry with the new leader, so this request must free its slot.
         let leader_changed = |later: &RaftState| later.leader != state.leader || later.term != state.term;
         let proposed = tokio::select! {
@@ -150,6 +159,7 @@ impl Core {
                 return all(Attempt::Unknown("the leader changed".into()));
             }
         };
+
         let proposed = match proposed {
             Ok(proposed) => proposed,
             Err(error) => {
@@ -160,6 +170,7 @@ impl Core {
                 return (vec![attempt; count], Some(error));
             }
         };
+
         let attempt = |result: raftsman_proto::v1::Proposed| {
             if result.overloaded {
                 Attempt::Overloaded(format!("too many writes are waiting for the leader, {}", node.name))

@@ -24,6 +24,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
     let mut stuck = core.peer_handler.stuck();
     let mut announced = core.peer_handler.announced_leader();
     let mut acting_term = core.acting_term.subscribe();
+
     loop {
         let stuck_now = *stuck.borrow_and_update();
         let announced_now = *announced.borrow_and_update();
@@ -35,15 +36,18 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                 members: current.membership_config.clone(),
             }
         };
+
         // While its disk is stalled, Raft does not learn of a new leader.
         if announced_now.term > state.term {
             state.term = announced_now.term;
             state.leader = Some(announced_now.leader);
         }
+
         let is_leader = state.leader == Some(core.config.member);
         if is_leader {
             core.peer_handler.contacts().record(state.term, core.config.member, Instant::now());
         }
+
         core.raft_state.send_if_modified(|before| {
             let changed = *before != state;
             if changed {
@@ -56,20 +60,24 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                     *core.leader_change.lock() = Some((change, Instant::now()));
                     core.metrics.leader_changes.inc();
                 }
+
                 if state.leader.is_none() && before.leader == Some(core.config.member) {
                     tracing::info!(
                         term = state.term,
                         "this master is no longer the leader: it lost its quorum, or another member started an election"
                     );
                 }
+
                 *before = state.clone();
             }
             changed
         });
+
         publish_members(&core, &state);
         established = established.filter(|term| is_leader && !stuck_now && *term == state.term);
         let acting = *acting_term.borrow_and_update();
         publish(&core, &state, established.filter(|term| !core.config.tiebreaker || acting == Some(*term)));
+
         let changed = if is_leader && !stuck_now && established.is_none() {
             tokio::select! {
                 biased;
@@ -97,10 +105,12 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
                 _ = acting_term.changed() => Ok(()),
             }
         };
+
         if changed.is_err() {
             break;
         }
     }
+
     let reason = raft.metrics().borrow_watched().running_state.clone();
     core.end(match reason {
         Err(Fatal::Stopped) => StoreError::Closed,
@@ -119,6 +129,7 @@ fn describe_leader_change(state: &RaftState, me: u64, lease: Duration, former: O
     let Some(FormerLeader { leader, contact_gap, transferred }) = former else {
         return "no leader was known before".into();
     };
+
     let name = state.members.get_node(&leader).map_or_else(|| format!("member {leader}"), |member| member.name.clone());
     if transferred {
         format!("{name} transferred leadership")
@@ -151,6 +162,7 @@ fn publish_members(core: &Core, state: &RaftState) {
         voter: is_voter(&state.members, *id),
     };
     let members = Members { all: state.members.nodes().map(member_at).collect() };
+
     core.members.send_if_modified(|before| {
         let changed = **before != members;
         if changed {
@@ -196,11 +208,13 @@ mod tests {
         let members = openraft::Membership::new(vec![[1, 2].into()], members).unwrap();
         let members = Arc::new(crate::raft::types::Membership::new(None, members));
         let state = RaftState { term: 5, leader: Some(2), members };
+
         let lease = Duration::from_millis(160);
         let describe = |leader: u64, contact_gap: u64, transferred: bool, me: u64| {
             let contact_gap = Duration::from_millis(contact_gap);
             describe_leader_change(&state, me, lease, Some(FormerLeader { leader, contact_gap, transferred }))
         };
+
         assert_eq!(describe(1, 240, false, 2), "no heartbeat from m1 for 240 ms");
         assert_eq!(describe(1, 240, true, 2), "m1 transferred leadership");
         assert_eq!(describe(1, 20, false, 3), "m1 transferred leadership, or lost its quorum");

@@ -85,6 +85,7 @@ impl Lease {
         if term < self.revoked_below.load(Ordering::Acquire) {
             return None;
         }
+
         let now = Instant::now();
         let metrics = raft.metrics();
         let acknowledged = {
@@ -95,6 +96,7 @@ impl Lease {
             let is_leader = metrics.current_leader == Some(metrics.id);
             metrics.last_quorum_acked.filter(|_| in_term && is_leader).map(|at| *at)
         };
+
         acknowledged
             .filter(|at| now < *at + valid_for && self.clocks.lock().is_steady(suspended_time(), now, valid_for))
     }

@@ -10,6 +10,7 @@ impl Core {
     pub(crate) fn render_metrics(&self) -> String {
         let mut registry = Registry::default();
         let queues = QUEUES.map(|queue| [queue]);
+
         let limit = self.config.max_proposals;
         let proposals = self.proposals.available();
         let forwarded = self.peer_handler.forwarded_capacity();
@@ -20,6 +21,7 @@ impl Core {
             ["queue"],
             queues.into_iter().zip(waiting),
         );
+
         let bytes = self.config.max_proposal_bytes;
         let bytes = [bytes.saturating_sub(proposals.1), bytes.saturating_sub(forwarded.1)];
         registry.const_gauges(
@@ -28,7 +30,9 @@ impl Core {
             ["queue"],
             queues.into_iter().zip(bytes),
         );
+
         self.render_raft_metrics(&mut registry);
+
         let sizes = self.sizes.lock().by_directory().map(|(directory, size)| ([directory], size));
         registry.const_gauges(
             "raftsman_store_disk_bytes",
@@ -36,12 +40,14 @@ impl Core {
             ["directory"],
             sizes,
         );
+
         [self.metrics.encode(), registry.encode()].concat()
     }
 
     fn render_raft_metrics(&self, registry: &mut Registry) {
         let state = self.raft_state.borrow().clone();
         let is_leader = self.leadership.borrow().leading.is_some();
+
         registry.const_gauge("raftsman_raft_term", "Current Raft term of this member.", state.term);
         registry.const_gauge(
             "raftsman_raft_is_leader",
@@ -58,9 +64,11 @@ impl Core {
             "Current revision of this member.",
             self.published.view().revision(),
         );
+
         let Some(raft) = self.raft.get() else { return };
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
+
         let last = metrics.last_log_index.unwrap_or(0);
         let index = |id: &Option<crate::raft::types::LogId>| id.as_ref().map_or(0, |id| id.index());
         let indexes = [
@@ -76,6 +84,7 @@ impl Core {
             ["stage"],
             indexes,
         );
+
         // Only the leader knows the followers' progress.
         let lag = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
         let lag = lag.map(|(id, matched)| ([*id], last.saturating_sub(index(matched))));

@@ -66,13 +66,16 @@ mod tests {
         let writes = OwnWrites::default();
         let one = writes.begin().unwrap();
         let two = writes.begin().unwrap();
+
         let mut drained = Box::pin(writes.drain(7));
         assert!(drained.as_mut().now_or_never().is_none());
         assert_eq!(writes.begin().err(), Some(7), "a write was accepted while draining");
+
         drop(one);
         assert!(drained.as_mut().now_or_never().is_none(), "a write is still in flight");
         drop(two);
         assert!(drained.as_mut().now_or_never().is_some());
+
         writes.resume(5);
         assert_eq!(writes.begin().err(), Some(7), "resuming an earlier removal must not end this drain");
         writes.resume(7);

@@ -26,15 +26,18 @@ impl Core {
     pub(crate) async fn propose(&self, mut txn: Txn) -> Result<Outcome, StoreError> {
         self.check_disk()?;
         let _in_flight = self.own_write()?;
+
         // Reject early, before any work; the bytes are counted once the transaction is encoded.
         if self.proposals.available().0 == 0 {
             return Err(self.overloaded());
         }
+
         let started = Instant::now();
         let deadline = started + PROPOSE_TIMEOUT;
         let origins = rt::timeout_at(deadline, self.origins.get_or_try_init(|| self.begin_session())).await;
         let ticket = origins.map_err(|_| StoreError::NoLeader("timed out opening a session".into()))??.begin();
         txn.origin = Some(ticket.origin);
+
         let outcome = self.commit_and_wait(&txn, deadline).await;
         self.metrics.proposal.observe_duration(started.elapsed());
         outcome
@@ -46,12 +49,14 @@ impl Core {
             Ok(write) => return Ok(write),
             Err(removal_index) => removal_index,
         };
+
         // A leader needs writes to finish its predecessor's changes. A member whose removal was abandoned accepts
         // writes again, too.
         let is_leader = || self.leadership.borrow().leading.is_some();
         if is_removed(&self.published.view(), self.config.member) && !is_leader() {
             return Err(StoreError::Leaving);
         }
+
         self.writes.resume(removal_index);
         self.writes.begin().map_err(|_| StoreError::Leaving)
     }
@@ -90,14 +95,17 @@ impl Core {
         if bytes.len() > MAX_TXN_BYTES {
             return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_TXN_BYTES });
         }
+
         let Some(permit) = self.proposals.admit([bytes.len()]).map(Arc::new) else {
             return Err(self.overloaded());
         };
+
         let started = Instant::now();
         let mut states = self.raft_state.subscribe();
         let mut ended = self.ended.subscribe();
         let mut maybe_written = false;
         let mut reason = String::from("no leader is known");
+
         while Instant::now() < deadline {
             if let Err(error) = self.check_running() {
                 let waited = started.elapsed();
@@ -107,6 +115,7 @@ impl Core {
                     error
                 });
             }
+
             let state = states.borrow_and_update().clone();
             if let Some(leader) = state.leader {
                 let until = deadline.min(Instant::now() + ATTEMPT_TIMEOUT);
@@ -120,6 +129,7 @@ impl Core {
                     () = wait_for_stop(&mut ended) => Attempt::Unknown("this member stopped".into()),
                     () = rt::sleep_until(until) => Attempt::Unknown("the leader did not respond".into()),
                 };
+
                 match attempt {
                     Attempt::Applied(outcome, index) => return Ok((outcome, index)),
                     Attempt::Rejected(cause) => reason = cause,
@@ -133,9 +143,11 @@ impl Core {
                     }
                 }
             }
+
             let retry_at = deadline.min(Instant::now() + Duration::from_millis(15));
             let _ = rt::timeout_at(retry_at, states.changed()).await;
         }
+
         if maybe_written {
             Err(StoreError::Unknown { waited: started.elapsed(), reason })
         } else {
@@ -167,6 +179,7 @@ impl Core {
         if self.peer_handler.is_behind() {
             return Attempt::Overloaded("this member's disk is far behind".into());
         }
+
         match raft.client_write(Command(txn)).await {
             Ok(written) => match written.data {
                 Some(outcome) => Attempt::Applied(outcome, written.log_id.index()),

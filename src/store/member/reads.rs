@@ -101,6 +101,7 @@ impl Core {
         let mut states = self.raft_state.subscribe();
         let mut ended = self.ended.subscribe();
         let mut reason = String::from("no leader is known");
+
         while Instant::now() < deadline {
             self.check_running()?;
             let state = states.borrow_and_update().clone();
@@ -116,14 +117,17 @@ impl Core {
                     Err(cause) => reason = cause,
                 }
             }
+
             let _ = rt::timeout(Duration::from_millis(15), states.changed()).await;
         }
+
         Err(StoreError::NoLeader(reason))
     }
 
     async fn request_read_index(&self, leader: u64, state: &super::RaftState) -> Result<u64, String> {
         let read_timeout = Timing::from_profile(self.config.profile).read;
         self.metrics.read_rounds.inc();
+
         if leader == self.config.member {
             let raft = self.raft().map_err(|error| error.to_string())?;
             let request = rt::timeout(read_timeout, raft.get_read_log_id(ReadPolicy::ReadIndex)).await;
@@ -133,12 +137,14 @@ impl Core {
                 Err(_) => Err("no response from a quorum".into()),
             };
         }
+
         let node = state.members.get_node(&leader).ok_or_else(|| format!("leader {leader} is not a known member"))?;
         let request = async { self.transport.peer(leader, node)?.read_index(read_timeout).await };
         let response = request.await.map_err(|error: PeerError| {
             self.handle_peer_error(&error);
             format!("{}: {error}", node.name)
         })?;
+
         if response.error.is_empty() { Ok(response.index) } else { Err(format!("{}: {}", node.name, response.error)) }
     }
 }
@@ -150,11 +156,13 @@ pub(crate) async fn serve_reads(core: std::sync::Weak<Core>, mut queue: ReadQueu
         let Some(core): Option<Arc<Core>> = core.upgrade() else {
             break;
         };
+
         // Drop readers that have given up; if none is left, skip the round.
         waiting.retain(|reader| !reader.is_closed());
         if waiting.is_empty() {
             continue;
         }
+
         let response = core.read_index().await;
         for reader in waiting.drain(..) {
             let _ = reader.send(response.clone());

@@ -28,9 +28,11 @@ impl RaftThread {
                 liveness.on_wake(Instant::now());
             }
         };
+
         let runtime =
             Builder::new_current_thread().enable_all().thread_name("raft").on_thread_unpark(on_wake).build()?;
         let handle = runtime.handle().clone();
+
         let (stop, stopped) = oneshot::channel::<()>();
         let thread = std::thread::Builder::new().name("raft".into()).spawn(move || {
             raise_priority();
@@ -41,11 +43,13 @@ impl RaftThread {
             if let Err(error) = watchdog::spawn_watchdog(this, Arc::downgrade(&liveness), set_boost) {
                 tracing::warn!(%error, "failed to start the Raft thread watchdog; a busy machine may cause leader changes");
             }
+
             runtime.spawn(liveness.refresh_loop());
             // Stops on a message or when the sender is dropped.
             let _ = runtime.block_on(stopped);
             drop(runtime);
         })?;
+
         Ok(Self { handle, stop: Mutex::new(Some((stop, thread))) })
     }
 

@@ -101,6 +101,7 @@ mod tests {
                 assert!(!stall.is_stalled(), "slow, but making progress");
             }
         }
+
         stall.check(None);
         let mut transfers = 0;
         for check in 0..=HUNG_CHECKS {
@@ -110,6 +111,7 @@ mod tests {
             transfers += u32::from(stall.should_transfer());
         }
         assert_eq!((stall.is_hung(), transfers), (true, HUNG_CHECKS / STALLED_CHECKS));
+
         stall.check(None);
         assert!(!stall.is_stalled() && !stall.is_stuck() && !stall.is_hung(), "the disk has recovered");
     }

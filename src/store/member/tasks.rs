@@ -38,11 +38,13 @@ const COMPACT_STEP_DELAY: Duration = Duration::from_millis(100);
 pub(crate) async fn watch_health(core: Weak<Core>, schedule: Schedule) {
     let mut reason = String::from("no linearizable read yet");
     let mut first_quorum: Option<u64> = None;
+
     loop {
         let Some(core) = core.upgrade() else { break };
         if core.ended.borrow().is_some() {
             break;
         }
+
         if core.since_last_read().is_none_or(|since| since >= PROBE_INTERVAL) {
             match rt::timeout(PROBE_INTERVAL, core.read()).await {
                 Ok(Ok(_)) => {}
@@ -50,12 +52,14 @@ pub(crate) async fn watch_health(core: Weak<Core>, schedule: Schedule) {
                 Err(_) => reason = "a linearizable read takes more than a second".into(),
             }
         }
+
         // This also re-enables writes if the removal was abandoned.
         let leaving = core.own_write().is_err();
         // The known peers may be removed next, so ask while they are still there.
         if leaving || core.since_last_read().is_none_or(|since| since >= READY_TIMEOUT) {
             check_removed(&core).await;
         }
+
         // Ready must imply voting: removing another master relies on this one's vote.
         let votes = core.peer_handler.can_vote();
         if !votes {
@@ -90,6 +94,7 @@ pub(crate) async fn watch_health(core: Weak<Core>, schedule: Schedule) {
             }
             changed
         });
+
         if ready {
             // The member has caught up, so leftovers of an earlier snapshot transfer are not needed.
             core.peer_handler.remove_partial_snapshot().await;
@@ -110,12 +115,14 @@ async fn check_removed(core: &Core) {
     if core.raft.get().is_none() {
         return;
     }
+
     let me = core.config.member;
     let mut others: BTreeMap<u64, Member> =
         core.config.members.iter().map(|member| (member.id, member.into())).collect();
     let current = core.raft_state.borrow().members.clone();
     others.extend(current.nodes().map(|(id, node)| (*id, node.clone())));
     others.remove(&me);
+
     let requests = others.iter().map(|(id, node)| bootstrap::query_identity(&*core.transport, me, *id, node));
     for response in join_all(requests).await {
         if let Err((_, error)) = response {
@@ -183,6 +190,7 @@ fn plan_compaction(view: &View, limits: HistoryLimits, min_age_revision: u64, te
             Some((resource, table, floor))
         })
         .collect();
+
     let step = (COMPACT_STEP / due.len().max(1)).max(1);
     let ops: Vec<Op> = due
         .into_iter()
@@ -192,6 +200,7 @@ fn plan_compaction(view: &View, limits: HistoryLimits, min_age_revision: u64, te
             Some(Op::Compact { resource: resource.clone(), floor: last.revision })
         })
         .collect();
+
     (!ops.is_empty()).then(|| Txn { compares: vec![Compare::Term(term)], ops, origin: None })
 }
 
@@ -249,11 +258,13 @@ mod tests {
         let mut state = State::default();
         let pods = Resource::from("pods");
         let limits = HistoryLimits { changes: 20, bytes: 25_000, total_bytes: 100_000, ..HistoryLimits::default() };
+
         write(&mut state, &pods, 1000, 1);
         let listed = state.revision();
         write(&mut state, &pods, 1000, 70);
         compact(&mut state, limits, u64::MAX);
         assert_eq!(state.view().table_at(&pods, listed).unwrap().get("a", "b").unwrap().revision, listed);
+
         write(&mut state, &pods, 1000, 70);
         compact(&mut state, limits, u64::MAX);
         assert!(state.view().table_at(&pods, listed).is_err());
@@ -285,14 +296,17 @@ mod tests {
             }],
             ..Txn::default()
         };
+
         for _ in 0..12 {
             state.apply(1, &put("secrets"));
             state.apply(1, &put("events"));
         }
+
         let limits = HistoryLimits { changes: 20, events: 10, ..HistoryLimits::default() };
         let txn = plan_compaction(&state.view(), limits, u64::MAX, 3).unwrap();
         assert_eq!(txn.compares, vec![Compare::Term(3)]);
         assert_eq!(txn.ops, vec![Op::Compact { resource: Resource::from("events"), floor: 4 }]);
+
         state.apply(3, &txn);
         assert_eq!(plan_compaction(&state.view(), limits, u64::MAX, 3), None);
     }
@@ -303,16 +317,19 @@ mod tests {
         let secrets = Resource::from("secrets");
         let op =
             Op::Put { key: Key::new(&secrets, "a", "b"), meta: Arc::new(Meta::default()), body: Body::plain("{}") };
+
         let long = COMPACT_STEP as u64 * 2 + 500;
         for _ in 0..long {
             state.apply(1, &Txn { ops: vec![op.clone()], ..Txn::default() });
         }
+
         let limits = HistoryLimits { changes: 20, events: 10, ..HistoryLimits::default() };
         let mut floors = Vec::new();
         while let Some(txn) = plan_compaction(&state.view(), limits, u64::MAX, 1) {
             state.apply(1, &txn);
             floors.push(state.view().table(&secrets).unwrap().floor());
         }
+
         let step = COMPACT_STEP as u64;
         assert_eq!(floors, [step, step * 2, long - 20]);
     }
@@ -329,11 +346,13 @@ mod tests {
                 state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
             }
         }
+
         let limits = HistoryLimits { changes: 20, ..HistoryLimits::default() };
         let held = |state: &State| {
             let view = state.view();
             resources.each_ref().map(|resource| view.table(resource).unwrap().history_len())
         };
+
         let mut before = held(&state);
         let mut steps = 0;
         while let Some(txn) = plan_compaction(&state.view(), limits, u64::MAX, 1) {
@@ -344,6 +363,7 @@ mod tests {
             before = after;
             steps = steps + 1;
         }
+
         assert_eq!((before, steps), ([20; 4], 4));
     }
 
@@ -356,16 +376,20 @@ mod tests {
             let ops = vec![Op::Put { key, meta: Arc::new(Meta::default()), body }; times];
             state.apply(1, &Txn { ops, ..Txn::default() });
         };
+
         put("secrets", 3);
         (0..10).for_each(|kind| put(&format!("example.com/kind{kind}"), 20));
+
         let limits = HistoryLimits { total_bytes: 100_000, ..HistoryLimits::default() };
         let txn = plan_compaction(&state.view(), limits, u64::MAX, 1).unwrap();
         state.apply(1, &txn);
+
         let view = state.view();
         let held: u64 = view.tables().map(|(_, table)| table.history_bytes()).sum();
         assert!((80_000..=100_000).contains(&held), "{held}");
         assert_eq!(view.table(&Resource::from("secrets")).unwrap().history_len(), 3);
         assert_eq!(plan_compaction(&view, limits, u64::MAX, 1), None);
+
         // A share is now smaller than one change, but pods keep their history.
         for resource in (10..100).map(|kind| format!("example.com/kind{kind}")).chain(vec!["pods".to_owned(); 4]) {
             let key = Key::new(&Resource::from(resource.as_str()), "a", "b");
@@ -373,6 +397,7 @@ mod tests {
             state
                 .apply(1, &Txn { ops: vec![Op::Put { key, meta: Arc::new(Meta::default()), body }], ..Txn::default() });
         }
+
         let txn = plan_compaction(&state.view(), limits, u64::MAX, 1).unwrap();
         state.apply(1, &txn);
         assert_eq!(state.view().table(&Resource::from("pods")).unwrap().history_len(), 4);
@@ -389,14 +414,17 @@ mod tests {
             }],
             ..Txn::default()
         };
+
         for _ in 0..10 {
             state.apply(1, &put("configmaps", 10_000));
             state.apply(1, &put("pods", 100));
         }
+
         let limits = HistoryLimits { bytes: 50_000, ..HistoryLimits::default() };
         let txn = plan_compaction(&state.view(), limits, u64::MAX, 1).unwrap();
         // Six of ten are compacted: four take 41 kB, five would take 51 kB.
         assert_eq!(txn.ops, vec![Op::Compact { resource: Resource::from("configmaps"), floor: 11 }]);
+
         state.apply(1, &txn);
         let view = state.view();
         let held = |resource: &str| view.table(&Resource::from(resource)).unwrap().history_len();

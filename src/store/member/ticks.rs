@@ -71,12 +71,14 @@ fn role(raft: &Raft, contacts: &LeaderContacts) -> Role {
     if metrics.state == ServerState::Leader {
         return Role::Leader;
     }
+
     // A sole voter campaigns without waiting for a timeout.
     let follows = metrics.current_leader.is_some_and(|leader| leader != metrics.id)
         && metrics.membership_config.voter_ids().count() > 1;
     // Requests of an earlier term do not reset Raft's election timer.
     let contact = contacts.last_contact_in(metrics.vote.leader_id.term()).filter(|_| follows);
     let has_lease = !contacts.is_transferring();
+
     contact.map_or(Role::Other, |contact| Role::Follower { since_contact: contact.elapsed(), has_lease })
 }
 

@@ -159,6 +159,7 @@ pub(super) fn spawn_watchdog(
 ) -> io::Result<()> {
     let watch = move || {
         set_boost(rustix::thread::gettid().as_raw_nonzero().get(), true);
+
         let mut state = BoostState::default();
         while let Some(liveness) = liveness.upgrade() {
             let now = Instant::now();
@@ -166,18 +167,21 @@ pub(super) fn spawn_watchdog(
             if let Some(boost) = state.observe(age, now) {
                 set_boost(raft, boost);
             }
+
             let delay = next_check(age);
             // A boost must end on time, so refreshes do not postpone its checks.
             let uses_timer = state.boosted_until.is_none() && liveness.set_timer(delay).is_ok();
             if age >= REFRESH_INTERVAL {
                 liveness.due.notify_one();
             }
+
             if !uses_timer || liveness.wait_for_timer().is_err() {
                 drop(liveness);
                 std::thread::sleep(delay);
             }
         }
     };
+
     std::thread::Builder::new().name("raft-guard".into()).stack_size(64 << 10).spawn(watch).map(drop)
 }
 
@@ -269,6 +273,7 @@ mod tests {
         static CALLS: Mutex<Option<mpsc::Sender<(ThreadId, bool)>>> = Mutex::new(None);
         let (sender, calls) = mpsc::channel();
         *CALLS.lock() = Some(sender);
+
         // This timestamp is never refreshed.
         let liveness = Liveness::new().unwrap();
         spawn_watchdog(7, Arc::downgrade(&liveness), |thread, boost| {
@@ -277,6 +282,7 @@ mod tests {
             }
         })
         .unwrap();
+
         let (watchdog, boost) = calls.recv_timeout(Duration::from_secs(60)).unwrap();
         assert!(boost && watchdog != 7, "the watchdog boosts itself first");
         assert_eq!(calls.recv_timeout(Duration::from_secs(60)).unwrap(), (7, true));

@@ -113,16 +113,19 @@ impl PeerHandler {
             let named = membership.nodes().any(|(_, member)| caller.has_name(&member.name));
             (name, committed, named, membership.nodes().next().is_none())
         };
+
         let view = self.published().view();
         let member = name.as_ref().is_some_and(|name| caller.has_name(name)).then_some(caller.member);
         let superseded = caller.host.as_ref().filter(|host| is_superseded(&view, host, member));
         if member.is_some() && superseded.is_none() {
             return Ok(());
         }
+
         let removed = name.is_none() && !committed && is_removed(&view, caller.member);
         if removed || (!named && caller.names.iter().any(|name| is_removed_by_name(&view, name))) {
             return Err(HandlerError::Removed(format!("member {} was removed from this cluster", caller.member)));
         }
+
         if let Some(host) = superseded {
             return Err(HandlerError::Denied(format!(
                 "this certificate of master {} was superseded when another host joined under that name; join again, or issue \
@@ -130,6 +133,7 @@ impl PeerHandler {
                 host.name
             )));
         }
+
         match kind {
             RequestKind::Raft => Ok(()),
             RequestKind::LeaderOnly if empty => {

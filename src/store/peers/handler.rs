@@ -325,16 +325,19 @@ impl PeerHandler {
     ) -> Result<SnapshotResponse<TypeConfig>, HandlerError> {
         let raft = self.raft()?;
         let (header, snapshot, keys) = self.incoming.receive(chunks).await.map_err(invalid)?;
+
         let adopted = self.incoming.adopt(&snapshot.snapshot, keys).await;
         let checked = match adopted {
             Ok(()) => self.incoming.verify(&snapshot.snapshot).await,
             failed => failed,
         };
+
         // Verify before passing it to Raft, for which a failed install is fatal.
         checked.map_err(|error| {
             tracing::warn!(%error, "a damaged snapshot was received: the leader's disk or memory may be failing");
             HandlerError::Corrupt(format!("the snapshot came damaged: {error}"))
         })?;
+
         raft.install_full_snapshot(header.vote, snapshot).await.map_err(failed)
     }
 
@@ -386,10 +389,12 @@ impl PeerHandler {
             self.metrics.record_rejected(Queue::Forwarded, txns.len());
             return Ok(vec![Proposed { overloaded: true, ..Proposed::default() }; txns.len()]);
         };
+
         let mut proposed = Vec::with_capacity(txns.len());
         // Copy, because a slice would keep the whole network buffer alive as long as the entry is cached.
         let commands: Vec<Command> = txns.iter().map(|txn| Command(Bytes::copy_from_slice(txn))).collect();
         drop(txns);
+
         let mut written = raft.client_write_many(commands).await.map_err(failed)?;
         while let Some(result) = written.next().await {
             proposed.push(match result {
@@ -405,6 +410,7 @@ impl PeerHandler {
                 Err(fatal) => Proposed { error: fatal.to_string(), ..Proposed::default() },
             });
         }
+
         Ok(proposed)
     }
 
@@ -441,6 +447,7 @@ impl PeerHandler {
         if let Some(index) = self.lease_read_index(&raft) {
             return Ok(ReadIndexResponse { index, ..ReadIndexResponse::default() });
         }
+
         self.metrics.read_rounds.inc();
         Ok(match raft.get_read_log_id(ReadPolicy::ReadIndex).await {
             Ok((read, _)) => ReadIndexResponse { index: read.index(), ..ReadIndexResponse::default() },

@@ -58,13 +58,16 @@ mod tests {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let mut in_flight = InFlightAppends::new(Duration::from_millis(20));
+
         in_flight.push(at(0));
         assert!(in_flight.on_response(at(500)), "no request was made since");
+
         in_flight.push(at(600));
         in_flight.redate();
         in_flight.push(at(601));
         assert!(in_flight.on_response(at(620)), "the response was prompt");
         assert!(in_flight.on_response(at(700)));
+
         in_flight.push(at(800));
         in_flight.redate();
         in_flight.push(at(810));

@@ -51,6 +51,7 @@ impl LeaderContacts {
             }
             _ => {}
         }
+
         state.last = Some(Contact { term, leader, at: now });
     }
 
@@ -105,22 +106,27 @@ mod tests {
         let start = Instant::now();
         let at = |ms: u64| start + Duration::from_millis(ms);
         let contacts = LeaderContacts::default();
+
         contacts.record(1, 7, at(0));
         contacts.record(1, 7, at(30));
         assert_eq!(contacts.former(), None);
+
         contacts.record(2, 8, at(250));
         contacts.record(1, 7, at(251));
         contacts.record(2, 8, at(280));
         assert_eq!((contacts.last_contact_in(2), contacts.last_contact_in(3)), (Some(at(280)), None));
         let contact_gap = Duration::from_millis(220);
         assert_eq!(contacts.former(), Some(FormerLeader { leader: 7, contact_gap, transferred: false }));
+
         contacts.record_transfer();
         assert!(contacts.is_transferring());
         assert_eq!(futures::FutureExt::now_or_never(contacts.transfer_recorded()), Some(()));
+
         contacts.record(3, 9, at(290));
         assert!(!contacts.is_transferring());
         let contact_gap = Duration::from_millis(10);
         assert_eq!(contacts.former(), Some(FormerLeader { leader: 8, contact_gap, transferred: true }));
+
         contacts.record(4, 8, at(300));
         assert_eq!(contacts.former().map(|former| former.transferred), Some(false), "an offer counts once");
     }

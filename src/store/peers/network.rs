@@ -195,6 +195,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
         if self.heartbeats {
             return stream_append_sequential(self, input, option);
         }
+
         Box::pin(async move {
             let mut input = input;
             // Raft backs off after errors only when it yields a request, so connecting before the first one would spin
@@ -202,12 +203,14 @@ impl RaftNetworkV2<TypeConfig> for Network {
             let Some(first) = input.next().await else {
                 return Ok(futures::stream::empty().boxed());
             };
+
             let core = self
                 .factory
                 .core
                 .upgrade()
                 .ok_or_else(|| to_rpc_error(PeerError::Unreachable("the store has stopped".into())))?;
             let state = Arc::new(AppendStream::new(&core));
+
             let input = input.fuse();
             let requests = futures::stream::unfold((Some(first), input, state.clone()), |(first, mut input, state)| {
                 async move {
@@ -224,6 +227,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
                     Some((request, (None, input, state)))
                 }
             });
+
             let (handle, requests) = RevocableStream::new(Box::pin(requests));
             let responses = self.peer()?.append(requests).await.map_err(|error| self.handle_error(error))?;
             Ok(response_stream(responses, state, handle))
@@ -289,19 +293,23 @@ async fn send_snapshot(
     let offered = rt::blocking(move || send::offer(&directory)).await;
     let offered = offered.and_then(|offered| offered).map_err(|error| local_error(&error))?;
     let received = peer.received_snapshot_files(offered.clone(), CHECKSUM_TIMEOUT).await.map_err(to_rpc_error)?;
+
     let directory = snapshot.snapshot.clone();
     let files = rt::blocking(move || send::resume(&directory, &offered, &received)).await;
     let files = files.and_then(|files| files).map_err(|error| local_error(&error))?;
+
     // The current keys also decrypt older data, as long as any of it exists.
     let keys =
         factory.core.upgrade().map(|core| core.peer_handler.keys()).transpose().map_err(|error| local_error(&error))?;
     let (chunks, read_error) = send::snapshot(vote, snapshot, files, keys.unwrap_or_default(), factory.snapshot_rate)
         .map_err(|error| local_error(&error))?;
     let response = peer.install_snapshot(chunks).await;
+
     if let (Err(PeerError::Corrupt(_)), Some(core)) = (&response, factory.core.upgrade()) {
         // In a separate task, because this transfer is cancelled when leadership is lost.
         rt::spawn(verify_snapshot(core, snapshot.snapshot.clone()));
     }
+
     let result = match read_error.lock().take() {
         None => response.map_err(to_rpc_error),
         Some(error) => Err(local_error(&error)),
@@ -378,9 +386,11 @@ impl AppendStream {
                 request = next;
             }
         }
+
         if !request.entries.is_empty() {
             self.arrivals.lock().observe(Instant::now());
         }
+
         Some(request)
     }
 
@@ -416,12 +426,14 @@ fn response_stream<'s>(
                     Err(_) if before <= answered => continue,
                     Err(_) => Err(RPCError::Unreachable(Unreachable::from_string("no response to appended entries"))),
                 };
+
                 stream.window.add_permits(1);
                 let deliver = stream.in_flight.lock().on_response(Instant::now());
                 if !deliver && matches!(item, Ok(Ok(_))) {
                     answered += 1;
                     continue;
                 }
+
                 let next = item.is_ok().then_some((responses, requests, answered + 1));
                 return Some((item, next));
             }

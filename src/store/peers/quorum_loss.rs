@@ -64,6 +64,7 @@ impl HeartbeatGate {
         if let Some(at) = acknowledged {
             self.unacknowledged = self.unacknowledged.min(now - at);
         }
+
         // One period of suspension, then one of probing. Later suspensions last two periods, because each probe restarts
         // a tiebreaker's campaign delay, which exceeds one.
         let period = self.timing.heartbeat_suspension().as_nanos();

@@ -48,10 +48,12 @@ impl SnapshotReceiver {
     pub(crate) async fn received(&self, offered: Vec<SnapshotFile>) -> io::Result<Vec<SnapshotFile>> {
         self.start_attempt();
         let _guard = self.lock.lock().await;
+
         let directory = self.directory.clone();
         rt::blocking(move || {
             let files = directory.incoming()?;
             let sizes: BTreeMap<&str, u64> = offered.iter().map(|file| (file.name.as_str(), file.size)).collect();
+
             let mut received = Vec::new();
             for name in files.list()? {
                 let size = files.open(&name)?.size()?;
@@ -62,6 +64,7 @@ impl SnapshotReceiver {
                     files.remove(&name)?;
                 }
             }
+
             Ok(received)
         })
         .await?
@@ -111,6 +114,7 @@ impl SnapshotReceiver {
         let mut generation = self.generation.subscribe();
         generation.mark_unchanged();
         let _guard = self.lock.lock().await;
+
         let mut current: Option<Transfer> = None;
         let mut keys = Bytes::new();
         loop {
@@ -119,10 +123,12 @@ impl SnapshotReceiver {
                 _ = generation.changed() => return Err(invalid("superseded by a newer transfer")),
                 chunk = chunks.next() => chunk.ok_or_else(|| invalid("the stream ended early"))?,
             };
+
             let last = chunk.last;
             if current.is_none() {
                 keys = chunk.keys.clone();
             }
+
             let before = current.take();
             let directory = self.directory.clone();
             let transfer = rt::blocking(move || match before {
@@ -130,6 +136,7 @@ impl SnapshotReceiver {
                 Some(mut current) => current.write_chunk(&chunk).map(|()| current),
             });
             let transfer = transfer.await??;
+
             if last {
                 let directory = self.directory.clone();
                 let (description, snapshot) = rt::blocking(move || transfer.finish(&directory)).await??;
@@ -158,6 +165,7 @@ impl Transfer {
         {
             return Err(invalid(&format!("invalid file {:?}", file.name)));
         }
+
         let files = directory.incoming()?;
         let existing = files.list()?;
         for name in &existing {
@@ -165,6 +173,7 @@ impl Transfer {
                 files.remove(name)?;
             }
         }
+
         Ok(Self { files, description, open: None, complete: 0 })
     }
 
@@ -175,11 +184,13 @@ impl Transfer {
         if crc32fast::hash(&chunk.data) != chunk.sum {
             return Err(invalid("checksum mismatch in a chunk"));
         }
+
         if self.open.is_none() {
             let next = self.description.files.iter().skip(self.complete).position(|file| file.name == chunk.file);
             let position =
                 self.complete + next.ok_or_else(|| invalid(&format!("file {:?} was not announced", chunk.file)))?;
             self.skip_received(position)?;
+
             let announced = &self.description.files[position];
             let file = if announced.offset == 0 {
                 self.files.create(&announced.name)
@@ -189,17 +200,20 @@ impl Transfer {
             let sum = digest(&*file, announced.offset)?;
             self.open = Some((position, file, announced.offset, sum));
         }
+
         let Some((position, file, offset, sum)) = &mut self.open else { return Err(invalid("no file")) };
         let announced = &self.description.files[*position];
         if announced.name != chunk.file || *offset != chunk.offset {
             return Err(invalid("a chunk is missing"));
         }
+
         file.write_at(&chunk.data, *offset)?;
         sum.update(&chunk.data);
         *offset += chunk.data.len() as u64;
         if *offset > announced.size {
             return Err(invalid(&format!("{} is longer than announced", announced.name)));
         }
+
         if *offset == announced.size {
             file.sync_data()?;
             if sum.clone().finalize().as_slice() != &chunk.whole[..] {
@@ -209,6 +223,7 @@ impl Transfer {
             self.complete = *position + 1;
             self.open = None;
         }
+
         Ok(())
     }
 

@@ -52,6 +52,7 @@ pub(crate) fn resume(
     received: &[SnapshotFile],
 ) -> io::Result<Vec<AnnouncedFile>> {
     let files = snapshot.open()?;
+
     offered
         .iter()
         .map(|file| {
@@ -82,6 +83,7 @@ pub(crate) fn snapshot(
 ) -> io::Result<(BoxedStream<SnapshotChunk>, ReadError)> {
     let description = SnapshotHeader { vote: *vote, meta: snapshot.meta.clone(), files };
     let first = SnapshotChunk { description: encode_bytes(&description)?, keys, ..SnapshotChunk::default() };
+
     let reader = ChunkReader {
         snapshot: snapshot.snapshot.clone(),
         files: description.files.into_iter(),
@@ -90,6 +92,7 @@ pub(crate) fn snapshot(
         sent: 0,
         rate: rate.max(1),
     };
+
     let read_error = ReadError::default();
     let failure = read_error.clone();
     let chunks = futures::stream::unfold(SendState::First(first, reader), move |next| {
@@ -100,6 +103,7 @@ pub(crate) fn snapshot(
                 SendState::Files(reader) => reader,
                 SendState::Done => return None,
             };
+
             rt::sleep(reader.throttle_delay()).await;
             let read = rt::blocking(move || reader.next_chunk().map(|chunk| (chunk, reader))).await;
             match read.and_then(|read| read) {
@@ -112,6 +116,7 @@ pub(crate) fn snapshot(
             }
         }
     });
+
     Ok((Box::pin(chunks), read_error))
 }
 
@@ -157,15 +162,18 @@ impl ChunkReader {
                 None => return Ok(None),
             },
         };
+
         let mut data = vec![0; CHUNK_BYTES.min(usize::try_from(open.size - open.offset).unwrap_or(CHUNK_BYTES))];
         open.file.read_at(&mut data, open.offset)?;
         open.sum.update(&data);
+
         let file = open.name.clone();
         let offset = open.offset;
         open.offset += data.len() as u64;
         self.sent += data.len() as u64;
         let mut chunk = SnapshotChunk { file, offset, sum: crc32fast::hash(&data), ..SnapshotChunk::default() };
         chunk.data = data.into();
+
         if open.offset < open.size {
             self.open = Some(open);
         } else {

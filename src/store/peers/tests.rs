@@ -77,13 +77,16 @@ async fn resumes_after_interruption_at_any_chunk() {
         let sent = snapshot(&pair.from, FILES);
         pair.chunks(&sent, UNBOUNDED).await.len()
     };
+
     for cut in 0..total {
         let pair = pair();
         let sent = snapshot(&pair.from, FILES);
+
         let mut first = pair.chunks(&sent, UNBOUNDED).await;
         first.truncate(cut);
         let had = bytes(&first);
         assert!(pair.receive(first).await.is_err(), "cut before chunk {cut}");
+
         let second = pair.chunks(&sent, UNBOUNDED).await;
         assert_eq!(bytes(&second), 2_300_016 - had, "cut before chunk {cut}");
         let arrived = pair.receive(second).await.unwrap();
@@ -110,11 +113,13 @@ async fn newer_snapshot_reuses_shared_files() {
 async fn corruption_in_transit_or_on_disk_is_detected_and_resent() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
+
     let mut first = pair.chunks(&sent, UNBOUNDED).await;
     let mut data = first[2].data.to_vec();
     data[77] ^= 1;
     first[2].data = data.into();
     assert!(pair.receive(first).await.unwrap_err().to_string().contains("chunk"));
+
     // Corrupt the received part on disk before the next attempt.
     let mut second = pair.chunks(&sent, UNBOUNDED).await;
     second.truncate(3);
@@ -123,6 +128,7 @@ async fn corruption_in_transit_or_on_disk_is_detected_and_resent() {
     let mut corrupt = std::fs::read(&path).unwrap();
     corrupt[9] ^= 1;
     std::fs::write(&path, corrupt).unwrap();
+
     let third = pair.chunks(&sent, UNBOUNDED).await;
     let arrived = pair.receive(third).await.unwrap();
     assert_eq!(content(&arrived.snapshot), content(&sent.snapshot));
@@ -133,6 +139,7 @@ async fn newer_stream_cancels_previous_one() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
     let chunks = pair.chunks(&sent, UNBOUNDED).await;
+
     // This stream stalls midway without ending.
     let stalled = stream::iter(chunks.clone().into_iter().take(2)).chain(stream::pending());
     let (old, new) = tokio::join!(pair.incoming.receive(Box::pin(stalled)), async {
@@ -140,6 +147,7 @@ async fn newer_stream_cancels_previous_one() {
         let chunks = pair.chunks(&sent, UNBOUNDED).await;
         pair.receive(chunks).await
     });
+
     assert!(old.unwrap_err().to_string().contains("superseded"));
     assert_eq!(content(&new.unwrap().snapshot), content(&sent.snapshot));
 }
@@ -160,19 +168,23 @@ async fn removes_partial_transfer_after_ttl() {
     let pair = pair();
     let sent = snapshot(&pair.from, FILES);
     let leftovers = pair._directories.1.path().join("incoming");
+
     // Left behind by an earlier process.
     std::fs::create_dir(&leftovers).unwrap();
     std::fs::write(leftovers.join("000009.sst"), "x").unwrap();
+
     for _ in 0..2 {
         pair.incoming.remove_stale().await.unwrap();
         assert!(leftovers.exists(), "the transfer may still be resumed");
         tokio::time::advance(std::time::Duration::from_secs(61)).await;
         pair.incoming.remove_stale().await.unwrap();
         assert!(!leftovers.exists());
+
         let mut chunks = pair.chunks(&sent, UNBOUNDED).await;
         chunks.pop();
         assert!(pair.receive(chunks).await.is_err());
     }
+
     // The files of a slow but active stream are kept.
     let chunks = pair.chunks(&sent, UNBOUNDED).await;
     let stalled = stream::iter(chunks.into_iter().take(1)).chain(stream::pending());

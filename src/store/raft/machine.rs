@@ -164,6 +164,7 @@ impl StateMachine {
                 format!("log entry {} applied out of order, expected {next}", entry.log_id.index()),
             ));
         }
+
         self.applied = Some(entry.log_id);
         match entry.payload {
             EntryPayload::Blank => Ok(AppliedEntry::default()),
@@ -179,6 +180,7 @@ impl StateMachine {
                         format!("log entry {index} has a format that this version does not support: {error}"),
                     )
                 })?;
+
                 let applied = self.state.apply(term_of(&entry.log_id), &txn);
                 if applied.changes.iter().any(|change| change.key().resource.as_str() == level::CLUSTER) {
                     self.check_level(&self.state.view())?;
@@ -205,21 +207,25 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let mut responses = Vec::new();
         let started = Instant::now();
         let mut last_yield = started;
+
         while let Some((entry, responder)) = entries.try_next().await? {
             if last_yield.elapsed() > YIELD_INTERVAL {
                 tokio::task::yield_now().await;
                 last_yield = Instant::now();
             }
+
             let applied = self.execute(entry)?;
             if let Some(responder) = responder {
                 responses.push((responder, applied.applied.outcome.clone()));
             }
             batch.push(applied);
         }
+
         self.publish();
         for (responder, outcome) in responses {
             responder.send(outcome);
         }
+
         self.metrics.apply.observe_duration(started.elapsed());
         self.metrics.applied.inc_by(batch.len() as u64);
         self.disk.enqueue(batch, self.progress()).await
@@ -235,11 +241,13 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the snapshot is not at the log id it claims"));
         }
         self.check_level(&loaded.state.view())?;
+
         self.applied = loaded.progress.applied;
         self.membership = loaded.progress.membership;
         let replaced = std::mem::replace(&mut self.state, loaded.state);
         set_current(&self.current, Snapshot { meta: current.meta, snapshot: current.directory });
         self.publish();
+
         // Freeing a large map takes longer than an election timeout.
         rt::spawn(rt::blocking(move || drop(replaced)));
         Ok(())

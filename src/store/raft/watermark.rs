@@ -51,6 +51,7 @@ impl Watermark {
             if self.index() >= Some(index) {
                 return;
             }
+
             let (waiter, reached) = oneshot::channel();
             let same = waiters.entry(index).or_default();
             // Waiters that were dropped are removed before the list would grow.
@@ -60,6 +61,7 @@ impl Watermark {
             same.push(waiter);
             reached
         };
+
         // The sender is dropped only together with `self`.
         let _ = reached.await;
     }
@@ -75,14 +77,18 @@ mod tests {
         let watermark = Watermark::new(Some(3));
         assert_eq!(watermark.index(), Some(3));
         assert!(watermark.wait(3).now_or_never().is_some());
+
         let mut five = Box::pin(watermark.wait(5));
         let mut seven = Box::pin(watermark.wait(7));
         assert!((&mut five).now_or_never().is_none() && (&mut seven).now_or_never().is_none());
+
         watermark.advance(Some(4));
         assert!((&mut five).now_or_never().is_none());
+
         watermark.advance(Some(6));
         assert!((&mut five).now_or_never().is_some());
         assert!((&mut seven).now_or_never().is_none());
+
         watermark.advance(Some(7));
         assert!(seven.now_or_never().is_some());
         assert!(watermark.waiters.lock().is_empty());

@@ -94,6 +94,7 @@ impl Context {
             rng_state: seed,
             io_time: Duration::ZERO,
         };
+
         Arc::new(Self { executor, inner: Mutex::new(inner) })
     }
 

@@ -132,8 +132,10 @@ impl Executor {
                 EXECUTOR.set(None);
             }
         }
+
         EXECUTOR.set(Some(self.clone()));
         let _guard = Guard;
+
         let mut main = pin!(main);
         // The main future is task 0, whose slot holds nothing.
         let waker = Waker::from(Arc::new(TaskWaker { id: 0, executor: Arc::downgrade(self) }));
@@ -143,7 +145,9 @@ impl Executor {
             inner.tasks.insert(0, slot);
             inner.mark_ready(0);
         }
+
         let result = self.run_loop(|| main.as_mut().poll(&mut Context::from_waker(&waker)));
+
         let remaining = std::mem::take(&mut self.inner.lock().tasks);
         drop(remaining);
         loop {
@@ -160,23 +164,28 @@ impl Executor {
             // Drop them without the lock, because their destructors call back into the executor.
             let ended = std::mem::take(&mut self.inner.lock().ended);
             drop(ended);
+
             let Some((id, task, waker)) = self.next_ready() else {
                 self.advance_time()?;
                 steps = 0;
                 continue;
             };
+
             steps += 1;
             if steps > LIVELOCK_POLLS {
                 return Err(Stuck::Livelock);
             }
+
             if id == 0 {
                 if let Poll::Ready(value) = main() {
                     return Ok(value);
                 }
                 continue;
             }
+
             let Some(mut task) = task else { continue };
             let done = task.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
+
             let mut inner = self.inner.lock();
             if done {
                 inner.tasks.remove(&id);
@@ -209,11 +218,13 @@ impl Executor {
             let Some((&(at, _), _)) = inner.timers.first_key_value() else {
                 return Err(Stuck::Deadlock);
             };
+
             inner.now = inner.now.max(at);
             let after = (inner.now + Duration::from_nanos(1), 0);
             let later = inner.timers.split_off(&after);
             std::mem::replace(&mut inner.timers, later)
         };
+
         due.into_values().for_each(Waker::wake);
         Ok(())
     }
@@ -250,6 +261,7 @@ impl Timer {
         if inner.now >= self.at {
             return Poll::Ready(());
         }
+
         inner.last_id += 1;
         let key = (self.at, inner.last_id);
         inner.timers.insert(key, waker.clone());

@@ -24,10 +24,12 @@ pub(crate) fn pipeline<T: Send>(
     if current_executor().is_some() {
         return produce(&mut consume);
     }
+
     std::thread::scope(|scope| {
         let (sender, batches) = mpsc::sync_channel::<Vec<T>>(QUEUED_BATCHES);
         let run = move || batches.into_iter().flatten().for_each(consume);
         let consumer = std::thread::Builder::new().name(name.into()).spawn_scoped(scope, run)?;
+
         let mut batch = Vec::with_capacity(BATCH_ITEMS);
         // Sending fails only if the consumer has panicked, which joining reports.
         let produced = produce(&mut |item| {
@@ -38,6 +40,7 @@ pub(crate) fn pipeline<T: Send>(
         });
         let _ = sender.send(batch);
         drop(sender);
+
         consumer.join().map_err(|_| io::Error::other(format!("the thread {name} panicked")))?;
         produced
     })
@@ -57,6 +60,7 @@ pub(crate) fn in_parallel<A: Send, B>(
     if current_executor().is_some() {
         return Ok((first()?, second()?));
     }
+
     std::thread::scope(|scope| {
         let thread = std::thread::Builder::new().name(name.into()).spawn_scoped(scope, first)?;
         let second = second();

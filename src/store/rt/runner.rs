@@ -63,6 +63,7 @@ impl Runner {
                     future.await;
                     let _ = ended.send(());
                 };
+
                 spawn_in(member, run);
                 Ok(Worker::Task(end))
             }

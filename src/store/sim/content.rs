@@ -77,6 +77,7 @@ impl Content {
         if std::mem::take(&mut self.was_reset) {
             unsynced.extend(self.current.sectors.keys().chain(self.durable.sectors.keys()));
         }
+
         for sector in unsynced {
             if !rng.percent(loss.survival_percent()) {
                 continue;
@@ -86,9 +87,11 @@ impl Content {
                 None => self.durable.sectors.remove(&sector),
             };
         }
+
         if self.durable.len != self.current.len && rng.percent(loss.survival_percent()) {
             self.durable.len = self.current.len;
         }
+
         let end = self.durable.len;
         self.durable.sectors.retain(|sector, _| sector * (SECTOR as u64) < end);
         self.current = self.durable.clone();
@@ -100,6 +103,7 @@ impl Content {
         let Some(sector) = rng.pick(&written).copied() else {
             return false;
         };
+
         let byte = rng.range(0..SECTOR as u64) as usize;
         let bit = rng.range(0..8);
         for image in [&mut self.current, &mut self.durable] {
@@ -107,6 +111,7 @@ impl Content {
                 Arc::make_mut(bytes)[byte] ^= 1 << bit;
             }
         }
+
         true
     }
 }
@@ -118,6 +123,7 @@ fn sector_ranges(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, u
         if at == len {
             return None;
         }
+
         let position = offset + at as u64;
         let start = (position % SECTOR as u64) as usize;
         let to = len.min(at + SECTOR - start);
@@ -140,22 +146,26 @@ mod tests {
     #[test]
     fn power_loss_keeps_synced_data_and_tears_the_rest_by_sector() {
         let mut outcomes = BTreeSet::new();
+
         for seed in 0..64 {
             let mut content = Content::default();
             content.reset(3 * SECTOR as u64);
             content.write(&[1; 700], 100);
             content.sync();
+
             content.write(&[2; 600], 200);
             content.power_loss(&mut SimRng::new(seed), Loss::Torn);
-            let found = bytes(&content);
-            assert_eq!(found.len(), 3 * SECTOR);
-            assert!(found[..100].iter().all(|b| *b == 0) && found[100..200].iter().all(|b| *b == 1));
-            let first = found[200];
-            let second = found[SECTOR];
-            assert!(found[200..SECTOR].iter().all(|b| *b == first));
-            assert!(found[SECTOR..800].iter().all(|b| *b == second));
+
+            let durable = bytes(&content);
+            assert_eq!(durable.len(), 3 * SECTOR);
+            assert!(durable[..100].iter().all(|b| *b == 0) && durable[100..200].iter().all(|b| *b == 1));
+            let first = durable[200];
+            let second = durable[SECTOR];
+            assert!(durable[200..SECTOR].iter().all(|b| *b == first));
+            assert!(durable[SECTOR..800].iter().all(|b| *b == second));
             outcomes.insert((first, second));
         }
+
         assert_eq!(outcomes, BTreeSet::from([(1, 1), (1, 2), (2, 1), (2, 2)]));
     }
 }

@@ -190,6 +190,7 @@ impl SimDisk {
         if crash == Crash::Process {
             return;
         }
+
         let mut checkpoints = std::mem::take(&mut self.checkpoints);
         let loss = self.faults.loss;
         let restored = match loss {
@@ -200,6 +201,7 @@ impl SimDisk {
         if restored < checkpoints.len() {
             self.directories = checkpoints.swap_remove(restored);
         }
+
         for names in self.directories.values() {
             names.lock().power_loss(&mut self.chance, loss);
         }
@@ -213,17 +215,19 @@ impl SimDisk {
     /// Lists the files that contain `bytes`.
     pub(crate) fn files_containing(&self, bytes: &[u8]) -> Vec<String> {
         let finder = memchr::memmem::Finder::new(bytes);
-        let mut found = Vec::new();
+        let mut paths = Vec::new();
+
         for (directory, names) in &self.directories {
             for (name, inode) in &names.lock().current {
                 let content = inode.lock();
                 let mut all = vec![0; usize::try_from(content.len()).unwrap_or(0)];
                 if content.read(&mut all, 0).is_ok() && finder.find(&all).is_some() {
-                    found.push(format!("{directory}/{name}"));
+                    paths.push(format!("{directory}/{name}"));
                 }
             }
         }
-        found
+
+        paths
     }
 
     /// Flips a bit in a random file of `directory`. Returns `false` if there is no data.

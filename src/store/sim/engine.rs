@@ -28,6 +28,7 @@ pub(crate) struct SimEngineFactory {
 impl EngineFactory for SimEngineFactory {
     fn open(&self, name: &str) -> io::Result<Box<dyn Engine>> {
         let files = self.tree.directory(name)?;
+
         let mut map = Map::new();
         let mut number = 0;
         let existing = files.list()?;
@@ -40,6 +41,7 @@ impl EngineFactory for SimEngineFactory {
                 files.remove(old)?;
             }
         }
+
         let tree = self.tree.clone();
         let name = name.to_owned();
         let database = Database { tree, name, files, map, number };

@@ -13,18 +13,21 @@ use std::io;
 pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, u64, u64)>, StoreError> {
     let failed = |error: io::Error| StoreError::Storage(error.to_string());
     let mut log = store.peer_handler().log().ok_or(StoreError::Closed)?;
+
     let purged = log.get_log_state().await.map_err(failed)?.last_purged_log_id;
     let first = purged.map_or(0, |purged| purged.index() + 1).max(from);
     let end = store.status().applied + 1;
     if first >= end {
         return Ok(Vec::new());
     }
+
     let entries = log.get_log_reader().await.try_get_log_entries(first..end).await.map_err(failed)?;
     // An installed snapshot is applied before the log is purged. Until then the log ends below the applied index, and may
     // hold entries that were never committed.
     if entries.last().is_none_or(|last| last.index() + 1 < end) {
         return Ok(Vec::new());
     }
+
     let digest = |bytes: Vec<u8>| {
         bytes
             .iter()

@@ -53,8 +53,8 @@ impl SimNetwork {
 
     /// Returns the current listener of member `id`.
     pub(crate) fn listener(&self, id: u64) -> Result<Listener, PeerError> {
-        let found = self.listeners.lock().get(&id).filter(|listener| !listener.context.is_dead()).cloned();
-        found.ok_or_else(|| PeerError::Unreachable(format!("member {id}: connection refused")))
+        let live_listener = self.listeners.lock().get(&id).filter(|listener| !listener.context.is_dead()).cloned();
+        live_listener.ok_or_else(|| PeerError::Unreachable(format!("member {id}: connection refused")))
     }
 
     /// Delivers one message; never returns if it is lost.
@@ -65,12 +65,14 @@ impl SimNetwork {
             (!links.is_open(from, to) || rng.millionths(links.faults.loss_ppm), links.delay(&mut rng))
         };
         self.trace.lock().record(label, &[from, to, u64::from(lost), delay.as_millis() as u64]);
+
         if !lost {
             true_time::sleep(delay).await;
             if self.links.lock().is_open(from, to) {
                 return;
             }
         }
+
         std::future::pending().await
     }
 

@@ -95,6 +95,7 @@ impl SimPeer {
         let exchanged = async {
             self.deliver(self.me, self.to, label).await?;
             let Listener { handler, context } = self.network.listener(self.to)?;
+
             let duplicate = self.network.should_duplicate();
             let duplicate_context = context.clone();
             let served = async move {
@@ -105,10 +106,12 @@ impl SimPeer {
                 }
                 serve(handler, request).await
             };
+
             let response = spawn_in(&context, served).await.map_err(|_| self.connection_error())?;
             self.deliver(self.to, self.me, label).await?;
             response.map_err(to_peer_error)
         };
+
         match true_time::timeout(timeout, exchanged).await {
             Ok(response) => response,
             Err(_) => Err(PeerError::Unreachable(format!("member {}: no response", self.to))),
@@ -138,6 +141,7 @@ impl SimPeer {
         let from = self.me;
         let to = self.to;
         let mut last = true_time::now();
+
         let task = rt::spawn(async move {
             while let Some(item) = items.next().await {
                 let Some(at) = network.arrival_time(from, to, label) else { break };
@@ -147,6 +151,7 @@ impl SimPeer {
                 }
             }
         });
+
         (arriving, SenderGuard(task.abort_handle()))
     }
 
@@ -190,8 +195,10 @@ impl Peer for SimPeer {
         let credentials = self.credentials(AdmissionKind::Raft);
         self.deliver(self.me, self.to, "connect").await?;
         let Listener { handler, context } = self.network.listener(self.to)?;
+
         let (arriving, guard) = self.send("append", requests);
         let input = self.receive(arriving);
+
         let (pipe, responses) = mpsc::channel(STREAM_CAPACITY);
         let network = self.network.clone();
         let from = self.to;
@@ -205,6 +212,7 @@ impl Peer for SimPeer {
                     return;
                 }
             };
+
             while let Some(response) = outgoing.next().await {
                 let Some(at) = network.arrival_time(from, to, "answer") else { return };
                 last = last.max(at);
@@ -212,8 +220,10 @@ impl Peer for SimPeer {
                     return;
                 }
             }
+
             let _ = pipe.send(StreamEvent::End).await;
         });
+
         let this = self.clone();
         Ok(Box::pin(futures::stream::unfold(Some((responses, guard)), move |open| {
             let this = this.clone();
@@ -227,6 +237,7 @@ impl Peer for SimPeer {
                 if !this.network.wait_for_arrival(this.to, this.me, at).await {
                     return Some((Err(this.connection_error()), None));
                 }
+
                 let response = response.map_err(to_peer_error);
                 let open = response.is_ok().then_some((responses, guard));
                 Some((response, open))
@@ -296,6 +307,7 @@ impl Peer for SimPeer {
         let installed = async {
             self.deliver(self.me, self.to, "snapshot").await?;
             let Listener { handler, context } = self.network.listener(self.to)?;
+
             let (arriving, _guard) = self.send("chunk", chunks);
             let input = self.receive(arriving);
             let credentials = self.credentials(AdmissionKind::Raft);
@@ -303,10 +315,12 @@ impl Peer for SimPeer {
                 credentials.admit(&handler)?;
                 handler.install_snapshot(input).await
             });
+
             let response = task.await.map_err(|_| self.connection_error())?;
             self.deliver(self.to, self.me, "snapshot").await?;
             response.map_err(to_peer_error)
         };
+
         true_time::timeout(SNAPSHOT_TIMEOUT, installed).await.map_err(|_| self.connection_error())?
     }
 

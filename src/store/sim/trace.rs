@@ -26,10 +26,12 @@ impl Trace {
     pub(crate) fn record(&mut self, what: &str, numbers: &[u64]) {
         let at = true_time::now() - self.start;
         tracing::debug!(target: "happening", ms = at.as_secs_f64() * 1e3, what, ?numbers);
+
         if self.recent.len() == MAX_RECENT {
             self.recent.pop_front();
         }
         self.recent.push_back((at, what.to_owned(), numbers.to_vec()));
+
         let now = at.as_nanos();
         let numbers = numbers.iter().flat_map(|number| number.to_le_bytes());
         for byte in what.bytes().chain(now.to_le_bytes()).chain(numbers) {

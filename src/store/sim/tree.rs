@@ -51,14 +51,17 @@ impl DiskAccess {
         if self.context.is_dead() {
             return Err(machine_off(path));
         }
+
         self.context.add_io_time(cost);
         let mut disk = self.disk.lock();
         disk.operations += 1;
+
         let faults = disk.faults;
         let random = faults.error_ppm > 0 && disk.chance.millionths(faults.error_ppm);
         if random || faults.error_at == Some(disk.operations) {
             return Err(io::Error::other(format!("{path}: input/output error")));
         }
+
         let random = faults.power_loss_ppm > 0 && disk.chance.millionths(faults.power_loss_ppm);
         Ok(random || faults.power_loss_at == Some(disk.operations))
     }

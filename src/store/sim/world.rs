@@ -121,8 +121,10 @@ impl World {
     /// The error with which its process would exit. The machine is then off.
     pub async fn start(&self, id: u64) -> Result<(), StoreError> {
         let (Some(_), None) = (current_executor(), self.process(id)) else { return Ok(()) };
+
         self.record("start", &[id]);
         let Some((context, config, environment)) = self.boot(id) else { return Err(StoreError::Closed) };
+
         let opened = spawn_in(&context, RaftStore::open_in(config, environment)).await;
         match opened.unwrap_or(Err(StoreError::Closed)) {
             Ok(store) => {
@@ -131,6 +133,7 @@ impl World {
                 let Some(machine) = machines.get_mut(&id).filter(|_| !context.is_dead()) else {
                     return Err(StoreError::Closed);
                 };
+
                 let listener = Listener { handler: store.peer_handler(), context: context.clone() };
                 self.network.attach(id, listener);
                 machine.starting = None;
@@ -158,6 +161,7 @@ impl World {
             machine.config.members = members;
             (machine.disk.clone(), machine.config.clone(), name)
         };
+
         let access = DiskAccess { disk, context: context.clone() };
         let tree = Arc::new(SimTree { access, root: format!("/m{id}") });
         let environment = Environment {
@@ -167,6 +171,7 @@ impl World {
             tree,
             segment_bytes: SEGMENT_BYTES,
         };
+
         Some((context, config, environment))
     }
 
@@ -189,10 +194,12 @@ impl World {
     pub fn crash(&self, id: u64, crash: Crash) {
         self.record("crash", &[id, u64::from(crash == Crash::Power)]);
         self.network.detach(id);
+
         let (starting, process, disk) = match self.machines.lock().get_mut(&id) {
             Some(machine) => (machine.starting.take(), machine.process.take(), machine.disk.clone()),
             None => return,
         };
+
         let context = starting.or_else(|| process.as_ref().map(|process| process.context.clone()));
         // A dead process was stopped by an injected power loss, which has already crashed its disk.
         if let Some(context) = context.filter(|context| !context.is_dead()) {

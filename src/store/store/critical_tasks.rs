@@ -17,11 +17,13 @@ impl CriticalTasks<'_> {
     pub(super) fn spawn(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         let task = self.runner.spawn(task);
         let core = Arc::downgrade(self.core);
+
         self.runner.spawn(async move {
             let outcome = match task.await {
                 Ok(()) => "ended early".to_owned(),
                 Err(error) => format!("ended: {error}"),
             };
+
             // On a regular shutdown the member is marked as stopped before its tasks exit.
             if let Some(core) = core.upgrade()
                 && core.check_running().is_ok()

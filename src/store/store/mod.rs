@@ -89,12 +89,15 @@ impl RaftStore {
         config.validate().map_err(StoreError::Storage)?;
         let cluster = grpc::cluster_metadata(&config.cluster_id).map_err(StoreError::Storage)?;
         let raft_config = raft_config(&config).map_err(|error| StoreError::Storage(error.to_string()))?;
+
         let Environment { runner, transport, tree, engines, segment_bytes } = environment;
         let runner = Arc::new(runner);
+
         let root = tree.clone();
         let lineage =
             rt::blocking(move || lineage::read(&*root)).await.map_err(storage_error)?.map_err(storage_error)?;
         transport.set_lineage(lineage);
+
         let settings = config.clone();
         let threads = runner.clone();
         let root = tree.clone();
@@ -120,6 +123,7 @@ impl RaftStore {
             metrics.clone(),
             lineage,
         );
+
         let (reads, readers) = ReadGate::new();
         let (forwarding, forwards) = Forwarding::new();
         let machine = StateMachine::new(loaded, published.clone(), disk.clone(), metrics.clone());
@@ -132,6 +136,7 @@ impl RaftStore {
         let tasks = CriticalTasks { runner: &runner, core: &core };
         tasks.spawn("linearizable reads", serve_reads(weak_core(), readers));
         tasks.spawn("forwarding", serve_forwarding(weak_core(), forwards));
+
         let renewal = Reencryptor {
             core: weak_core(),
             disk: disk.clone(),
@@ -140,16 +145,19 @@ impl RaftStore {
             snapshot: machine.snapshot(),
         };
         tasks.spawn("re-encryption", reencrypt(renewal));
+
         tasks.spawn("Raft", startup::run(core.clone(), Arc::new(raft_config), log, machine, tree.clone()));
         tasks.spawn("heartbeats", send_heartbeats(core.clone()));
         tasks.spawn("campaign timer", campaign_on_silence(core.clone()));
         tasks.spawn("storage alarm monitor", stop_on_alarm(weak_core(), core.alarm.clone()));
+
         let schedule = Schedule::starting_now(core.peer_handler.contacts().clone());
         tasks.spawn("health monitor", watch_health(weak_core(), schedule.clone()));
         tasks.spawn("disk monitor", watch_disk(weak_core(), schedule.clone()));
         tasks.spawn("history compaction", compact_history(weak_core(), schedule.clone()));
         tasks.spawn("log compaction", compact_log(weak_core(), tree.clone(), segment_bytes, schedule));
         tasks.spawn("membership reconciler", reconcile_members(weak_core()));
+
         if core.config.tiebreaker {
             tasks.spawn("leadership handover", hand_over_leadership(weak_core()));
         }
@@ -157,6 +165,7 @@ impl RaftStore {
         if let Some(register) = core.config.peers_file.clone() {
             tasks.spawn("peers file writer", sync_peers_file(weak_core(), register));
         }
+
         Ok(Arc::new(Self {
             core,
             cluster,
@@ -244,6 +253,7 @@ impl RaftStore {
 
     async fn stop(&self) {
         self.transfer_leadership().await;
+
         if let Some(raft) = self.core.raft.get() {
             self.core.end(StoreError::Closed);
             let raft = raft.clone();
@@ -256,10 +266,12 @@ impl RaftStore {
                 Err(_) => tracing::warn!("Raft did not stop within {} s", SHUTDOWN_TIMEOUT.as_secs()),
             }
         }
+
         let (stop, writers) = self.release();
         if rt::blocking(stop).await.is_err() {
             tracing::error!("a store thread panicked during shutdown");
         }
+
         for writer in writers {
             if self.core.alarm.reason().is_none() {
                 writer.wait().await;
@@ -267,6 +279,7 @@ impl RaftStore {
                 tracing::warn!("the disk is unresponsive; abandoning pending writes");
             }
         }
+
         self.lock.lock().take();
     }
 

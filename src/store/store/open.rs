@@ -33,9 +33,11 @@ impl OpenedStorage {
         let encryptor = Encryptor::open(tree.clone(), config.encryption.as_ref()).map_err(storage_error)?;
         let directory = DataDir::open(tree.clone(), engines).map_err(storage_error)?.with_encryptor(encryptor.clone());
         let directory = Arc::new(directory);
+
         let files = tree.directory("log").map_err(storage_error)?;
         let options = LogOptions::new(runner.clone(), segment_bytes, encryptor.clone());
         let open_log = || OpenLog::open(files, &config.cluster_id, config.member, options);
+
         let has_state = tree.exists("state").map_err(storage_error)?;
         let (opened, state) = if has_state {
             // The log is written past the page cache, so scanning it mostly waits for the disk.
@@ -44,13 +46,16 @@ impl OpenedStorage {
             // The state is created last, so that the directory still counts as new if creating the log fails.
             (open_log().map_err(storage_error)?, OpenState::open(&directory).map_err(storage_error)?)
         };
+
         let (log, log_thread) =
             LogStorage::start(opened, config.log_cache_bytes, runner, alarm).map_err(storage_error)?;
         if log.is_new() && !has_state {
             encryptor.mark_new();
         }
+
         let (disk, loaded, disk_thread) =
             disk::start(directory.clone(), state, runner, alarm).map_err(storage_error)?;
+
         let checked =
             check_consistent(&tree.display_path(), &log, &loaded).and_then(|()| check_level(&loaded, config.level));
         if let Err(error) = checked {
@@ -61,6 +66,7 @@ impl OpenedStorage {
             log_thread.join();
             return Err(error);
         }
+
         Ok(Self { directory, log, log_thread, disk, loaded, disk_thread })
     }
 }
@@ -73,12 +79,13 @@ fn check_consistent(path: &str, log: &LogStorage, loaded: &disk::Loaded) -> Resu
             format!("the state is there up to log entry {applied} and the log is gone")
         }
         (Some(purged), applied) if applied.is_none_or(|applied| applied < purged) => {
-            let found =
+            let extent =
                 applied.map_or_else(|| "is gone".to_owned(), |applied| format!("ends with log entry {applied}"));
-            format!("the state {found} and the log begins after entry {purged}")
+            format!("the state {extent} and the log begins after entry {purged}")
         }
         _ => return Ok(()),
     };
+
     Err(StoreError::Storage(format!("{path} is damaged: {problem}. {REPAIR_HINT}")))
 }
 

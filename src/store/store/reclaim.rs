@@ -52,10 +52,12 @@ impl RaftStore {
                 requested.map_err(|error| StoreError::Storage(error.to_string()))?;
                 rt::sleep(SNAPSHOT_POLL_INTERVAL).await;
             }
+
             let tree = self.tree.clone();
             if let Ok(Ok(sizes)) = rt::blocking(move || Sizes::measure(&*tree)).await {
                 *self.core.sizes.lock() = sizes;
             }
+
             Ok(())
         }
         .boxed()

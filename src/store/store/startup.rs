@@ -66,6 +66,7 @@ async fn start(
             core.transport.set_lineage(lineage);
             core.peer_handler.set_lineage(lineage);
         }
+
         let vote = match decision {
             Start::Initialize => {
                 initialize = true;
@@ -79,14 +80,17 @@ async fn start(
                 vote
             }
         };
+
         if let Some(vote) = vote {
             log.preset_vote(vote).await.map_err(storage_error)?;
         }
         log.log().set_rejoining(rejoining).map_err(storage_error)?;
     }
+
     // A member that has ever had entries may have granted a lease that its previous process knew of.
     let no_vote_until = (rejoining || log.last_index().is_some())
         .then(|| Instant::now() + Timing::from_profile(core.config.profile).lease());
+
     let factory = NetworkFactory::new(core);
     let weak_core = Arc::downgrade(core);
     let mut machine = machine.with_level(core.config.level, move |error| {
@@ -94,17 +98,20 @@ async fn start(
             core.end(error);
         }
     });
+
     // Raft needs a snapshot that covers the purged entries. It would otherwise take one after replaying the log, and
     // not start until everything replayed is written and flushed.
     if log.purged().is_some() {
         machine.snapshot_loaded_state().await.map_err(storage_error)?;
     }
+
     let raft = Raft::build(core.config.member, config, factory, log.clone(), machine).await;
     let raft = raft.map_err(|error| StoreError::Storage(error.to_string()))?;
     raft.runtime_config().elect(no_vote_until.is_none());
     raft.run();
     let _ = core.raft.set(raft.clone());
     core.peer_handler.open(raft.clone(), no_vote_until.is_none());
+
     if initialize {
         let members: BTreeMap<u64, Member> =
             core.config.members.iter().map(|member| (member.id, member.into())).collect();
@@ -112,6 +119,7 @@ async fn start(
             tracing::warn!(%error, "failed to initialize the cluster");
         }
     }
+
     if let Some(no_vote_until) = no_vote_until {
         let core = core.clone();
         let raft = raft.clone();
@@ -123,6 +131,7 @@ async fn start(
             }
         });
     }
+
     Ok(raft)
 }
 
@@ -138,6 +147,7 @@ async fn catch_up(core: &Core, log: LogStorage) -> bool {
             Err(_) => rt::sleep(RETRY_DELAY).await,
         }
     }
+
     let cleared = rt::blocking(move || log.log().set_rejoining(false)).await;
     match cleared {
         Ok(Ok(())) => {

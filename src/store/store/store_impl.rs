@@ -80,13 +80,16 @@ impl Store for RaftStore {
             }),
             ..StoreStatus::default()
         };
+
         let Some(raft) = self.core.raft.get() else {
             return status;
         };
+
         let metrics = raft.metrics();
         let metrics = metrics.borrow_watched();
         status.last_log = metrics.last_log_index.unwrap_or(0);
         status.committed = metrics.cluster_committed.map_or(0, |id| id.index());
+
         // Use the committed membership: an uncommitted one may be lost with the leader.
         let membership = self.core.published.membership();
         status.members = membership
@@ -100,6 +103,7 @@ impl Store for RaftStore {
                 matched: metrics.replication.as_ref().and_then(|all| all.get(id)).and_then(|m| m.map(|id| id.index())),
             })
             .collect();
+
         status
     }
 }

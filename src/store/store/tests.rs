@@ -99,19 +99,23 @@ async fn log_write_error_stops_member_and_loses_no_acknowledged_write() {
         let directory = tempfile::tempdir().unwrap();
         let log = FaultyFiles::default();
         let store = open(directory.path(), &log).await;
+
         let mut acknowledged = 0;
         while acknowledged < 30 {
             write(&store, acknowledged).await.unwrap();
             acknowledged += 1;
         }
+
         log.fail(after, Fault::Error);
         while acknowledged < 1_000 && write(&store, acknowledged).await.is_ok() {
             acknowledged += 1;
         }
+
         let mut ended = store.ended();
         let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
         let reason = reason.expect("the member did not stop").unwrap().clone();
         assert!(matches!(reason, Some(StoreError::Storage(_))), "{reason:?}");
+
         let health = store.health().borrow().clone();
         assert!(!health.ready && !health.reason.is_empty(), "{health:?}");
         assert!(matches!(store.read().await, Err(StoreError::Storage(_))));
@@ -134,8 +138,10 @@ async fn exiting_task_stops_member() {
         let directory = tempfile::tempdir().unwrap();
         let store = open(directory.path(), &FaultyFiles::default()).await;
         write(&store, 0).await.unwrap();
+
         let tasks = CriticalTasks { runner: &store.runner, core: &store.core };
         tasks.spawn("this part", async move { assert!(!panics, "on purpose") });
+
         let mut ended = store.ended();
         let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
         let reason = reason.expect("the member did not stop").unwrap().clone();

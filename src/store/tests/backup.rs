@@ -39,17 +39,21 @@ async fn restored_cluster_has_all_objects_a_higher_revision_and_no_history() {
     }
     let delete = Txn { ops: vec![Op::Delete { key: key("k7") }], ..Txn::default() };
     cluster.store(1).propose(delete).await.unwrap();
+
     let before = cluster.store(2).read().await.unwrap();
     let file = backup_bytes(&before);
+
     // Clients have seen this write, but it is lost with the cluster.
     cluster.store(1).propose(create("later", "x")).await.unwrap();
     crash_all(&mut cluster).await;
 
     let error = restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await;
     assert!(error.unwrap_err().to_string().contains("holds data already"));
+
     for id in 1..=3 {
         wipe(&cluster, id);
     }
+
     let mut broken = file.clone();
     let at = broken.len() - 60;
     broken[at] ^= 1;
@@ -61,6 +65,7 @@ async fn restored_cluster_has_all_objects_a_higher_revision_and_no_history() {
     let restored = restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await.unwrap();
     assert_eq!(restored.objects, 39);
     assert!(restored.revision > before.revision() + 1_000_000_000_000 && restored.epoch > before.epoch());
+
     for id in 1..=3 {
         cluster.run(id).await;
     }
@@ -74,19 +79,23 @@ async fn restored_cluster_has_all_objects_a_higher_revision_and_no_history() {
             assert!(view.changes_after(&Resource::from("never"), old).is_err());
         }
     }
+
     let Outcome::Committed(revisions) = cluster.store(2).propose(create("new", "x")).await.unwrap() else {
         panic!("not committed");
     };
     assert_eq!(revisions, [restored.revision + 1]);
+
     // The cluster survives the loss of any member and a full restart. First wait for any member that joined late to
     // catch up.
     for id in 1..=3 {
         cluster.ready(id).await;
     }
+
     let leader = cluster.leader().await;
     let survivor = cluster.follower().await;
     cluster.crash(leader).await;
     assert!(committed(&cluster.store(survivor).propose(create("newer", "x")).await.unwrap()));
+
     let content_before = content(&cluster.store(survivor).read().await.unwrap());
     crash_all(&mut cluster).await;
     for id in 1..=3 {
@@ -125,13 +134,16 @@ async fn repeated_restores_use_ever_higher_revisions() {
     for n in 0..20 {
         cluster.store(1).propose(put(&format!("k{n}"), "x")).await.unwrap();
     }
+
     let file = backup_bytes(&cluster.store(1).read().await.unwrap());
     let mut newest = cluster.store(1).read().await.unwrap();
+
     for round in 0..3 {
         cluster.crash(1).await;
         wipe(&cluster, 1);
         let restored = restore(&cluster.config(1), &mut Reader::open(&file[..], None).unwrap()).await.unwrap();
         assert!(restored.revision > newest.revision() && restored.epoch > newest.epoch(), "{round}: {restored:?}");
+
         cluster.run(1).await;
         for n in 0..20 {
             cluster.store(1).propose(create(&format!("new{n}"), "x")).await.unwrap();
@@ -143,6 +155,7 @@ async fn repeated_restores_use_ever_higher_revisions() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
     let mut cluster = Cluster::start(1, |_| {}).await;
+
     let host = cluster.add_host(2);
     let name = host.name;
     let address = host.address.to_string();
@@ -150,9 +163,11 @@ async fn a_learner_is_recovered_only_when_its_single_voter_is_gone() {
     cluster.change(add).await;
     cluster.run(2).await;
     cluster.ready(2).await;
+
     cluster.crash(2).await;
     let error = Recovery::plan(&cluster.config(2)).await.err().expect("it would form a second cluster");
     assert!(error.to_string().contains("start this master instead"), "{error}");
+
     cluster.crash(1).await;
     Recovery::plan(&cluster.config(2)).await.unwrap().close().await.unwrap();
 }
@@ -174,15 +189,18 @@ async fn recovery_lists_a_learner_at_a_lost_voters_address_but_counts_no_vote() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn recovery_is_refused_if_a_learner_at_a_voters_address_knows_newer_voters() {
     let mut cluster = Cluster::start(3, |_| {}).await;
+
     cluster.crash(3).await;
     cluster.leader().await;
     cluster.join(None).await;
     cluster.join(None).await;
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
+
     cluster.crash(1).await;
     cluster.leader().await;
     let learner = cluster.join_at_address_of(1).await;
     cluster.ready(learner).await;
+
     cluster.crash(2).await;
     let error = Recovery::plan(&cluster.config(3)).await.err().expect("member 3 is out of date");
     assert!(error.to_string().contains("start this master instead"), "{error}");

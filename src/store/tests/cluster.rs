@@ -15,14 +15,17 @@ async fn writes_through_any_member_are_read_on_all() {
         let name = format!("through-{id}");
         let outcome = cluster.store(id).propose(create(&name, "x")).await.unwrap();
         assert!(committed(&outcome), "{outcome:?}");
+
         // The write is visible at once in the proposer's view, and to a linearizable read on every member.
         assert!(cluster.store(id).view().get(&key(&name)).is_some());
         for other in cluster.ids() {
             assert!(cluster.store(other).read().await.unwrap().get(&key(&name)).is_some());
         }
+
         let again = cluster.store(id).propose(create(&name, "x")).await.unwrap();
         assert!(matches!(again, Outcome::Failed { compare: 0, .. }), "{again:?}");
     }
+
     for id in cluster.ids() {
         cluster.ready(id).await;
         assert_eq!(cluster.store(id).status().members.len(), 3);
@@ -62,17 +65,21 @@ async fn acknowledged_writes_survive_leader_crash() {
             let outcome = cluster.store(cluster.ids()[0]).propose(create(&format!("r{round}-{n}"), "x")).await.unwrap();
             assert!(committed(&outcome));
         }
+
         let leader = cluster.leader().await;
         let survivor = cluster.follower().await;
         let store = cluster.store(survivor);
         cluster.crash(leader).await;
+
         let crashed = Instant::now();
         assert!(committed(&store.propose(create(&format!("after-{round}"), "x")).await.unwrap()));
         println!("from leader crash to the next acknowledged write: {:?}", crashed.elapsed());
+
         let view = store.read().await.unwrap();
         for n in 0..20 {
             assert!(view.get(&key(&format!("r{round}-{n}"))).is_some());
         }
+
         cluster.run(leader).await;
         cluster.leader().await;
         assert_eq!(content(&cluster.store(leader).read().await.unwrap()), content(&store.read().await.unwrap()));
@@ -84,6 +91,7 @@ async fn forwarded_write_applies_once_despite_leader_crash() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let stop = Arc::new(AtomicBool::new(false));
     let leader = cluster.leader().await;
+
     let mut writers = Vec::new();
     for writer in 0..8 {
         let survivors: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
@@ -104,21 +112,25 @@ async fn forwarded_write_applies_once_despite_leader_crash() {
             names
         }));
     }
+
     tokio::time::sleep(Duration::from_millis(300)).await;
     cluster.crash(leader).await;
     let next = cluster.leader().await;
     tokio::time::sleep(Duration::from_millis(300)).await;
     stop.store(true, Ordering::Relaxed);
+
     let mut total = 0;
     let mut names = Vec::new();
     for writer in writers {
         names.extend(writer.await.unwrap());
     }
+
     let view = cluster.store(next).read().await.unwrap();
     for name in &names {
         total += 1;
         assert!(view.get(&key(name)).is_some(), "{name} was acknowledged and is gone");
     }
+
     // One revision each: nothing was applied twice.
     assert_eq!(view.revision(), total);
     println!("{total} writes around the leader crash");
@@ -130,6 +142,7 @@ async fn wiped_member_recovers_from_snapshot() {
     for n in 0..400 {
         cluster.store(1).propose(put(&format!("k{}", n % 50), &n.to_string())).await.unwrap();
     }
+
     let wiped = cluster.follower().await;
     cluster.crash(wiped).await;
     std::fs::remove_dir_all(cluster.directory(wiped)).unwrap();
@@ -137,10 +150,12 @@ async fn wiped_member_recovers_from_snapshot() {
         let id = cluster.ids()[0];
         cluster.store(id).propose(put(&format!("k{}", n % 50), &n.to_string())).await.unwrap();
     }
+
     cluster.run(wiped).await;
     let leader = cluster.leader().await;
     let expected = content(&cluster.store(leader).read().await.unwrap());
     assert_eq!(content(&cluster.store(wiped).read().await.unwrap()), expected);
+
     // The wiped member votes again: it and the third member form a quorum without the old leader.
     cluster.ready(wiped).await;
     let started = Instant::now();
@@ -157,12 +172,14 @@ async fn all_members_restart_with_state_and_history() {
         cluster.store(1 + n % 3).propose(put(&format!("k{}", n % 9), &n.to_string())).await.unwrap();
     }
     let before = content(&cluster.store(1).read().await.unwrap());
+
     for id in cluster.ids() {
         cluster.crash(id).await;
     }
     for id in 1..=3 {
         cluster.run(id).await;
     }
+
     cluster.leader().await;
     for id in 1..=3 {
         assert_eq!(content(&cluster.store(id).read().await.unwrap()), before);
@@ -176,21 +193,26 @@ async fn shutdown_transfers_leadership() {
     let leader = cluster.leader().await;
     let survivor = cluster.follower().await;
     let store = cluster.store(leader);
+
     let started = Instant::now();
     store.shutdown().await;
+
     let known_leaders = || -> Vec<_> {
         let others = cluster.ids().into_iter().filter(|id| *id != leader);
         others.map(|id| cluster.store(id).leadership().borrow().leader).collect()
     };
     let transferred = || known_leaders().iter().flatten().any(|next| *next != leader);
+
     // The followers may learn of the transfer slightly later. An election would start only after twice this time.
     let stopped = Instant::now();
     while !transferred() && stopped.elapsed() < Duration::from_millis(300) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert!(transferred(), "{:?} lead after {leader}", known_leaders());
+
     assert!(committed(&cluster.store(survivor).propose(create("after", "x")).await.unwrap()));
     println!("shut down and written elsewhere after {:?}", started.elapsed());
+
     assert!(matches!(store.propose(create("late", "x")).await, Err(StoreError::Closed)));
     assert!(!store.health().borrow().ready);
 }
@@ -202,11 +224,14 @@ async fn reads_and_writes_fail_without_quorum() {
     let ids = cluster.ids();
     cluster.crash(ids[1]).await;
     cluster.crash(ids[2]).await;
+
     let store = cluster.store(ids[0]);
     let read = store.read().await;
     assert!(matches!(read, Err(StoreError::NoLeader(_))), "{read:?}", read = read.map(|v| v.revision()));
+
     let write = store.propose(create("lost", "x")).await;
     assert!(matches!(write, Err(StoreError::Unknown { .. } | StoreError::NoLeader(_))), "{write:?}");
+
     assert!(!store.health().borrow().ready);
     assert!(matches!(store.at_least(1 << 40, Duration::from_millis(10)).await, Err(StoreError::Behind { .. })));
 }
@@ -215,15 +240,18 @@ async fn reads_and_writes_fail_without_quorum() {
 async fn rejects_peers_of_another_cluster_or_role() {
     let cluster = Cluster::start(3, stable_leader).await;
     let term = cluster.store(1).status().term;
+
     for (id, organisation) in [("other", MASTERS), ("test", "raftsman:nodes")] {
         let outsider = cluster.open_outsider(id, organisation).await;
         // Its discovery request is rejected, so it neither joins nor forms a cluster.
         tokio::time::sleep(Duration::from_millis(500)).await;
         let status = outsider.status();
         assert_eq!((status.term, status.leader, status.last_log), (0, None, 0), "{id} {organisation}");
+
         tokio::task::spawn_blocking(move || outsider.crash()).await.unwrap();
         std::fs::remove_dir_all(cluster.directory(1).with_file_name("foreign")).unwrap();
     }
+
     assert_eq!(cluster.store(1).status().term, term);
 }
 
@@ -237,6 +265,7 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
     .await;
     let leader = cluster.leader().await;
     let term = cluster.store(leader).status().term;
+
     let text = "x".repeat(3 << 19);
     let mut written = 0;
     let mut rejected = 0;
@@ -247,6 +276,7 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
             let txn = put(&format!("k{writer}"), &text);
             burst.spawn(async move { store.propose(txn).await });
         }
+
         while let Some(outcome) = burst.join_next().await {
             match outcome.unwrap() {
                 Ok(outcome) => {
@@ -258,9 +288,11 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
             }
         }
     }
+
     // Each member admits five of its eight writes at once; the leader admits five of the ten forwarded ones.
     assert!(written >= 20 && rejected > 0, "{written} written, {rejected} refused");
     assert_eq!(cluster.store(leader).status().term, term, "the leader changed");
+
     // All queues drain, and the metrics count the rejections.
     let mut counted = 0;
     for id in 1..=3 {
@@ -269,6 +301,7 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
             let line = metrics.lines().find_map(|line| line.strip_prefix(name)).unwrap_or_else(|| panic!("{name}"));
             line.trim().parse::<u64>().unwrap()
         };
+
         for queue in ["proposals", "forwarded"] {
             let bytes = format!("raftsman_store_queue_bytes{{queue=\"{queue}\"}}");
             // The member may be compacting history: that is a proposal, too.
@@ -277,9 +310,11 @@ async fn burst_of_large_writes_is_shed_without_leader_change() {
         for queue in ["proposals", "forwarded"] {
             counted += value(&format!("raftsman_store_requests_refused_total{{queue=\"{queue}\"}}"));
         }
+
         assert!(value("raftsman_store_proposal_duration_seconds_count") > 0);
         assert!(value("raftsman_raft_entries_applied_total") >= 20);
     }
+
     assert!(counted >= rejected, "{counted} counted, {rejected} seen");
 }
 
@@ -291,6 +326,7 @@ async fn reads_are_linearizable_with_and_without_leases() {
             if leases { |config| config.profile = Profile::Wan } else { |config| config.lease_reads = false };
         let cluster = Cluster::start(3, settings).await;
         let leader = cluster.leader().await;
+
         for n in 0..60u64 {
             let writer = 1 + n % 3;
             let reader = 1 + (n / 3) % 3;
@@ -299,6 +335,7 @@ async fn reads_are_linearizable_with_and_without_leases() {
             let view = cluster.store(reader).read().await.unwrap();
             assert!(view.get(&key(&name)).is_some(), "{name} by {writer} is not seen by {reader}, leases: {leases}");
         }
+
         // With lease reads, the leader runs read rounds only right after its election.
         let metrics = cluster.store(leader).metrics();
         let rounds = metrics.lines().find_map(|line| line.strip_prefix("raftsman_store_read_rounds_total "));

@@ -31,6 +31,7 @@ async fn writes_until_killed() {
     let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
         return;
     };
+
     let store = open(Path::new(&directory)).await;
     let mut writers = Vec::new();
     for writer in 0..4 {
@@ -40,12 +41,14 @@ async fn writes_until_killed() {
             for n in 0.. {
                 let name = format!("r{round}-w{writer}-{n}");
                 assert!(committed(&store.propose(create(&name, "x")).await.unwrap()));
+
                 let mut out = std::io::stdout().lock();
                 writeln!(out, "ack {name}").unwrap();
                 out.flush().unwrap();
             }
         }));
     }
+
     for writer in writers {
         writer.await.unwrap();
     }
@@ -65,9 +68,11 @@ async fn killed_member_keeps_acknowledged_writes() {
     let seconds = std::env::var(SECONDS_ENV).map_or(20, |seconds| seconds.parse().unwrap());
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let directory = tempfile::tempdir().unwrap();
+
     let mut acknowledged: Vec<String> = Vec::new();
     let mut rng = seconds;
     let mut kills = 0u64;
+
     // The store is checked after every fifth kill, so the run ends with one of those.
     while kills == 0 || !kills.is_multiple_of(5) || Instant::now() < deadline {
         kills += 1;
@@ -79,6 +84,7 @@ async fn killed_member_keeps_acknowledged_writes() {
             .stderr(Stdio::inherit())
             .spawn()
             .unwrap();
+
         let out = BufReader::new(child.stdout.take().unwrap());
         let (first_ack_tx, first_ack_rx) = std::sync::mpsc::channel();
         let reader = std::thread::spawn(move || {
@@ -93,6 +99,7 @@ async fn killed_member_keeps_acknowledged_writes() {
             }
             names
         });
+
         // Every fourth kill hits the store while it opens, the others while it writes.
         if !kills.is_multiple_of(4) {
             first_ack_rx.recv_timeout(Duration::from_secs(30)).expect("nothing was acknowledged");
@@ -101,19 +108,23 @@ async fn killed_member_keeps_acknowledged_writes() {
         child.kill().unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(SIGKILL), "the writer failed before kill {kills}");
         acknowledged.extend(reader.join().unwrap());
+
         if !kills.is_multiple_of(5) {
             continue;
         }
+
         let store = open(directory.path()).await;
         let view = store.read().await.unwrap();
         for name in &acknowledged {
             assert!(view.get(&key(name)).is_some(), "{name} was acknowledged and is gone");
         }
+
         // No duplicates and no gaps: there are as many objects as revisions.
         let objects = view.list(&key("x").resource, None).count() as u64;
         assert_eq!(objects, view.revision());
         store.shutdown().await;
     }
+
     println!("{} acknowledged writes, {kills} kills", acknowledged.len());
     assert!(!acknowledged.is_empty());
 }

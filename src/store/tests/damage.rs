@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 /// Lists the files in `directory` with this prefix and suffix, sorted by name.
 fn files(directory: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
-    let mut found: Vec<PathBuf> = fs::read_dir(directory)
+    let mut paths: Vec<PathBuf> = fs::read_dir(directory)
         .unwrap()
         .map(|entry| entry.unwrap().path())
         .filter(|path| {
@@ -16,8 +16,9 @@ fn files(directory: &Path, prefix: &str, suffix: &str) -> Vec<PathBuf> {
             name.starts_with(prefix) && name.ends_with(suffix)
         })
         .collect();
-    found.sort();
-    found
+
+    paths.sort();
+    paths
 }
 
 fn flip_bit(path: &Path, offset: usize) {
@@ -64,23 +65,27 @@ async fn corrupt_member_fails_to_open_and_recovers_when_wiped() {
         }),
         ("the state is damaged", |root| set_len(&files(&root.join("state"), "MANIFEST-", "").pop().unwrap(), 20)),
     ];
+
     for (text, corrupt) in CORRUPTIONS.iter().chain(&more) {
         for n in 0..150 {
             written += 1;
             cluster.store(cluster.ids()[0]).propose(put(&format!("k{}", n % 50), &written.to_string())).await.unwrap();
         }
+
         let victim = cluster.follower().await;
         // A clean shutdown flushes the state and purges the log.
         let store = cluster.store(victim);
         store.shutdown().await;
         drop(store);
         cluster.crash(victim).await;
+
         let root = cluster.directory(victim);
         corrupt(&root);
         let refused = RaftStore::open(cluster.config(victim)).await.err();
         let Some(StoreError::Storage(message)) = refused else {
             panic!("{text}: {refused:?}");
         };
+
         println!("{message}\n");
         assert!(message.contains(text) && message.contains(&*root.to_string_lossy()), "{text}: {message}");
         assert!(message.contains("damaged") && message.contains("To repair it"), "{text}: {message}");
@@ -101,11 +106,13 @@ async fn truncated_manifest_is_rejected_or_member_catches_up() {
         let first = cluster.ids()[0];
         cluster.store(first).propose(put(&format!("k{}", n % 50), &n.to_string())).await.unwrap();
     }
+
     let victim = cluster.follower().await;
     let store = cluster.store(victim);
     store.shutdown().await;
     drop(store);
     cluster.crash(victim).await;
+
     let manifest = files(&cluster.directory(victim).join("state"), "MANIFEST-", "").pop().unwrap();
     let whole = fs::read(&manifest).unwrap();
     for size in (0..whole.len()).rev().step_by(whole.len() / 12) {
@@ -120,6 +127,7 @@ async fn truncated_manifest_is_rejected_or_member_catches_up() {
                 tokio::task::spawn_blocking(move || opened.crash()).await.unwrap();
             }
         }
+
         cluster.run(victim).await;
         let expected = content(&cluster.store(cluster.leader().await).read().await.unwrap());
         assert_eq!(content(&cluster.store(victim).read().await.unwrap()), expected, "{size} bytes");

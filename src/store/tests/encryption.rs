@@ -62,12 +62,14 @@ fn content(view: &View) -> Vec<String> {
 
 /// Lists the files below `directory` that contain `text`.
 fn files_containing(directory: &Path, text: &str) -> Vec<String> {
-    let found = Command::new("grep").env("LC_ALL", "C").args(["-rlaF", text]).arg(directory).output().unwrap();
+    let output = Command::new("grep").env("LC_ALL", "C").args(["-rlaF", text]).arg(directory).output().unwrap();
+
     // A running member may delete an old snapshot or segment during the search.
-    let errors = String::from_utf8_lossy(&found.stderr);
+    let errors = String::from_utf8_lossy(&output.stderr);
     let is_complete = errors.lines().all(|error| error.ends_with(": No such file or directory"));
-    assert!(found.status.code().is_some() && is_complete, "{found:?}");
-    String::from_utf8_lossy(&found.stdout).lines().map(str::to_owned).collect()
+    assert!(output.status.code().is_some() && is_complete, "{output:?}");
+
+    String::from_utf8_lossy(&output.stdout).lines().map(str::to_owned).collect()
 }
 
 async fn wait_for_reencryption(cluster: &Cluster) {
@@ -111,12 +113,15 @@ async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
         cluster.run(id).await;
         cluster.ready(id).await;
     }
+
     put(&cluster, "secrets", SECRET_TEXT, 10).await;
     let expected = content(&cluster.store(1).read().await.unwrap());
     assert_eq!((expected.len(), report_levels(&cluster, [2, 2, 2]).await), (60, 2));
+
     wait_for_reencryption(&cluster).await;
     assert_eq!(content(&cluster.store(1).read().await.unwrap()), expected);
     assert_encrypted(&cluster, "after re-encryption");
+
     put(&cluster, "secrets", SECRET_TEXT, 70).await;
     put(&cluster, "configmaps", PUBLIC_TEXT, 5).await;
     assert_encrypted(&cluster, "afterwards");
@@ -127,6 +132,7 @@ async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
     (1..=3).for_each(|id| cluster.store(id).rotate_key().unwrap());
     assert_ne!(key(1), old);
     wait_for_reencryption(&cluster).await;
+
     let keys = cluster.directory(1).with_extension("key");
     let count = || std::fs::read_to_string(&keys).unwrap().lines().filter(|line| !line.starts_with('#')).count();
     // The old key is deleted shortly after it is no longer needed.
@@ -135,11 +141,13 @@ async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
         assert!(start.elapsed() < Duration::from_secs(120), "{} keys are left", count());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     let victim = cluster.follower().await;
     cluster.crash(victim).await;
     std::fs::remove_dir_all(cluster.directory(victim)).unwrap();
     cluster.run(victim).await;
     cluster.ready(victim).await;
+
     wait_for_reencryption(&cluster).await;
     assert_encrypted(&cluster, "after key rotation");
     let now = content(&cluster.store(victim).read().await.unwrap());
@@ -150,10 +158,12 @@ async fn unencrypted_directory_opens_and_is_encrypted_after_upgrade() {
     let file = cluster.directory(victim).with_extension("key");
     let aside = file.with_extension("aside");
     std::fs::rename(&file, &aside).unwrap();
+
     let refused = RaftStore::open(cluster.config(victim)).await.err().unwrap().to_string();
     println!("{refused}");
     assert!(refused.contains(&*file.to_string_lossy()) && refused.contains("is missing"), "{refused}");
     assert!(!file.exists());
+
     std::fs::rename(&aside, &file).unwrap();
     cluster.run(victim).await;
     cluster.ready(victim).await;

@@ -18,9 +18,11 @@ fn run_with_mount(test: &str, script: &str) -> Option<PathBuf> {
     if let Ok(mount) = std::env::var(MOUNT_ENV) {
         return Some(mount.into());
     }
+
     let root = tempfile::tempdir().unwrap();
     let mount = root.path().join("mount");
     std::fs::create_dir(&mount).unwrap();
+
     let output = Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-ec"])
         .arg(format!("{script}\nexec \"$0\" --exact {}::{test} --nocapture", file_module()))
@@ -30,11 +32,13 @@ fn run_with_mount(test: &str, script: &str) -> Option<PathBuf> {
         .env(MOUNT_ENV, &mount)
         .output()
         .unwrap();
+
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     // A filter that matches no test also exits successfully.
     let ran = output.status.success() && out.contains("1 passed");
     assert!(ran, "{test} failed in the mount namespace: {}\n{out}\n{err}", output.status);
+
     println!("{out}");
     None
 }
@@ -56,6 +60,7 @@ async fn open(directory: &Path, snapshot_every: u64) -> Arc<RaftStore> {
 async fn write_until_stopped(store: &RaftStore, names: &mut Vec<String>, size: usize) -> String {
     let mut ended = store.ended();
     let text = "x".repeat(size);
+
     for _ in 0..4000 {
         let name = format!("n{}", names.len());
         match store.propose(create(&name, &text)).await {
@@ -66,15 +71,18 @@ async fn write_until_stopped(store: &RaftStore, names: &mut Vec<String>, size: u
             Err(_) => break,
         }
     }
+
     let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
     let reason = reason.expect("the member did not stop").unwrap().clone();
     let Some(StoreError::Storage(reason)) = reason else {
         panic!("the member stopped for another reason: {reason:?}");
     };
+
     let health = store.health().borrow().clone();
     assert!(!health.ready && health.reason.contains(&reason), "{health:?}");
     assert!(matches!(store.read().await, Err(StoreError::Storage(_))));
     assert!(matches!(store.propose(create("late", "x")).await, Err(StoreError::Storage(_))));
+
     println!("after {} writes: {reason}", names.len());
     reason
 }
@@ -105,9 +113,11 @@ async fn check_full_disk(directory: &Path, snapshot_every: u64, size: usize) {
         assert!(committed(&store.propose(create(&name, "x")).await.unwrap()));
         names.push(name);
     }
+
     let ballast = fill_disk(directory);
     let reason = write_until_stopped(&store, &mut names, size).await;
     assert!(reason.contains("No space left on device"), "{reason}");
+
     store.shutdown().await;
     drop(store);
     std::fs::remove_file(ballast).unwrap();
@@ -136,6 +146,7 @@ async fn full_disk_stops_member_on_state_write() {
 async fn read_only_disk_stops_member() {
     let script = "truncate -s 200m \"$IMAGE\"\nmkfs.ext4 -q -m0 \"$IMAGE\"\nmount -o loop,errors=remount-ro \"$IMAGE\" \"$MOUNT\"";
     let Some(directory) = run_with_mount("read_only_disk_stops_member", script) else { return };
+
     let mut names = Vec::new();
     let store = open(&directory, 20_000).await;
     for n in 0..100 {
@@ -143,9 +154,11 @@ async fn read_only_disk_stops_member() {
         assert!(committed(&store.propose(create(&name, "x")).await.unwrap()));
         names.push(name);
     }
+
     shell("echo 1 > /sys/fs/ext4/$(basename $(findmnt -n -o SOURCE \"$MOUNT\"))/trigger_fs_error");
     let reason = write_until_stopped(&store, &mut names, 2048).await;
     assert!(reason.contains("Read-only file system") || reason.contains("Input/output error"), "{reason}");
+
     store.shutdown().await;
     drop(store);
     shell("umount \"$MOUNT\" && mount -o loop \"$IMAGE\" \"$MOUNT\"");

@@ -15,6 +15,7 @@ pub async fn report_levels(cluster: &Cluster, levels: [u32; 3]) -> u32 {
             assert!(committed(&cluster.store(id).propose(txn).await.unwrap()));
         }
     }
+
     let leader = cluster.leader().await;
     let store = cluster.store(leader);
     let view = store.read().await.unwrap();
@@ -22,6 +23,7 @@ pub async fn report_levels(cluster: &Cluster, levels: [u32; 3]) -> u32 {
     if let Some(txn) = level::raise(&view, &[1, 2, 3], term) {
         assert!(committed(&store.propose(txn).await.unwrap()));
     }
+
     level::cluster_level(&store.read().await.unwrap())
 }
 
@@ -39,6 +41,7 @@ async fn assert_serves(cluster: &Cluster, round: &str) {
 async fn mixed_cluster_serves_raises_level_when_upgraded_and_rejects_downgrade() {
     let mut cluster = Cluster::start(3, |config| config.level = 1).await;
     assert_eq!(report_levels(&cluster, [1, 1, 1]).await, 1);
+
     // Upgrade the members one by one.
     cluster.settings = |config| config.level = 2;
     for (new, levels) in [(2, [1, 2, 1]), (3, [1, 2, 2])] {
@@ -48,12 +51,14 @@ async fn mixed_cluster_serves_raises_level_when_upgraded_and_rejects_downgrade()
         assert_eq!(report_levels(&cluster, levels).await, 1, "the level was raised with an old member in the cluster");
         assert_serves(&cluster, &format!("with-{new}")).await;
     }
+
     // An old member can still restart without upgrading.
     cluster.settings = |config| config.level = 1;
     cluster.crash(1).await;
     cluster.run(1).await;
     cluster.ready(1).await;
     assert_serves(&cluster, "old-again").await;
+
     cluster.settings = |config| config.level = 2;
     cluster.crash(1).await;
     cluster.run(1).await;
@@ -67,12 +72,14 @@ async fn mixed_cluster_serves_raises_level_when_upgraded_and_rejects_downgrade()
     store.shutdown().await;
     drop(store);
     cluster.crash(old).await;
+
     cluster.settings = |config| config.level = 1;
     // Repeated, to check that a failed open leaves nothing behind that affects the next.
     for _ in 0..10 {
         let refused = RaftStore::open(cluster.config(old)).await.err();
         assert!(matches!(refused, Some(StoreError::TooOld { required: 2, supported: 1 })), "{refused:?}");
     }
+
     cluster.settings = |config| config.level = 2;
     cluster.run(old).await;
     cluster.ready(old).await;
@@ -85,17 +92,20 @@ async fn old_binary_stops_at_entry_that_raises_level() {
     let store = cluster.store(1);
     let report = level::report(&store.read().await.unwrap(), 1, 2, "0.0.0").unwrap();
     assert!(committed(&store.propose(report).await.unwrap()));
+
     let term = store.leadership().borrow().leading.unwrap();
     let raise = level::raise(&store.read().await.unwrap(), &[1], term).unwrap();
     assert!(store.propose(raise).await.is_err());
     assert!(store.propose(create("later", "x")).await.is_err());
     drop(store);
+
     // After a restart the member stops at the same entry, until its binary is upgraded.
     for again in [false, true] {
         if again {
             cluster.crash(1).await;
             cluster.run(1).await;
         }
+
         let store = cluster.store(1);
         let mut ended = store.ended();
         let ended = tokio::time::timeout(Duration::from_secs(20), ended.wait_for(Option::is_some)).await;
@@ -103,6 +113,7 @@ async fn old_binary_stops_at_entry_that_raises_level() {
         assert!(matches!(reason, Some(StoreError::TooOld { required: 2, supported: 1 })), "{reason:?}");
         assert_eq!(level::cluster_level(&store.view()), 0, "the member applied an unsupported level");
     }
+
     cluster.settings = |config| config.level = 2;
     cluster.crash(1).await;
     cluster.run(1).await;

@@ -24,6 +24,7 @@ impl Load {
         static LOADS: AtomicUsize = AtomicUsize::new(0);
         let load = LOADS.fetch_add(1, Ordering::Relaxed);
         let stop = Arc::new(AtomicBool::new(false));
+
         let writer = |(index, store): (usize, &Arc<RaftStore>)| {
             let store = store.clone();
             let stop = stop.clone();
@@ -38,6 +39,7 @@ impl Load {
                 names
             })
         };
+
         Self { writers: stores.iter().enumerate().map(writer).collect(), stop }
     }
 
@@ -61,18 +63,22 @@ impl Load {
 async fn three_become_five_three_one_and_three_again_under_load() {
     let mut cluster = Cluster::start(3, |config| config.snapshot_every = 256).await;
     let load = Load::start(&[cluster.store(1), cluster.store(1)]);
+
     cluster.join(None).await;
     cluster.join(None).await;
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
+
     for gone in [2, 3, 4, 5] {
         cluster.change(remove(gone)).await;
         cluster.crash(gone).await;
         let left: Vec<u64> = (1..=5).filter(|id| *id == 1 || *id > gone).collect();
         cluster.wait_for_voters(&left).await;
     }
+
     cluster.join(None).await;
     cluster.join(None).await;
     cluster.wait_for_voters(&[1, 6, 7]).await;
+
     let written = load.finish(&cluster.store(7)).await;
     println!("{written} writes");
     assert!(written > 0);
@@ -85,14 +91,17 @@ async fn the_leader_is_removed_without_a_failed_write() {
         let leader = cluster.leader().await;
         let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
         let load = Load::start(&[cluster.store(others[0]), cluster.store(others[1])]);
+
         cluster.change(remove(leader)).await;
         cluster.wait_for_voters_except(leader, &others).await;
         assert!(load.finish(&cluster.store(others[0])).await > 0);
+
         // The old leader learns of its removal, reports it and stops serving.
         let mut ended = cluster.store(leader).ended();
         let reason = tokio::time::timeout(Duration::from_secs(20), ended.wait_for(Option::is_some)).await;
         let reason = reason.unwrap().unwrap().clone();
         assert!(matches!(reason, Some(StoreError::Removed(_))), "{reason:?}");
+
         cluster.crash(leader).await;
         cluster.join(None).await;
         let mut voters = others.clone();
@@ -119,15 +128,18 @@ async fn write_until_rejected(store: Arc<RaftStore>, writer: usize) -> (Vec<Stri
 async fn writes_through_removed_member_have_definite_outcome() {
     let cluster = Cluster::start(3, |_| {}).await;
     let gone = cluster.follower().await;
+
     let writers: Vec<_> = (0..16).map(|at| tokio::spawn(write_until_rejected(cluster.store(gone), at))).collect();
     wait_until("a writer has committed nothing", || {
         let view = cluster.store(gone).view();
         (0..writers.len()).all(|writer| view.get(&key(&format!("d{writer}-0"))).is_some())
     })
     .await;
+
     cluster.change(remove(gone)).await;
     let left: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != gone).collect();
     cluster.wait_for_voters_except(gone, &left).await;
+
     for writer in writers {
         let (written, refused) = tokio::time::timeout(Duration::from_secs(20), writer).await.unwrap().unwrap();
         assert!(!written.is_empty());
@@ -147,20 +159,25 @@ async fn returning_removed_member_does_not_disrupt_cluster() {
     cluster.change(remove(gone)).await;
     let left = cluster.ids();
     cluster.wait_for_voters(&left).await;
+
     let before = *cluster.store(left[0]).leadership().borrow();
     let load = Load::start(&[cluster.store(left[0]), cluster.store(left[1])]);
+
     // The removed member gets the short election timeout, so that it campaigns early.
     cluster.settings = |_| {};
     cluster.run(gone).await;
     let back = cluster.store(gone);
+
     let mut ended = back.ended();
     let reason =
         tokio::time::timeout(Duration::from_secs(20), ended.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert!(matches!(reason, Some(StoreError::Removed(_))), "{reason:?}");
     assert!(matches!(back.propose(create("late", "x")).await, Err(StoreError::Removed(_))));
+
     assert!(load.finish(&cluster.store(left[0])).await > 0);
     let after = *cluster.store(left[0]).leadership().borrow();
     assert_eq!((before.term, before.leader), (after.term, after.leader), "the removed member disrupted the leadership");
+
     // It is also rejected with an empty disk.
     cluster.crash(gone).await;
     std::fs::remove_dir_all(cluster.directory(gone)).unwrap();
@@ -169,6 +186,7 @@ async fn returning_removed_member_does_not_disrupt_cluster() {
     let reason =
         tokio::time::timeout(Duration::from_secs(20), ended.wait_for(Option::is_some)).await.unwrap().unwrap().clone();
     assert!(matches!(reason, Some(StoreError::Removed(_))), "{reason:?}");
+
     // Its ID is not reused.
     let added = cluster.join(None).await;
     assert_eq!(added, 4);
@@ -209,12 +227,16 @@ async fn rejects_change_that_would_lose_quorum() {
     let leader = cluster.leader().await;
     let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     cluster.crash(others[1]).await;
+
     let refused = cluster.try_change(&remove(others[0])).await;
     assert!(matches!(&refused, Err(ChangeError::Refused(reason)) if reason.contains("quorum")), "{refused:?}");
+
     let unknown = cluster.try_change(&remove(9)).await;
     assert!(matches!(&unknown, Err(ChangeError::NoSuchMember(_))), "{unknown:?}");
+
     let follower = cluster.store(others[0]).change_members(remove(others[1])).await;
     assert_eq!(follower, Err(ChangeError::NotLeader { leader: Some(leader) }));
+
     cluster.change(remove(others[1])).await;
     cluster.wait_for_voters(&[leader.min(others[0]), leader.max(others[0])]).await;
 }
@@ -235,16 +257,20 @@ async fn a_member_moves_to_another_address() {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let mover = cluster.follower().await;
     cluster.crash(mover).await;
+
     let port = std::net::TcpListener::bind((loopback_ip(), 0)).unwrap();
     let address = port.local_addr().unwrap();
     drop(port);
+
     let update = |force| MemberChange::Update { member: mover, name: None, address: Some(address.to_string()), force };
     let refused = cluster.try_change(&update(false)).await;
     assert!(matches!(&refused, Err(ChangeError::Refused(reason)) if reason.contains("does not answer")), "{refused:?}");
+
     cluster.addresses[mover as usize - 1].address = address;
     cluster.run(mover).await;
     cluster.change(update(false)).await;
     let leader = cluster.leader().await;
+
     // With the third member down, every write needs the moved member at its new address.
     let third = cluster.ids().into_iter().find(|id| *id != leader && *id != mover).unwrap();
     cluster.crash(third).await;
@@ -282,19 +308,23 @@ async fn wiped_member_needs_quorum_of_current_membership() {
     cluster.join(None).await;
     cluster.wait_for_voters(&[1, 2, 3, 4, 5]).await;
     cluster.change(MemberChange::Transfer { to: Some(1) }).await;
+
     cluster.crash(2).await;
     std::fs::remove_dir_all(cluster.directory(2)).unwrap();
     cluster.crash(4).await;
     cluster.crash(5).await;
+
     // Its configuration still lists three members, but two peers are not enough in a cluster of five.
     cluster.configured_members = 3;
     cluster.run(2).await;
     tokio::time::sleep(Duration::from_millis(700)).await;
     assert_eq!(cluster.store(2).status().last_log, 0, "the wiped member rejoined with too few peers");
+
     cluster.run(4).await;
     cluster.leader().await;
     assert!(committed(&cluster.store(2).propose(create("back", "x")).await.unwrap()));
     cluster.ready(2).await;
+
     cluster.crash(1).await;
     cluster.leader().await;
     assert!(committed(&cluster.store(2).propose(create("votes", "x")).await.unwrap()));
@@ -305,6 +335,7 @@ async fn crash_leader_during(operation: &str, delay: Duration) {
     let mut cluster = Cluster::start(3, |_| {}).await;
     let leader = cluster.leader().await;
     let others: Vec<u64> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
+
     if operation != "remove" && operation != "demote" {
         // A learner that has caught up.
         let id = cluster.addresses.len() as u64 + 1;
@@ -316,12 +347,14 @@ async fn crash_leader_during(operation: &str, delay: Duration) {
         cluster.run(id).await;
         cluster.store(id).read().await.unwrap();
     }
+
     let (change, voters) = match operation {
         "promote" => (MemberChange::Promote { member: 4, force: false }, vec![1, 2, 3, 4]),
         "remove" => (remove(others[0]), vec![leader, others[1]]),
         "replace" => (MemberChange::Replace { member: others[0], with: 4 }, vec![leader, others[1], 4]),
         _ => (MemberChange::Demote { member: others[0] }, vec![leader, others[1]]),
     };
+
     let store = cluster.store(leader);
     let pending = {
         let change = change.clone();
@@ -330,9 +363,11 @@ async fn crash_leader_during(operation: &str, delay: Duration) {
     tokio::time::sleep(delay).await;
     cluster.crash(leader).await;
     let _ = pending.await;
+
     // Restart the old leader: the remaining members may not form a quorum without it.
     cluster.run(leader).await;
     cluster.change(change).await;
+
     let mut expected = voters;
     expected.sort_unstable();
     let survivor = cluster.store(others[1]);
@@ -344,6 +379,7 @@ async fn crash_leader_during(operation: &str, delay: Duration) {
         "{operation} {delay:?}: {:?}",
         survivor.members().borrow()
     );
+
     assert!(committed(&survivor.propose(create("after", "x")).await.unwrap()));
 }
 

@@ -18,12 +18,14 @@ async fn wait_for_peers_file(cluster: &Cluster, id: u64, members: &[u64]) {
             serde_json::from_slice(&std::fs::read(&file).unwrap_or_default()).unwrap_or_default();
         saved["masters"].as_array().into_iter().flatten().filter_map(|master| master["id"].as_u64()).collect()
     };
+
     for _ in 0..3_000 {
         if read().await == members {
             return;
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
+
     panic!("the peers file of member {id} lists {:?}", read().await);
 }
 
@@ -41,11 +43,14 @@ async fn wiped_founder_rejoins_instead_of_forming_second_cluster() {
     cluster.join(None).await;
     cluster.join(None).await;
     cluster.wait_for_voters(&[1, 2, 3]).await;
+
     assert!(committed(&cluster.store(1).propose(create("before", "x")).await.unwrap()));
     wait_for_peers_file(&cluster, 1, &[1, 2, 3]).await;
+
     // After the transfer the third member's promotion is complete, so the remaining two are a majority.
     cluster.change(MemberChange::Transfer { to: Some(2) }).await;
     wipe_and_restart(&mut cluster, 1, 1).await;
+
     cluster.ready(1).await;
     assert!(cluster.store(1).read().await.unwrap().get(&key("before")).is_some());
     cluster.wait_for_voters(&[1, 2, 3]).await;
@@ -62,10 +67,13 @@ async fn wiped_last_founder_finds_replacement_members() {
         cluster.crash(old).await;
     }
     cluster.wait_for_voters(&[1, 4, 5]).await;
+
     assert!(committed(&cluster.store(4).propose(create("before", "x")).await.unwrap()));
     wait_for_peers_file(&cluster, 1, &[1, 4, 5]).await;
+
     cluster.change(MemberChange::Transfer { to: Some(4) }).await;
     wipe_and_restart(&mut cluster, 1, 3).await;
+
     cluster.ready(1).await;
     assert!(cluster.store(1).read().await.unwrap().get(&key("before")).is_some());
 }

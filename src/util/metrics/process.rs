@@ -20,13 +20,16 @@ pub fn process_metrics() -> String {
             registry.const_gauge("process_start_time_seconds", help, boot_time as f64 + start_seconds);
         }
     }
+
     if let Some(kib) = number_after(&read("/proc/self/status"), "VmRSS:") {
         registry.const_gauge("process_resident_memory_bytes", "Resident memory of the process.", kib * 1024);
     }
+
     if let Ok(runtime) = tokio::runtime::Handle::try_current() {
         let help = "Number of asynchronous tasks, which take the place of goroutines.";
         registry.const_gauge("go_goroutines", help, runtime.metrics().num_alive_tasks());
     }
+
     registry.encode()
 }
 

@@ -14,6 +14,7 @@ fn names_and_help_texts_are_served_as_declared() {
     registry.const_counter("c_total", "Fixed.", 4);
     registry.const_gauge("d", "Large.", u64::MAX);
     let _: Family<[&str; 1], Gauge> = registry.gauge_family("e", "Empty.", ["label"]);
+
     assert_lines(
         &registry,
         &[
@@ -45,6 +46,7 @@ fn series_are_shared_by_label_values_and_sorted() {
     for values in [("PUT", 409_u16), ("GET", 200), ("PUT", 409)] {
         requests.get(values).inc();
     }
+
     assert_lines(
         &registry,
         &[
@@ -70,6 +72,7 @@ fn buckets_are_cumulative_and_le_is_the_last_label() {
     for value in [0.0, 0.25, 0.5, 2.0] {
         waits.get(["a"]).observe(value);
     }
+
     assert_lines(
         &registry,
         &[
@@ -102,6 +105,7 @@ fn encodes_prometheus_text_format() {
     let mut registry = Registry::default();
     registry.const_counters("a_total", "Help.", ["why"], [(["x"], 1), (["y"], 2)]);
     registry.histogram("b_seconds", "More.", &[0.000_25, 0.000_5]).observe_duration(Duration::from_micros(300));
+
     let text = registry.encode();
     assert!(text.starts_with(
         "# HELP a_total Help.\n# TYPE a_total counter\na_total{why=\"x\"} 1\na_total{why=\"y\"} 2\n# HELP b_seconds"
@@ -113,6 +117,6 @@ fn encodes_prometheus_text_format() {
         "b_seconds_sum 0.0003",
         "b_seconds_count 1",
     ] {
-        assert!(text.lines().any(|found| found == line), "{line}\n{text}");
+        assert!(text.lines().any(|encoded| encoded == line), "{line}\n{text}");
     }
 }

@@ -25,6 +25,7 @@ async fn connects(trust: Trust<'_>, name: &'static str, (certificate, key): &(St
         .unwrap();
     let connector = TlsConnector::from(Arc::new(client_config(trust, None, &[]).unwrap()));
     let acceptor = TlsAcceptor::from(Arc::new(server));
+
     let (near, far) = tokio::io::duplex(1 << 16);
     let name = ServerName::try_from(name).unwrap();
     let (connected, _accepted) = tokio::join!(connector.connect(name, near), acceptor.accept(far));

@@ -116,6 +116,7 @@ impl ServerCertVerifier for ServerVerifier {
             }
             Self::KeyOnly => {}
         }
+
         Ok(ServerCertVerified::assertion())
     }
 

@@ -191,6 +191,7 @@ impl World {
                 self.machines[member].disk.store.get_or_insert(store);
             }
         }
+
         self.elect();
     }
 

@@ -158,6 +158,7 @@ impl Hosts for World {
             }
             Step::DeclareOutOfService(host) => self.recreate_pods(Some(host)),
         }
+
         Ok(())
     }
 

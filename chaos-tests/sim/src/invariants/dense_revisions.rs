@@ -20,6 +20,7 @@ pub(super) fn changes(events: &[Event]) -> Result<BTreeMap<u64, (String, Option<
             }
         }
     }
+
     Ok(changes.into_iter().map(|(revision, (_, key, value))| (revision, (key, value))).collect())
 }
 

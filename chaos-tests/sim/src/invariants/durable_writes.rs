@@ -17,11 +17,14 @@ impl Invariant for DurableWrites {
             let Some(revision) = operation.revision() else { continue };
             match changes.get(&revision) {
                 Some((key, value)) if (key, *value) == (&operation.key, operation.writes()) => {}
-                found => {
-                    return Err(format!("revision {revision} holds {found:?}, but was acknowledged for {operation:?}"));
+                actual => {
+                    return Err(format!(
+                        "revision {revision} holds {actual:?}, but was acknowledged for {operation:?}"
+                    ));
                 }
             }
         }
+
         Ok(())
     }
 }

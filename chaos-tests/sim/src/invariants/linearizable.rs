@@ -23,6 +23,7 @@ impl Invariant for Linearizable {
                 && !committed.is_empty()
                 && operation.writes().is_some_and(|value| !values.contains(&value))
         };
+
         let mut keys: BTreeMap<&str, Vec<&Operation>> = BTreeMap::new();
         for event in events {
             if let Observation::Operation(operation) = &event.observation
@@ -31,6 +32,7 @@ impl Invariant for Linearizable {
                 keys.entry(&operation.key).or_default().push(operation);
             }
         }
+
         for (key, operations) in keys {
             let calls = operations.iter().map(|operation| call(operation)).collect::<Vec<_>>();
             if let Err(stuck) = wgl::check(&calls) {
@@ -42,6 +44,7 @@ impl Invariant for Linearizable {
                 ));
             }
         }
+
         Ok(())
     }
 }

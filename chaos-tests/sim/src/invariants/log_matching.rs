@@ -24,6 +24,7 @@ impl Invariant for LogMatching {
                 }
             }
         }
+
         let mut last = (0, 0);
         for (index, (_, (term, _))) in entries {
             if term < last.1 {
@@ -34,6 +35,7 @@ impl Invariant for LogMatching {
             }
             last = (index, term);
         }
+
         Ok(())
     }
 }

@@ -75,10 +75,11 @@ fn each_invariant_detects_its_violation() {
         ),
         ("operations on a key are linearizable", operation(6, 7, "a", Action::Read { found: Some(10) })),
     ];
+
     for (name, event) in bad {
         let mut events = good();
         events.push(event.clone());
-        let found: Vec<&str> = violations(&events).iter().map(|violation| violation.invariant).collect();
-        assert_eq!(found, [name], "{event}");
+        let violated: Vec<&str> = violations(&events).iter().map(|violation| violation.invariant).collect();
+        assert_eq!(violated, [name], "{event}");
     }
 }

@@ -20,6 +20,7 @@ impl Invariant for Views {
             })
             .collect();
         views.sort();
+
         let changes = changes(events)?;
         let mut pending = changes.iter().peekable();
         let mut content = BTreeMap::new();
@@ -30,10 +31,12 @@ impl Invariant for Views {
                     None => drop(content.remove(key)),
                 }
             }
+
             if *actual != content {
                 return Err(format!("member {member} showed {actual:?} at revision {revision}, expected {content:?}"));
             }
         }
+
         Ok(())
     }
 }

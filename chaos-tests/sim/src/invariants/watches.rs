@@ -13,6 +13,7 @@ impl Invariant for Watches {
 
     fn check(&self, events: &[Event]) -> Result<(), String> {
         let changes = changes(events)?;
+
         let mut reached = BTreeMap::new();
         for event in events {
             match &event.observation {
@@ -26,6 +27,7 @@ impl Invariant for Watches {
                             "watcher {watcher} received revision {revision} after {last}, from {member}"
                         ));
                     }
+
                     if changes.get(revision) != Some(&(key.clone(), *value)) {
                         let expected = changes.get(revision);
                         return Err(format!(
@@ -36,6 +38,7 @@ impl Invariant for Watches {
                 _ => {}
             }
         }
+
         Ok(())
     }
 }

@@ -31,7 +31,7 @@ impl Effect {
     fn apply(self, register: Option<Value>) -> Option<Option<Value>> {
         match self {
             Self::Put(value) => Some(Some(value)),
-            Self::Read(found) => (found == register).then_some(register),
+            Self::Read(observed) => (observed == register).then_some(register),
             Self::Swap { expected, value, done } => {
                 let matches = expected == register;
                 (done.is_none_or(|done| done == matches)).then_some(if matches { value } else { register })
@@ -60,6 +60,7 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
     let mut order: Vec<usize> = (0..calls.len()).collect();
     order.sort_by_key(|at| calls[*at].invoked);
     let required = calls.iter().filter(|call| call.returned.is_some()).count();
+
     let mut linearized = CallSet(vec![0; calls.len() / 64 + 1]);
     let mut tried: HashSet<(CallSet, Option<Value>)> = HashSet::new();
     // Each level holds the register's value before it, the untried candidates and the chosen one.
@@ -67,6 +68,7 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
     let mut done = 0;
     let mut farthest = 0;
     let mut stuck = candidates(calls, &order, &linearized);
+
     while done < required {
         let Some(level) = levels.last_mut() else {
             return Err(stuck);
@@ -79,6 +81,7 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
             }
             continue;
         };
+
         let Some(register) = calls[at].effect.apply(level.register) else { continue };
         level.chosen = Some(at);
         linearized.flip(at);
@@ -86,6 +89,7 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
             linearized.flip(at);
             continue;
         }
+
         done += usize::from(calls[at].returned.is_some());
         let next = candidates(calls, &order, &linearized);
         if done > farthest {
@@ -94,6 +98,7 @@ pub(super) fn check(calls: &[Call]) -> Result<(), Vec<usize>> {
         }
         levels.push(Level::new(register, next));
     }
+
     Ok(())
 }
 
@@ -112,17 +117,18 @@ impl Level {
 /// Calls that may come next: those invoked before any other pending call returned. The most likely is last.
 fn candidates(calls: &[Call], order: &[usize], linearized: &CallSet) -> Vec<usize> {
     let mut end = Duration::MAX;
-    let mut found = Vec::new();
+    let mut open = Vec::new();
     for at in order.iter().copied().filter(|at| !linearized.contains(*at)) {
         if calls[at].invoked > end {
             break;
         }
         end = end.min(calls[at].returned.unwrap_or(Duration::MAX));
-        found.push(at);
+        open.push(at);
     }
+
     // Try calls that certainly happened before those that may have.
-    found.sort_by_key(|at| std::cmp::Reverse(calls[*at].returned.unwrap_or(Duration::MAX)));
-    found
+    open.sort_by_key(|at| std::cmp::Reverse(calls[*at].returned.unwrap_or(Duration::MAX)));
+    open
 }
 
 #[cfg(test)]
@@ -166,7 +172,7 @@ mod tests {
     #[test]
     fn unanswered_write_takes_effect_at_most_once() {
         let lost = call(0, None, Effect::Put(1));
-        let read = |at, found| call(at, at + 1, Effect::Read(found));
+        let read = |at, observed| call(at, at + 1, Effect::Read(observed));
         assert!(is_linearizable(&[lost.clone(), read(5, None), read(7, None)]));
         assert!(is_linearizable(&[lost.clone(), read(5, None), read(7, Some(1))]));
         assert!(!is_linearizable(&[lost.clone(), read(5, Some(1)), read(7, None)]));

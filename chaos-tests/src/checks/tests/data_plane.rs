@@ -13,6 +13,7 @@ fn only_a_release_or_an_early_disk_failure_explains_a_missing_marker() {
         Markers.check(&RunRecord { markers: vec![marker(false, true), second], faults, ..RunRecord::default() })
     };
     let lost = || marker(false, false);
+
     assert!(check(marker(true, false), vec![]).is_ok());
     assert!(check(lost(), vec![]).unwrap_err().contains("gone from n1"));
     assert!(check(lost(), vec![fault("restore", "m1", 90.0, 110.0)]).is_err());
@@ -20,6 +21,7 @@ fn only_a_release_or_an_early_disk_failure_explains_a_missing_marker() {
     for (node, at) in [("n2", 110.0), ("n1", 200.0), ("n1", 50.0)] {
         assert!(check(lost(), vec![fault("power-cut", node, at, at + 5.0)]).is_err(), "{node} at {at}");
     }
+
     assert!(Markers.check(&RunRecord::default()).is_err(), "a run without markers proves nothing");
 }
 
@@ -68,6 +70,7 @@ fn a_disk_fault_long_ago_does_not_excuse_a_lost_volume() {
             ..RunRecord::default()
         })
     };
+
     assert!(check(300.0).is_ok());
     assert!(check(10.0).unwrap_err().contains("had counted to 900"));
 }

@@ -34,10 +34,12 @@ fn every_loss_in_timing_scenarios_is_isolated() {
             kills.faults.len() > 15 && kills.faults.iter().all(|span| times::is_isolated_leader_loss(&kills, span)),
             "{seed}"
         );
+
         let losses = simulate(&generate(find("node-losses").unwrap(), seed, 300), 8.0);
         let is_isolated = |span| times::isolated_node_loss(&losses, span).is_some();
         assert!(losses.faults.len() > 4 && losses.faults.iter().all(is_isolated), "{seed}");
     }
+
     let written: Schedule = serde_yaml::from_str(include_str!("../../../node-losses.yaml")).unwrap();
     let losses = simulate(&written, 15.0);
     assert_eq!(losses.faults.iter().filter(|span| times::isolated_node_loss(&losses, span).is_some()).count(), 10);
@@ -81,19 +83,24 @@ fn missing_required_measurement_fails() {
         mutate(&mut record);
         record
     };
+
     assert_eq!(violations(&run(&|_| ())), Vec::<String>::new());
+
     let overlapping = run(&|r| r.faults.push(fault("kill", "m2", 11.0, 14.0)));
     assert_eq!(violations(&overlapping), [WRITES, SCHEDULING, VIP_FAILOVER]);
     let expected = "kill, 10.0 s: scheduled as an isolated fault, but nothing was measured after it: no isolated fault of this kind was recorded";
     assert_eq!(violation(&overlapping, WRITES), expected);
+
     let idle = run(&|r| r.scheduling_probes.clear());
     assert_eq!(
         (violations(&idle), violation(&idle, SCHEDULING).ends_with("no pod was requested")),
         (vec![SCHEDULING.to_owned()], true)
     );
+
     let silent =
         run(&|r| r.requests.retain(|result| result.stream != Stream::Vip || !(s(10.0)..s(14.0)).contains(&result.at)));
     assert_eq!(violations(&silent), [VIP_FAILOVER]);
+
     // A stopped leader has a different bound than a dead one.
     assert_eq!(violations(&run(&|r| r.isolated_faults.push(loss("pause", true)))), [VIP_FAILOVER]);
 

@@ -83,6 +83,7 @@ fn fault(kind: &str, host: &str, injected: f64, healed: f64) -> FaultSpan {
     let start = s(injected);
     let injected = s(injected);
     let healed = Some(s(healed));
+
     FaultSpan {
         kind: kind.to_owned(),
         hit_leader: host == "m1",
@@ -137,8 +138,10 @@ fn healthy_record() -> RunRecord {
     events.extend(change(52, "r-0", 11));
     events.extend([put(0.0, 10, 45), put(1.0, 11, 52), operation(2.0, Action::Read { found: Some(11) })]);
     events.push(event(Observation::View { member: 1, revision: 60, content: [("r-0".to_owned(), 11)].into() }));
+
     let target = DeploymentTarget { at: s(0.0), replicas: 2, rollout: false, reached: Some(s(0.0)) };
     let rollout = DeploymentTarget { at: s(20.0), replicas: 2, rollout: true, reached: Some(s(30.0)) };
+
     RunRecord {
         events,
         requests: Stream::ALL
@@ -411,6 +414,7 @@ fn each_check_detects_its_violation() {
             r.faults.push(FaultSpan { error: Some("no such host".to_owned()), ..FaultSpan::default() });
         }),
     ];
+
     for (name, mutate) in cases {
         let mut record = healthy_record();
         mutate(&mut record);
@@ -441,6 +445,7 @@ fn tolerates_leader_loss_costs_and_disk_faults() {
         violations(&record)
     };
     let none = Vec::<String>::new();
+
     assert_eq!(run(&|r| fail_vip_request(r, fault("kill", "m1", 10.0, 14.0), 10.8)), none);
     assert_eq!(
         run(&|r| fail_vip_request(r, fault("pause", "m1", 10.0, 18.0), 13.8)),
@@ -449,14 +454,17 @@ fn tolerates_leader_loss_costs_and_disk_faults() {
     );
     assert_eq!(run(&|r| lose_requests(r, "m2", Stream::Write, 1)), none);
     assert_eq!(run(&|r| lose_requests(r, "m1", Stream::Write, 3)), none, "through the leader itself");
+
     // A replaced pod, and a pod lost to a fault on its node.
     assert_eq!(
         run(&|r| r.pods.extend([probe_pod(10.0, "x", false), probe_pod(10.1, "x", true), probe_pod(10.2, "y", false)])),
         none
     );
+
     let twice = |r: &mut RunRecord| r.pods.extend([probe_pod(10.0, "x", false), probe_pod(10.1, "y", false)]);
     let on_node = FaultSpan { hit_leader: false, silences: false, ..fault("kill-container", "n1", 9.0, 12.0) };
     assert_eq!(run(&|r| (twice(r), r.faults.push(on_node.clone())).0), none);
+
     let back = |kind: &str| {
         let kind = kind.to_owned();
         run(&move |r| {
@@ -466,6 +474,7 @@ fn tolerates_leader_loss_costs_and_disk_faults() {
         })
     };
     assert_eq!((back("power-cut"), back("host-loss")), (none.clone(), vec![VOLUME_DATA.to_owned()]));
+
     let torn = |kind: &str| {
         let span = FaultSpan { hit_leader: false, ..fault(kind, "n1", 4.0, 4.5) };
         run(&move |r| {
@@ -535,9 +544,11 @@ fn overlapping_faults_are_exempt_from_time_bounds() {
     record.requests.retain(|one| one.stream != Stream::Write);
     writes(&mut record, 10.0, 12.5);
     assert_eq!(violations(&record), Vec::<String>::new(), "{:?}", check_all(&record));
+
     record.faults.truncate(1);
     record.scheduling_probes.push(SchedulingProbe { fault: 0, at: s(10.1), acknowledged: None, bound: Some(s(10.6)) });
     assert_eq!(violations(&record), ["an isolated leader failure stops writes for at most 1 s"]);
+
     let mut record = healthy_record();
     record.faults.extend([fault("host-loss", "n1", 5.0, 30.0), fault("kill", "m2", 8.0, 12.0)]);
     record.pods.extend([PodChange { ready: false, ..web(12.0, "w1", "n1") }, web(19.0, "w3", "n3")]);
@@ -550,6 +561,7 @@ fn identity_must_move_off_long_unreachable_node() {
         let on = |at| PodLogLine { node: node.to_owned(), ..line(f64::from(at), node) };
         (from..to).map(on).collect::<Vec<_>>()
     };
+
     let run = |elsewhere: u32, leader: Option<FaultSpan>| {
         let mut record = RunRecord { healed: Some(s(80.0)), must_move: true, ..healthy_record() };
         let stream = |stream| (0..80).map(move |n| request(stream, f64::from(n), None));
@@ -561,11 +573,13 @@ fn identity_must_move_off_long_unreachable_node() {
         record.pods.extend([PodChange { ready: false, ..web(18.0, "w1", "n1") }, web(19.0, "w3", "n3")]);
         violations(&record)
     };
+
     assert_eq!(run(48, None), Vec::<String>::new());
     assert_eq!(run(66, None), ["no StatefulSet pod stays stuck on an unreachable node"]);
     let never = ["no StatefulSet pod stays stuck on an unreachable node", "no two pods of one name run at once"];
     assert_eq!(run(80, None), never);
     assert_eq!(run(38, None), never[1..], "two at once");
+
     // A new leader restarts the wait.
     let hit = FaultSpan { hit_leader: false, ..fault("kill", "m2", 30.0, 34.0) };
     assert_eq!(run(66, Some(hit)), Vec::<String>::new());
@@ -594,10 +608,12 @@ fn only_faults_on_the_same_node_excuse_disruption() {
         if silent {
             span.impact = FaultImpact { silent: true, pods: false, ..span.impact };
         }
+
         record.faults.push(span);
         record.pods.push(PodChange { deleting: true, ..web(14.0, "w1", "n1") });
         violations(&record)
     };
+
     assert_eq!(run("n1", "kill-container", false, 6.0), Vec::<String>::new());
     assert_eq!(run("n2", "kill-container", false, 6.0), [UNDISTURBED]);
     assert_eq!(run("m1", "kill", false, 6.0), [UNDISTURBED], "a master fault does not excuse deleting pods");

@@ -33,14 +33,17 @@ impl Machines {
         let dir = tempfile::Builder::new().prefix("raftsman-deploy-").tempdir_in("/var/tmp")?;
         let mut machines = Self { processes: Vec::new(), cgroups: Vec::new(), dir };
         machines.spawn(Command::new("unshare").args(["--net", "sh", "-ec", WORKSTATION_SCRIPT]))?;
+
         machines.write("machine.sh", include_str!("machine.sh"))?;
         machines.write("systemctl", include_str!("systemctl.sh"))?;
         machines.shell("for key in host client; do ssh-keygen -q -t ed25519 -N '' -f $key; done; : >known_hosts")?;
+
         let known_hosts = machines.path("known_hosts");
         // CPUs accelerate this cipher, which shortens the uploads.
         let options = "IdentitiesOnly yes\nIdentityAgent none\nCiphers aes128-gcm@openssh.com";
         let config = format!("UserKnownHostsFile {}\n{options}\n", known_hosts.display());
         machines.write("ssh_config", &config)?;
+
         Ok(machines)
     }
 

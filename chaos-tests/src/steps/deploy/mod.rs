@@ -34,22 +34,28 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
         machines.start(name, number, name != "m4")?;
     }
     (1..=4).try_for_each(|number| machines.trust(number))?;
+
     // Symbols would only lengthen the uploads. A trailing byte makes another version of the binary.
     let binary = machines.shell(&format!("command -v '{}'", c.raftsman.display()))?;
     machines.shell(&format!("strip -o raftsman '{}'; cp raftsman next; echo >>next", binary.trim()))?;
+
     let test = DeployTest { c, machines };
     test.bad_input().context("bad input")?;
     measurements.add("deploy: three masters that are nodes, interrupted once", test.create().context("creation")?);
     test.start_application().context("application")?;
+
     let start = Instant::now();
     test.upgrade().context("upgrade")?;
     measurements.add("deploy: their upgrade, interrupted once", start.elapsed());
+
     test.grow().context("adding hosts")?;
     test.change_settings().context("settings")?;
+
     // The later runs need the inventory's signatures to survive this, and must update the local copy of the CA.
     test.machines
         .shell("./raftsman pki rotate-ca && ./raftsman pki retire-ca --ignore-clients")
         .context("CA rotation")?;
+
     test.shrink().context("removal")?;
     test.replace_node().context("reusing a removed host")
 }
@@ -184,6 +190,7 @@ metadata: {{ name: web }}
 spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
 "
         );
+
         self.machines.write("web.yaml", &manifest)?;
         self.kubectl("apply -f web.yaml")?;
         self.wait_for_healthy_pods(3)
@@ -215,10 +222,12 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
                 }
                 anyhow::Ok(())
             });
+
             let upgraded = self.interrupted_upgrade();
             is_done.store(true, Ordering::Relaxed);
             upgraded.and(requests.join().ok().context("the client panicked")?.context("a request failed"))
         })?;
+
         ensure!(self.upgraded()? == [1, 2, 3], "not all hosts run the new binary");
         ensure!(self.kubectl(PODS)? == pods, "a pod or container was replaced");
         Ok(())
@@ -243,19 +252,24 @@ spec: {{ minAvailable: 3, selector: {{ matchLabels: {{ app: web }} }} }}
         self.machines.write("addon.yaml", "{ apiVersion: v1, kind: ConfigMap, metadata: { name: addon } }")?;
         self.write_file(&[M4, M1, M2, M3, N5], "manifests: [addon.yaml]")?;
         self.machines.shell("./raftsman pki rotate-token-key")?;
+
         let output = self.machines.shell(&format!("{UPGRADE} --out colleague"))?;
         ensure_contains(&output, &["m4: added as member 4", "n5: ready"])?;
         ensure!(!output.contains("restarted"), "adding hosts restarted others: {output}");
         ensure!(!self.machines.path("colleague/ca").exists(), "a second CA was created");
+
         let members = self.machines.shell("./raftsman members list --kubeconfig colleague/admin.kubeconfig")?;
         ensure!(members.contains("m4") && !members.contains("learner"), "{members}");
+
         let manifests = self.machines.on(4, "cat /var/lib/raftsman/manifests/cluster-file/*")?;
         ensure_contains(&manifests, &["name: addon"])?;
         self.kubectl("wait --for=create configmap/addon --timeout=60s")?;
+
         let token_keys = |number| self.machines.on(number, "sha256sum </etc/raftsman/pki/sa.key");
         ensure!(token_keys(4)? == token_keys(1)?, "the new master has other service account keys");
         ensure_contains(&self.machines.on(5, "cat /etc/raftsman/config.yaml")?, &["name: m4"])?;
         ensure!(self.machines.on(5, "cd /etc/raftsman/pki; ls *.key*")? == "host.key\n", "a node has CA keys");
+
         self.load_image()
     }
 

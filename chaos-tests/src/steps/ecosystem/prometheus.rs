@@ -37,6 +37,7 @@ pub fn scrapes_cluster(c: &Cluster, _: &mut Measurements) -> Result<()> {
     });
     let manifest = format!("{}---\n{}", serde_yaml::to_string(&rules)?, with_binary(MANIFEST, "prometheus")?);
     c.apply(&manifest)?;
+
     let address = node_port(c, "prometheus")?;
     let get = |path: &str| -> Result<Value> {
         Ok(serde_json::from_str(&c.http(&format!("http://{address}/api/v1/{path}"))?)?)
@@ -45,6 +46,7 @@ pub fn scrapes_cluster(c: &Cluster, _: &mut Measurements) -> Result<()> {
         let path = format!("query?query={}", escape(&query));
         c.wait(&format!("{query} has data"), TIMEOUT, || Ok(!get(&path)?.list("data.result").is_empty()))?;
     }
+
     c.wait("every rule is evaluated and no critical alert is pending", TIMEOUT, || {
         let response = get("rules")?;
         let rules: Vec<&Value> = response.list("data.groups").iter().flat_map(|group| group.list("rules")).collect();
@@ -54,6 +56,7 @@ pub fn scrapes_cluster(c: &Cluster, _: &mut Measurements) -> Result<()> {
         }
         Ok(!rules.is_empty())
     })?;
+
     delete(c, &manifest)
 }
 

@@ -26,6 +26,7 @@ fn manifest(certificate: &rcgen::CertifiedKey<rcgen::KeyPair>) -> String {
     let indented = |pem: String| pem.lines().map(|line| format!("    {line}\n")).collect::<String>();
     let chain = indented(certificate.cert.pem());
     let key = indented(certificate.signing_key.serialize_pem());
+
     format!(
         r#"
 apiVersion: v1
@@ -113,15 +114,18 @@ fn wait_for_each_gateway(c: &Cluster, ca_file: &Path, urls: &[&str]) -> Result<(
         let namespace = format!("--net=/run/netns/{}-{node}", c.name);
         let selectors = format!("-lapp=gateway --field-selector=spec.nodeName={node}");
         let ip = c.k(&format!("get pods -nraftsman-gateway {selectors} -ojsonpath={{.items[0].status.podIP}}"))?;
+
         let https = format!("{HOST}:443:{ip}:8443");
         let http = format!("{ROUTE_HOST}:80:{ip}:8080");
         let mut curl: Vec<&str> = vec![&namespace, "curl", "-sS", "--fail", "--max-time", "10"];
         curl.extend(["--cacert", ca_file.as_str(), "--connect-to", https.as_str(), "--connect-to", http.as_str()]);
+
         for url in urls {
             let args: Vec<&str> = curl.iter().copied().chain([*url]).collect();
             c.wait(&format!("the gateway on {node} serves {url}"), TIMEOUT, || run("nsenter", &args).map(|_| true))?;
         }
     }
+
     Ok(())
 }
 
@@ -131,20 +135,24 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
     c.apply(&objects)?;
     c.k("rollout status daemonset/gateway -nraftsman-gateway --timeout=90s")?;
     c.wait("the GatewayClass exists", TIMEOUT, || Ok(c.kubectl(&["get", "gatewayclass/raftsman"])?.ok().is_ok()))?;
+
     let certificate = rcgen::generate_simple_self_signed(vec![HOST.to_owned()])?;
     let ca_file = tempfile::NamedTempFile::new()?;
     std::fs::write(ca_file.path(), certificate.cert.pem())?;
     c.apply(&manifest(&certificate))?;
     c.k("rollout status deployment/shop --timeout=60s")?;
+
     let path = ".status.loadBalancer.ingress[*].ip";
     c.wait("the Ingress has an address", TIMEOUT, || Ok(!c.field("ingress shop", path)?.is_empty()))?;
     let address = c.field("ingress shop", path)?;
+
     let url = format!("https://{HOST}/");
     let route_url = format!("http://{ROUTE_HOST}/route/");
     wait_for_each_gateway(c, ca_file.path(), &[url.as_str(), route_url.as_str()])?;
     c.wait("the Ingress responds", TIMEOUT, || Ok(fetch(&address, ca_file.path(), &url).is_ok()))?;
     let route_body = fetch(&address, ca_file.path(), &route_url)?;
     ensure!(route_body == "shop", "the HTTPRoute returned {route_body:?}");
+
     c.k("wait --for=condition=Programmed gateway/shop --timeout=30s")?;
     c.wait("an Event reports why the restricted Ingress is not served", TIMEOUT, || {
         Ok(c.k("get events --field-selector reason=AccessControlUnsupported")?.contains("enable-modsecurity"))
@@ -174,21 +182,25 @@ pub fn serves_during_pod_kills(c: &Cluster, _: &mut Measurements) -> Result<()> 
             })
         })
         .collect();
+
     let killed = (0..3).try_for_each(|_| {
         let pod = c.ready_pods("app=shop")?.into_iter().next().context("no pod is ready")?;
         c.k(&format!("delete {pod} --force --grace-period=0"))?;
         // The Deployment's status may still count the deleted pod, so check the pods themselves.
         c.wait("the killed pod is replaced", TIMEOUT, || Ok(c.ready_pods("app=shop")?.len() == REPLICAS)).map(drop)
     });
+
     stop.store(true, Ordering::Relaxed);
     for client in clients {
         client.join().map_err(|_| anyhow::anyhow!("a client thread panicked"))?;
     }
     killed?;
+
     let requests = requests.load(Ordering::Relaxed);
     let failed = failed.lock();
     ensure!(failed.is_empty(), "{} of {requests} requests failed, the first: {}", failed.len(), failed.join("\n"));
     ensure!(requests > CLIENTS, "too few requests were sent");
+
     c.k("delete httproute/shop gateway/shop ingress/shop ingress/admin service/shop deployment/shop secret/shop --timeout=60s")?;
     c.kubectl_with(&["delete", "--timeout=60s", "-f", "-"], &objects)?.ok().map(drop)
 }

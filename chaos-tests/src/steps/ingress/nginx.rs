@@ -77,12 +77,14 @@ pub fn check_annotations(c: &Cluster, address: &str, ca_file: &Path) -> Result<(
                 .args(flags)
                 .arg(&url)
                 .output()?;
+
             let status = String::from_utf8_lossy(&output.stdout);
             ensure!(status == expected, "got {status} {}", String::from_utf8_lossy(&output.stderr).trim());
             Ok(true)
         })
         .map(drop)
     };
+
     c.apply(&manifest())?;
     // The backend has the file only at the rewritten path.
     expect_status("https", &["--user", "ann:secret"], "200")?;
@@ -90,6 +92,7 @@ pub fn check_annotations(c: &Cluster, address: &str, ca_file: &Path) -> Result<(
     expect_status("https", &[], "401")?;
     expect_status("http", &[], "308")?;
     expect_status("https", &["--user", "ann:secret", "--data", "12345"], "413")?;
+
     c.k("delete secret/users")?;
     expect_status("https", &["--user", "ann:secret"], "403")?;
     c.k("delete ingress/chart")?;
@@ -98,10 +101,12 @@ pub fn check_annotations(c: &Cluster, address: &str, ca_file: &Path) -> Result<(
     let identity = tempfile::NamedTempFile::new()?;
     std::fs::write(identity.path(), client.cert.pem() + &client.signing_key.serialize_pem())?;
     let identity = identity.path().display().to_string();
+
     c.apply(&protected_manifest(&client.cert.pem()))?;
     expect_status("https", &["--cert", &identity, "--header", "X-File: index.html"], "200")?;
     expect_status("https", &["--cert", &identity, "--header", "X-File: missing"], "500")?;
     expect_status("https", &["--header", "X-File: index.html"], "400")?;
+
     c.k("delete ingress/chart secret/clients")?;
     // The certificate was required for the whole host, which later checks use.
     super::wait_for_each_gateway(c, ca_file, &[&format!("https://{HOST}/")])

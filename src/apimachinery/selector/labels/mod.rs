@@ -95,6 +95,7 @@ impl Selector {
     pub fn from_label_selector(selector: &LabelSelector) -> Result<Self, SelectorError> {
         let labels = selector.match_labels.iter().flatten();
         let mut requirements: Vec<Requirement> = labels.map(|(key, value)| equals(key, value)).collect();
+
         for expression in selector.match_expressions.iter().flatten() {
             let operator = match expression.operator.as_str() {
                 "In" => Operator::In,
@@ -106,6 +107,7 @@ impl Selector {
             let values = expression.values.clone().unwrap_or_default();
             requirements.push(Requirement::new(expression.key.as_str(), operator, values));
         }
+
         Ok(Self::new(requirements))
     }
 
@@ -128,7 +130,7 @@ impl Selector {
 
     /// Formats a selector's JSON like `kubectl get -o wide`; `<none>` if it is empty.
     pub fn format_json(selector: &Value) -> String {
-        let text = Self::from_json(selector).map_or_else(|error| error.to_string(), |found| found.to_string());
+        let text = Self::from_json(selector).map_or_else(|error| error.to_string(), |parsed| parsed.to_string());
         if selector.at("matchLabels").is_null() && selector.at("matchExpressions").is_null() || text.is_empty() {
             return "<none>".to_owned();
         }

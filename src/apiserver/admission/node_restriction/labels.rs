@@ -28,6 +28,7 @@ pub fn node_may_set_label(user: &UserInfo, key: &str, is_registration: bool) -> 
     if is_within("node-restriction.kubernetes.io") {
         return false;
     }
+
     let is_reserved = is_within("kubernetes.io") || is_within("k8s.io");
     let is_plain_role = prefix == "node-role.kubernetes.io" && !matches!(name, "control-plane" | "master");
     !is_reserved
@@ -46,6 +47,7 @@ mod tests {
     fn reserved_labels_are_for_administrators() {
         let node = UserInfo::named("system:node:n1");
         let master = UserInfo::new("system:node:m1", ["system:nodes".to_owned(), "raftsman:masters".to_owned()]);
+
         for (key, expected) in [
             ("disk", [true, true, true]),
             ("notkubernetes.io/x", [true, true, true]),

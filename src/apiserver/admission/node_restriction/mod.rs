@@ -57,6 +57,7 @@ impl AdmissionPlugin for NodeRestriction {
 
 fn admit(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(!node.is_empty(), || format!("could not determine node from user {:?}", review.user.name))?;
+
     let target = review.target;
     let info = review.target.info();
     match (info.group, info.plural) {

@@ -65,6 +65,7 @@ fn admit_mirror(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(pod.text("spec.nodeName") == node, || {
         format!("node {node:?} can only create pods with spec.nodeName set to itself")
     })?;
+
     let is_own_node = |owner: &Value| {
         ["apiVersion", "kind", "name"].map(|field| owner.text(field)) == ["v1", "Node", node]
             && has_uid(review, "nodes", "", node, owner.text("uid"))
@@ -74,6 +75,7 @@ fn admit_mirror(review: &AdmissionContext<'_>, node: &str) -> AdmitResult {
     require(matches!(pod.list("metadata.ownerReferences"), [owner] if is_own_node(owner)), || {
         format!("node {node:?} can only create pods whose single, controlling owner is its registered Node")
     })?;
+
     match api_reference(pod) {
         Some(reference) => Err(format!("node {node:?} can not create pods that reference {reference}")),
         None => Ok(()),
@@ -112,6 +114,7 @@ fn api_reference(pod: &Value) -> Option<String> {
     if let Some((resource, _)) = direct.into_iter().find(|(_, referenced)| *referenced) {
         return Some(resource.to_owned());
     }
+
     let projects_api_object = |source: &Value| {
         let mut kinds = source.as_object().into_iter().flatten();
         kinds.any(|(kind, value)| !MIRROR_PROJECTIONS.contains(&kind.as_str()) && !value.is_null())
@@ -129,6 +132,7 @@ pub(super) fn admit_token(review: &AdmissionContext<'_>, node: &str) -> AdmitRes
         "node requested token not bound to a pod".to_owned()
     })?;
     let pod = scheduled_pod(review, node, bound.text("name"), bound.text("uid"))?;
+
     let audience = match review.object.list("spec.audiences") {
         [] => "",
         [audience] => audience.as_str().unwrap_or_default(),
@@ -139,6 +143,7 @@ pub(super) fn admit_token(review: &AdmissionContext<'_>, node: &str) -> AdmitRes
     if tokens.any(|token| token.text("audience") == audience) {
         return Ok(());
     }
+
     let grant = Attributes {
         verb: "request-serviceaccounts-token-audience".to_owned(),
         resource: audience.to_owned(),
@@ -157,6 +162,7 @@ pub(super) fn admit_certificate_request(review: &AdmissionContext<'_>, node: &st
     require(spec.text("nodeName") == node && has_uid(review, "nodes", "", node, spec.text("nodeUID")), || {
         format!("spec.nodeName and spec.nodeUID must be those of node {node:?}")
     })?;
+
     let pod = scheduled_pod(review, node, spec.text("podName"), spec.text("podUID"))?;
     let namespace = &review.target.namespace;
     let account = spec.text("serviceAccountName");

@@ -56,15 +56,18 @@ impl Definition {
         let spec = json.at("spec");
         let params = spec.at("paramKind");
         let with_params = !params.is_null();
+
         let base_environment = Environment::for_admission(with_params, true);
         let conditions = spec.list("matchConditions").iter().filter_map(|condition| {
             Some((condition.text("name").to_owned(), base_environment.compile(condition.text("expression")).ok()?))
         });
         let conditions: Vec<(String, Expression)> = conditions.collect();
+
         let mut environment = base_environment.clone().with_mutations();
         for variable in spec.list("variables") {
             let _ = environment.define(variable.text("name"), variable.text("expression"));
         }
+
         let optional = |text: &str| (!text.is_empty()).then(|| environment.compile(text).ok()).flatten();
         let validation = |rule: &Value| {
             Some(Validation {
@@ -79,11 +82,13 @@ impl Definition {
             "JSONPatch" => environment.compile(rule.text("jsonPatch.expression")).ok().map(Mutation::JsonPatch),
             _ => environment.compile(rule.text("applyConfiguration.expression")).ok().map(Mutation::ApplyConfiguration),
         };
+
         let validates = object.key.resource.plural() == "validatingadmissionpolicies";
         let annotation = |annotation: &Value| {
             let text = annotation.text("valueExpression");
             Some((annotation.text("key").to_owned(), text.to_owned(), environment.compile(text).ok()?))
         };
+
         let validations: Vec<Validation> = spec.list("validations").iter().filter_map(validation).collect();
         let mutations: Vec<Mutation> = spec.list("mutations").iter().filter_map(mutation).collect();
         vec![Self {

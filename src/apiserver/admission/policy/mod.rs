@@ -86,11 +86,13 @@ fn matching_invocations(
     if bindings.is_empty() || is_exempt(review) {
         return Ok(all);
     }
+
     for (binding_index, binding) in bindings.iter().enumerate() {
-        let found = definitions.iter().position(|definition| definition.name == binding.policy);
-        let Some((index, definition)) = found.and_then(|index| Some((index, definitions.get(index)?))) else {
+        let position = definitions.iter().position(|definition| definition.name == binding.policy);
+        let Some((index, definition)) = position.and_then(|index| Some((index, definitions.get(index)?))) else {
             continue;
         };
+
         let Some(kind) = definition.matching.matching_kind(review) else { continue };
         if binding.matching.as_ref().is_some_and(|matching| !matching.matches_binding(review)) {
             continue;
@@ -101,6 +103,7 @@ fn matching_invocations(
         {
             continue;
         }
+
         let params = match params::resolve(review, definition, binding) {
             Ok(params) => params,
             Err(_) if definition.fail_open => continue,
@@ -113,6 +116,7 @@ fn matching_invocations(
                 return Err(denial_error(review, definition, binding, &message, reason));
             }
         };
+
         for params in params {
             all.push(Invocation {
                 definition: index,
@@ -123,6 +127,7 @@ fn matching_invocations(
             });
         }
     }
+
     Ok(all)
 }
 
@@ -145,10 +150,12 @@ fn denial_error(
         _ if definition.is_mutating() => (403, "Invalid"),
         _ => (422, "Invalid"),
     };
+
     if let Some(details) = &mut status.details {
         let cause = Cause { reason: String::new(), message, field: String::new() };
         details["causes"] = json!([{ "message": cause.message }]);
     }
+
     status.into()
 }
 
@@ -173,6 +180,7 @@ impl AdmissionPlugin for Validating {
         let (definitions, bindings) = self.0.all(review);
         let mut denial = None;
         let mut annotations = AuditAnnotations::new();
+
         for invocation in matching_invocations(review, &definitions, &bindings)? {
             let (Some(definition), Some(binding)) =
                 (definitions.get(invocation.definition), bindings.get(invocation.binding))
@@ -205,6 +213,7 @@ impl AdmissionPlugin for Validating {
                 }
             }
         }
+
         annotations.into_iter().for_each(|(key, values)| audit::annotate(key, values.join(", ")));
         denial.map_or(Ok(()), Err)
     }
@@ -226,9 +235,11 @@ fn violations(
     if let Some(message) = &invocation.failure {
         return Ok(vec![(0, message.clone(), String::new())]);
     }
+
     let variables = CelVariables::new(review, &*invocation.kind)?;
     let inputs = variables.inputs().with("params", &invocation.params);
     let mut budget = Budget::for_request();
+
     let mut violations = Vec::new();
     for (index, rule) in definition.validations.iter().enumerate() {
         match rule.expression.evaluate(&inputs, &mut budget) {
@@ -260,6 +271,7 @@ fn violations(
             }
         }
     }
+
     for (key, text, expression) in &definition.annotations {
         let message = match expression.evaluate(&inputs, &mut budget) {
             Ok(Value::Null) => continue,
@@ -286,5 +298,6 @@ fn violations(
             violations.push((definition.validations.len(), message, String::new()));
         }
     }
+
     Ok(violations)
 }

@@ -159,6 +159,7 @@ fn apply_mutation(variables: &CelVariables<'_>, mutation: &Mutation, invocation:
     let inputs = variables.inputs().with("params", &invocation.params);
     let describe = |error: EvalError| error.to_string();
     let mut budget = Budget::for_request();
+
     match mutation {
         Mutation::ApplyConfiguration(expression) => {
             let change = expression.evaluate(&inputs, &mut budget).map_err(describe)?;

@@ -24,6 +24,7 @@ impl AdmissionPlugin for ParamAccess {
         if info.group != GROUP || !matches!(review.operation, Operation::Create | Operation::Update) {
             return Ok(());
         }
+
         let required = match info.plural {
             "validatingadmissionpolicies" | "mutatingadmissionpolicies" => for_policy(review),
             "validatingadmissionpolicybindings" => for_binding(review, "validatingadmissionpolicies"),
@@ -34,6 +35,7 @@ impl AdmissionPlugin for ParamAccess {
         if matches!(review.access.decide(review.context.view, review.user, &attributes), Decision::Allowed(_)) {
             return Ok(());
         }
+
         let message = format!(
             "user {:?} must have {:?} permission on the objects referenced by {field} (resource {:?} in API group {:?})",
             review.user.name, attributes.verb, attributes.resource, attributes.group
@@ -58,8 +60,10 @@ fn for_binding(review: &AdmissionContext<'_>, policies: &str) -> Option<(&'stati
     if !review.object.has(field) || !(is_changed(review, field) || is_changed(review, "spec.policyName")) {
         return None;
     }
+
     let key = Key::new(&Resource::new(GROUP, policies), "", review.object.text("spec.policyName"));
     let policy = review.context.view.get(&key).and_then(|policy| serde_json::from_slice::<Value>(&policy.json()).ok());
+
     let reference = review.object.at(field);
     let namespace = reference.text("namespace").to_owned();
     let name = reference.text("name").to_owned();

@@ -20,14 +20,16 @@ pub(super) fn resolve(
 ) -> Result<Vec<Value>, String> {
     let Some((api_version, kind)) = &definition.params else { return Ok(vec![Value::Null]) };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let found = review.context.kinds.by_kind(group, version, kind);
-    let found = found
+    let strategy = review.context.kinds.by_kind(group, version, kind);
+    let strategy = strategy
         .ok_or_else(|| format!("failed to find resource referenced by paramKind: '{api_version}, Kind={kind}'"))?;
-    let info = found.info();
+    let info = strategy.info();
+
     let reference = &binding.params;
     if reference.is_null() {
         return Ok(vec![Value::Null]);
     }
+
     let namespace = match reference.text("namespace") {
         "" if info.namespaced => review.target.namespace.as_str(),
         namespace => namespace,
@@ -38,9 +40,10 @@ pub(super) fn resolve(
             false => "paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned(),
         });
     }
+
     let resource = Resource::new(info.group, info.plural);
     let json = |object: &Arc<Object>| {
-        let converted = found.convert_stored(&object.json(), object.revision);
+        let converted = strategy.convert_stored(&object.json(), object.revision);
         converted.unwrap_or_else(|| serde_json::from_slice(&object.json()).unwrap_or_default())
     };
     let all: Vec<Value> = match reference.text("name") {
@@ -52,6 +55,7 @@ pub(super) fn resolve(
         }
         name => review.context.view.get(&Key::new(&resource, namespace, name)).map(json).into_iter().collect(),
     };
+
     if all.is_empty() && reference.text("parameterNotFoundAction") == "Deny" {
         return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
     }

@@ -74,16 +74,19 @@ async fn policy_denies_or_warns_per_binding() {
     });
     f.create("", "configmaps", json!({ "metadata": { "name": "limit" }, "data": { "most": "5" } })).await.0.unwrap();
     f.create(GROUP, "validatingadmissionpolicies", policy).await.0.unwrap();
+
     let binding = |name: &str, action: &str| {
         json!({ "metadata": { "name": name }, "spec": {
             "policyName": "small", "validationActions": [action],
             "paramRef": { "name": "limit", "parameterNotFoundAction": "Deny" },
         } })
     };
+
     f.create(GROUP, "validatingadmissionpolicybindings", binding("warned", "Warn")).await.0.unwrap();
     let (created, warnings) = f.create_config_map("a", "7").await;
     assert!(created.is_ok());
     assert_eq!(warnings, ["Validation failed for ValidatingAdmissionPolicy 'small' with binding 'warned': at most 5"]);
+
     f.create(GROUP, "validatingadmissionpolicybindings", binding("held", "Deny")).await.0.unwrap();
     let error = f.create_config_map("b", "7").await.0.unwrap_err();
     assert_eq!(
@@ -127,6 +130,7 @@ async fn match_condition_that_does_not_compile_follows_failure_policy() {
 async fn policy_denies_no_op_update() {
     let f = Fixture::new().await;
     let stored = f.create_config_map("a", "7").await.0.unwrap();
+
     let mut updates = constraints();
     updates["resourceRules"][0]["operations"] = json!(["UPDATE"]);
     let spec = json!({ "matchConstraints": updates, "validations": [{ "expression": "false" }] });
@@ -134,6 +138,7 @@ async fn policy_denies_no_op_update() {
     f.create(GROUP, "validatingadmissionpolicies", named(spec)).await.0.unwrap();
     let binding = named(json!({ "policyName": "never", "validationActions": ["Deny"] }));
     f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();
+
     let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
     let error = f.0.update(&f.1, &target, stored, &WriteOptions::default()).await.err().unwrap();
     assert!(error.message.contains("'never' denied request"), "{}", error.message);
@@ -153,9 +158,11 @@ async fn policy_mutates_objects() {
     let policy = json!({ "metadata": { "name": "mark" }, "spec": {
         "matchConstraints": constraints(), "mutations": mutations, "reinvocationPolicy": "Never", "failurePolicy": "Fail",
     } });
+
     f.create(GROUP, "mutatingadmissionpolicies", policy).await.0.unwrap();
     let binding = json!({ "metadata": { "name": "mark" }, "spec": { "policyName": "mark" } });
     f.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
+
     let created = f.create_config_map("a", "1").await.0.unwrap();
     assert_eq!(created["data"], json!({ "size": "1", "seen": "by system:apiserver", "twice": "11" }));
 }
@@ -173,11 +180,14 @@ async fn policy_mutates_pod_bindings() {
         "matchConstraints": { "resourceRules": rules }, "mutations": mutations, "reinvocationPolicy": "Never",
         "failurePolicy": "Fail",
     } });
+
     f.create(GROUP, "mutatingadmissionpolicies", policy).await.0.unwrap();
     let binding = json!({ "metadata": { "name": "place" }, "spec": { "policyName": "place" } });
     f.create(GROUP, "mutatingadmissionpolicybindings", binding).await.0.unwrap();
+
     let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
     f.create("", "pods", pod).await.0.unwrap();
+
     let labels = json!({ "a": "b" }).as_object().unwrap().clone();
     let binding = Binding { labels, ..Binding::to("n1") };
     let bound = f.0.bind(&f.1, "default", "p", &binding, &WriteOptions::default()).await.unwrap();

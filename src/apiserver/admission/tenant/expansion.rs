@@ -13,11 +13,11 @@ const MAX_COPIED_BYTES: usize = 32 << 10;
 const MAX_TERM_BYTES: usize = 4 << 10;
 
 #[derive(Debug, thiserror::Error)]
-#[error("a tenant's object may have at most {max} {unit}, not {found}; use fewer or smaller ones")]
+#[error("a tenant's object may have at most {max} {unit}, not {actual}; use fewer or smaller ones")]
 pub(super) struct Excess {
     unit: &'static str,
     max: usize,
-    found: usize,
+    actual: usize,
 }
 
 struct Limit {
@@ -46,9 +46,9 @@ impl Limit {
     }
 
     fn check(&self, new: &Value, old: &Value) -> Result<(), Excess> {
-        let found = (self.measure)(new);
-        if found > self.max && found > (self.measure)(old) {
-            return Err(Excess { unit: self.unit, max: self.max, found });
+        let actual = (self.measure)(new);
+        if actual > self.max && actual > (self.measure)(old) {
+            return Err(Excess { unit: self.unit, max: self.max, actual });
         }
         Ok(())
     }

@@ -75,9 +75,11 @@ impl Webhook {
         for (key, value) in response.map("auditAnnotations").into_iter().flatten() {
             audit::annotate(format!("{}/{key}", self.name), value.as_str().unwrap_or_default());
         }
+
         if response.flag("allowed") {
             return Ok(());
         }
+
         let denied = format!("admission webhook {:?} denied the request", self.name);
         let message = match (response.text("status.message"), response.text("status.reason")) {
             ("", "") => format!("{denied} without explanation"),

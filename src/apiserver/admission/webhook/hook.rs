@@ -65,6 +65,7 @@ impl Webhook {
         let config = json.at("clientConfig");
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
         let review_version = json.list("admissionReviewVersions").iter().find_map(ReviewVersion::parse);
+
         let environment = Environment::for_admission(false, true);
         let mut conditions = Vec::new();
         let mut condition_error = None;
@@ -76,6 +77,7 @@ impl Webhook {
                 Err(error) => condition_error = Some(format!("condition {name:?}: {error}")),
             }
         }
+
         Self {
             name: json.text("name").to_owned(),
             endpoint: WebhookEndpoint::from_client_config(config),
@@ -101,6 +103,7 @@ impl Webhook {
             (Ok(true), Some(error)) => Err(error.clone()),
             (evaluated, _) => evaluated.map_err(|error| error.to_string()),
         };
+
         match holds {
             Ok(true) => Ok(Some(kind)),
             Ok(false) => Ok(None),

@@ -33,6 +33,7 @@ impl AdmissionPlugin for Mutating {
         if hooks.is_empty() || is_exempt(review) {
             return Ok(());
         }
+
         // Webhooks to reinvoke if a later one changes the object.
         let mut reinvoke = Vec::new();
         for hook in hooks.iter() {
@@ -47,9 +48,11 @@ impl AdmissionPlugin for Mutating {
                 reinvoke.push((hook, false));
             }
         }
+
         for (hook, _) in reinvoke.into_iter().filter(|(_, changed)| *changed) {
             hook.mutate(review)?;
         }
+
         Ok(())
     }
 }
@@ -73,6 +76,7 @@ impl AdmissionPlugin for Validating {
         if hooks.is_empty() || is_exempt(review) {
             return Ok(());
         }
+
         // Validating webhooks are independent of each other, so they are called together.
         let mut requests = Vec::new();
         for hook in hooks.iter() {
@@ -81,6 +85,7 @@ impl AdmissionPlugin for Validating {
                 other => other?,
             }
         }
+
         if requests.is_empty() { Ok(()) } else { Err(PlanError::NeedsWebhooks(requests)) }
     }
 }

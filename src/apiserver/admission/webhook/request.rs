@@ -27,6 +27,7 @@ fn convert(
         set(&mut object, "apiVersion", version);
         return Ok(object);
     }
+
     if from.info() == to.info() {
         return Ok(object.clone());
     }
@@ -119,6 +120,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
     let requested = review.target.info();
     let target = review.target;
     let subresource = target.subresource.map_or("", Subresource::path);
+
     let kind_of = |kind_info: &raftsman_registry::kind::KindInfo| {
         let [group, version, kind] = match target.subresource {
             None
@@ -135,12 +137,14 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
         json!({ "group": group, "version": version, "kind": kind })
     };
     let resource = |kind_info: &raftsman_registry::kind::KindInfo| json!({ "group": kind_info.group, "version": kind_info.version, "resource": kind_info.plural });
+
     let mut request = json!({
         "uid": review.context.request_uid,
         "kind": kind_of(info), "resource": resource(info), "requestKind": kind_of(requested), "requestResource": resource(requested),
         "name": target.name, "operation": review.operation.as_str(), "dryRun": review.dry_run,
         "userInfo": review.user.to_json(),
     });
+
     if let Some(options) = options(review) {
         request["options"] = options;
     }
@@ -152,6 +156,7 @@ pub(in super::super) fn attributes(review: &AdmissionContext<'_>, kind: &dyn Str
     if !namespace.is_empty() {
         request["namespace"] = namespace.as_str().into();
     }
+
     request
 }
 
@@ -193,8 +198,8 @@ fn options(review: &AdmissionContext<'_>) -> Option<Value> {
 /// The namespace of a request, as expressions see it.
 fn namespace(review: &AdmissionContext<'_>) -> Value {
     let key = Key::new(&Resource::from("namespaces"), "", &review.target.namespace);
-    let found = review.context.view.get(&key).filter(|_| review.target.info().namespaced);
-    found.and_then(|object| serde_json::from_slice(&object.json()).ok()).unwrap_or_default()
+    let stored = review.context.view.get(&key).filter(|_| review.target.info().namespaced);
+    stored.and_then(|object| serde_json::from_slice(&object.json()).ok()).unwrap_or_default()
 }
 
 /// The CEL variables that describe a request.
@@ -250,9 +255,11 @@ pub(in super::super) fn conditions_hold(
     if conditions.is_empty() {
         return Ok(Ok(true));
     }
+
     let variables = CelVariables::new(review, &**kind)?;
     let inputs = variables.inputs().with("params", params);
     let mut budget = Budget::for_conditions();
+
     let mut first_error = None;
     for (_, condition) in conditions {
         match condition.evaluate(&inputs, &mut budget) {
@@ -261,5 +268,6 @@ pub(in super::super) fn conditions_hold(
             Err(error) => drop(first_error.get_or_insert(error)),
         }
     }
+
     Ok(first_error.map_or(Ok(true), Err))
 }

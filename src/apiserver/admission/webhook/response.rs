@@ -78,9 +78,9 @@ impl<'a> Response<'a> {
             return Ok(Self { fields, patch, patch_type: JSON_PATCH });
         }
 
-        let found = review.text("response.uid");
-        if found != uid {
-            return Err(InvalidResponse::OtherUid { expected: uid.to_owned(), found: found.to_owned() });
+        let response_uid = review.text("response.uid");
+        if response_uid != uid {
+            return Err(InvalidResponse::OtherUid { expected: uid.to_owned(), found: response_uid.to_owned() });
         }
 
         match (phase, patch.is_empty(), fields.at("patchType").as_str()) {
@@ -123,9 +123,9 @@ fn check_types(fields: &Value) -> Result<(), InvalidResponse> {
 /// A v1beta1 review may omit its kind and version, but may not name others.
 fn check_kind(review: &Value, version: ReviewVersion) -> Result<(), InvalidResponse> {
     let api_version = version.api_version();
-    let is_valid = |found: &Value, expected: &str| {
-        let is_omitted = found.is_null() || found.as_str() == Some("");
-        found.as_str() == Some(expected) || (is_omitted && version == ReviewVersion::V1Beta1)
+    let is_valid = |actual: &Value, expected: &str| {
+        let is_omitted = actual.is_null() || actual.as_str() == Some("");
+        actual.as_str() == Some(expected) || (is_omitted && version == ReviewVersion::V1Beta1)
     };
 
     if is_valid(review.at("kind"), "AdmissionReview") && is_valid(review.at("apiVersion"), api_version) {

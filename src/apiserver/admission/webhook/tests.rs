@@ -27,6 +27,7 @@ impl WebhookClient for FakeWebhook {
         if call.body.text("apiVersion") == "admission.k8s.io/v1beta1" {
             return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));
         }
+
         let patch = match request.text("subResource") {
             "scale" if request.int("object.spec.replicas") == Some(4) => {
                 json!([{ "op": "add", "path": "/spec", "value": 4 }])
@@ -34,6 +35,7 @@ impl WebhookClient for FakeWebhook {
             "scale" => json!([{ "op": "add", "path": "/spec/replicas", "value": "3" }]),
             _ => json!([{ "op": "add", "path": "/data/seen", "value": request.text("operation") }]),
         };
+
         let allowed = name != "bad";
         let mut response = json!({
             "uid": request["uid"], "allowed": allowed,
@@ -43,6 +45,7 @@ impl WebhookClient for FakeWebhook {
             response["patchType"] = json!("JSONPatch");
             response["patch"] = json!(STANDARD.encode(patch.to_string()));
         }
+
         Ok(json!({ "kind": "AdmissionReview", "apiVersion": "admission.k8s.io/v1", "response": response }))
     }
 }
@@ -121,14 +124,17 @@ async fn match_condition_that_does_not_compile_follows_failure_policy() {
 async fn webhook_denies_and_failure_policy_applies() {
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Fail").await;
     assert!(f.create("one").await.0.is_ok());
+
     let error = f.create("bad").await.0.unwrap_err();
     assert_eq!(error.message, "admission webhook \"maps.example.com\" denied the request: not this one");
     assert_eq!(error.code, 403);
+
     let lost = f.create("lost").await.0.unwrap_err();
     assert_eq!(
         lost.message,
         "Internal error occurred: failed calling webhook \"maps.example.com\": failed to call webhook: connection refused"
     );
+
     let f = Fixture::new("ValidatingWebhookConfiguration", "validatingwebhookconfigurations", "/look", "Ignore").await;
     assert!(f.create("lost").await.0.is_ok());
 }

@@ -45,11 +45,13 @@ pub(super) fn allocate(
     if requested.is_empty() {
         requested.extend(Some(service.text("spec.clusterIP")).filter(|ip| !ip.is_empty()).map(str::to_owned));
     }
+
     if requested.first().is_some_and(|ip| ip == NONE) {
         set(service, "spec.clusterIP", NONE);
         set(service, "spec.clusterIPs", vec![Value::from(NONE)]);
         return Ok(Effects::default());
     }
+
     let before = old.map(ips).unwrap_or_default();
     let mut assigned = Vec::new();
     let mut reserved = Effects::default();
@@ -75,6 +77,7 @@ pub(super) fn allocate(
                 })?
             }
         };
+
         assigned.push(ip.to_string());
         let reservation = reservation(&ip_address_object(ip, target), moment);
         let reservation =
@@ -82,6 +85,7 @@ pub(super) fn allocate(
         reserved.extend(vec![reservation].into());
         reserved.compares.extend(range.precondition());
     }
+
     set(service, "spec.clusterIP", assigned.first().cloned().unwrap_or_default());
     set(service, "spec.clusterIPs", json!(assigned));
     Ok(reserved)
@@ -97,6 +101,7 @@ fn check_requested(
     let invalid = |message: String| {
         Cause::invalid("spec.clusterIPs", json!(all), format!("failed to allocate IP {requested}: {message}"))
     };
+
     let ip: IpAddr = requested.parse().map_err(|_| invalid("not a valid IP address".to_owned()))?;
     let Some(range) = ranges(view, config, ip.is_ipv4()).into_iter().find(|range| range.cidr.contains(&ip)) else {
         let range = config.service_cidr.for_family_of(ip).unwrap_or(config.service_cidr.first);
@@ -104,9 +109,11 @@ fn check_requested(
             "the provided IP ({requested}) is not in the valid range. The range of valid IPs is {range}"
         )));
     };
+
     if view.get(&key(&ip.to_string())).is_some() {
         return Err(invalid("provided IP is already allocated".to_owned()));
     }
+
     Ok((ip, range))
 }
 

@@ -250,12 +250,14 @@ mod tests {
     fn policy_change_adds_and_removes_the_secondary_family() {
         let ips = |all: &[&str]| json!(all);
         let single = json!({ "ipFamilyPolicy": "SingleStack", "ipFamilies": ["IPv4"], "clusterIP": "10.96.0.7", "clusterIPs": ips(&["10.96.0.7"]) });
+
         let mut dual = single.clone();
         dual["ipFamilyPolicy"] = REQUIRE_DUAL_STACK.into();
         assert_eq!(
             describe_result(IPV6_RANGE, Some(single), dual.clone()).unwrap(),
             "RequireDualStack IPv4,IPv6 [10.96.0.7]"
         );
+
         dual["ipFamilies"] = json!(["IPv4", "IPv6"]);
         dual["clusterIPs"] = ips(&["10.96.0.7", "fd00:10:96::7"]);
         let mut downgraded = dual.clone();
@@ -264,6 +266,7 @@ mod tests {
             describe_result(IPV6_RANGE, Some(dual.clone()), downgraded).unwrap(),
             "SingleStack IPv4 [10.96.0.7]"
         );
+
         let mut downgraded = dual.clone();
         downgraded["clusterIPs"] = ips(&["10.96.0.7"]);
         assert!(

@@ -39,6 +39,7 @@ pub(super) fn allocate(
     let mut reserved = Vec::new();
     let old_ips = old.map(addresses).unwrap_or_default();
     let shares = sharing_key(|name| meta::annotation(service, name)).is_some();
+
     for (index, ip) in addresses(service).into_iter().enumerate() {
         match holder(view, ip) {
             Some(reservation) if reservation.belongs_to(&target.namespace, &target.name) => {}
@@ -62,5 +63,6 @@ pub(super) fn allocate(
             None => {}
         }
     }
+
     Ok(reserved)
 }

@@ -32,6 +32,7 @@ fn is_ready(range: &ServiceCIDR) -> bool {
 pub(super) fn ranges(view: &View, config: &ApiConfig, ipv4: bool) -> Vec<ServiceRange> {
     let configured = config.service_cidr.iter().map(|cidr| ServiceRange { cidr: *cidr, object: None });
     let mut all: Vec<ServiceRange> = configured.filter(|range| range.cidr.addr().is_ipv4() == ipv4).collect();
+
     for object in view.list(&Resource::from(RESOURCE), None).filter(|object| !object.meta.deleting) {
         let Some(range) = object.typed(decoded::<ServiceCIDR>).ok().filter(|range| is_ready(range)) else { continue };
         let cidrs = range.spec.iter().flat_map(|spec| spec.cidrs.iter().flatten());
@@ -41,6 +42,7 @@ pub(super) fn ranges(view: &View, config: &ApiConfig, ipv4: bool) -> Vec<Service
             }
         }
     }
+
     all
 }
 use raftsman_decode::decoded;

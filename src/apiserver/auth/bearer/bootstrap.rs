@@ -18,13 +18,16 @@ impl TokenAuthenticator for BootstrapTokens {
     fn authenticate_token(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>> {
         let (id, secret) = bootstrap_token::parse(token)?;
         let name = bootstrap_token::secret_name(id);
-        let found = view.get(&Key::new(&Resource::from("secrets"), bootstrap_token::NAMESPACE, &name))?;
+        let secret_object = view.get(&Key::new(&Resource::from("secrets"), bootstrap_token::NAMESPACE, &name))?;
+
         let rejected = |reason: &str| Some(Err(format!("bootstrap secret {name} matching bearer token {reason}")));
-        if found.meta.deleting {
+        if secret_object.meta.deleting {
             return rejected("is deleted and awaiting removal");
         }
-        let json: Value = serde_json::from_slice(&found.json()).ok()?;
+
+        let json: Value = serde_json::from_slice(&secret_object.json()).ok()?;
         let Some(stored) = BootstrapToken::from_secret(&json) else { return rejected("holds no bootstrap token") };
+
         // Comparing hashes keeps the comparison's timing from leaking the secret.
         if Sha256::digest(&stored.secret) != Sha256::digest(secret) {
             return rejected("has a different token secret");
@@ -35,6 +38,7 @@ impl TokenAuthenticator for BootstrapTokens {
         if !stored.allows_authentication {
             return rejected("not marked usage-bootstrap-authentication=true");
         }
+
         Some(match stored.groups() {
             Ok(groups) => Ok(UserInfo::new(format!("{USER_PREFIX}{id}"), groups)),
             Err(group) => Err(format!("bootstrap secret {name}: bootstrap group {group:?} is invalid")),

@@ -68,24 +68,27 @@ impl BearerAuthenticator {
     ) -> Result<(UserInfo, Vec<String>), String> {
         let is_api_audience = audiences.contains(&self.audience);
         let with_api_audience = |user| (user, vec![self.audience.clone()]);
+
         // No other authenticator accepts a token from a configured OIDC issuer.
-        if let Some(found) = self
+        if let Some(outcome) = self
             .issuers
             .as_ref()
             .filter(|_| is_api_audience)
             .and_then(|issuers| issuers.authenticate_token(token, view, now))
         {
-            return found.map(with_api_audience);
+            return outcome.map(with_api_audience);
         }
+
         let reason = match self.accounts.authenticate(token, audiences, view, now) {
-            Some(Ok(found)) => return Ok(found),
+            Some(Ok(authenticated)) => return Ok(authenticated),
             Some(Err(reason)) => reason,
             None => "invalid bearer token".to_owned(),
         };
+
         let mut others = self.others.iter().filter(|_| is_api_audience);
         others
             .find_map(|kind| kind.authenticate_token(token, view, now))
-            .map_or(Err(reason), |found| found.map(with_api_audience))
+            .map_or(Err(reason), |outcome| outcome.map(with_api_audience))
     }
 
     /// After a token was rejected, waits for new OIDC keys if they could help. Returns whether to retry.
@@ -105,8 +108,8 @@ impl BearerAuthenticator {
 impl Authenticator for Arc<BearerAuthenticator> {
     fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
         let audience = std::slice::from_ref(&self.audience);
-        let found =
+        let outcome =
             self.authenticate_for_audiences(bearer_token(request.headers)?, audience, request.view, request.now);
-        Some(found.map(|(user, _)| user))
+        Some(outcome.map(|(user, _)| user))
     }
 }

@@ -36,23 +36,27 @@ fn token_file_changes_apply_immediately() {
     let path = dir.path().join("tokens.csv");
     let file = TokenFile::new(path.clone());
     assert_eq!(authenticate(&file, "t1", &view), None);
+
     std::fs::write(&path, "t1,jane,7,\"dev,ops\"\nt2,\"joe, the second\",8\n,nobody,9\n").unwrap();
     let jane = authenticate(&file, "t1", &view).unwrap();
     assert_eq!((jane.name.as_str(), jane.uid.as_str()), ("jane", "7"));
     assert_eq!(jane.groups, ["dev", "ops", "system:authenticated"]);
     assert_eq!(authenticate(&file, "t2", &view).unwrap().name, "joe, the second");
     assert_eq!((authenticate(&file, "t3", &view), authenticate(&file, "", &view)), (None, None));
+
     // A malformed line does not lock out other users, and does not keep a removed token valid.
     std::fs::write(&path, "t3,jim\nt4,\"open,4\nt1,jane,7\n").unwrap();
     assert_eq!(
         ["t1", "t2", "t3", "t4"].map(|token| authenticate(&file, token, &view).is_some()),
         [true, false, false, false]
     );
+
     std::fs::write(&path, "t2,joe,8\n").unwrap();
     assert_eq!(
         (authenticate(&file, "t1", &view), authenticate(&file, "t2", &view).unwrap().name.as_str()),
         (None, "joe")
     );
+
     std::fs::remove_file(&path).unwrap();
     assert_eq!(authenticate(&file, "t2", &view), None);
 }
@@ -71,15 +75,18 @@ fn bootstrap_token_follows_its_secret() {
         let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json.to_string()) };
         state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
     };
+
     let usage = ("usage-bootstrap-authentication", "true");
     put("goodid", &[usage, ("expiration", "2030-01-01T00:00:00Z"), ("auth-extra-groups", "system:bootstrappers:x")]);
     put("oldone", &[usage, ("expiration", "2020-01-01T00:00:00Z")]);
     put("signer", &[("usage-bootstrap-signing", "true")]);
     put("master", &[usage, ("auth-extra-groups", "system:masters")]);
     let view = state.view();
+
     let user = authenticate(&BootstrapTokens, "goodid.0123456789abcdef", &view).unwrap();
     assert_eq!(user.name, "system:bootstrap:goodid");
     assert_eq!(user.groups, ["system:bootstrappers", "system:bootstrappers:x", "system:authenticated"]);
+
     for other in
         ["goodid.0123456789abcdee", "oldone.0123456789abcdef", "signer.0123456789abcdef", "master.0123456789abcdef"]
     {

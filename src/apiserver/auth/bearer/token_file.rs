@@ -32,6 +32,7 @@ fn split_fields(line: &str) -> Result<Vec<String>, &'static str> {
     let mut field = String::new();
     let mut quoted = false;
     let mut chars = line.chars().peekable();
+
     while let Some(next) = chars.next() {
         match next {
             '"' if quoted && chars.next_if_eq(&'"').is_some() => field.push('"'),
@@ -40,6 +41,7 @@ fn split_fields(line: &str) -> Result<Vec<String>, &'static str> {
             other => field.push(other),
         }
     }
+
     fields.push(field.trim().to_owned());
     if quoted { Err("a quote is not closed") } else { Ok(fields) }
 }
@@ -73,6 +75,7 @@ fn parse(path: &Path, text: &str) -> Users {
             Err(error) => tracing::error!(%file, line, error, "ignoring a malformed line of the token file"),
         }
     }
+
     users
 }
 
@@ -93,6 +96,7 @@ impl TokenFile {
         if cache.0 == current_stamp {
             return cache.1.clone();
         }
+
         let bytes = stat.and_then(|_| std::fs::read(&self.path));
         let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::decode_text(&bytes)) {
             Ok(text) => parse(&self.path, &text),
@@ -101,6 +105,7 @@ impl TokenFile {
                 Users::new()
             }
         };
+
         cache.1 = Arc::new(users);
         cache.0 = current_stamp;
         cache.1.clone()

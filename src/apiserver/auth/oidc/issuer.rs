@@ -96,6 +96,7 @@ impl Issuer {
         if keys.len() == 0 {
             return Err("oidc: authenticator not initialized".to_owned());
         }
+
         let claims = &token.claims;
         let audiences: Vec<&str> = match claims.at("aud") {
             Value::String(audience) => vec![audience],
@@ -105,12 +106,14 @@ impl Issuer {
             let expected = &self.config.audiences;
             return Err(format!("oidc: verify token: expected audience in {expected:?} got {audiences:?}"));
         }
+
         keys.verify(token).map_err(|error| match error {
             SignatureError::NoMatchingKey => {
                 "oidc: verify token: failed to verify signature: no key of the issuer matches".to_owned()
             }
             SignatureError::Malformed(error) => format!("oidc: verify token: {error}"),
         })?;
+
         // Some issuers use fractional seconds.
         let time = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
         let expires_at = time("exp").ok_or("oidc: verify token: missing exp claim")?;
@@ -131,6 +134,7 @@ impl Issuer {
             }
             state.fetches
         };
+
         // The first fetch starts without being requested.
         if fetches > 0 {
             self.refresh_requested.notify_one();
@@ -147,6 +151,7 @@ impl Issuer {
                 timeout(FETCH_TIMEOUT, self.fetch()).await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
             let succeeded = result.is_ok();
             self.record_fetch(result);
+
             if succeeded {
                 sleep(MIN_FETCH_INTERVAL).await;
                 let _ = timeout(KEY_TTL, self.refresh_requested.notified()).await;
@@ -160,6 +165,7 @@ impl Issuer {
         let issuer = self.url();
         self.key_state.send_modify(|key_state| {
             key_state.fetches += 1;
+
             match result {
                 Ok(keys) => {
                     if key_state.last_error.take().is_some() {
@@ -194,12 +200,14 @@ impl Issuer {
             Some(url) if !url.is_empty() => url.to_owned(),
             _ => format!("{}/.well-known/openid-configuration", self.url().trim_end_matches('/')),
         };
+
         let discovery = get(&discovery_url, trust).await.map_err(|error| format!("{discovery_url}: {error}"))?;
         let discovery: Value = serde_json::from_slice(&discovery)
             .map_err(|error| format!("{discovery_url} is not valid JSON: {error}"))?;
         if discovery.text("issuer") != self.url() {
             return Err(format!("{discovery_url} names a different issuer, {:?}", discovery.text("issuer")));
         }
+
         let jwks_uri = discovery.text("jwks_uri");
         let keys =
             get(jwks_uri, trust).await.map_err(|error| format!("failed to fetch keys from {jwks_uri:?}: {error}"))?;

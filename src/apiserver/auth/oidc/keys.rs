@@ -50,6 +50,7 @@ impl Jwk {
         // Some issuers add base64 padding, which the standard forbids.
         let [n, e, x, y] = [&self.n, &self.e, &self.x, &self.y].map(|text| text.trim_end_matches('='));
         let curve = |algorithm| Some(Key::Ec(algorithm, DecodingKey::from_ec_components(x, y).ok()?));
+
         match (self.kty.as_str(), self.crv.as_str()) {
             ("RSA", _) if !n.is_empty() && !e.is_empty() => DecodingKey::from_rsa_components(n, e).ok().map(Key::Rsa),
             ("EC", "P-256") => curve(Algorithm::ES256),
@@ -96,6 +97,7 @@ impl KeySet {
             }
             Ok(algorithm) => Some(algorithm),
         };
+
         let signature = URL_SAFE_NO_PAD.decode(token.signature).unwrap_or_default();
         let is_signed_by = |key: &Key| {
             let verify_with = |key, algorithm| {
@@ -113,6 +115,7 @@ impl KeySet {
                 _ => false,
             }
         };
+
         let mut candidates = self.0.iter().filter(|(id, _)| header.kid.is_empty() || *id == header.kid);
         if candidates.any(|(_, key)| is_signed_by(key)) { Ok(()) } else { Err(SignatureError::NoMatchingKey) }
     }

@@ -46,6 +46,7 @@ impl ClaimMapper {
     pub(super) fn new(config: &JwtAuthenticator) -> Result<Self, String> {
         let claims = Environment::for_claims();
         let user = Environment::for_user();
+
         let prefixed = |mapping: &PrefixedClaim| {
             source(&claims, &mapping.claim, mapping.prefix.as_deref().unwrap_or_default(), &mapping.expression)
         };
@@ -53,9 +54,11 @@ impl ClaimMapper {
         let rule = |environment: &Environment<'_>, text: &str, message: &str| -> Result<Rule, String> {
             Ok((environment.compile(text)?, text.to_owned(), message.to_owned()))
         };
+
         let (by_value, by_expression): (Vec<_>, Vec<_>) =
             config.claim_validation_rules.iter().partition(|rule| !rule.claim.is_empty());
         let extra = config.claim_mappings.extra.iter();
+
         Ok(Self {
             username: prefixed(&config.claim_mappings.username)?,
             groups: prefixed(&config.claim_mappings.groups)?,
@@ -89,8 +92,8 @@ impl ClaimMapper {
         let mut budget = Budget::for_request();
         let inputs = Inputs::new().with("claims", claims);
         let mut evaluate = |expression: &Expression, label: &str| {
-            let found = expression.evaluate(&inputs, &mut budget);
-            found.map_err(|error| format!("oidc: error evaluating {label} expression: {error}"))
+            let evaluated = expression.evaluate(&inputs, &mut budget);
+            evaluated.map_err(|error| format!("oidc: error evaluating {label} expression: {error}"))
         };
 
         let name = match &self.username {
@@ -111,6 +114,7 @@ impl ClaimMapper {
                 _ => return Err("oidc: username claim expression must return a string".to_owned()),
             },
         };
+
         let groups = match &self.groups {
             Source::Unset => Vec::new(),
             Source::Claim(claim, _) if !fields.contains_key(claim) => {
@@ -129,6 +133,7 @@ impl ClaimMapper {
             }
             Source::Expression(expression) => string_list(evaluate(expression, "group claim")?)?,
         };
+
         let uid = match &self.uid {
             Source::Unset => String::new(),
             Source::Claim(claim, _) => string_claim(fields, claim)
@@ -139,6 +144,7 @@ impl ClaimMapper {
                 _ => return Err("oidc: uid claim expression must return a string".to_owned()),
             },
         };
+
         let mut user = UserInfo { name, uid, groups, ..UserInfo::default() };
         if let Some(id) = fields.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
             user.extra.insert(CREDENTIAL_ID_KEY.to_owned(), vec![format!("JTI={id}")]);
@@ -149,6 +155,7 @@ impl ClaimMapper {
                 user.extra.insert(key.clone(), values);
             }
         }
+
         for (claim, value) in &self.required_claims {
             let actual =
                 string_claim(fields, claim).map_err(|reason| format!("oidc: required claim {claim}: {reason}"))?;
@@ -158,11 +165,13 @@ impl ClaimMapper {
                 ));
             }
         }
+
         check_rules(&self.claim_rules, &inputs, &mut budget)
             .map_err(|reason| format!("oidc: error evaluating claim validation expression: {reason}"))?;
         let user_json = json!({ "username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra });
         check_rules(&self.user_rules, &Inputs::new().with("user", &user_json), &mut budget)
             .map_err(|reason| format!("oidc: error evaluating user info validation rule: {reason}"))?;
+
         Ok(user.authenticated())
     }
 }
@@ -203,13 +212,14 @@ fn check_distributed(claims: &Claims, groups: &str) -> Result<(), String> {
 }
 
 /// Converts a string or a list of strings, dropping empty ones.
-fn string_list(found: Value) -> Result<Vec<String>, String> {
+fn string_list(evaluated: Value) -> Result<Vec<String>, String> {
     let type_error = || "oidc: expression must return a string or a list of strings".to_owned();
-    let all = match found {
+    let all = match evaluated {
         Value::Null => Vec::new(),
         Value::Array(all) => all,
         item => vec![item],
     };
+
     let all = all.into_iter().map(|item| match item {
         Value::String(text) => Ok(text),
         _ => Err(type_error()),

@@ -66,13 +66,16 @@ impl MockIssuer {
             .with_no_client_auth()
             .with_single_cert(vec![self_signed.cert.der().clone()], key)
             .unwrap();
+
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("https://{}", listener.local_addr().unwrap());
         let document = json!({ "issuer": url, "jwks_uri": format!("{url}/keys") });
         let documents: Documents =
             Arc::new(Mutex::new(vec![("/.well-known/openid-configuration".to_owned(), document)]));
+
         let mut server_task = JoinSet::new();
         server_task.spawn(serve(listener, TlsAcceptor::from(Arc::new(config)), documents.clone()));
+
         Self { url, certificate: self_signed.cert.pem(), documents, _server_task: server_task }
     }
 
@@ -88,6 +91,7 @@ impl MockIssuer {
 async fn serve(listener: TcpListener, tls: TlsAcceptor, documents: Documents) {
     while let Ok((stream, _)) = listener.accept().await {
         let Ok(stream) = tls.accept(stream).await else { continue };
+
         let respond = |request: Request<Incoming>| {
             let documents = documents.lock();
             let document = documents.iter().find(|(path, _)| path == request.uri().path());
@@ -97,8 +101,10 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor, documents: Documents) {
             if document.is_none() {
                 *response.status_mut() = StatusCode::NOT_FOUND;
             }
+
             std::future::ready(Ok::<_, Infallible>(response))
         };
+
         let _ =
             http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(stream), service_fn(respond)).await;
     }

@@ -58,10 +58,12 @@ impl Issuers {
                 }
             })
             .collect();
+
         let mut refresh_tasks = JoinSet::new();
         for issuer in &all {
             refresh_tasks.spawn_boxed(issuer.clone().run_key_refresh());
         }
+
         (!all.is_empty()).then(|| Self { all, cache: Mutex::default(), _refresh_tasks: refresh_tasks })
     }
 
@@ -99,16 +101,20 @@ impl TokenAuthenticator for Issuers {
         {
             return Some(verified.user_at(now));
         }
+
         let token = Token::parse(text)?;
         let issuer = self.issuer_of(&token)?;
         let fetches = issuer.key_state().fetches;
+
         Some(issuer.verify(&token).and_then(|verified| {
             let user = verified.user_at(now)?;
+
             let mut cache = self.cache.lock();
             if cache.len() >= MAX_CACHED_TOKENS {
                 cache.clear();
             }
             cache.insert(hash, (verified, issuer.clone(), fetches));
+
             Ok(user)
         }))
     }

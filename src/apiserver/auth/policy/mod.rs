@@ -56,6 +56,7 @@ fn expand(compact: &Value) -> Option<(&'static str, Value)> {
         "RoleBinding" => "rolebindings",
         _ => return None,
     };
+
     let mut object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind,
         "metadata": {
@@ -65,6 +66,7 @@ fn expand(compact: &Value) -> Option<(&'static str, Value)> {
         },
     });
     object["metadata"]["labels"]["kubernetes.io/bootstrapping"] = "rbac-defaults".into();
+
     if compact.has("namespace") {
         set(&mut object, "metadata.namespace", compact.text("namespace"));
     }
@@ -75,6 +77,7 @@ fn expand(compact: &Value) -> Option<(&'static str, Value)> {
         object["roleRef"] = json!({ "apiGroup": GROUP, "kind": kind, "name": name });
         object["subjects"] = compact.list("subjects").iter().filter_map(Value::as_str).filter_map(subject).collect();
     }
+
     Some((plural, object))
 }
 
@@ -99,10 +102,12 @@ mod tests {
         let caller = Caller { term: None, ..Caller::leader(0) };
         crate::bootstrap(&api, &caller).await.unwrap();
         create_default_roles(&api, &caller, |_| true).await.unwrap();
+
         let view = api.store().view();
         let revision = |plural: &str, name: &str| {
             view.get(&Target::named(GROUP, "v1", plural, "", name).unwrap().key()).unwrap().revision
         };
+
         let controller = "system:controller:clusterrole-aggregation-controller";
         let granted_at = revision("clusterroles", controller).max(revision("clusterrolebindings", controller));
         for role in ["admin", "edit", "view"] {

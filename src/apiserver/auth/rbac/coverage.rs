@@ -96,12 +96,14 @@ impl Check {
         matching: &mut Vec<&'r Rule>,
     ) -> Result<(), Stop> {
         self.charge(1)?;
+
         matching.clear();
         for held in candidates {
             if self.matches(dimension, held, value)? {
                 matching.push(held);
             }
         }
+
         Ok(())
     }
 
@@ -124,18 +126,22 @@ impl Check {
                 return Ok(());
             }
         }
+
         let mut by_verb = Vec::new();
         let mut by_group = Vec::new();
         let mut by_resource = Vec::new();
         let mut by_all = Vec::new();
+
         for verb in &wanted.verbs {
             self.narrow(Dimension::Verb, verb, held, &mut by_verb)?;
+
             for url in &wanted.urls {
                 self.narrow(Dimension::Url, url, &by_verb, &mut by_all)?;
                 if by_all.is_empty() {
                     self.report(verb, Rule { urls: quoted(url), ..Rule::default() })?;
                 }
             }
+
             for group in &wanted.api_groups {
                 self.narrow(Dimension::Group, group, &by_verb, &mut by_group)?;
                 for resource in &wanted.resources {
@@ -143,6 +149,7 @@ impl Check {
                     if by_resource.iter().any(|held| held.resource_names.is_empty()) {
                         continue;
                     }
+
                     let target = || Rule { api_groups: quoted(group), resources: quoted(resource), ..Rule::default() };
                     if wanted.resource_names.is_empty() {
                         self.report(verb, target())?;
@@ -156,6 +163,7 @@ impl Check {
                 }
             }
         }
+
         Ok(())
     }
 
@@ -171,6 +179,7 @@ impl Check {
             Some(rule) => rule.verbs.push(verb),
             None => self.missing.push(Rule { verbs: vec![verb], ..target }),
         }
+
         self.missing_count += 1;
         if self.missing_count < MAX_MISSING { Ok(()) } else { Err(Stop::EnoughMissing) }
     }

@@ -79,6 +79,7 @@ impl Grants {
                 (key, role.rules.unwrap_or_default().into_iter().map(Rule::from).collect())
             })
             .collect();
+
         let mut grants = Self {
             stamp,
             cluster_roles,
@@ -86,11 +87,13 @@ impl Grants {
             cluster_wide: BySubject::default(),
             by_namespace: HashMap::new(),
         };
+
         for (object, binding) in list_typed::<rbac::ClusterRoleBinding>(view, "clusterrolebindings") {
             let Some(rules) = grants.role(&binding.role_ref, "") else { continue };
             let binding_name = format!("ClusterRoleBinding {:?}", object.key.name());
             bind(&mut grants.cluster_wide, &rules, &binding_name, &binding.role_ref, binding.subjects, "");
         }
+
         for (object, binding) in list_typed::<rbac::RoleBinding>(view, "rolebindings") {
             let namespace = object.key.namespace();
             let Some(rules) = grants.role(&binding.role_ref, namespace) else { continue };
@@ -98,6 +101,7 @@ impl Grants {
             let by_namespace = grants.by_namespace.entry(namespace.to_owned()).or_default();
             bind(by_namespace, &rules, &binding_name, &binding.role_ref, binding.subjects, namespace);
         }
+
         grants
     }
 
@@ -112,11 +116,11 @@ impl Grants {
     /// A user's cluster-wide grants and those in this namespace.
     pub(super) fn for_user<'a>(&'a self, user: &'a UserInfo, namespace: &str) -> impl Iterator<Item = &'a Grant> {
         let scopes = std::iter::once(&self.cluster_wide).chain(self.by_namespace.get(namespace));
-        let found = scopes.flat_map(move |scope| {
+        let grants = scopes.flat_map(move |scope| {
             let groups = user.groups.iter().filter_map(move |group| scope.groups.get(group.as_str()));
             scope.users.get(user.name.as_str()).into_iter().chain(groups)
         });
-        found.flatten()
+        grants.flatten()
     }
 }
 
@@ -134,6 +138,7 @@ fn bind(
             (Some(namespace), "ServiceAccount") => format!("{}/{namespace}", subject.name),
             _ => subject.name.clone(),
         };
+
         let grants = scope.entry(&subject, namespace);
         // A subject that is listed many times would have its rules searched as often, in every request.
         if !grants.last().is_some_and(|last| Arc::ptr_eq(&last.rules, rules)) {
@@ -165,12 +170,13 @@ impl ClusterRoles {
                 rules.push(rule);
             }
         }
+
         let selectors = role.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
         for selector in selectors.filter_map(|selector| Selector::from_label_selector(selector).ok()) {
-            for (other, found) in &self.0 {
-                let labels = found.metadata.labels.as_ref();
+            for (other_name, other_role) in &self.0 {
+                let labels = other_role.metadata.labels.as_ref();
                 if selector.matches(|key| labels.and_then(|labels| labels.get(key)).map(String::as_str)) {
-                    self.collect(other, seen, rules);
+                    self.collect(other_name, seen, rules);
                 }
             }
         }

@@ -45,18 +45,18 @@ impl Rbac {
         let grants = self.grants(view);
         // A role counts once, however many bindings lead to it.
         let mut seen = HashSet::new();
-        let found = grants.for_user(user, namespace).filter(|grant| seen.insert(grant.rules.as_ptr()));
-        found.flat_map(|grant| grant.rules.iter().cloned()).collect()
+        let distinct_grants = grants.for_user(user, namespace).filter(|grant| seen.insert(grant.rules.as_ptr()));
+        distinct_grants.flat_map(|grant| grant.rules.iter().cloned()).collect()
     }
 }
 
 impl Authorizer for Arc<Rbac> {
     fn decide(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> Decision {
         let grants = self.grants(view);
-        let found = grants
+        let allowing_grant = grants
             .for_user(user, &attributes.namespace)
             .find(|grant| grant.rules.iter().any(|rule| rule.allows(attributes)));
-        found.map_or(Decision::NoOpinion, |grant| {
+        allowing_grant.map_or(Decision::NoOpinion, |grant| {
             Decision::Allowed(format!("RBAC: allowed by {} to {}", grant.binding, grant.subject))
         })
     }

@@ -76,10 +76,12 @@ impl fmt::Display for Rule {
             ("NonResourceURLs", &self.urls),
             ("Verbs", &self.verbs),
         ];
+
         let formatted = lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(name, list)| {
             let items: Vec<String> = list.iter().map(|item| format!("{item:?}")).collect();
             format!("{name}:[{}]", items.join(" "))
         });
+
         write!(f, "{{{}}}", formatted.collect::<Vec<_>>().join(", "))
     }
 }

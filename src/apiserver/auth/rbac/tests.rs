@@ -36,6 +36,7 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
     let rbac = Arc::<Rbac>::default();
     let account = UserInfo::service_account("a", "reader");
     assert!(!is_allowed(&rbac, &state, &account, &attributes("get", "pods", "a", "x")));
+
     let rules = json!([{ "verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods", "*/scale"] }]);
     put(&mut state, "roles", "a", "read", json!({ "rules": rules }));
     let subjects = json!([{ "kind": "ServiceAccount", "name": "reader" }]);
@@ -46,6 +47,7 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
         "b",
         json!({ "roleRef": { "kind": "Role", "name": "read" }, "subjects": subjects }),
     );
+
     for (allowed, verb, resource, namespace) in [
         (true, "get", "pods", "a"),
         (true, "get", "deployments/scale", "a"),
@@ -61,15 +63,18 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
             "{verb} {resource}"
         );
     }
+
     let decision = rbac.decide(&state.view(), &account, &attributes("get", "pods", "a", "x"));
     let expected = "RBAC: allowed by RoleBinding \"b/a\" of Role \"read\" to ServiceAccount \"reader\"";
     assert_eq!(decision, Decision::Allowed(expected.to_owned()));
+
     assert!(!is_allowed(
         &rbac,
         &state,
         &UserInfo::service_account("b", "reader"),
         &attributes("get", "pods", "a", "x")
     ));
+
     // A change to a role applies immediately.
     put(&mut state, "roles", "a", "read", json!({ "rules": [] }));
     assert!(!is_allowed(&rbac, &state, &account, &attributes("get", "pods", "a", "x")));
@@ -79,6 +84,7 @@ fn a_service_account_reads_pods_of_its_namespace_and_nothing_else() {
 fn aggregates_cluster_roles_by_label() {
     let mut state = State::default();
     let rbac = Arc::<Rbac>::default();
+
     let selects = |label: &str| json!({ "clusterRoleSelectors": [{ "matchLabels": { label: "true" } }] });
     put(&mut state, "clusterroles", "", "admin", json!({ "aggregationRule": selects("to-admin") }));
     let edit = json!({ "metadata": { "labels": { "to-admin": "true" } }, "aggregationRule": selects("to-edit") });
@@ -91,9 +97,11 @@ fn aggregates_cluster_roles_by_label() {
         "part",
         json!({ "metadata": { "labels": { "to-edit": "true" } }, "rules": names }),
     );
+
     let subjects = json!([{ "kind": "Group", "name": "people" }]);
     let binding = json!({ "roleRef": { "kind": "ClusterRole", "name": "admin" }, "subjects": subjects });
     put(&mut state, "clusterrolebindings", "", "b", binding);
+
     let jane = UserInfo::new("jane", ["people".to_owned()]);
     assert!(is_allowed(&rbac, &state, &jane, &attributes("delete", "pods", "any", "x")));
     assert!(!is_allowed(&rbac, &state, &jane, &attributes("delete", "pods", "any", "y")));
@@ -109,10 +117,13 @@ fn groups_missing_permissions() {
         ..Rule::default()
     };
     let held = [rule(&["get", "list"], &["pods"]), rule(&["get"], &["nodes"])];
+
     assert!(uncovered(&[rule(&["get"], &["pods", "nodes"])], &held).unwrap().is_empty());
+
     let missing = uncovered(&[rule(&["get", "list", "watch"], &["nodes"])], &held).unwrap();
     let formatted: Vec<String> = missing.iter().map(ToString::to_string).collect();
     assert_eq!(formatted, [r#"{APIGroups:[""], Resources:["nodes"], Verbs:["list" "watch"]}"#]);
+
     let all = Rule { verbs: vec!["*".to_owned()], urls: vec!["*".to_owned()], ..Rule::default() };
     assert_eq!(
         uncovered(std::slice::from_ref(&all), &held).unwrap()[0].to_string(),
@@ -131,8 +142,10 @@ fn the_escalation_check_does_not_build_the_product_of_a_rule() {
         resource_names: many("n"),
         urls: Vec::new(),
     }];
+
     assert_eq!(uncovered(&wanted, &[]).unwrap().len(), 200);
     assert_eq!(uncovered(&wanted, &wanted), Ok(Vec::new()));
+
     let halves = [0..500, 500..1000].map(|half| Rule { resource_names: many("n")[half].to_vec(), ..wanted[0].clone() });
     assert!(uncovered(&wanted, &halves).is_err(), "fails closed at its work limit");
 }
@@ -142,6 +155,7 @@ fn the_escalation_check_agrees_with_the_authorizer() {
     fn some(random: &mut StdRng, values: &[&str], chance: f64) -> Vec<String> {
         values.iter().filter(|_| random.random_bool(chance)).map(|value| (*value).to_owned()).collect()
     }
+
     let rule = |random: &mut StdRng| Rule {
         verbs: some(random, &["get", "list", "*"], 0.5),
         api_groups: some(random, &["", "apps", "*"], 0.5),
@@ -149,11 +163,13 @@ fn the_escalation_check_agrees_with_the_authorizer() {
         resource_names: some(random, &["a", "b"], 0.3),
         urls: Vec::new(),
     };
+
     for seed in 0..2000 {
         let mut random = StdRng::seed_from_u64(seed);
         let wanted = rule(&mut random);
         let held = [(); 3].map(|()| rule(&mut random));
         let missing = uncovered(std::slice::from_ref(&wanted), &held).unwrap();
+
         let mut expected = 0;
         let names = if wanted.resource_names.is_empty() { vec![String::new()] } else { wanted.resource_names.clone() };
         for verb in &wanted.verbs {
@@ -166,6 +182,7 @@ fn the_escalation_check_agrees_with_the_authorizer() {
                 }
             }
         }
+
         assert_eq!(missing.iter().map(|rule| rule.verbs.len()).sum::<usize>(), expected, "seed {seed}");
     }
 }
@@ -175,6 +192,7 @@ fn a_subject_that_is_bound_many_times_has_the_rules_once() {
     let mut state = State::default();
     let rbac = Rbac::default();
     put(&mut state, "roles", "a", "r", json!({ "rules": [{ "verbs": ["get"] }] }));
+
     let mut subjects = vec![json!({ "kind": "User", "name": "jane" }); 100];
     subjects.push(json!({ "kind": "Group", "name": "people" }));
     put(
@@ -184,5 +202,6 @@ fn a_subject_that_is_bound_many_times_has_the_rules_once() {
         "b",
         json!({ "roleRef": { "kind": "Role", "name": "r" }, "subjects": subjects }),
     );
+
     assert_eq!(rbac.rules(&state.view(), &UserInfo::new("jane", ["people".to_owned()]), "a").len(), 1);
 }

@@ -44,13 +44,16 @@ impl ServiceAccountTokens {
         if let Some(cached) = self.verified.lock().by_hash.get(&hash) {
             return Ok(cached.clone());
         }
+
         let claims = Arc::new(keys.verify(token)?);
+
         let mut verified = self.verified.lock();
         let period = now / CACHE_PERIOD_SECONDS;
         if verified.by_hash.len() >= MAX_CACHED_TOKENS || period > verified.period {
             *verified = VerifiedTokens { by_hash: HashMap::new(), period };
         }
         verified.by_hash.insert(hash, claims.clone());
+
         Ok(claims)
     }
 
@@ -69,6 +72,7 @@ impl ServiceAccountTokens {
     ) -> Option<Result<(UserInfo, Vec<String>), String>> {
         let keys = self.keys.keys()?;
         let api_audience = keys.issuer();
+
         Some(self.claims(&keys, token, now).and_then(|verified| match &*verified {
             TokenClaims::Requested(claims) => validate_bound(claims, audiences, view, now),
             TokenClaims::OfSecret(claims) if audiences.iter().any(|audience| audience == api_audience) => {
@@ -89,28 +93,34 @@ pub(super) fn validate_bound(
     if now >= claims.exp || now < claims.nbf {
         return Err("the token has expired, or is not valid yet".to_owned());
     }
+
     let matched: Vec<String> = audiences.iter().filter(|audience| claims.aud.contains(audience)).cloned().collect();
     if matched.is_empty() {
         return Err(format!("the token is only valid for the audiences {:?}", claims.aud));
     }
+
     let bound = &claims.kubernetes;
     let namespace = bound.namespace.as_str();
     let account = &bound.serviceaccount;
     exists(view, "serviceaccounts", namespace, account, now)?;
+
     let mut user = UserInfo::service_account(namespace, &account.name);
     user.uid.clone_from(&account.uid);
     let mut extra = |key: &str, value: &str| {
         user.extra.insert(format!("authentication.kubernetes.io/{key}"), vec![value.to_owned()]);
     };
     extra("credential-id", &format!("JTI={}", claims.jti));
+
     if let Some(pod) = &bound.pod {
         exists(view, "pods", namespace, pod, now)?;
         extra("pod-name", &pod.name);
         extra("pod-uid", &pod.uid);
     }
+
     if let Some(secret) = &bound.secret {
         exists(view, "secrets", namespace, secret, now)?;
     }
+
     if let Some(node) = &bound.node {
         if bound.pod.is_none() {
             exists(view, "nodes", "", node, now)?;
@@ -118,19 +128,24 @@ pub(super) fn validate_bound(
         extra("node-name", &node.name);
         extra("node-uid", &node.uid);
     }
+
     Ok((user, matched))
 }
 
 /// Checks that the object exists with the same uid, and is not merely held back by a finalizer.
 fn exists(view: &View, plural: &str, namespace: &str, reference: &ObjectRef, now: i64) -> Result<(), String> {
-    let found = view.get(&Key::new(&Resource::from(plural), namespace, &reference.name));
+    let bound_object = view.get(&Key::new(&Resource::from(plural), namespace, &reference.name));
     let is_deleted = |object: &Object| {
         let object: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
         let deleted_at = meta::deletion_timestamp(&object).and_then(time::parse);
         deleted_at.is_none_or(|deleted_at| deleted_at.as_second() < now - DELETION_LEEWAY_SECONDS)
     };
-    if found.is_some_and(|object| *object.meta.uid == *reference.uid && !(object.meta.deleting && is_deleted(object))) {
+
+    if bound_object
+        .is_some_and(|object| *object.meta.uid == *reference.uid && !(object.meta.deleting && is_deleted(object)))
+    {
         return Ok(());
     }
+
     Err(format!("the token is bound to {plural} {namespace}/{}, which has been deleted", reference.name))
 }

@@ -61,6 +61,7 @@ impl KeyFile {
     /// Keeps the loaded keys if the file is unusable.
     pub(super) fn reload(&self) {
         let Some(path) = &self.path else { return };
+
         // Locked while reading, so that older contents cannot replace newer ones.
         let mut state = self.state.write();
         let Ok(text) = std::fs::read_to_string(path) else { return };

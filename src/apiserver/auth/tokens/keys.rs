@@ -134,10 +134,12 @@ impl TokenKeys {
         validation.required_spec_claims.clear();
         validation.validate_exp = false;
         validation.validate_aud = false;
+
         let id = token_key_id(token);
         let key = self.others.iter().find(|key| Some(&key.id) == id.as_ref()).unwrap_or(&self.current);
         let decoded = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation);
         let token_claims = decoded.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
+
         let issuer_matches = match &token_claims {
             TokenClaims::Requested(claims) => claims.iss == self.issuer,
             TokenClaims::OfSecret(claims) => claims.iss == LEGACY_ISSUER,

@@ -34,6 +34,7 @@ pub(super) fn sign(keys: &TokenKeys, account: &Object, secret: &str) -> Option<S
         uid: account.meta.uid.to_string(),
         sub: format!("system:serviceaccount:{namespace}:{name}"),
     };
+
     keys.sign(&claims)
         .inspect_err(|error| tracing::warn!(namespace, secret, error, "failed to sign a service account token"))
         .ok()
@@ -43,25 +44,29 @@ pub(super) fn sign(keys: &TokenKeys, account: &Object, secret: &str) -> Option<S
 pub(super) fn validate(claims: &SecretClaims, token: &str, view: &View) -> Result<UserInfo, String> {
     let SecretClaims { namespace, secret, account, uid, .. } = claims;
     let get_live = |plural: &str, name: &str| {
-        let found = view.get(&Key::new(&Resource::from(plural), namespace, name));
-        found
+        let entry = view.get(&Key::new(&Resource::from(plural), namespace, name));
+        entry
             .filter(|object| !object.meta.deleting)
             .ok_or_else(|| format!("the token is bound to {plural} {namespace}/{name}, which has been deleted"))
     };
+
     let stored = get_live("secrets", secret)?;
     let json: Value = serde_json::from_slice(&stored.json()).unwrap_or_default();
     // Comparing hashes keeps the comparison's timing from leaking the token.
     if Sha256::digest(json.text("data.token")) != Sha256::digest(STANDARD.encode(token)) {
         return Err(format!("the Secret {namespace}/{secret} no longer holds this token"));
     }
+
     if stored.meta.label(INVALID_SINCE_LABEL).is_some_and(|since| !since.is_empty()) {
         return Err(format!(
             "the token of the Secret {namespace}/{secret} is invalidated by the label {INVALID_SINCE_LABEL}"
         ));
     }
+
     if *get_live("serviceaccounts", account)?.meta.uid != **uid {
         return Err(format!("the token belongs to an earlier service account {namespace}/{account}"));
     }
+
     let mut user = UserInfo::service_account(namespace, account);
     user.uid.clone_from(uid);
     Ok(user)

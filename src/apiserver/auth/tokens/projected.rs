@@ -41,12 +41,14 @@ impl Api {
         }
         let (account, request) = request?;
         drop(view);
+
         let target = Target::named("", "v1", "serviceaccounts", params.namespace, &account)
             .ok_or_else(|| Status::internal("serviceaccounts are not served"))?;
         let caller = Caller::system(format!("system:node:{}", params.node), "kubelet");
         let options = WriteOptions::default();
         let response =
             self.create_token(&caller, &target.with_subresource(Subresource::Token), request, &options).await?;
+
         Ok(response.text("status.token").to_owned())
     }
 }
@@ -54,18 +56,21 @@ impl Api {
 /// The pod's service account and the `TokenRequest` to create for it.
 pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<(String, Value), Status> {
     let PodTokenParams { node, namespace, name, uid, audience, expiration_seconds } = *params;
-    let found = view.get(&Key::new(&Resource::from("pods"), namespace, name));
-    let pod = found.ok_or_else(|| Status::not_found("", "pods", name))?;
+    let stored_pod = view.get(&Key::new(&Resource::from("pods"), namespace, name));
+    let pod = stored_pod.ok_or_else(|| Status::not_found("", "pods", name))?;
     let spec = pod_spec(pod).map_err(|error| Status::internal(error.to_string()))?;
+
     let forbidden = |reason: &str| Err(Status::forbidden("", "pods", name, reason));
     if spec.text("nodeName") != node {
         return forbidden(&format!("the pod does not run on node {node}"));
     }
+
     let sources = spec.list("volumes").iter().flat_map(|volume| volume.list("projected.sources"));
     let mut tokens = sources.map(|source| source.at("serviceAccountToken")).filter(|token| !token.is_null());
     if !tokens.any(|token| token.text("audience") == audience) {
         return forbidden(&format!("no volume of the pod asks for a token with the audience {audience:?}"));
     }
+
     let audiences: Vec<&str> = Some(audience).filter(|audience| !audience.is_empty()).into_iter().collect();
     // Without a UID, the token could be bound to a later pod of this name on another node.
     let uid = if uid.is_empty() { &*pod.meta.uid } else { uid };
@@ -73,5 +78,6 @@ pub(super) fn token_request(view: &View, params: &PodTokenParams<'_>) -> Result<
     let body = json!({ "spec": {
         "audiences": audiences, "expirationSeconds": expiration_seconds, "boundObjectRef": bound,
     } });
+
     Ok((spec.text("serviceAccountName").to_owned(), body))
 }

@@ -48,6 +48,7 @@ impl Api {
         if !request.is_object() {
             return Err(Status::bad_request("the body must be a TokenRequest"));
         }
+
         let namespace = target.namespace.as_str();
         let name = target.name.as_str();
         set(&mut request, "apiVersion", "authentication.k8s.io/v1");
@@ -55,15 +56,18 @@ impl Api {
         set(&mut request, "metadata", json!({ "name": name, "namespace": namespace }));
         set_default(&mut request, "spec.expirationSeconds", DEFAULT_EXPIRATION_SECS);
         let request = self.admit(caller, Operation::Create, target, &request, options).await?;
+
         let Some(keys) = self.access.tokens() else {
             return Err(Status::unavailable("this master has no service account signing key yet"));
         };
+
         let now = Timestamp::now().as_second();
         let id = uuid::Uuid::new_v4().to_string();
         let credential = format!("JTI={id}");
         // Admission has just made a linearizable read, so this view is current.
         let response = issue(&keys, &self.store.view(), IssueRequest { namespace, name, body: &request, now, id })?;
         audit::annotate("authentication.kubernetes.io/issued-credential-id", credential);
+
         Ok(response)
     }
 }
@@ -75,10 +79,11 @@ impl Api {
 pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) -> Result<Value, Status> {
     let IssueRequest { namespace, name, body, now, id } = request;
     let find = |plural: &str, namespace: &str, name: &str| {
-        let found = view.get(&Key::new(&Resource::from(plural), namespace, name));
-        found.ok_or_else(|| Status::not_found("", plural, name))
+        let object = view.get(&Key::new(&Resource::from(plural), namespace, name));
+        object.ok_or_else(|| Status::not_found("", plural, name))
     };
     let account = find("serviceaccounts", namespace, name)?;
+
     let seconds = body.int("spec.expirationSeconds").unwrap_or(DEFAULT_EXPIRATION_SECS);
     let invalid = |field: &str, value: Value, detail: &str| {
         Status::invalid("authentication.k8s.io", "TokenRequest", "", vec![Cause::invalid(field, value, detail)])
@@ -91,6 +96,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         let detail = "may not specify a duration larger than 2^32 seconds";
         return Err(invalid("spec.expirationSeconds", seconds.into(), detail));
     }
+
     let audiences: Vec<String> =
         body.list("spec.audiences").iter().filter_map(Value::as_str).map(str::to_owned).collect();
     let audiences = if audiences.is_empty() { vec![keys.issuer().to_owned()] } else { audiences };
@@ -100,6 +106,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         serviceaccount: object_ref(account),
         ..PrivateClaims::default()
     };
+
     let reference = body.at("spec.boundObjectRef");
     if !reference.is_null() {
         let kind = reference.text("kind");
@@ -113,6 +120,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
                 return Err(Status::bad_request(message));
             }
         };
+
         let uid = reference.text("uid");
         if !uid.is_empty() && uid != &*object.meta.uid {
             let message = format!(
@@ -120,6 +128,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
             );
             return Err(Status::conflict("", &kind.to_lowercase(), bound_name, &message));
         }
+
         match kind {
             "Pod" => {
                 let spec = pod_spec(object).unwrap_or_default();
@@ -129,6 +138,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
                     );
                     return Err(Status::bad_request(message));
                 }
+
                 bound.pod = Some(object_ref(object));
                 bound.node = find("nodes", "", spec.text("nodeName")).ok().map(object_ref);
             }
@@ -136,9 +146,11 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
             _ => bound.node = Some(object_ref(object)),
         }
     }
+
     let is_extended = bound.pod.is_some() && seconds == POD_TOKEN_EXPIRATION_SECS && audiences == [keys.issuer()];
     bound.warnafter = is_extended.then_some(now + seconds);
     let expires_at = now + if is_extended { EXTENDED_EXPIRATION_SECS } else { seconds };
+
     let claims = Claims {
         aud: audiences.clone(),
         exp: expires_at,
@@ -150,6 +162,7 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         sub: format!("system:serviceaccount:{namespace}:{name}"),
     };
     let token = keys.sign(&claims).map_err(Status::internal)?;
+
     let mut response = body.clone();
     set(&mut response, "apiVersion", "authentication.k8s.io/v1");
     set(&mut response, "kind", "TokenRequest");
@@ -158,9 +171,11 @@ pub(crate) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
     set(&mut response, "metadata.uid", &*account.meta.uid);
     set(&mut response, "spec.audiences", audiences);
     set(&mut response, "spec.expirationSeconds", seconds);
+
     // Report the requested expiry, even for an extended token, so that clients refresh on time.
     let expiration = time::add_seconds(&format_unix(now), seconds).unwrap_or_default();
     set(&mut response, "status", json!({ "token": token, "expirationTimestamp": expiration }));
+
     Ok(response)
 }
 

@@ -51,27 +51,32 @@ fn authenticate(
     now: i64,
 ) -> Option<Result<UserInfo, String>> {
     let audience = "https://kubernetes.default.svc.cluster.local".to_owned();
-    let found = authenticator.authenticate(response.text("status.token"), &[audience], view, now)?;
-    Some(found.map(|(user, _)| user))
+    let authentication = authenticator.authenticate(response.text("status.token"), &[audience], view, now)?;
+    Some(authentication.map(|(user, _)| user))
 }
 
 #[test]
 fn token_authenticates_service_account_until_expiry() {
     let keys = keys();
     let mut state = state();
+
     let response = request_token(&keys, &state, json!({})).unwrap();
     assert_eq!(response.int("spec.expirationSeconds"), Some(3600));
     assert_eq!(response.text("status.expirationTimestamp"), "2027-01-15T09:00:00Z");
+
     let authenticator = ServiceAccountTokens::new(keys.clone());
     let user = authenticate(&authenticator, &response, &state.view(), NOW + 3599).unwrap().unwrap();
     assert_eq!((user.name.as_str(), user.uid.as_str()), ("system:serviceaccount:a:web", "u1"));
     assert!(user.is_in_group("system:serviceaccounts:a"));
     assert!(authenticate(&authenticator, &response, &state.view(), NOW + 3600).unwrap().is_err());
+
     // A recreated account of the same name has a different UID.
     put(&mut state, "serviceaccounts", "web", "u9", json!({}));
     assert!(authenticate(&authenticator, &response, &state.view(), NOW).unwrap().is_err());
+
     let foreign = request_token(&self::keys(), &state, json!({})).unwrap();
     assert!(authenticate(&authenticator, &foreign, &state.view(), NOW).unwrap().is_err(), "another cluster's key");
+
     let other_audience = request_token(&keys, &state, json!({ "audiences": ["vault"] })).unwrap();
     assert!(authenticate(&authenticator, &other_audience, &state.view(), NOW).unwrap().is_err(), "wrong audience");
 }
@@ -97,10 +102,12 @@ fn pod_bound_token_is_invalid_after_pod_is_replaced() {
     let bound = json!({ "kind": "Pod", "name": "web-1", "uid": "u2" });
     let response = request_token(&keys, &state, json!({ "expirationSeconds": 3607, "boundObjectRef": bound })).unwrap();
     let authenticator = ServiceAccountTokens::new(keys.clone());
+
     // For clients that read their file only once.
     let user = authenticate(&authenticator, &response, &state.view(), NOW + 360 * 24 * 3600).unwrap().unwrap();
     assert_eq!(user.extra["authentication.kubernetes.io/pod-name"], ["web-1"]);
     assert_eq!(user.extra["authentication.kubernetes.io/node-name"], ["n1"]);
+
     put(&mut state, "pods", "web-1", "u7", json!({ "spec": { "serviceAccountName": "web" } }));
     assert!(authenticate(&authenticator, &response, &state.view(), NOW).unwrap().is_err());
     assert_eq!(request_token(&keys, &state, json!({ "boundObjectRef": bound })).unwrap_err().code, 409);
@@ -111,6 +118,7 @@ fn legacy_token_requires_its_secret_and_account() {
     let keys = keys();
     let mut state = state();
     let account = state.view().get(&Key::new(&"serviceaccounts".into(), "a", "web")).unwrap().clone();
+
     let sign = |keys: &KeyFile| legacy::sign(&keys.keys().unwrap(), &account, "t").unwrap();
     let store_token = |state: &mut State, token: &str| {
         put(state, "secrets", "t", "u4", json!({ "data": { "token": STANDARD.encode(token) } }));
@@ -119,10 +127,12 @@ fn legacy_token_requires_its_secret_and_account() {
     let verify = |state: &State, token: &str| {
         authenticate(&authenticator, &json!({ "status": { "token": token } }), &state.view(), i64::MAX).unwrap()
     };
+
     let token = sign(&keys);
     let next = sign(&keys);
     let foreign = sign(&self::keys());
     assert!(verify(&state, &token).is_err(), "no Secret");
+
     store_token(&mut state, &token);
     let user = verify(&state, &token).unwrap();
     assert_eq!((user.name.as_str(), user.uid.as_str()), ("system:serviceaccount:a:web", "u1"));
@@ -130,10 +140,13 @@ fn legacy_token_requires_its_secret_and_account() {
         authenticator.authenticate(&token, &["vault".to_owned()], &state.view(), NOW).unwrap().is_err(),
         "valid only for the API audience"
     );
+
     store_token(&mut state, &foreign);
     assert!(verify(&state, &foreign).is_err(), "another cluster's key");
+
     store_token(&mut state, &next);
     assert!(verify(&state, &token).is_err() && verify(&state, &next).is_ok(), "replaced");
+
     put(&mut state, "serviceaccounts", "web", "u9", json!({}));
     assert!(verify(&state, &next).is_err(), "another account of that name");
 }
@@ -159,6 +172,7 @@ fn node_gets_only_tokens_that_its_pods_project() {
     let volumes = json!([{ "name": "t", "projected": { "sources": [source(""), source("vault")] } }]);
     let spec = json!({ "serviceAccountName": "web", "nodeName": "n1", "volumes": volumes });
     put(&mut state, "pods", "web-1", "u2", json!({ "spec": spec }));
+
     let params =
         PodTokenParams { node: "n1", namespace: "a", name: "web-1", uid: "u2", audience: "", expiration_seconds: 3607 };
     let issued = |params: &PodTokenParams<'_>| {
@@ -168,15 +182,18 @@ fn node_gets_only_tokens_that_its_pods_project() {
         let response = issue(&keys.keys().unwrap(), &state.view(), requested).map_err(|error| error.code)?;
         Ok::<_, u16>(response.text("status.token").to_owned())
     };
+
     let token = issued(&params).unwrap();
     let authenticator = ServiceAccountTokens::new(keys.clone());
     let user = authenticate(&authenticator, &json!({ "status": { "token": token } }), &state.view(), NOW).unwrap();
     assert_eq!(user.unwrap().name, "system:serviceaccount:a:web");
+
     assert!(issued(&PodTokenParams { audience: "vault", ..params }).is_ok());
     assert_eq!(issued(&PodTokenParams { audience: "bank", ..params }), Err(403), "no volume requests this audience");
     assert_eq!(issued(&PodTokenParams { node: "n2", ..params }), Err(403), "another node's pod");
     assert_eq!(issued(&PodTokenParams { uid: "u1", ..params }), Err(409), "an earlier pod of that name");
     assert_eq!(issued(&PodTokenParams { name: "web-2", ..params }), Err(404));
+
     let (_, body) = token_request(&state.view(), &PodTokenParams { uid: "", ..params }).unwrap();
     assert_eq!(body.text("spec.boundObjectRef.uid"), "u2", "a token is always bound to the pod that was checked");
 }
@@ -189,11 +206,13 @@ fn token_expires_a_minute_after_deletion_blocked_by_finalizer() {
         let mut state = state();
         let response =
             request_token(&keys, &state, json!({ "boundObjectRef": { "kind": "Pod", "name": "web-1" } })).unwrap();
+
         let deleted_at = jiff::Timestamp::from_second(NOW + 30).unwrap().to_string();
         let body = Body::plain(json!({ "metadata": { "deletionTimestamp": deleted_at } }).to_string());
         let meta = Arc::new(Meta { uid: uid.into(), deleting: true, ..Meta::default() });
         let op = Op::Put { key: Key::new(&plural.into(), "a", name), meta, body };
         state.apply(1, &Txn { ops: vec![op], ..Txn::default() });
+
         let is_valid = |now| authenticate(&authenticator, &response, &state.view(), now).unwrap().is_ok();
         assert!(is_valid(NOW + 90) && !is_valid(NOW + 91), "{plural}");
     }
@@ -206,6 +225,7 @@ fn a_token_is_valid_while_its_key_is_in_the_file() {
     let [old, new] = [(); 2].map(|()| raftsman_pki::generate_token_key().unwrap());
     let keys = Arc::new(KeyFile::new(Some(file.path().to_owned()), "issuer".to_owned()));
     let authenticator = ServiceAccountTokens::new(keys.clone());
+
     let load_and_sign = |text: &str| {
         std::fs::write(file.path(), text).unwrap();
         keys.reload();
@@ -213,8 +233,10 @@ fn a_token_is_valid_while_its_key_is_in_the_file() {
     };
     let is_valid =
         |token: &String| authenticator.authenticate(token, &["issuer".to_owned()], &state.view(), NOW).unwrap().is_ok();
+
     let tokens = [load_and_sign(&format!("{old}{new}")), load_and_sign(&format!("{new}{old}"))];
     assert_eq!(tokens.each_ref().map(is_valid), [true, true]);
+
     load_and_sign(&new);
     assert_eq!(tokens.each_ref().map(is_valid), [false, true]);
     assert!(is_valid(&load_and_sign("damaged")), "the loaded key stays");

@@ -72,6 +72,7 @@ impl RequestLabels {
             let plural = kinds.all().iter().map(|kind| kind.info().plural).find(|plural| *plural == path.plural);
             return Self::unscoped(verb, plural.unwrap_or("other"));
         };
+
         let scope = if !path.name.is_empty() || verb == "create" {
             "resource"
         } else if path.namespace.is_empty() {
@@ -81,6 +82,7 @@ impl RequestLabels {
         };
         let is_apply = verb == "patch"
             && headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/apply-patch"));
+
         Self { verb, is_apply, group: info.group, version: info.version, resource: info.plural, subresource, scope }
     }
 
@@ -176,6 +178,7 @@ impl Requests {
                 latencies.push((*labels, durations));
             }
         }
+
         let mut registry = Registry::default();
         match scheme {
             LabelScheme::Kubernetes => {
@@ -185,6 +188,7 @@ impl Requests {
             LabelScheme::Legacy => declare_legacy(&mut registry, &counts, &latencies),
         }
         declare_service_levels(&mut registry, &counts, &latencies);
+
         registry.encode()
     }
 }
@@ -294,6 +298,7 @@ mod tests {
         let requests = Requests::default();
         requests.record(pods("list", "", "cluster"), 200, Some(Duration::from_secs(20)));
         requests.record(pods("list", "", "namespace"), 200, Some(Duration::from_secs(2)));
+
         let text = requests.render(LabelScheme::Legacy);
         assert_eq!(
             samples(&text, "apiserver_request_total"),
@@ -327,6 +332,7 @@ mod tests {
         for labels in unscoped.into_iter().chain([widgets, pods("get", "", "resource")]) {
             requests.record(labels, 200, None);
         }
+
         requests.remove_unserved(Kinds::built_in());
         let text = requests.render(LabelScheme::Legacy);
         assert_eq!(

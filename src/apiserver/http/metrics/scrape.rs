@@ -12,12 +12,14 @@ impl Handler {
     /// The metrics of the whole master, in the Prometheus text format.
     pub(crate) fn render_metrics(&self) -> String {
         let view = self.api.store.view();
+
         let mut registry = Registry::default();
         let has_quorum = self.api.store.health().borrow().ready;
         let help = "1 while this master reaches a quorum and has caught up with it, as in /readyz.";
         registry.const_gauge("raftsman_raft_has_quorum", help, u64::from(has_quorum));
         declare_build_info(&mut registry);
         declare_api_services(&mut registry, &view);
+
         [
             self.metrics.render(LabelScheme::of_cluster(&view)),
             self.fairness.metrics(&view),

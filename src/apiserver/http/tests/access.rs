@@ -64,8 +64,10 @@ async fn two_nodes() -> Client {
         for plural in ["secrets", "serviceaccounts"] {
             create(&c, &format!("{CORE}/{plural}"), json!({ "metadata": { "name": name } })).await;
         }
+
         let claim = json!({ "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Mi" } } });
         create(&c, &format!("{CORE}/persistentvolumeclaims"), named(name, claim)).await;
+
         let pod = json!({
             "nodeName": node, "serviceAccountName": name,
             "containers": [{ "name": "c", "image": "i", "envFrom": [{ "secretRef": { "name": name } }] }],
@@ -73,6 +75,7 @@ async fn two_nodes() -> Client {
         });
         create(&c, &format!("{CORE}/pods"), named(name, pod)).await;
     }
+
     c
 }
 
@@ -80,6 +83,7 @@ async fn two_nodes() -> Client {
 async fn node_reads_only_its_own_objects() {
     let c = two_nodes().await;
     let node = UserInfo::named("system:node:n1");
+
     for (path, expected) in [
         ("nodes/n1", 200),
         ("nodes/n2", 403),
@@ -94,6 +98,7 @@ async fn node_reads_only_its_own_objects() {
     ] {
         assert_eq!(call(&c, &node, "GET", &format!("/api/v1/{path}"), Value::Null).await.0, expected, "{path}");
     }
+
     for plural in ["pods", "secrets", "persistentvolumeclaims", "serviceaccounts"] {
         for (name, expected) in [("own", 200), ("other", 403)] {
             let path = format!("{CORE}/{plural}/{name}");
@@ -106,6 +111,7 @@ async fn node_reads_only_its_own_objects() {
 async fn node_writes_only_its_own_objects() {
     let c = two_nodes().await;
     let node = UserInfo::named("system:node:n1");
+
     let with = |field: &str, value: Value| {
         let mut object = json!({});
         set(&mut object, field, value);
@@ -121,11 +127,13 @@ async fn node_writes_only_its_own_objects() {
         let bound = json!({ "apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid });
         json!({ "spec": { "boundObjectRef": bound, "audiences": audiences } })
     };
+
     let own = c.get(&format!("{CORE}/pods/own")).await;
     let other = c.get(&format!("{CORE}/pods/other")).await;
     let plain_pod = named("new", json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }] }));
     let leases = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
     let csi_nodes = "/apis/storage.k8s.io/v1/csinodes";
+
     for (method, path, body, expected) in [
         ("PATCH", "/api/v1/nodes/n1", with("metadata.annotations", json!({ "raftsman.io/a": "b" })), 200),
         ("PATCH", "/api/v1/nodes/n1", with("metadata.labels.disk", json!("ssd")), 200),
@@ -198,9 +206,11 @@ async fn a_wildcard_url_grants_no_privileged_route() {
     let roles =
         json!({ "verbs": ["create"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"] });
     let everything = json!({ "verbs": ["*"], "apiGroups": ["*"], "resources": ["*"] });
+
     let monitor = user_with(&c, "monitor", json!([urls("*"), roles])).await;
     let archiver = user_with(&c, "archiver", json!([urls("/raftsman/v1/backup")])).await;
     let admin = user_with(&c, "root", json!([urls("*"), everything])).await;
+
     for (user, method, path, expected) in [
         (&monitor, "GET", "/metrics", 200),
         (&monitor, "GET", "/raftsman/v1/members", 201),
@@ -214,6 +224,7 @@ async fn a_wildcard_url_grants_no_privileged_route() {
     ] {
         assert_eq!(call(&c, user, method, path, Value::Null).await.0, expected, "{} {method} {path}", user.name);
     }
+
     for (url, expected) in [("/raftsman/v1/backup", 403), ("/metrics", 201)] {
         let role = json!({ "metadata": { "name": "mine" }, "rules": [urls(url)] });
         assert_eq!(call(&c, &monitor, "POST", &format!("{RBAC}/clusterroles"), role).await.0, expected, "{url}");
@@ -242,9 +253,11 @@ async fn a_services_proxy_dials_pods_only() {
         "endpoints": [{ "addresses": ["192.0.2.7"] }], "ports": [{ "name": "", "port": 80 }],
     });
     create(&c, "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices", slice).await;
+
     let view = c.store.view();
     let named = crate::dialer::TargetRef { plural: "services", namespace: "default", name: "s:80" };
     assert!(crate::dialer::DialTarget::resolve(&view, 0, &named).is_ok(), "webhooks may be outside the cluster");
+
     // Checked first, so that no failure of this test ever connects to the address.
     assert!(crate::dialer::DialTarget::resolve_pod(&view, 0, &named).is_err());
     let response = c.get(&format!("{CORE}/services/s:80/proxy/")).await;

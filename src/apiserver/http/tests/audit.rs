@@ -51,6 +51,7 @@ async fn audited(policy: &str) -> Audited {
     let log = AuditLogConfig { path: dir.path().join("log"), max_size: 1, max_age: 0, max_backups: 0 };
     let config = AuditConfig { policy_file: dir.path().join("policy"), log: Some(log), webhook: None };
     let auditor = Auditor::open(&config).unwrap();
+
     let store = Arc::new(MemoryStore::default());
     let config = ApiConfig { audit: Some(auditor.clone()), ..ApiConfig::default() };
     let api = Arc::new(Api::with_admission(store.clone(), config, Arc::new(NoopWebhookClient), |access| {
@@ -58,6 +59,7 @@ async fn audited(policy: &str) -> Audited {
         all.push(Box::new(Panicking));
         all
     }));
+
     Audited { client: client_with_api(api, store).await, auditor, dir }
 }
 
@@ -81,14 +83,17 @@ async fn event_matches_upstream_format() {
     let body = r#"{ "metadata": { "name": "m" },
         "data": { "a": "b" } }"#;
     let headers = [("audit-id", "mine"), ("user-agent", "kubectl/v1"), ("x-forwarded-for", "10.1.1.1")];
+
     let created = a.client.send("POST", &format!("{maps}?fieldManager=x"), &headers, body).await;
     assert_eq!((created.code, created.headers["audit-id"].to_str().unwrap()), (201, "mine"));
+
     let mut event = a.last().await;
     let response_object = event["responseObject"].take();
     assert_eq!((response_object.text("metadata.name"), response_object.has("metadata.managedFields")), ("m", false));
     for time in ["requestReceivedTimestamp", "stageTimestamp"] {
         assert_eq!(event[time].take().as_str().unwrap().len(), "2026-01-02T03:04:05.000000Z".len());
     }
+
     let expected = json!({
         "kind": "Event", "apiVersion": "audit.k8s.io/v1", "level": "RequestResponse", "auditID": "mine",
         "stage": "ResponseComplete", "requestURI": format!("{maps}?fieldManager=x"), "verb": "create",
@@ -106,14 +111,17 @@ async fn event_matches_upstream_format() {
 #[tokio::test]
 async fn metadata_level_omits_secret_contents() {
     let a = audited(POLICY).await;
+
     let body = r#"{"metadata":{"name":"s"},"stringData":{"a":"hidden"}}"#;
     assert_eq!(a.client.send("POST", "/api/v1/namespaces/default/secrets", &[], body).await.code, 201);
     let event = a.last().await;
     assert_eq!((event.text("level"), event.text("objectRef.name")), ("Metadata", "s"));
     assert!(!event.to_string().contains("hidden") && event.at("requestObject").is_null());
+
     let before = a.events().await.len();
     a.client.send("GET", "/livez", &[], "").await;
     assert_eq!(a.events().await.len(), before);
+
     let metrics = a.auditor.metrics();
     assert!(metrics.contains("apiserver_audit_level_total{level=\"None\"} 1\n"), "{metrics}");
     assert!(metrics.contains("apiserver_audit_error_total{plugin=\"buffered\"} 0\n"), "{metrics}");
@@ -127,12 +135,15 @@ async fn logs_rejected_requests() {
         a.client.handler.handle(http_request, user).await.into_body().collect().await.unwrap();
         a.last().await
     };
+
     let jane = audit_request(Ok(UserInfo::new("jane", []))).await;
     assert_eq!((jane.int("responseStatus.code"), jane.text("responseStatus.reason")), (Some(403), "Forbidden"));
     assert!(jane.at("impersonatedUser").is_null(), "jane may not impersonate");
+
     let admin = audit_request(Ok(UserInfo::new("admin", ["system:masters".to_owned()]))).await;
     assert_eq!((admin.text("user.username"), admin.text("impersonatedUser.username")), ("admin", "x"));
     assert_eq!(admin["annotations"]["authorization.k8s.io/decision"], "forbid");
+
     let forged = audit_request(Err(AuthnError::Rejected("forged".to_owned()))).await;
     assert_eq!((forged.text("stage"), forged.at("user")), ("ResponseStarted", &json!({})));
     assert_eq!((forged.int("responseStatus.code"), forged.text("responseStatus.status")), (Some(401), "Failure"));
@@ -156,9 +167,11 @@ async fn admission_adds_audit_annotations() {
         let response = a.client.send("POST", path, &[], body.to_string()).await;
         assert!(response.code < 300, "{}", response.json());
     };
+
     let labels = json!({ "metadata": { "labels": { "pod-security.kubernetes.io/audit": "restricted" } } });
     let merge = [("content-type", "application/merge-patch+json")];
     assert_eq!(a.client.send("PATCH", "/api/v1/namespaces/default", &merge, labels.to_string()).await.code, 200);
+
     let group = "/apis/admissionregistration.k8s.io/v1";
     let rules = json!({ "resourceRules": [{
         "operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"],
@@ -175,13 +188,16 @@ async fn admission_adds_audit_annotations() {
     let binding =
         json!({ "metadata": { "name": "b" }, "spec": { "policyName": "names", "validationActions": ["Audit"] } });
     create(&format!("{group}/validatingadmissionpolicybindings"), binding).await;
+
     let pod = json!({ "metadata": { "name": "p" }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
     create("/api/v1/namespaces/default/pods", pod).await;
+
     let annotations = a.last().await["annotations"].take();
     assert_eq!(annotations["pod-security.kubernetes.io/enforce-policy"], "privileged:latest");
     let violations = annotations["pod-security.kubernetes.io/audit-violations"].as_str().unwrap();
     assert!(violations.starts_with("would violate PodSecurity \"restricted:latest\": "), "{violations}");
     assert_eq!((annotations["names/name"].as_str(), annotations.get("names/none")), (Some("is p"), None));
+
     let failure = annotations["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
     let failure: Value = serde_json::from_str(failure).unwrap();
     let expected = json!([{

@@ -24,13 +24,17 @@ async fn every_verb_accepts_and_returns_cbor() {
     let c = client().await;
     let path = format!("{SECRETS}/s");
     let secret = json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "s" }, "data": { "a": "/wA=" } });
+
     let (code, mut created) = c.send_cbor("POST", SECRETS, CONTENT_TYPE, Some(secret.clone())).await;
     assert_eq!((code, &created["data"]), (201, &secret["data"]));
     assert_eq!(created, c.get(&path).await);
+
     created["data"]["b"] = "AQ==".into();
     assert_eq!(c.send_cbor("PUT", &path, CONTENT_TYPE, Some(created)).await.0, 200);
+
     let patch = json!({ "data": { "c": "Ag==" } });
     assert_eq!(c.send_cbor("PATCH", &path, "application/strategic-merge-patch+cbor", Some(patch)).await.0, 200);
+
     let mut applied = secret;
     applied["data"]["a"] = "Aw==".into();
     let apply = async |query: &str| {
@@ -39,7 +43,9 @@ async fn every_verb_accepts_and_returns_cbor() {
     };
     assert_eq!(apply("").await.1["reason"], "Conflict");
     assert_eq!(apply("&force=true").await.1["data"], json!({ "a": "Aw==", "b": "AQ==", "c": "Ag==" }));
+
     assert_eq!(c.send_cbor("GET", SECRETS, CONTENT_TYPE, None).await.1, c.get(SECRETS).await);
+
     let other = json!({ "kind": "DeleteOptions", "preconditions": { "uid": "other" } });
     assert_eq!(c.send_cbor("DELETE", &path, CONTENT_TYPE, Some(other)).await.0, 409);
     assert_eq!(c.send_cbor("DELETE", &path, CONTENT_TYPE, None).await.1["status"], "Success");
@@ -57,7 +63,9 @@ async fn lists_and_metadata_use_cbor_but_tables_use_json() {
         let map = json!({ "metadata": { "name": name }, "data": { "k": "x".repeat(50_000) } });
         assert_eq!(c.send_cbor("POST", CONFIG_MAPS, CONTENT_TYPE, Some(map)).await.0, 201);
     }
+
     assert_eq!(c.send_cbor("GET", CONFIG_MAPS, CONTENT_TYPE, None).await.1, c.get(CONFIG_MAPS).await);
+
     let accept = |form: &str| {
         format!("{CONTENT_TYPE};as={form};g=meta.k8s.io;v=v1,application/json;as={form};g=meta.k8s.io;v=v1")
     };

@@ -19,6 +19,7 @@ fn sla_crd() -> Value {
     let subresources = json!({ "status": {}, "scale": {
         "specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas",
     } });
+
     json!({
         "metadata": { "name": "apislas.example.com" },
         "spec": {
@@ -80,9 +81,11 @@ async fn deprecated_version_returns_a_warning() {
         crd["spec"]["versions"][1]["deprecated"] = true.into();
         crd["spec"]["versions"][1]["deprecationWarning"] = warning;
         establish(&c, crd).await;
+
         assert_eq!(c.send("GET", &old, &[], "").await.headers["warning"], format!("299 - \"{expected}\""));
         assert!(!c.send("GET", SLAS, &[], "").await.headers.contains_key("warning"));
     }
+
     let endpoints = client().await.send("GET", "/api/v1/endpoints", &[], "").await;
     assert!(endpoints.headers["warning"].to_str().unwrap().contains("use discovery.k8s.io/v1 EndpointSlice"));
 }
@@ -97,21 +100,26 @@ fn sla(name: &str, percent: f64) -> String {
 #[tokio::test]
 async fn custom_resource_supports_the_usual_verbs() {
     let c = client_with_crd().await;
+
     let created = c.send("POST", SLAS, &[JSON], sla("a", 99.5)).await;
     assert_eq!((created.code, &created.json()["spec"]), (201, &json!({ "percent": 99.5, "replicas": 1 })));
+
     let rejected = c.send("POST", SLAS, &[JSON], sla("b", 101.0)).await;
     assert_eq!(rejected.code, 422);
     assert_eq!(
         rejected.json()["message"],
         "ApiSla.example.com \"b\" is invalid: spec.percent: Invalid value: 101: spec.percent in body should be less than or equal to 100"
     );
+
     let table = ("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json");
     let table = c.send("GET", SLAS, &[table], "").await.json();
     assert_eq!(table["columnDefinitions"][1]["name"], "Percent");
     assert_eq!(table["rows"][0]["cells"], json!(["a", 99.5]));
+
     let other = c.get(&SLAS.replace("v1", "v1beta1")).await;
     assert_eq!(other["items"][0]["apiVersion"], "example.com/v1beta1");
     assert_eq!(other["apiVersion"], "example.com/v1beta1");
+
     let deleted = c.send("DELETE", &format!("{SLAS}/a"), &[], "").await;
     assert_eq!((deleted.code, &deleted.json()["status"]), (200, &json!("Success")));
 }
@@ -120,15 +128,19 @@ async fn custom_resource_supports_the_usual_verbs() {
 async fn status_and_scale_subresources_work() {
     let c = client_with_crd().await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
+
     let merge = ("content-type", "application/merge-patch+json");
     let change = json!({ "spec": { "percent": 2 }, "status": { "replicas": 3 } }).to_string();
     let status = c.send("PATCH", &format!("{SLAS}/a/status"), &[merge], change).await.json();
     assert_eq!((&status["spec"]["percent"], &status["status"]["replicas"]), (&json!(1), &json!(3)));
+
     let scale = c.send("PATCH", &format!("{SLAS}/a/scale"), &[merge], r#"{"spec":{"replicas":5}}"#).await.json();
     assert_eq!((&scale["spec"]["replicas"], &scale["status"]["replicas"]), (&json!(5), &json!(3)));
     assert_eq!(c.get(&format!("{SLAS}/a")).await["spec"]["replicas"], 5);
+
     let strategic = ("content-type", "application/strategic-merge-patch+json");
     assert_eq!(c.send("PATCH", &format!("{SLAS}/a"), &[strategic], "{}").await.code, 415);
+
     let apply = ("content-type", "application/apply-patch+yaml");
     let config = sla("a", 7.0);
     let applied = c.send("PATCH", &format!("{SLAS}/a?fieldManager=me&force=true"), &[apply], config).await;
@@ -138,15 +150,18 @@ async fn status_and_scale_subresources_work() {
 #[tokio::test]
 async fn crd_appears_in_discovery_and_openapi() {
     let c = client_with_crd().await;
+
     let groups = c.get("/apis").await;
     let group = groups["groups"].as_array().unwrap().iter().find(|group| group["name"] == "example.com").unwrap();
     assert_eq!(group["preferredVersion"]["version"], "v1");
     let listed = c.get("/apis/example.com/v1").await;
     assert_eq!(listed["resources"][0]["shortNames"], json!(["sla"]));
+
     let index = c.get("/openapi/v3").await;
     assert!(index["paths"]["apis/example.com/v1"]["serverRelativeURL"].is_string());
     let document = c.get("/openapi/v3/apis/example.com/v1").await;
     assert!(document["components"]["schemas"]["com.example.v1.ApiSla"].is_object());
+
     // `kubectl apply` chooses its patch type from these.
     let path = "/apis/example.com/v1/namespaces/{namespace}/apislas/{name}";
     let content = document["paths"][path]["patch"]["requestBody"]["content"].as_object().unwrap();
@@ -197,8 +212,10 @@ async fn deleting_a_crd_drops_its_watch_history() {
     establish(&c, sla_crd()).await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
     assert_eq!(c.send("DELETE", &format!("{SLAS}/a"), &[], "").await.code, 200);
+
     let history_len = || store.view().table(&"example.com/apislas".into()).unwrap().history_len();
     assert_eq!(history_len(), 2);
+
     let path = format!("{CRDS}/apislas.example.com");
     c.send("DELETE", &path, &[], "").await;
     let merge = ("content-type", "application/merge-patch+json");
@@ -214,13 +231,16 @@ async fn events_are_the_same_in_both_groups() {
         "reason": "Seen", "message": "hello", "type": "Normal",
     });
     assert_eq!(c.send("POST", "/api/v1/namespaces/default/events", &[JSON], event.to_string()).await.code, 201);
+
     let new = "/apis/events.k8s.io/v1/namespaces/default/events";
     let list = c.get(&format!("{new}?fieldSelector=regarding.name=p")).await;
     assert_eq!((&list["kind"], &list["items"][0]["note"]), (&json!("EventList"), &json!("hello")));
+
     let merge = ("content-type", "application/merge-patch+json");
     let series = json!({ "series": { "count": 2, "lastObservedTime": "2026-01-01T00:00:00.000000Z" } });
     let patched = c.send("PATCH", &format!("{new}/e"), &[merge], series.to_string()).await;
     assert_eq!(patched.code, 200, "{}", patched.json());
+
     let core = c.get("/api/v1/namespaces/default/events/e").await;
     assert_eq!(core["series"]["count"], 2);
     for (event, key) in [(&core, "lastTimestamp"), (&core, "eventTime"), (&patched.json(), "deprecatedLastTimestamp")] {
@@ -238,6 +258,7 @@ impl crate::webhook_client::WebhookClient for Converter {
         if call.body["kind"] == "AdmissionReview" {
             return Ok(annotate_with_spec(request));
         }
+
         let version = request["desiredAPIVersion"].as_str().unwrap();
         let names = if version.ends_with("v2") { ["percent", "share"] } else { ["share", "percent"] };
         let objects = request["objects"].as_array().unwrap().iter().cloned().map(|mut object| {
@@ -247,6 +268,7 @@ impl crate::webhook_client::WebhookClient for Converter {
             object
         });
         let objects: Vec<Value> = objects.collect();
+
         let mut response =
             json!({ "uid": request["uid"], "convertedObjects": objects, "result": { "status": "Success" } });
         self.0(&mut response);
@@ -277,6 +299,7 @@ async fn client_with_converter(converter: Converter) -> Client {
         std::sync::Arc::new(converter),
     );
     let c = crate::http::client::client_with_api(api, store).await;
+
     let version = |name: &str, field: &str, storage: bool| {
         let spec = json!({ "type": "object", "properties": { field: { "type": "integer" } } });
         json!({ "name": name, "served": true, "storage": storage,
@@ -289,6 +312,7 @@ async fn client_with_converter(converter: Converter) -> Client {
         "conversionReviewVersions": ["v1"], "clientConfig": { "url": "https://hooks.example.com/convert" },
     } });
     establish(&c, crd).await;
+
     c
 }
 
@@ -341,24 +365,29 @@ async fn fields_of_a_converted_version_select_objects() {
         assert_eq!(created.code, 201, "{}", created.json());
         revision(&created.json())
     };
+
     let mut all = c.watch_at(&format!("{v2_path}?watch=1&fieldSelector=spec.share%3D5")).await;
     create("a", 5).await;
     let since = create("b", 6).await;
+
     let selected = async |query: &str| names(&c.get(&format!("{v2_path}?fieldSelector={query}")).await).join(" ");
     assert_eq!(selected("spec.share%3D5").await, "a");
     assert_eq!(selected("spec.share%21%3D5").await, "b");
     assert_eq!(names(&c.get(&format!("{SLAS}?fieldSelector=spec.percent%3D6")).await), ["b"]);
+
     let mut later =
         c.watch_at(&format!("{v2_path}?watch=1&resourceVersion={since}&fieldSelector=spec.share%3D5")).await;
     let merge = ("content-type", "application/merge-patch+json");
     for (name, patch) in [("b", r#"{"spec":{"share":5}}"#), ("a", r#"{"spec":{"share":7}}"#)] {
         assert_eq!(c.send("PATCH", &format!("{v2_path}/{name}"), &[merge], patch).await.code, 200);
     }
+
     all.expect("ADDED", "a").await;
     for lines in [&mut all, &mut later] {
         lines.expect("ADDED", "b").await;
         lines.expect("DELETED", "a").await;
     }
+
     // Only the selected objects are deleted.
     assert_eq!(c.send("DELETE", &format!("{v2_path}?fieldSelector=spec.share%3D5"), &[], "").await.code, 200);
     assert_eq!(names(&c.get(&v2_path).await), ["a"]);
@@ -385,11 +414,13 @@ async fn a_conversion_response_must_be_about_the_objects_that_were_sent() {
             "Invalid value",
         ),
     ];
+
     for (converter, expected) in cases {
         let c = client_with_converter(converter).await;
         for name in ["a", "b"] {
             assert_eq!(c.send("POST", SLAS, &[JSON], sla(name, 1.0)).await.code, 201);
         }
+
         let listed = c.send("GET", &SLAS.replace("v1", "v2"), &[], "").await;
         assert!(
             listed.code == 500 && listed.json()["message"].as_str().unwrap().contains(expected),
@@ -408,11 +439,13 @@ async fn a_scale_needs_replicas_and_no_resource_version_and_a_list_has_the_list_
     spec["properties"]["replicas"] = json!({ "type": "integer" });
     establish(&c, crd).await;
     assert_eq!(c.send("POST", SLAS, &[JSON], sla("a", 1.0)).await.code, 201);
+
     let scale = format!("{SLAS}/a/scale");
     let merge = ("content-type", "application/merge-patch+json");
     assert_eq!(c.send("PATCH", &scale, &[merge], "{}").await.code, 400);
     assert_eq!(c.send("PATCH", &scale, &[merge], r#"{"spec":{"replicas":null}}"#).await.code, 200);
     assert_eq!(c.send("PUT", &scale, &[JSON], r#"{"spec":{"replicas":2}}"#).await.code, 200);
+
     let list = c.get(SLAS).await;
     assert_eq!((&list["kind"], &list["items"][0]["spec"]["replicas"]), (&json!("ApiSlas"), &json!(2)));
 }
@@ -452,9 +485,11 @@ async fn request_metrics_drop_a_version_that_is_no_longer_served() {
         let version = format!("version=\"{version}\"");
         text.lines().any(|line| line.contains("resource=\"apislas\"") && line.contains(&version))
     };
+
     c.get(SLAS).await;
     c.get("/apis/example.com/v1beta1/namespaces/default/apislas").await;
     assert!(has_series("v1beta1").await);
+
     let patch = r#"[{"op":"replace","path":"/spec/versions/1/served","value":false}]"#;
     let headers = [("content-type", "application/json-patch+json")];
     assert_eq!(c.send("PATCH", &format!("{CRDS}/apislas.example.com"), &headers, patch).await.code, 200);

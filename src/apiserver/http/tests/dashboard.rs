@@ -23,6 +23,7 @@ async fn serves_dashboard_to_browsers_and_paths_to_api_clients() {
         let (parts, body) = response.into_parts();
         (parts, body.collect().await.unwrap().to_bytes())
     };
+
     let (page, text) = unauthenticated("GET", "/", &[BROWSER]).await;
     assert_eq!(
         (page.status.as_u16(), page.headers["content-type"].to_str().unwrap()),
@@ -30,12 +31,15 @@ async fn serves_dashboard_to_browsers_and_paths_to_api_clients() {
     );
     let policy = page.headers["content-security-policy"].to_str().unwrap();
     assert!(policy.contains("script-src 'self';") && !policy.contains("unsafe"), "{policy}");
+
     let text = String::from_utf8_lossy(&text).into_owned();
     let script = text.split('"').find(|part| part.starts_with("/dashboard/") && part.ends_with(".js")).unwrap();
     let (script, _) = unauthenticated("GET", script, &[("accept-encoding", "gzip")]).await;
     assert_eq!((script.status.as_u16(), script.headers["content-encoding"].to_str().unwrap()), (200, "gzip"));
+
     let (head, body) = unauthenticated("HEAD", "/", &[BROWSER]).await;
     assert_eq!((head.headers["content-length"].to_str().unwrap(), body.len()), (&*text.len().to_string(), 0));
+
     let tag = page.headers["etag"].to_str().unwrap();
     assert_eq!(unauthenticated("GET", "/", &[BROWSER, ("if-none-match", tag)]).await.0.status, 304);
 
@@ -64,14 +68,17 @@ async fn websocket_authenticates_with_subprotocol_token() {
     let key = dir.path().join("sa.key");
     std::fs::write(&key, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
     let server = start_server_with(ApiConfig { token_key: Some(key), ..ApiConfig::default() }).await;
+
     let caller = Caller::system("system:test", "test");
     let options = WriteOptions::default();
     let account = Target::named("", "v1", "serviceaccounts", "default", "").unwrap();
     server.api.create(&caller, &account, json!({ "metadata": { "name": "web" } }), &options).await.unwrap();
+
     let c = client_with_api(server.api.clone(), Default::default()).await;
     let token_path = "/api/v1/namespaces/default/serviceaccounts/web/token";
     let token = c.send("POST", token_path, &[], r#"{"spec":{}}"#).await.json();
     let token = URL_SAFE_NO_PAD.encode(token["status"]["token"].as_str().unwrap());
+
     let connect = async |token: &str| {
         let path = "/api/v1/namespaces/default/pods/none/exec?command=x&stdout=1";
         let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
@@ -80,6 +87,7 @@ async fn websocket_authenticates_with_subprotocol_token() {
         let stream = server.connect(None, b"http/1.1").await;
         tokio_tungstenite::client_async(request, stream).await.unwrap_err().to_string()
     };
+
     // A valid token without permission gets 403; an invalid token gets 401.
     let valid = connect(&token).await;
     let invalid = connect("bm9uZQ").await;
@@ -96,7 +104,9 @@ async fn watches_an_operation() {
         let frame = body.frame().await.unwrap().unwrap().into_data().unwrap();
         serde_json::from_slice(&frame).unwrap()
     };
+
     assert_eq!(next().await["count"], 1);
+
     let start = tokio::time::Instant::now();
     c.store.set_leadership(Leadership { term: 9, leader: None, leading: None });
     assert_eq!(
@@ -109,6 +119,7 @@ async fn watches_an_operation() {
         (json!(3), 2),
         "other changes are found by polling"
     );
+
     c.handler.shutdown.cancel();
     assert!(body.frame().await.is_none());
 }

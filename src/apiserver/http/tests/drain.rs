@@ -20,6 +20,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 async fn connect(authn: AuthnResult) -> SendRequest<Body> {
     let handler = client().await.handler;
     let (client_io, server_io) = tokio::io::duplex(64 * 1024);
+
     tokio::spawn(async move {
         let service = service_fn(|request: Request<Incoming>| {
             let handler = handler.clone();
@@ -30,6 +31,7 @@ async fn connect(authn: AuthnResult) -> SendRequest<Body> {
             .serve_connection(TokioIo::new(server_io), service)
             .await
     });
+
     let (sender, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(client_io)).await.unwrap();
     tokio::spawn(connection);
@@ -49,6 +51,7 @@ async fn head_returns_headers_only() {
             let (parts, body) = sender.send_request(request).await.unwrap().into_parts();
             (parts, body.collect().await.unwrap().to_bytes())
         };
+
         let (get, body) = send("GET").await;
         let (head, head_body) = send("HEAD").await;
         assert_eq!((head.status, head_body.len()), (get.status, 0), "{path}");
@@ -73,6 +76,7 @@ async fn rejected_request_body_is_drained() {
             count.fetch_add(1, Ordering::Relaxed);
             Bytes::from(vec![b' '; 32 * 1024])
         })));
+
         let request = Request::builder().method("POST").uri(path).body(body).unwrap();
         let response = sender.send_request(request).await.unwrap();
         assert_eq!((response.status().as_u16(), sent.load(Ordering::Relaxed)), (code, chunks), "{path}");

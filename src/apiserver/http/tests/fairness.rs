@@ -69,18 +69,22 @@ async fn responses_name_their_flow_schema_and_priority_level() {
         let object = c.get(&format!("{GROUP}/{plural}/{name}")).await;
         object["metadata"]["uid"].as_str().unwrap().to_owned()
     };
+
     let level_uid = create(&c, "prioritylevelconfigurations", &level("own", json!({ "type": "Reject" }))).await;
     let noxu = create(&c, "flowschemas", &schema("noxu", "own", "noxu")).await;
     assert_eq!(uids(&c, "noxu", "/version").await, (200, [noxu, level_uid]));
+
     let default =
         [uid_of("flowschemas", "global-default").await, uid_of("prioritylevelconfigurations", "global-default").await];
     assert_eq!(uids(&c, "foo", "/version").await, (200, default.clone()));
     assert_eq!(uids(&c, "noxu", "/api/v1/pods").await, (403, default), "the schema matches only non-resource URLs");
+
     let account = "system:serviceaccount:kube-system:a";
     let schema_uid = async |path: &str| uids(&c, account, path).await.1[0].clone();
     assert_eq!(schema_uid("/api/v1/pods").await, uid_of("flowschemas", "kube-system-service-accounts").await);
     let lease = "/apis/coordination.k8s.io/v1/namespaces/a/leases/b";
     assert_eq!(schema_uid(lease).await, uid_of("flowschemas", "system-leader-election").await);
+
     let exempt = c.send("GET", "/api/v1/pods", &[], "").await;
     assert_eq!(exempt.headers["x-kubernetes-pf-flowschema-uid"], *uid_of("flowschemas", "exempt").await);
 }
@@ -91,6 +95,7 @@ async fn full_level_rejects_or_queues_but_admins_are_exempt() {
     let queuing = json!({ "queues": 1, "handSize": 1, "queueLengthLimit": 1 });
     create(&c, "prioritylevelconfigurations", &level("waits", json!({ "type": "Queue", "queuing": queuing }))).await;
     create(&c, "flowschemas", &schema("waits", "waits", "noxu")).await;
+
     // The catch-all level has 5 of 6 shares of the 2 seats.
     let held = [seat(&c, "jane").await.unwrap(), seat(&c, "jane").await.unwrap()];
     let rejected = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), Ok(UserInfo::new("foo", []))).await;
@@ -105,10 +110,12 @@ async fn full_level_rejects_or_queues_but_admins_are_exempt() {
     tokio::pin!(second);
     assert!(second.as_mut().now_or_never().is_none());
     assert_eq!(seat(&c, "noxu").await.err(), Some(429), "the queue is full");
+
     let table = async |name: &str| {
         let response = c.send("GET", &format!("/debug/api_priority_and_fairness/{name}"), &[], "").await;
         String::from_utf8(response.body.to_vec()).unwrap()
     };
+
     let levels = table("dump_priority_levels").await;
     let row = |name: &str| -> Vec<String> {
         let row = levels.lines().find(|line| line.starts_with(name)).unwrap();
@@ -117,10 +124,12 @@ async fn full_level_rejects_or_queues_but_admins_are_exempt() {
     assert!(levels.starts_with("PriorityLevelName, ActiveQueues, IsIdle, IsQuiescing, WaitingRequests, "), "{levels}");
     assert_eq!(row("waits")[1..], ["1", "false", "false", "1", "1", "1", "1", "0", "0"]);
     assert_eq!(row("catch-all")[1..], ["0", "false", "false", "0", "2", "2", "1", "0", "0"]);
+
     assert!(table("dump_queues").await.lines().any(|line| line.starts_with("waits,") && line.contains(" 0,")));
     let requests = table("dump_requests").await;
     assert_eq!(requests.lines().filter(|line| line.starts_with("waits,") && line.contains("noxu,")).count(), 2);
     assert_eq!(c.send("GET", "/debug/api_priority_and_fairness/x", &[], "").await.code, 404);
+
     let metrics = c.send("GET", "/metrics", &[], "").await;
     let metrics = String::from_utf8(metrics.body.to_vec()).unwrap();
     for line in [
@@ -133,8 +142,10 @@ async fn full_level_rejects_or_queues_but_admins_are_exempt() {
     ] {
         assert!(metrics.contains(&format!("\napiserver_flowcontrol_{line}\n")), "{line}\n{metrics}");
     }
+
     drop(first);
     assert!(tokio::time::timeout(Duration::from_secs(9), second).await.unwrap().is_ok());
+
     drop(held);
     assert_eq!(uids(&c, "foo", "/version").await.0, 200);
 }

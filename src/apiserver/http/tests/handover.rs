@@ -42,6 +42,7 @@ async fn drain_waits_for_all_requests_except_the_handover() {
             let stream = server.connect(server.admin(), alpn).await;
             let path = format!("/raftsman/v1/{name}");
             let request = server.send(stream, alpn, &path);
+
             let handover = async {
                 operations.started.acquire().await.unwrap().forget();
                 server.shutdown.cancel();
@@ -50,8 +51,10 @@ async fn drain_waits_for_all_requests_except_the_handover() {
                 assert_eq!(drained.is_err(), waits, "{name}");
                 operations.release.add_permits(1);
             };
+
             let (response, ()) = tokio::join!(request, handover);
             assert_eq!(response.status(), 200, "{name}");
+
             server.drain_tracker.wait().await;
             server.task.await.unwrap();
         }

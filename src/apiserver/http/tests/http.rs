@@ -11,15 +11,20 @@ use serde_json::{Value, json};
 #[tokio::test]
 async fn rejects_unauthenticated_and_unauthorized_requests() {
     let c = client().await;
+
     let forged = Err(AuthnError::Rejected("forged".to_owned()));
     let unauthenticated = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), forged).await;
     assert_eq!(unauthenticated.status(), 401);
+
     let anonymous = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), Err(AuthnError::NoCredentials)).await;
     assert_eq!(anonymous.status(), 403);
+
     let bearer = request("GET", "/api/v1/pods", &[("authorization", "Bearer x")], "");
     assert_eq!(c.handler.handle(bearer, Err(AuthnError::NoCredentials)).await.status(), 401);
+
     let open = c.handler.handle(request("GET", "/readyz", &[], ""), Err(AuthnError::NoCredentials)).await;
     assert_eq!(open.status(), 200);
+
     let unprivileged = UserInfo::new("jane", []);
     let response = c.handler.handle(request("GET", "/api/v1/namespaces/default/pods", &[], ""), Ok(unprivileged)).await;
     let body: Value = serde_json::from_slice(&response.into_body().collect().await.unwrap().to_bytes()).unwrap();
@@ -27,6 +32,7 @@ async fn rejects_unauthenticated_and_unauthorized_requests() {
         body["message"],
         "pods is forbidden: User \"jane\" cannot list resource \"pods\" in API group \"\" in the namespace \"default\""
     );
+
     let other = c.send("GET", "/api/v1/pods", &[("impersonate-user", "x")], "").await;
     assert_eq!(other.code, 403);
 }
@@ -65,24 +71,30 @@ async fn tables_metadata_and_yaml() {
     let c = client().await;
     c.create_config_map("a", "x").await;
     let path = "/api/v1/namespaces/default/configmaps";
+
     let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io,application/json")];
     let table = c.send("GET", path, &accept, "").await.json();
     assert_eq!(table["kind"], "Table");
     assert_eq!(table["columnDefinitions"][0]["name"], "Name");
     assert_eq!(table["rows"][0]["cells"][0], "a");
     assert_eq!(table["rows"][0]["object"]["kind"], "PartialObjectMetadata");
+
     let full = c.send("GET", &format!("{path}?includeObject=Object"), &accept, "").await.json();
     assert_eq!(full["rows"][0]["object"]["kind"], "ConfigMap");
+
     let metadata = [("accept", "application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io")];
     let list = c.send("GET", path, &metadata, "").await.json();
     assert_eq!(
         (list["kind"].as_str(), list["items"][0]["kind"].as_str()),
         (Some("PartialObjectMetadataList"), Some("PartialObjectMetadata"))
     );
+
     let yaml = c.send("GET", &format!("{path}/a"), &[("accept", "application/yaml")], "").await;
     assert!(String::from_utf8_lossy(&yaml.body).contains("kind: ConfigMap\n"));
+
     let none = c.send("GET", path, &[("accept", "application/xml")], "").await;
     assert_eq!(none.code, 406);
+
     let created = c.send("POST", path, &[("content-type", "application/yaml")], "metadata:\n  name: b\n").await;
     assert_eq!(created.code, 201);
 }
@@ -91,6 +103,7 @@ async fn tables_metadata_and_yaml() {
 async fn invalid_bodies_get_specific_errors() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
+
     for (kind, body, code, expected) in [
         ("application/json", "", 400, "empty"),
         ("application/json", "{", 400, "JSON"),
@@ -106,13 +119,16 @@ async fn invalid_bodies_get_specific_errors() {
         assert_eq!(response.code, code, "{body}: {message}");
         assert!(message.contains(expected), "{body}: {message}");
     }
+
     let large = c.send("POST", path, &[], vec![b' '; 3 * 1024 * 1024 + 1]).await;
     assert_eq!(large.code, 413);
+
     let duplicated = r#"{"metadata":{"name":"a"},"data":{"x":"1","x":"2"}}"#;
     let strict = c.send("POST", &format!("{path}?fieldValidation=Strict"), &[], duplicated).await;
     assert!(strict.json()["message"].as_str().unwrap().contains("duplicate field \"data.x\""));
     let warned = c.send("POST", path, &[], duplicated).await;
     assert_eq!(warned.headers["warning"], "299 - \"duplicate field \\\"data.x\\\"\"");
+
     let unsupported = c.send("PATCH", &format!("{path}/a"), &[("content-type", "application/odd")], "{}").await;
     assert_eq!(unsupported.code, 415);
 }
@@ -122,18 +138,23 @@ async fn create_errors_give_reason_and_field() {
     let c = client().await;
     let path = "/api/v1/namespaces/default/configmaps";
     let with_finalizer = r#"{"metadata":{"name":"a","finalizers":["example.com/f"]}}"#;
+
     assert_eq!(c.send("POST", path, &[], with_finalizer).await.code, 201);
     let again = c.send("POST", path, &[], with_finalizer).await;
     assert_eq!((again.code, again.json()["message"].as_str()), (409, Some("configmaps \"a\" already exists")));
+
     let invalid = c.send("POST", path, &[], r#"{"metadata":{"name":"a"},"data":{"a b":"x"}}"#).await;
     assert_eq!(invalid.code, 422, "validation errors take precedence over conflicts");
+
     assert_eq!(c.send("DELETE", &format!("{path}/a"), &[], "").await.code, 200);
     let terminating = c.send("POST", path, &[], with_finalizer).await;
     let message = terminating.json()["message"].as_str().unwrap().to_owned();
     assert_eq!((terminating.code, message.as_str()), (409, "object is being deleted: configmaps \"a\" already exists"));
+
     let large = json!({ "metadata": { "name": "b" }, "data": { "x": "x".repeat(1024 * 1024 + 1) } }).to_string();
     let rejected = c.send("POST", path, &[], large).await.json();
     assert_eq!(rejected["details"]["causes"][0]["field"], "data", "{rejected}");
+
     let dry = c.send("POST", &format!("{path}?dryRun=All"), &[], r#"{"metadata":{"name":"c"}}"#).await.json();
     assert!(dry["metadata"]["uid"].is_string() && dry["metadata"].get("resourceVersion").is_none(), "{dry}");
 }
@@ -166,6 +187,7 @@ async fn unknown_paths_and_methods() {
 async fn an_empty_name_deletes_nothing() {
     let c = client().await;
     c.create_config_map("a", "x").await;
+
     for (path, code, expected) in [
         ("/api/v1/namespaces/", 405, "the name of the object to delete is empty"),
         ("/api/v1/namespaces", 405, "the server does not allow this method"),
@@ -178,8 +200,10 @@ async fn an_empty_name_deletes_nothing() {
         let message = rejected.json()["message"].as_str().unwrap().to_owned();
         assert!(rejected.code == code && message.contains(expected), "{path}: {} {message}", rejected.code);
     }
+
     let wrong = r#"{"gracePeriodSeconds":"x"}"#;
     assert_eq!(c.send("DELETE", "/api/v1/namespaces/default/configmaps/a", &[], wrong).await.code, 400);
+
     assert!(names(&c.get("/api/v1/namespaces/").await).contains(&"default"));
     // For reads, an empty namespace means all namespaces.
     assert_eq!(names(&c.get("/api/v1/namespaces//configmaps").await), ["a"]);
@@ -196,6 +220,7 @@ async fn delete_verbs_and_responses_match_upstream() {
         let without = ["namespaces", "componentstatuses"];
         assert_eq!(collections, verbs.contains(&"list".into()) && !without.contains(&name), "{resource}");
     }
+
     let pod = json!({ "containers": [{ "name": "c", "image": "i" }] });
     for (path, object, kind) in [
         ("api/v1/namespaces/default/pods", json!({ "spec": pod }), "Pod"),
@@ -209,6 +234,7 @@ async fn delete_verbs_and_responses_match_upstream() {
         object["metadata"] = json!({ "name": "gone" });
         let created = c.send("POST", &format!("/{path}"), &[], object.to_string()).await;
         assert_eq!(created.code, 201, "{}", created.json());
+
         let deleted = c.send("DELETE", &format!("/{path}/gone?gracePeriodSeconds=0"), &[], "").await;
         assert_eq!((deleted.code, deleted.json()["kind"].as_str()), (200, Some(kind)), "{path}");
         assert_eq!(c.send("GET", &format!("/{path}/gone"), &[], "").await.code, 404, "{path}");
@@ -252,14 +278,17 @@ async fn update_requires_resource_version_where_the_kind_does() {
     let c = client().await;
     let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/l";
     let with_version = |revision: &str| json!({ "metadata": { "name": "l", "resourceVersion": revision } }).to_string();
+
     let created = c.send("PUT", lease, &[], with_version("5")).await;
     assert_eq!(created.code, 201, "{}", created.json());
+
     for missing in ["", "0"] {
         let rejected = c.send("PUT", lease, &[], with_version(missing)).await;
         let message = "leases.coordination.k8s.io \"l\" is invalid: metadata.resourceVersion: Invalid value: 0: must be specified for an update";
         assert_eq!((rejected.code, rejected.json()["message"].as_str()), (422, Some(message)));
     }
     assert_eq!(c.send("PUT", lease, &[], with_version(&revision(&created.json()).to_string())).await.code, 200);
+
     c.create_config_map("l", "x").await;
     let map = "/api/v1/namespaces/default/configmaps/l";
     for (version, code) in [("", 200), ("0", 200), ("1", 409), ("x", 400)] {
@@ -273,12 +302,15 @@ async fn legacy_and_aggregated_discovery_agree() {
     let old = c.get("/api/v1").await;
     let pods = old["resources"].as_array().unwrap().iter().find(|resource| resource["name"] == "pods").unwrap().clone();
     assert_eq!(pods["shortNames"], json!(["po"]));
+
     let accept = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
     let new = c.send("GET", "/api", &[("accept", accept)], "").await;
     assert!(new.headers["content-type"].to_str().unwrap().contains("as=APIGroupDiscoveryList"));
+
     let tag = new.headers["etag"].to_str().unwrap().to_owned();
     let again = c.send("GET", "/api", &[("accept", accept), ("if-none-match", &tag)], "").await;
     assert_eq!((again.code, again.body.len()), (304, 0));
+
     let old: Vec<Value> =
         old["resources"].as_array().unwrap().iter().map(|resource| resource["name"].clone()).collect();
     let mut flat = Vec::new();
@@ -300,16 +332,19 @@ async fn openapi_v2_in_both_forms() {
     let json = c.send("GET", "/openapi/v2", &[("accept", "application/json")], "").await;
     assert_eq!((json.code, json.json()["swagger"].as_str()), (200, Some("2.0")));
     assert_eq!(c.get("/openapi/v2").await["swagger"], "2.0");
+
     for media_type in ["spec.v2@v1.0+protobuf", "spec.v2.v1.0+protobuf"] {
         let accept = format!("application/com.github.proto-openapi.{media_type}");
         let response = c.send("GET", "/openapi/v2", &[("accept", &accept)], "").await;
         // Go's media type parser rejects `@`.
         assert_eq!(response.headers["content-type"], "application/com.github.proto-openapi.spec.v2.v1.0+protobuf");
         assert!(response.code == 200 && response.body.len() > 100_000, "{}", response.body.len());
+
         let etag = response.headers["etag"].to_str().unwrap();
         let again = c.send("GET", "/openapi/v2", &[("accept", &accept), ("if-none-match", etag)], "").await;
         assert_eq!(again.code, 304);
     }
+
     assert_eq!(c.send("GET", "/openapi/v2", &[("accept", "text/html")], "").await.code, 406);
 }
 
@@ -321,14 +356,17 @@ async fn large_lists_are_gzipped_on_request() {
         let body = json!({ "metadata": { "name": format!("c{index}") }, "data": { "d": data } }).to_string();
         c.send("POST", "/api/v1/namespaces/default/configmaps", &[], body).await;
     }
+
     let path = "/api/v1/configmaps";
     let plain = c.send("GET", path, &[], "").await;
     assert_eq!(plain.json()["items"].as_array().unwrap().len(), 50);
+
     let gzipped = c.send("GET", path, &[("accept-encoding", "gzip")], "").await;
     assert_eq!(gzipped.headers["content-encoding"], "gzip");
     let mut out = Vec::new();
     std::io::Read::read_to_end(&mut flate2::read::GzDecoder::new(&gzipped.body[..]), &mut out).unwrap();
     assert_eq!(out, plain.body);
+
     let short = c.send("GET", "/api/v1/namespaces", &[("accept-encoding", "gzip")], "").await;
     assert!(!short.headers.contains_key("content-encoding"));
 }
@@ -356,6 +394,7 @@ async fn field_manager_must_be_short_and_printable() {
     let path = "/api/v1/namespaces/default/configmaps";
     let body = json!({ "metadata": { "name": "c" } }).to_string();
     let long = "m".repeat(129);
+
     for (manager, expected) in [
         (long.as_str(), "Too long: may not be more than 128 bytes"),
         ("a%0Ab", "should only contain printable characters"),
@@ -369,6 +408,7 @@ async fn field_manager_must_be_short_and_printable() {
             "{message}"
         );
     }
+
     assert_eq!(c.send("POST", &format!("{path}?fieldManager={}", &long[1..]), &[], body).await.code, 201);
 }
 
@@ -383,23 +423,28 @@ async fn patch_does_not_grant_create_and_role_can_grant_its_own_namespace() {
     ]);
     let role = json!({ "metadata": { "name": "r" }, "rules": rules });
     assert_eq!(c.send("POST", &format!("{rbac}/roles"), &[json], role.to_string()).await.code, 201);
+
     let binding = json!({
         "metadata": { "name": "b" }, "roleRef": { "apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": "r" },
         "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "jane" }],
     });
     assert_eq!(c.send("POST", &format!("{rbac}/rolebindings"), &[json], binding.to_string()).await.code, 201);
+
     let jane = ("impersonate-user", "jane");
     assert_eq!(c.send("GET", "/api/v1/namespaces/default", &[jane], "").await.code, 200);
     assert_eq!(c.send("GET", "/api/v1/namespaces/kube-system", &[jane], "").await.code, 403);
+
     let apply = ("content-type", "application/apply-patch+yaml");
     let map = |value: &str| {
         json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "c" }, "data": { "a": value } })
             .to_string()
     };
     let path = "/api/v1/namespaces/default/configmaps/c?fieldManager=jane";
+
     let rejected = c.send("PATCH", path, &[apply, jane], map("1")).await;
     assert_eq!(rejected.code, 403, "{}", rejected.json());
     assert!(rejected.json()["message"].as_str().unwrap_or_default().contains("cannot create resource"));
+
     let created = c.send("PATCH", path, &[apply], map("1")).await;
     assert_eq!(created.code, 201, "{}", created.json());
     assert_eq!(c.send("PATCH", &format!("{path}&force=true"), &[apply, jane], map("2")).await.code, 200);
@@ -412,6 +457,7 @@ async fn list_with_resource_names_requires_matching_field_selector() {
     let json = ("content-type", "application/json");
     c.create_config_map("a", "x").await;
     c.create_config_map("b", "x").await;
+
     let rbac = "/apis/rbac.authorization.k8s.io/v1/namespaces/default";
     let rule = json!({ "apiGroups": [""], "resources": ["configmaps"], "resourceNames": ["a"], "verbs": ["list"] });
     let role = json!({ "metadata": { "name": "r" }, "rules": [rule] });
@@ -421,6 +467,7 @@ async fn list_with_resource_names_requires_matching_field_selector() {
         "subjects": [{ "apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": "jane" }],
     });
     assert_eq!(c.send("POST", &format!("{rbac}/rolebindings"), &[json], binding.to_string()).await.code, 201);
+
     for (query, code) in [
         ("?fieldSelector=metadata.name%3Da", 200),
         ("?fieldSelector=metadata.name%3D%3Da", 200),

@@ -51,6 +51,7 @@ async fn node_summary_keeps_what_status_shows() {
     let c = client().await;
     let metadata = json!({ "name": "n1", "annotations": { "raftsman.io/orphans": "{}", "example.com/a": "b" } });
     create(&c, "/api/v1/nodes", json!({ "metadata": metadata })).await;
+
     let condition = |kind: &str, status: &str| json!({ "type": kind, "status": status });
     let addresses = json!([{ "type": "InternalIP", "address": "10.0.0.9" }]);
     let status = json!({ "status": {
@@ -59,6 +60,7 @@ async fn node_summary_keeps_what_status_shows() {
         "nodeInfo": { "containerRuntimeVersion": "raftsman://0.1.0" },
     }});
     assert_eq!(c.send("PATCH", "/api/v1/nodes/n1/status", &MERGE, status.to_string()).await.code, 200);
+
     let summary = c.send("GET", "/api/v1/nodes", &SUMMARY, "").await.json();
     let node = &summary["items"][0];
     assert_eq!(node["metadata"], json!({ "name": "n1", "annotations": { "raftsman.io/orphans": "{}" } }));
@@ -76,9 +78,11 @@ async fn yaml_and_pretty_lists_equal_the_json_list() {
         let expected = c.get(path).await;
         let yaml = c.send("GET", path, &[("accept", "application/yaml")], "").await;
         assert_eq!(serde_yaml::from_slice::<Value>(&yaml.body).unwrap(), expected);
+
         let pretty = c.send("GET", &format!("{path}?pretty=true"), &[], "").await;
         assert!(pretty.body.starts_with(b"{\n  \""));
         assert_eq!(pretty.json(), expected);
+
         create(&c, path, json!({ "metadata": { "name": format!("m{number}") }, "data": { "k": text } })).await;
     }
 }

@@ -80,6 +80,7 @@ async fn cluster() -> Client {
         namespaces.push(NamespaceRef { name: name.to_owned(), uid });
     }
     let default = |uid: Option<&str>| NamespaceRef { name: "default".to_owned(), uid: uid.map(str::to_owned) };
+
     let mut uids = BTreeMap::new();
     create(&c, "/api/v1/namespaces/default/serviceaccounts", json!({ "metadata": { "name": "app" } })).await;
     for (name, node) in [("live", "m1"), ("remote", "n2")] {
@@ -89,6 +90,7 @@ async fn cluster() -> Client {
             create(&c, "/api/v1/namespaces/default/pods", json!({ "metadata": { "name": name }, "spec": spec })).await;
         uids.insert(name, pod["metadata"]["uid"].as_str().unwrap().to_owned());
     }
+
     let pod = |namespace: NamespaceRef, name: &str| {
         Source::Container(Box::new(ContainerSource {
             namespace,
@@ -102,6 +104,7 @@ async fn cluster() -> Client {
             workload: None,
         }))
     };
+
     let sources = [
         ("db", pod(namespaces[0].clone(), "db")),
         ("earlier", pod(default(Some("earlier")), "web")),
@@ -114,6 +117,7 @@ async fn cluster() -> Client {
         ("unknown", pod(default(None), "web")),
         ("web", pod(namespaces[0].clone(), "web")),
     ];
+
     let streams =
         sources.map(|(key, source)| StreamInfo { id: StreamId { host: "m1".into(), key: key.into() }, source });
     Arc::get_mut(&mut c.handler).unwrap().operations = Arc::new(Master(streams.to_vec()));
@@ -159,6 +163,7 @@ async fn a_user_sees_only_what_the_live_sources_would_show() {
     let local = member(&c, "local", rule("get", "nodes/log", &[])).await;
     let operator = user_with(&c, "operator", json!([rule("get", "nodes/log", &["m1"])])).await;
     let monitor = user_with(&c, "monitor", json!([{ "nonResourceURLs": ["*"], "verbs": ["get"] }])).await;
+
     for (user, query, expected) in [
         (&admin, "", "db earlier live system unknown web"),
         (&reader, "", "db live web"),
@@ -180,6 +185,7 @@ async fn a_user_sees_only_what_the_live_sources_would_show() {
     ] {
         assert_eq!(search(&c, user, query).await, expected, "{} with {query:?}", user.name);
     }
+
     let histogram = "/raftsman/v1/logs/histogram?sinceSeconds=60";
     assert_eq!(call(&c, &monitor, "GET", histogram, Value::Null).await.0, 403);
     for (user, streams) in [(reader, 3), (named, 1)] {

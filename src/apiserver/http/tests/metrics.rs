@@ -15,10 +15,10 @@ async fn scrape(c: &Client, path: &str) -> String {
 /// The sum of the samples of a metric that have all of `labels`.
 fn sum(text: &str, name: &str, labels: &[(&str, &str)]) -> u64 {
     let samples = text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')?.rsplit_once("} "));
-    let has_labels = |found: &str| {
-        labels.iter().all(|(label, value)| found.split(',').any(|pair| pair == format!("{label}=\"{value}\"")))
+    let has_labels = |sample_labels: &str| {
+        labels.iter().all(|(label, value)| sample_labels.split(',').any(|pair| pair == format!("{label}=\"{value}\"")))
     };
-    samples.filter(|(found, _)| has_labels(found)).map(|(_, value)| value.parse::<u64>().unwrap()).sum()
+    samples.filter(|(sample_labels, _)| has_labels(sample_labels)).map(|(_, value)| value.parse::<u64>().unwrap()).sum()
 }
 
 #[tokio::test]
@@ -32,6 +32,7 @@ async fn new_cluster_has_kubernetes_labels() {
     let object = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"a"}}"#;
     c.send("PATCH", &format!("{CONFIG_MAPS}/a?fieldManager=test"), &apply, object).await;
     c.send("DELETE", CONFIG_MAPS, &[], "").await;
+
     let text = scrape(&c, "/metrics").await;
     for labels in [
         [("verb", "POST"), ("scope", "resource"), ("resource", "configmaps")],
@@ -55,6 +56,7 @@ async fn cluster_without_the_annotation_has_legacy_labels() {
     let merge = [("content-type", "application/merge-patch+json")];
     let patch = r#"{"metadata":{"annotations":{"raftsman.io/request-metric-labels":null}}}"#;
     assert_eq!(c.send("PATCH", "/api/v1/namespaces/kube-system", &merge, patch).await.code, 200);
+
     let text = scrape(&c, "/metrics").await;
     let totals: Vec<&str> = text.lines().filter(|line| line.starts_with("apiserver_request_total")).collect();
     assert_eq!(
@@ -79,6 +81,7 @@ async fn request_paths_do_not_become_label_values() {
     ] {
         assert_eq!(c.send("GET", path, &[], "").await.code, 404, "{path}");
     }
+
     let text = scrape(&c, "/metrics").await;
     assert_eq!(sum(&text, "apiserver_request_total", &[("code", "404"), ("resource", "other"), ("scope", "")]), 6);
     assert_eq!(sum(&text, "apiserver_request_sli_duration_seconds_count", &[]), 0);
@@ -99,12 +102,14 @@ async fn slis_report_health_checks_to_authorized_users() {
     c.send("GET", "/readyz", &[], "").await;
     c.handler.shutdown.cancel();
     c.send("GET", "/readyz", &[], "").await;
+
     let text = scrape(&c, "/metrics/slis").await;
     assert!(text.contains("kubernetes_healthcheck{name=\"shutdown\",type=\"readyz\"} 0\n"), "{text}");
     assert!(text.contains("kubernetes_healthcheck{name=\"ping\",type=\"livez\"} 1\n"), "{text}");
     for status in ["success", "error"] {
         assert_eq!(sum(&text, "kubernetes_healthchecks_total", &[("name", "shutdown"), ("status", status)]), 1);
     }
+
     let user = UserInfo::new("nobody", ["developers".to_owned()]);
     assert_eq!(c.handler.handle(request("GET", "/metrics/slis", &[], ""), Ok(user)).await.status(), 403);
 }

@@ -91,6 +91,7 @@ impl Agent for EchoAgent {
         let Some(Input::Start(start)) = inputs.message().await?.and_then(|first| first.input) else {
             return Err(tonic::Status::invalid_argument("no start"));
         };
+
         let (sender, receiver) = tokio::sync::mpsc::channel(8);
         tokio::spawn(async move {
             if start.command == ["count"] {
@@ -103,6 +104,7 @@ impl Agent for EchoAgent {
                 STDIN_BYTES.send_replace(Some(if detached && !sender.is_closed() { count } else { 0 }));
                 return;
             }
+
             if start.command == ["much"] {
                 // Ignores stdin, writes a large output and exits.
                 for _ in 0..LARGE_OUTPUT_KIB {
@@ -111,6 +113,7 @@ impl Agent for EchoAgent {
                 let _ = sender.send(output(Output::ExitCode(0))).await;
                 return;
             }
+
             let _ = sender.send(output(Output::Stdout(start.command.join(" ").into()))).await;
             while let Ok(Some(message)) = inputs.message().await {
                 match message.input {
@@ -121,6 +124,7 @@ impl Agent for EchoAgent {
             }
             let _ = sender.send(output(Output::ExitCode(3))).await;
         });
+
         Ok(tonic::Response::new(Box::pin(tokio_stream::wrappers::ReceiverStream::new(receiver))))
     }
 
@@ -139,10 +143,12 @@ impl Agent for EchoAgent {
     ) -> Result<tonic::Response<Chunks>, tonic::Status> {
         let mut inputs = request.into_inner();
         let ForwardInput { port, pod_ip_only, .. } = inputs.message().await?.unwrap_or_default();
+
         if let Some((_, response)) = HTTP_PORTS.into_iter().find(|(http_port, _)| *http_port == port) {
             let respond = async move { inputs.message().await.map(|_| Chunk { data: Bytes::from(response) }) };
             return Ok(tonic::Response::new(Box::pin(futures::stream::once(respond))));
         }
+
         if port == SLOW_PORT {
             let count = async move {
                 SLOW_PORT_READS.notified().await;
@@ -153,14 +159,17 @@ impl Agent for EchoAgent {
                 SLOW_PORT_BYTES.send_replace(Some(count));
                 Chunk::default()
             };
+
             let greeting = futures::stream::iter([Chunk { data: Bytes::from_static(b"hello") }]);
             let chunks = greeting.chain(futures::stream::once(count)).map(Ok::<Chunk, tonic::Status>);
             return Ok(tonic::Response::new(Box::pin(chunks)));
         }
+
         if port != 80 {
             let address = if pod_ip_only { "the pod IP" } else { "loopback" };
             return Err(tonic::Status::unavailable(format!("connection refused on {address}")));
         }
+
         // Echoes one chunk and closes.
         let echo = async move {
             let data = inputs.message().await?.map_or_else(Bytes::new, |second| second.data);
@@ -200,6 +209,7 @@ async fn pod_on_echo(api: &Api) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     node(api, "n1", listener.local_addr().unwrap().port()).await;
     let uid = pod(api, "p", "n1").await;
+
     let used = Some(Usage { cpu_total: 9_000_000, cpu_rate: 1_234_567, memory: 12_345 * 1024 });
     let pods = vec![PodUsage {
         pod: Some(PodRef { uid, ..PodRef::default() }),
@@ -207,6 +217,7 @@ async fn pod_on_echo(api: &Api) {
         containers: vec![ContainerUsage { name: "c".to_owned(), usage: used }],
     }];
     let echo = EchoAgent(StatsResponse { time_ms: 1_000, window_ms: 15_000, node: used, pods, past: Vec::new() });
+
     tokio::spawn(
         tonic::transport::Server::builder()
             .add_service(AgentServer::new(echo))
@@ -239,6 +250,7 @@ async fn pod(api: &Api, name: &str, node: &str) -> String {
     let pod = json!({ "metadata": { "name": name }, "spec": { "containers": [{ "name": "c", "image": "i" }] } });
     let created = api.create(&caller, &target("pods", "default", ""), pod, &options).await.unwrap();
     api.bind(&caller, "default", name, &Binding::to(node), &options).await.unwrap();
+
     let set_running = |old: &Value| {
         let mut new = old.clone();
         new["status"]["phase"] = "Running".into();
@@ -248,6 +260,7 @@ async fn pod(api: &Api, name: &str, node: &str) -> String {
     api.modify(&caller, &target("pods", "default", name).with_subresource(Subresource::Status), set_running)
         .await
         .unwrap();
+
     created.meta.uid.to_string()
 }
 
@@ -272,11 +285,14 @@ async fn metrics_api_reports_usage_of_reachable_nodes() {
     pod_on_echo(&c.handler.api).await;
     node(&c.handler.api, "n2", closed_port().await).await;
     pod(&c.handler.api, "q", "n2").await;
+
     let group = c.get("/apis/metrics.k8s.io").await;
     assert_eq!(group["versions"][0]["groupVersion"], "metrics.k8s.io/v1beta1");
+
     let nodes = c.get("/apis/metrics.k8s.io/v1beta1/nodes").await;
     assert_eq!((nodes["kind"].as_str(), names(&nodes)), (Some("NodeMetricsList"), vec!["n1"]));
     assert_eq!(nodes["items"][0]["usage"], json!({ "cpu": "1234567n", "memory": "12345Ki" }));
+
     let namespaced = "/apis/metrics.k8s.io/v1beta1/namespaces/default/pods";
     for (path, expected) in [
         ("/apis/metrics.k8s.io/v1beta1/pods", vec!["p"]),
@@ -288,6 +304,7 @@ async fn metrics_api_reports_usage_of_reachable_nodes() {
     ] {
         assert_eq!(names(&c.get(path).await), expected, "{path}");
     }
+
     let pod = c.get(&format!("{namespaced}/p")).await;
     assert_eq!(
         (pod["kind"].as_str(), pod["apiVersion"].as_str()),
@@ -295,9 +312,11 @@ async fn metrics_api_reports_usage_of_reachable_nodes() {
     );
     assert_eq!((pod["window"].as_str(), pod["containers"][0]["name"].as_str()), (Some("15s"), Some("c")));
     assert_eq!(pod["past"], Value::Null);
+
     let past = json!([{ "timestamp": "1970-01-01T00:01:00Z", "cpu": "1m", "memory": "36" }]);
     assert_eq!(c.get(&format!("{namespaced}/p?past=true")).await["past"], past, "history is looked up by pod UID");
     assert_eq!(c.get("/apis/metrics.k8s.io/v1beta1/nodes/n1?past=true").await["past"][0]["memory"], "0");
+
     for (path, message) in [("q", "podmetrics.metrics.k8s.io \"q\" not found"), ("none", "pods \"none\" not found")] {
         let response = c.send("GET", &format!("{namespaced}/{path}"), &[], "").await;
         assert_eq!((response.code, response.json()["message"].as_str()), (404, Some(message)));
@@ -312,13 +331,16 @@ async fn metrics_api_reports_usage_of_reachable_nodes() {
 async fn logs_come_from_the_pods_node() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let io = TokioIo::new(server.connect(server.admin(), b"http/1.1").await);
     let (mut sender, connection) = hyper::client::conn::http1::handshake(io).await.unwrap();
     tokio::spawn(connection);
+
     let path = "/api/v1/namespaces/default/pods/p/log?tailLines=7";
     let request = Request::builder().uri(path).header("host", "x").body(Empty::<Bytes>::new()).unwrap();
     let response = sender.send_request(request).await.unwrap();
     assert_eq!(response.into_body().collect().await.unwrap().to_bytes(), "c\nSome(7)\n");
+
     let (code, body) = server.get(server.admin(), b"h2", "/api/v1/namespaces/default/pods/p/log?previous=1").await;
     assert_eq!(
         (code, body["message"].as_str()),
@@ -340,20 +362,24 @@ async fn a_log_that_fails_on_the_node_does_not_look_complete() {
 async fn exec_carries_channels_both_ways() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = "/api/v1/namespaces/default/pods/p/exec?command=echo&command=hi&stdin=1&stdout=1&stderr=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v5.channel.k8s.io, v4.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     assert_eq!(response.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
+
     socket.send(Message::Binary(Bytes::from_static(b"\0typed"))).await.unwrap();
     socket.send(Message::Binary(Bytes::from_static(b"\xff\0"))).await.unwrap();
+
     let mut got = Vec::new();
     while let Some(Ok(message)) = socket.next().await {
         if let Message::Binary(bytes) = message {
             got.push(bytes);
         }
     }
+
     assert_eq!(got[..3], [&b"\x01"[..], b"\x01echo hi", b"\x02typed"]);
     let status: Value = serde_json::from_slice(&got[3][1..]).unwrap();
     assert_eq!((got[3][0], status["reason"].as_str()), (3, Some("NonZeroExitCode")));
@@ -364,15 +390,18 @@ async fn exec_carries_channels_both_ways() {
 async fn exec_delivers_all_input_of_a_client_that_closes_at_once() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = "/api/v1/namespaces/default/pods/p/exec?command=count&stdin=1&stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v4.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+
     for _ in 0..64 {
         socket.send(Message::Binary(vec![0; 1 + (64 << 10)].into())).await.unwrap();
     }
     socket.close(None).await.unwrap();
+
     assert_eq!(*STDIN_BYTES.subscribe().wait_for(Option::is_some).await.unwrap(), Some(4 << 20));
 }
 
@@ -395,6 +424,7 @@ async fn exec_supports_older_subprotocols() {
     pod_on_echo(&server.api).await;
     let path = "/api/v1/namespaces/default/pods/p/exec?command=much&stdout=1";
     let silent = "/api/v1/namespaces/default/pods/p/exec?command=much&stderr=1";
+
     for (protocol, first) in [("channel.k8s.io", Message::Binary("\x01".into())), ("", Message::Binary("\x01".into()))]
     {
         let (chosen, messages) = read_websocket(&server, path, protocol).await;
@@ -402,6 +432,7 @@ async fn exec_supports_older_subprotocols() {
         // These subprotocols send no status on success.
         assert_eq!(messages.last().unwrap().len(), 1025, "{protocol}");
     }
+
     let (chosen, messages) = read_websocket(&server, silent, "base64.channel.k8s.io, channel.k8s.io").await;
     assert_eq!((chosen.as_str(), &messages[0]), ("base64.channel.k8s.io", &Message::Text("2".into())));
 }
@@ -410,6 +441,7 @@ async fn exec_supports_older_subprotocols() {
 async fn ports_are_forwarded_by_plain_channels() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = "/api/v1/namespaces/default/pods/p/portforward?ports=80,81";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     // The subprotocols that the JavaScript client offers.
@@ -417,6 +449,7 @@ async fn ports_are_forwarded_by_plain_channels() {
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, response) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     assert_eq!(response.headers()["sec-websocket-protocol"], "v4.channel.k8s.io");
+
     socket.send(Message::Binary(Bytes::from_static(b"\0typed"))).await.unwrap();
     let mut channels = vec![Vec::new(); 4];
     while let Some(Ok(message)) = socket.next().await {
@@ -424,6 +457,7 @@ async fn ports_are_forwarded_by_plain_channels() {
             channels[usize::from(bytes[0])].extend_from_slice(&bytes[1..]);
         }
     }
+
     assert_eq!(channels[..3], [&b"\x50\0typed"[..], b"\x50\0", b"\x51\0"]);
     let error = String::from_utf8_lossy(&channels[3][2..]);
     assert!(
@@ -436,18 +470,21 @@ async fn ports_are_forwarded_by_plain_channels() {
 async fn port_forward_delivers_all_input_of_a_client_that_closes_at_once() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = format!("/api/v1/namespaces/default/pods/p/portforward?ports={SLOW_PORT}");
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v4.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     while !socket.next().await.unwrap().unwrap().into_data().ends_with(b"hello") {}
+
     // More bytes than the connection to the node buffers, in fewer messages than the server queues.
     for _ in 0..32 {
         socket.send(Message::Binary(vec![0; 1 + (256 << 10)].into())).await.unwrap();
     }
     socket.close(None).await.unwrap();
     while let Some(Ok(_)) = socket.next().await {}
+
     SLOW_PORT_READS.notify_one();
     assert_eq!(*SLOW_PORT_BYTES.subscribe().wait_for(Option::is_some).await.unwrap(), Some(8 << 20));
 }
@@ -510,6 +547,7 @@ async fn rejected_exec_reports_pod_errors_first() {
     let c = client().await;
     pod_on_echo(&c.handler.api).await;
     let spdy = [("upgrade", "SPDY/3.1"), ("connection", "upgrade")];
+
     for (path, code, expected) in [
         ("none/exec?command=x&stdout=1", 404, "pods \"none\" not found"),
         ("p/exec?command=x&stdout=1&container=none", 400, "container none is not valid for pod p"),
@@ -528,12 +566,14 @@ async fn rejected_exec_reports_pod_errors_first() {
 async fn exec_delivers_all_output_despite_unread_input() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = "/api/v1/namespaces/default/pods/p/exec?command=much&stdin=1&stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v5.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
     let (mut sink, mut source) = socket.split();
+
     let writer = tokio::spawn(async move {
         let chunk = Bytes::from(vec![0; 16 * 1024]);
         for _ in 0..256 {
@@ -542,6 +582,7 @@ async fn exec_delivers_all_output_despite_unread_input() {
             }
         }
     });
+
     let mut printed = 0;
     let mut status = None;
     loop {
@@ -552,6 +593,7 @@ async fn exec_delivers_all_output_despite_unread_input() {
             _ => {}
         }
     }
+
     assert_eq!(printed, LARGE_OUTPUT_KIB * 1024);
     assert_eq!(status.unwrap()["status"], "Success");
     writer.await.unwrap();
@@ -561,15 +603,18 @@ async fn exec_delivers_all_output_despite_unread_input() {
 async fn attach_reports_success_when_the_container_exits() {
     let server = start_server().await;
     pod_on_echo(&server.api).await;
+
     let path = "/api/v1/namespaces/default/pods/p/attach?stdout=1";
     let mut request = format!("wss://{}{path}", server.address).into_client_request().unwrap();
     request.headers_mut().insert("sec-websocket-protocol", "v5.channel.k8s.io".parse().unwrap());
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut socket, _) = tokio_tungstenite::client_async(request, stream).await.unwrap();
+
     let mut got = Vec::new();
     while let Some(Ok(message)) = socket.next().await {
         got.push(message);
     }
+
     let Some(Message::Close(Some(close))) = got.pop() else { panic!("{got:?}") };
     assert_eq!(u16::from(close.code), 1000);
     let Some(Message::Binary(last)) = got.pop() else { panic!("{got:?}") };

@@ -11,21 +11,25 @@ use tokio::net::TcpListener;
 /// Creates the node `n1`, whose kubelet API responds with the head of the request, and with the status in `?status=`.
 async fn node_with_kubelet_api(api: &Api) -> u16 {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     node(api, "n1", port).await;
+
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             let mut head = String::new();
             while !head.ends_with("\r\n\r\n") {
                 head.push(AsyncReadExt::read_u8(&mut stream).await.unwrap().into());
             }
+
             let status = head.split_once("?status=").map_or("200", |(_, rest)| &rest[..3]);
             let headers = format!("location: /api/v1/secrets\r\nset-cookie: a=b\r\ncontent-length: {}", head.len());
             let response = format!("HTTP/1.1 {status} X\r\n{headers}\r\n\r\n{head}");
             AsyncWriteExt::write_all(&mut stream, response.as_bytes()).await.unwrap();
         }
     });
+
     port
 }
 
@@ -34,12 +38,14 @@ async fn the_node_proxy_forwards_reads_without_the_clients_headers() {
     let c = client().await;
     let port = node_with_kubelet_api(&c.handler.api).await;
     node(&c.handler.api, "n2", closed_port().await).await;
+
     for name in ["n1", "n1:10250", &format!("https:n1:{port}")] {
         let path = format!("/api/v1/nodes/{name}/proxy/logs/a%20b?c=d");
         let response = c.send("GET", &path, &[("cookie", "secret")], "").await;
         let expected = format!("GET /logs/a%20b?c=d HTTP/1.1\r\nhost: 127.0.0.1:{port}\r\n\r\n");
         assert_eq!((response.code, &response.body[..]), (200, expected.as_bytes()), "{name}");
     }
+
     for (method, path, code) in [
         ("GET", "n1:9100/proxy/metrics", 400),
         ("GET", "none/proxy/pods", 404),
@@ -73,6 +79,7 @@ async fn the_node_proxy_needs_a_cluster_wide_role_and_nodes_log_for_logs() {
     let rules = |resources: &[&str]| json!([{ "apiGroups": [""], "resources": resources, "verbs": ["get"] }]);
     let scraper = user_with(&c, "scraper", rules(&["nodes/proxy"])).await;
     let operator = user_with(&c, "operator", rules(&["nodes/proxy", "nodes/log"])).await;
+
     let group = "rbac.authorization.k8s.io";
     let tenant = UserInfo::new("tenant", []);
     let binding = json!({
@@ -80,6 +87,7 @@ async fn the_node_proxy_needs_a_cluster_wide_role_and_nodes_log_for_logs() {
         "subjects": [{ "apiGroup": group, "kind": "User", "name": "tenant" }],
     });
     create(&c, &format!("/apis/{group}/v1/namespaces/default/rolebindings"), binding).await;
+
     for (user, path, code) in [
         (&scraper, "nodes/n1/proxy/metrics", 200),
         (&scraper, "nodes/n1/proxy/logs/", 403),
@@ -88,7 +96,7 @@ async fn the_node_proxy_needs_a_cluster_wide_role_and_nodes_log_for_logs() {
         (&tenant, "namespaces/default/nodes/n1/proxy/pods", 404),
         (&tenant, "namespaces/default/nodes/n1/proxy/metrics", 404),
     ] {
-        let (found, message) = call(&c, user, "GET", &format!("/api/v1/{path}"), Value::Null).await;
-        assert_eq!(found, code, "{}: {path}: {message}", user.name);
+        let (actual_code, message) = call(&c, user, "GET", &format!("/api/v1/{path}"), Value::Null).await;
+        assert_eq!(actual_code, code, "{}: {path}: {message}", user.name);
     }
 }

@@ -53,24 +53,29 @@ async fn other_streams_of_the_connection_survive_a_panic() {
     let io = TokioIo::new(server.connect(server.admin(), b"h2").await);
     let (sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);
+
     let get = async |path: &str| {
         let uri = format!("https://{}{path}", server.address);
         let request = Request::builder().uri(uri).body(Empty::<Bytes>::new()).unwrap();
         sender.clone().send_request(request).await.unwrap()
     };
+
     let mut watch = get("/api/v1/namespaces?watch=1&resourceVersion=0").await.into_body();
     watch.frame().await.unwrap().unwrap();
+
     let failed = get("/raftsman/v1/anything").await;
     assert_eq!(failed.status(), 500);
     let status: Value = serde_json::from_slice(&failed.into_body().collect().await.unwrap().to_bytes()).unwrap();
     let message = status["message"].as_str().unwrap();
     assert!(message.contains("panic (GET /raftsman/v1/anything)"), "{message}");
+
     // The connection and its watch still work.
     let metrics = get("/metrics").await.into_body().collect().await.unwrap().to_bytes();
     let metrics = String::from_utf8_lossy(&metrics);
     for line in ["raftsman_request_panics_total 1\n", "apiserver_current_inflight_requests 0\n"] {
         assert!(metrics.contains(line), "{metrics}");
     }
+
     let namespace = crate::write::Target::named("", "v1", "namespaces", "", "").unwrap();
     let caller = crate::write::Caller::system("system:test", "test");
     let object = json!({ "metadata": { "name": "later" } });
@@ -88,11 +93,13 @@ async fn write_that_panics_leaves_no_partial_state() {
     let api =
         Arc::new(Api::with_admission(store.clone(), ApiConfig::default(), Arc::new(NoopWebhookClient), |_| admission));
     let c = client_with_api(api, store).await;
+
     let path = "/api/v1/namespaces/default/configmaps";
     let before = c.store.view().revision();
     let failed = c.send("POST", path, &[], r#"{"metadata":{"name":"bad"}}"#).await;
     assert_eq!((failed.code, failed.json()["reason"].as_str()), (500, Some("InternalError")));
     assert_eq!(c.store.view().revision(), before);
+
     let good = c.send("POST", path, &[], r#"{"metadata":{"name":"good"}}"#).await;
     assert_eq!((good.code, revision(&good.json())), (201, before + 1));
     assert!(c.handler.render_metrics().contains("apiserver_current_inflight_requests 0\n"));

@@ -42,6 +42,7 @@ async fn policies_see_token_requests_and_proxies() {
     create(&c, &format!("{CORE}/pods"), named("p", json!({ "containers": [{ "name": "c", "image": "i" }] }))).await;
     create(&c, "/api/v1/nodes", named("n1", json!({}))).await;
     enforce(&c, deny_all(&["serviceaccounts/token", "*/proxy"]), json!({})).await;
+
     for (method, path, body) in [
         ("POST", format!("{CORE}/serviceaccounts/a/token"), json!({})),
         ("GET", format!("{CORE}/pods/p/proxy/"), Value::Null),
@@ -62,15 +63,18 @@ async fn parameters_must_be_readable_by_the_authors_of_policy_and_binding() {
         { "verbs": ["get"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": ["mine"] },
     ]);
     let author = user_with(&c, "author", rules).await;
+
     let policy = |kind: &str| {
         let mut policy = deny_all(&["pods"]);
         policy["paramKind"] = json!({ "apiVersion": "v1", "kind": kind });
         named(&kind.to_lowercase(), policy)
     };
     let policies = format!("{GROUP}/validatingadmissionpolicies");
+
     for (kind, expected) in [("Secret", 422), ("Unknown", 422), ("ConfigMap", 201)] {
         assert_eq!(call(&c, &author, "POST", &policies, policy(kind)).await.0, expected, "{kind}");
     }
+
     create(&c, &policies, policy("Secret")).await;
     for (policy, mut reference, expected) in [
         ("secret", json!({ "name": "theirs" }), 422),
@@ -93,6 +97,7 @@ async fn a_policy_restricts_a_service_account_to_its_nodes_objects() {
     unbound.extra.insert("authentication.kubernetes.io/credential-id".to_owned(), vec!["JTI=1".to_owned()]);
     let mut on_n1 = unbound.clone();
     on_n1.extra.insert("authentication.kubernetes.io/node-name".to_owned(), vec!["n1".to_owned()]);
+
     let policy = json!({
         "matchConstraints": matching(&["configmaps"]),
         "matchConditions": [{ "name": "agent", "expression": "request.userInfo.username == 'agent'" }],
@@ -106,9 +111,11 @@ async fn a_policy_restricts_a_service_account_to_its_nodes_objects() {
         }],
     });
     enforce(&c, policy, json!({})).await;
+
     let maps = format!("{CORE}/configmaps");
     let map = |name: &str| json!({ "metadata": { "name": name } });
     assert_eq!(call(&c, &on_n1, "POST", &maps, map("n1")).await.0, 201);
+
     // The object exists and has a resourceVersion, but the policy's denial takes precedence over those errors.
     let existing = create(&c, &maps, map("n2")).await;
     for (user, method, path, body, expected) in [
@@ -119,6 +126,7 @@ async fn a_policy_restricts_a_service_account_to_its_nodes_objects() {
         let (_, message) = call(&c, user, method, &path, body).await;
         assert!(message.ends_with(expected), "{expected}: {message}");
     }
+
     assert_eq!(call(&c, &admin(), "POST", &maps, existing).await.0, 400);
     assert_eq!(create_config_map(&c, "n2").await.0, 409);
 }
@@ -176,6 +184,7 @@ async fn an_injected_container_gets_the_token_and_earlier_policies_see_it() {
     let counts =
         r#"[JSONPatch{op: "add", path: "/metadata/labels", value: {"n": string(size(object.spec.containers))}}]"#;
     let injects = r#"[JSONPatch{op: "add", path: "/spec/containers/-", value: {"name": "side", "image": "i"}}]"#;
+
     for (name, expression, reinvocation) in [("a", counts, "IfNeeded"), ("b", injects, "Never")] {
         let mut constraints = matching(&["pods"]);
         constraints["resourceRules"][0]["operations"] = json!(["CREATE"]);
@@ -187,6 +196,7 @@ async fn an_injected_container_gets_the_token_and_earlier_policies_see_it() {
         create(&c, &format!("{GROUP}/mutatingadmissionpolicybindings"), named(name, json!({ "policyName": name })))
             .await;
     }
+
     let pod = named("p", json!({ "containers": [{ "name": "c", "image": "i" }] }));
     let pod = create(&c, &format!("{CORE}/pods"), pod).await;
     let mounts: Vec<usize> =

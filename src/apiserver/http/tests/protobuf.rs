@@ -57,6 +57,7 @@ async fn every_kind_is_created_from_protobuf() {
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": { "name": "c" },
         "provisioner": "example.com/none", "reclaimPolicy": "Retain",
     });
+
     for (path, object) in [("/api/v1/persistentvolumes", volume), ("/apis/storage.k8s.io/v1/storageclasses", class)] {
         let body = protobuf::body(object.to_string().as_bytes()).unwrap();
         let created = c.send("POST", path, &[GO_ACCEPT, ("content-type", CONTENT_TYPE)], body).await;
@@ -64,6 +65,7 @@ async fn every_kind_is_created_from_protobuf() {
         assert_eq!(created.code, 201, "{decoded}");
         assert_eq!(decoded["metadata"]["name"], object["metadata"]["name"]);
     }
+
     let truncated = c.send("POST", CONFIG_MAPS, &[("content-type", CONTENT_TYPE)], &b"k8s\0\x0a\x7f"[..]).await;
     assert_eq!(truncated.code, 400);
     let message = truncated.json()["message"].as_str().unwrap().to_owned();

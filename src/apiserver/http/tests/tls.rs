@@ -14,13 +14,17 @@ async fn client_certificates_authenticate_requests() {
     let server = start_server().await;
     for alpn in [b"http/1.1".as_slice(), b"h2"] {
         assert_eq!(server.get(server.admin(), alpn, "/api/v1/pods").await.0, 200);
+
         let (code, body) = server.get(None, alpn, "/api/v1/pods").await;
         assert_eq!((code, body["reason"].as_str()), (403, Some("Forbidden")));
+
         // A certificate from another CA is not trusted.
         let forged = TestCa::new().sign("admin", "system:masters", &[]);
         assert_eq!(server.get(Some(forged), alpn, "/api/v1/pods").await.0, 401);
+
         let jane = server.ca.sign("jane", "people", &[]);
         assert_eq!(server.get(Some(jane), alpn, "/api/v1/pods").await.0, 403);
+
         assert_eq!(server.get(None, alpn, "/version").await.0, 200);
     }
 }
@@ -31,10 +35,12 @@ async fn a_certificate_that_expires_is_refused_on_its_open_connections() {
     let now = || std::time::UNIX_EPOCH.elapsed().unwrap();
     let not_after = Duration::from_secs(now().as_secs() + 1);
     let identity = server.ca.sign_admin_until(not_after);
+
     let mut open = Vec::new();
     for alpn in [b"http/1.1".as_slice(), b"h2"] {
         open.push((server.connect(Some(identity.clone()), alpn).await, alpn));
     }
+
     // Certificates expire by the wall clock, which cannot be paused.
     tokio::time::sleep((not_after + Duration::from_millis(1100)).saturating_sub(now())).await;
     for (stream, alpn) in open {
@@ -45,12 +51,14 @@ async fn a_certificate_that_expires_is_refused_on_its_open_connections() {
 #[tokio::test]
 async fn connection_without_a_request_is_closed() {
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
     let server = start_server().await;
     for (alpn, sent) in
         [(b"h2".as_slice(), b"".as_slice()), (b"h2", b"PRI * HTTP/2.0\r\n"), (b"http/1.1", b""), (b"http/1.1", b"GET")]
     {
         let mut stream = server.connect(None, alpn).await;
         stream.write_all(sent).await.unwrap();
+
         tokio::time::pause();
         let mut rest = Vec::new();
         let read = stream.read_to_end(&mut rest);
@@ -102,10 +110,12 @@ async fn shutdown_serves_the_next_http1_request_with_connection_close() {
     let stream = server.connect(server.admin(), b"http/1.1").await;
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
+
     // A paused clock does not auto-advance while a blocking task runs, however slow this machine is.
     let (thaw, frozen) = std::sync::mpsc::channel::<()>();
     tokio::task::spawn_blocking(move || frozen.recv());
     tokio::time::pause();
+
     let mut get = async || {
         sender.ready().await.unwrap();
         let request = Request::builder().uri("/version").header("host", "x");
@@ -114,10 +124,13 @@ async fn shutdown_serves_the_next_http1_request_with_connection_close() {
         body.collect().await.unwrap();
         (head.status.as_u16(), head.headers.get("connection").is_some_and(|value| value == "close"))
     };
+
     assert_eq!(get().await, (200, false));
+
     server.shutdown.cancel();
     while TcpStream::connect(server.address).await.is_ok() {}
     assert_eq!(get().await, (200, true));
+
     tokio::time::resume();
     drop(thaw);
     server.task.await.unwrap();
@@ -128,6 +141,7 @@ async fn shutdown_serves_the_first_request_of_a_new_connection() {
     for alpn in [b"h2".as_slice(), b"http/1.1".as_slice()] {
         let server = start_server().await;
         let stream = server.connect(server.admin(), alpn).await;
+
         server.shutdown.cancel();
         let refused = async {
             while TcpStream::connect(server.address).await.is_ok() {
@@ -135,10 +149,12 @@ async fn shutdown_serves_the_first_request_of_a_new_connection() {
             }
         };
         tokio::time::timeout(Duration::from_secs(10), refused).await.unwrap();
+
         // The server is shutting down, but the client does not know yet.
         tokio::time::sleep(Duration::from_millis(50)).await;
         let response = server.send(stream, alpn, "/version").await;
         assert_eq!(response.status(), 200);
+
         server.task.await.unwrap();
     }
 }

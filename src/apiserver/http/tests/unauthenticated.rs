@@ -56,11 +56,13 @@ async fn unauthenticated_requests_have_their_own_concurrency_limit() {
     let mut first = Box::pin(stalled_request(&c, OPEN, anonymous()));
     assert!(first.as_mut().now_or_never().is_none());
     assert_eq!(post(&c, OPEN, anonymous(), 0).await, 429);
+
     // Further unauthenticated requests are answered at once on every path, without waiting for the body.
     for (path, code) in [(OPEN, 429), ("/api/v1/namespaces", 403), ("/healthz", 200)] {
         let response = stalled_request(&c, path, anonymous()).now_or_never();
         assert_eq!(response.map(|response| response.status().as_u16()), Some(code), "{path}");
     }
+
     assert_eq!(post(&c, "/raftsman/v1/members", admin(), 0).await, 201);
     assert_eq!(first.await.status(), 408);
     assert_eq!(post(&c, OPEN, anonymous(), 0).await, 201);
@@ -83,10 +85,12 @@ async fn stream_limit_does_not_depend_on_a_client_certificate() {
         let mut client = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         let (sender, connection) = client.initial_stream_window_size(0).handshake(io).await.unwrap();
         tokio::spawn(connection);
+
         let send = |method: &str| {
             let request = Request::builder().method(method).uri(format!("https://{}/version", server.address));
             sender.clone().send_request(request.body(Empty::<Bytes>::new()).unwrap())
         };
+
         // The server's SETTINGS frame precedes its first response.
         send("HEAD").await.unwrap();
         let responses = futures::future::join_all((0..50).map(|_| send("GET")));

@@ -52,6 +52,7 @@ impl LinkRewriter<'_> {
             let (before, value) = rest.split_at(at + 1);
             out.push_str(before);
             rest = value;
+
             let name =
                 before[..at].trim_end().rsplit(|c: char| c.is_whitespace() || c == '/').next().unwrap_or_default();
             let gap = value.len() - value.trim_start().len();
@@ -60,6 +61,7 @@ impl LinkRewriter<'_> {
             let begin = gap + 1;
             let Some(length) = value[begin..].find(quote) else { continue };
             let link = &value[begin..begin + length];
+
             out.push_str(&value[..begin]);
             match ATTRIBUTES.iter().any(|known| name.eq_ignore_ascii_case(known)) {
                 true => out.push_str(&self.rewrite_url(link)),
@@ -67,6 +69,7 @@ impl LinkRewriter<'_> {
             }
             rest = &value[begin + length..];
         }
+
         out.push_str(rest);
     }
 }

@@ -89,7 +89,9 @@ where
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         return redirect(&format!("{}/{query}", uri.path()));
     }
+
     admit_proxy(front, proxied, ctx).await?;
+
     let target = DialTarget::resolve_pod(&front.api.store.view(), front.api.config.node_port, &proxied.reference)?;
     let io = dial(&front.nodes, &target).await?;
     let unreachable =
@@ -99,10 +101,12 @@ where
     } else {
         io
     };
+
     let (mut sender, connection) = http1::handshake(TokioIo::new(io)).await.map_err(|error| unreachable(&error))?;
     task::spawn(connection.with_upgrades());
     let request = backend_request(&target, proxied, ctx, uri, body, upgrade.is_some());
     let mut response = sender.send_request(request).await.map_err(|error| unreachable(&error))?;
+
     if response.status() == StatusCode::SWITCHING_PROTOCOLS
         && let Some(client) = upgrade
     {
@@ -111,6 +115,7 @@ where
         let (parts, _) = response.into_parts();
         return Ok(Response::from_parts(parts, buffered(Bytes::new())));
     }
+
     let prefix = uri.path().strip_suffix(proxied.rest).unwrap_or(uri.path());
     rewrite_response(response, &LinkRewriter { prefix, host: &target.host }).await
 }
@@ -141,9 +146,11 @@ fn backend_request<B>(
     if let Some(query) = uri.query() {
         path = format!("{path}?{query}");
     }
+
     let mut request = Request::new(body);
     *request.method_mut() = ctx.method.clone();
     *request.uri_mut() = path.parse().unwrap_or_else(|_| Uri::from_static("/"));
+
     let headers = request.headers_mut();
     *headers = ctx.headers.clone();
     let wanted = headers.get(UPGRADE).cloned().filter(|_| upgrades);
@@ -152,6 +159,7 @@ fn backend_request<B>(
         headers.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
         headers.insert(UPGRADE, wanted);
     }
+
     let mut set_header = |name: HeaderName, value: &str| {
         if let Ok(value) = HeaderValue::from_str(value) {
             headers.insert(name, value);
@@ -160,6 +168,7 @@ fn backend_request<B>(
     set_header(HOST, &target.host);
     set_header(HeaderName::from_static("x-forwarded-uri"), uri.path());
     set_header(HeaderName::from_static("x-forwarded-proto"), "https");
+
     request
 }
 

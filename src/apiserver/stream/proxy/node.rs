@@ -46,10 +46,12 @@ pub(crate) async fn node_proxy(
     };
     // `named` is `NAME/proxy/REST`. Unlike `proxied.rest`, it is not percent-decoded.
     let rest = format!("/{}", named.splitn(3, '/').nth(2).unwrap_or_default());
+
     admit_proxy(front, proxied, ctx).await?;
     if !matches!(ctx.method, Method::GET | Method::HEAD) {
         return Err(Status::new(405, "MethodNotAllowed", "the node proxy supports only GET and HEAD"));
     }
+
     let name = proxied.reference.object_name()?;
     if matches!(proxied.rest, "/pods" | "/pods/") {
         return Ok(document("application/json", usage::node_pods(front, name).await?));
@@ -57,8 +59,10 @@ pub(crate) async fn node_proxy(
     if rest.starts_with("/logs") {
         authorize_logs(front, ctx, name)?;
     }
+
     let node = find_node(front, name).await?;
     check_port(proxied.reference.name, &node)?;
+
     let unreachable = |error: String| Status::unavailable(format!("node {name} ({node}) cannot be reached: {error}"));
     let connection = front.nodes.connect_kubelet_api(&node).await.map_err(|error| unreachable(error.to_string()))?;
     let Some(connection) = connection else {
@@ -69,11 +73,13 @@ pub(crate) async fn node_proxy(
         let metrics = usage::scrape_metrics(&front.nodes, &node).await.map_err(unreachable)?;
         return Ok(document("text/plain; version=0.0.4; charset=utf-8", metrics.into_bytes()));
     };
+
     let target = uri.query().map_or_else(|| rest.clone(), |query| format!("{rest}?{query}"));
     // None of the client's headers is forwarded: they may carry its credentials.
     let request =
         Request::builder().method(ctx.method.clone()).uri(target).header(HOST, node.to_string()).body(Full::default());
     let request = request.map_err(|error| Status::bad_request(format!("invalid path: {error}")))?;
+
     let response = timeout(RESPONSE_TIMEOUT, send(connection, request)).await.unwrap_or_else(|error| Err(error.into()));
     let response = response.map_err(|error| unreachable(error.to_string()))?;
     relay(response, name, uri)
@@ -96,6 +102,7 @@ fn relay(response: Response<Incoming>, node: &str, uri: &Uri) -> Result<HttpResp
     if head.status.is_redirection() || head.status.is_informational() {
         return Err(Status::unavailable(format!("node {node} responded with {}, which is not forwarded", head.status)));
     }
+
     let mut response = Response::new(relayed(body, head.headers.contains_key(TRANSFER_ENCODING)));
     *response.status_mut() = head.status;
     let headers = response.headers_mut();
@@ -106,6 +113,7 @@ fn relay(response: Response<Incoming>, node: &str, uri: &Uri) -> Result<HttpResp
     }
     headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(PAGE_POLICY));
     headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+
     Ok(response)
 }
 

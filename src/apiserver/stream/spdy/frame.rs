@@ -56,12 +56,15 @@ pub(crate) async fn read(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Fram
     if length > if control { MAX_CONTROL_FRAME_BYTES } else { MAX_DATA_FRAME_BYTES } {
         return Err(io::Error::new(io::ErrorKind::InvalidData, format!("SPDY frame too large: {length} bytes")));
     }
+
     let mut body = vec![0; length];
     from.read_exact(&mut body).await?;
+
     let fin = flags & FIN != 0;
     if !control {
         return Ok(Frame::Data { id: u32::from_be_bytes([first, second, third, fourth]), data: body, fin });
     }
+
     let id = u32_at(&body, 0) & 0x7fff_ffff;
     Ok(match u16::from_be_bytes([third, fourth]) {
         1 => Frame::Open { id, block: body.get(10..).unwrap_or_default().to_vec(), fin },

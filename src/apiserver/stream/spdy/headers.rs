@@ -41,6 +41,7 @@ impl HeaderDecoder {
             let dictionary = block.get(1).is_some_and(|flags| flags & 0x20 != 0);
             block = block.get(if dictionary { 6 } else { 2 }..).ok_or_else(|| invalid("truncated"))?;
         }
+
         let mut plain = Vec::new();
         loop {
             let (status, read, written) =
@@ -48,6 +49,7 @@ impl HeaderDecoder {
             plain.extend_from_slice(self.window.get(self.at..self.at + written).unwrap_or_default());
             self.at = (self.at + written) % WINDOW_SIZE;
             block = block.get(read..).unwrap_or_default();
+
             if plain.len() > MAX_BLOCK_BYTES {
                 return Err(invalid("too long"));
             }
@@ -66,8 +68,9 @@ fn parse(mut plain: &[u8]) -> io::Result<HashMap<String, String>> {
         *from = rest;
         usize::try_from(u32::from_be_bytes(*bytes)).map_err(io::Error::other)
     };
+
     let count = number(&mut plain)?;
-    let mut found = HashMap::new();
+    let mut headers = HashMap::new();
     for _ in 0..count {
         let mut text = || -> io::Result<String> {
             let length = number(&mut plain)?;
@@ -76,9 +79,10 @@ fn parse(mut plain: &[u8]) -> io::Result<HashMap<String, String>> {
             Ok(String::from_utf8_lossy(text).into_owned())
         };
         let name = text()?.to_ascii_lowercase();
-        found.insert(name, text()?);
+        headers.insert(name, text()?);
     }
-    Ok(found)
+
+    Ok(headers)
 }
 
 /// Encodes an empty header block, the only kind that the server sends. It is a stored deflate block, since four bytes

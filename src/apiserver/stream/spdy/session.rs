@@ -55,6 +55,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
     let (mut from, mut to) = tokio::io::split(io);
     let (frames, mut outgoing) = mpsc::channel::<Vec<u8>>(QUEUE_CAPACITY);
     let (opened, streams) = mpsc::channel(QUEUE_CAPACITY);
+
     task::spawn(async move {
         while let Some(frame) = outgoing.recv().await {
             if to.write_all(&frame).await.is_err() || outgoing.is_empty() && to.flush().await.is_err() {
@@ -63,6 +64,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
         }
         let _ = to.shutdown().await;
     });
+
     let permit = shares::current();
     task::spawn(async move {
         let mut headers = HeaderDecoder::new();
@@ -75,9 +77,11 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
                     if inputs.len() >= MAX_STREAMS {
                         return;
                     }
+
                     let (input, received) = mpsc::channel(QUEUE_CAPACITY);
                     inputs.insert(id, input);
                     let output = StreamWriter { id, frames: frames.clone() };
+
                     let reply = frame::reply(id, std::mem::take(&mut first));
                     if frames.send(reply).await.is_err()
                         || opened.send(SpdyStream { headers, input: received, output }).await.is_err()
@@ -104,6 +108,7 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
                 Frame::GoAway => return,
                 Frame::Other => (None, None),
             };
+
             if let Some(id) = ended {
                 inputs.remove(&id);
             }
@@ -113,5 +118,6 @@ pub(in super::super) fn open(io: impl AsyncRead + AsyncWrite + Send + 'static) -
             }
         }
     });
+
     streams
 }

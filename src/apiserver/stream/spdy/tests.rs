@@ -39,10 +39,12 @@ async fn streams_are_opened_accepted_and_closed() {
     open.extend(&block);
     client.write_all(&open).await.unwrap();
     client.write_all(&[0, 0, 0, 1, 1, 0, 0, 2, b'h', b'i']).await.unwrap();
+
     let mut stream = streams.recv().await.unwrap();
     assert_eq!(stream.header("streamtype"), "error");
     assert_eq!(stream.input.recv().await.unwrap(), "hi");
     assert!(stream.input.recv().await.is_none());
+
     assert!(stream.output.send(b"yes").await);
     stream.output.close().await;
     let mut reply = [0; 8 + 4 + 16];

@@ -76,15 +76,18 @@ impl WriteBatcher {
             if queue.is_full(namespace) {
                 return Err(StoreError::Overloaded(format!("{} writes are waiting", queue.pending.len())));
             }
+
             queue.pending.push(namespace, PendingWrite { txn, reply });
             let spawns_worker = queue.in_flight < MAX_IN_FLIGHT;
             queue.in_flight += usize::from(spawns_worker);
             spawns_worker
         };
+
         if spawns_worker {
             // A separate task, so that a cancelled caller does not stop other writes.
             task::spawn(self.clone().run_worker(store.clone()));
         }
+
         receiver.await.unwrap_or(Err(StoreError::Closed))
     }
 
@@ -100,12 +103,14 @@ impl WriteBatcher {
             if batch.is_empty() {
                 return;
             }
+
             let store = store.clone();
             let mut commit = Box::pin(async move {
                 // A panic fails this batch but not later ones.
                 let context = "committing a write batch; its outcome is unknown";
                 panic_guard::catch_async("write-batcher", context, commit_batch(&*store, batch)).await;
             });
+
             let Some(timeout) = self.slot_timeout else {
                 commit.await;
                 continue;
@@ -140,8 +145,8 @@ fn size(txn: &Txn) -> usize {
 fn superseded(txn: &Txn, view: &View) -> Option<Outcome> {
     txn.compares.iter().enumerate().find_map(|(index, compare)| {
         let Compare::Revision(key, expected) = compare else { return None };
-        let found = view.get(key)?.revision;
-        (found > *expected).then_some(Outcome::Failed { compare: index, found })
+        let revision = view.get(key)?.revision;
+        (revision > *expected).then_some(Outcome::Failed { compare: index, found: revision })
     })
 }
 
@@ -152,6 +157,7 @@ fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<Pending
     let mut deferred = Vec::new();
     let mut written = HashSet::<Key>::new();
     let mut bytes = 0;
+
     while batch.len() < MAX_BATCH_WRITES
         && deferred.len() < MAX_DEFERRED
         && let Some(next) = pending.pop()
@@ -164,11 +170,13 @@ fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<Pending
             let _ = next.reply.send(Ok(outcome));
             continue;
         }
+
         let size = size(&next.txn);
         let is_disjoint = |op: &Op| written_key(op).is_some_and(|key| !written.contains(key));
         let fits = bytes + size <= MAX_BATCH_BYTES
             && next.txn.ops.iter().all(is_disjoint)
             && next.txn.compares.iter().filter_map(key_of).all(|key| !written.contains(key));
+
         if fits || batch.is_empty() {
             bytes += size;
             written.extend(next.txn.ops.iter().filter_map(written_key).cloned());
@@ -181,11 +189,13 @@ fn next_batch(pending: &mut FairQueue<PendingWrite>, view: &View) -> Vec<Pending
             deferred.push(next);
         }
     }
+
     // The first deferred write opens the next batch, which takes it whatever its size.
     for write in deferred.into_iter().rev() {
         let key = first_key(&write.txn);
         pending.put_back(key.as_ref().map_or("", Key::namespace), write);
     }
+
     batch
 }
 
@@ -195,6 +205,7 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
         if batch.len() < 2 {
             break;
         }
+
         let compares = batch.iter().flat_map(|pending_write| pending_write.txn.compares.iter().cloned()).collect();
         let ops = batch.iter().flat_map(|pending_write| pending_write.txn.ops.iter().cloned()).collect();
         match store.propose(Txn { compares, ops, origin: None }).await {
@@ -214,6 +225,7 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
                     compare -= if is_match { 0 } else { share };
                     is_match
                 });
+
                 if let Some(at) = failed {
                     let _ = batch.remove(at).reply.send(Ok(Outcome::Failed { compare, found }));
                 }
@@ -225,6 +237,7 @@ async fn commit_batch(store: &dyn Store, mut batch: Vec<PendingWrite>) {
             }
         }
     }
+
     let individually = batch
         .into_iter()
         .map(|pending_write| async move { drop(pending_write.reply.send(store.propose(pending_write.txn).await)) });

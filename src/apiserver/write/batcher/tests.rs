@@ -120,11 +120,13 @@ async fn each_write_in_a_batch_has_its_own_outcome() {
     let new = |name: &str| put(name, vec![Compare::Absent(key(name))]);
     let (mut queue, receivers) =
         pending_queue(vec![new("a"), put("x", vec![]), new("there"), wrong_term("b"), new("c")]);
+
     commit_batch(&store, take_batch(&mut queue)).await;
     let mut outcomes = Vec::new();
     for reply in receivers {
         outcomes.push(reply.await.unwrap().unwrap());
     }
+
     assert_eq!(outcomes[0], Outcome::Committed(vec![2]));
     assert_eq!(outcomes[1], Outcome::Committed(vec![3]));
     assert_eq!(outcomes[2], Outcome::Failed { compare: 0, found: 1 });
@@ -153,6 +155,7 @@ async fn concurrent_writes_all_commit() {
         let batcher = batcher.clone();
         async move { batcher.propose(&store, put(&n.to_string(), vec![])).await.unwrap() }
     });
+
     let revisions = futures::future::join_all(all).await.into_iter().map(|outcome| match outcome {
         Outcome::Committed(revisions) => revisions[0],
         _ => 0,

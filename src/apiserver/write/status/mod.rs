@@ -66,9 +66,11 @@ fn abridge<'a>(target: &Target, stored: &'a Body) -> Option<(Value, Omitted<'a>)
     if metadata.entries.len() >= MAX_UPDATE_MANAGERS {
         return None;
     }
+
     let mut fields: BTreeMap<&str, &RawValue> = serde_json::from_str(spec.get()).ok()?;
     fields.retain(|name, value| is_needed(target, name, value));
     let short_spec = serde_json::to_string(&fields).ok()?;
+
     let mut ranges = Vec::new();
     let mut field_sets = Vec::new();
     for Entry { subresource, fields } in metadata.entries {
@@ -77,9 +79,11 @@ fn abridge<'a>(target: &Target, stored: &'a Body) -> Option<(Value, Omitted<'a>)
             ranges.push(range_of(json, fields));
         }
     }
+
     let placeholders = field_sets.iter().map(|(placeholder, _)| placeholder.as_str());
     let parts = ranges.into_iter().zip(placeholders).chain([(range_of(json, spec), short_spec.as_str())]);
     let abridged = splice(stored, parts.collect())?;
+
     let parsed = serde_json::from_str(std::str::from_utf8(&abridged.json).ok()?).ok()?;
     let mut object = target.kind.decode(parsed).ok()?.object;
     add_zero_values(target.kind.schema(), &mut object);
@@ -92,8 +96,8 @@ impl Omitted<'_> {
         let Parts { metadata, spec } = serde_json::from_slice(&body.json).ok()?;
         let mut parts = vec![(range_of(&body.json, spec), self.spec)];
         for (placeholder, text) in &self.field_sets {
-            let mut found = metadata.entries.iter().filter(|entry| entry.fields.get() == placeholder);
-            let (Some(entry), None) = (found.next(), found.next()) else { return None };
+            let mut matching_entries = metadata.entries.iter().filter(|entry| entry.fields.get() == placeholder);
+            let (Some(entry), None) = (matching_entries.next(), matching_entries.next()) else { return None };
             parts.push((range_of(&body.json, entry.fields), *text));
         }
         splice(body, parts).filter(|body| body.json.len() <= MAX_OBJECT_BYTES)
@@ -119,13 +123,16 @@ impl Api {
         if !is_eligible {
             return None;
         }
+
         let current = ctx.view.get(&target.key())?;
         let stored = Body::plain(current.json());
         let (old, omitted) = abridge(target, &stored)?;
+
         let Some(new) = change(&old) else { return Some(Plan::Unchanged(current.clone())) };
         if ["metadata", "spec"].iter().any(|path| new.at(path) != old.at(path)) {
             return None;
         }
+
         let new = decode(target, new, options).ok()?;
         match self.plan_update(ctx, caller, target, current, &old, new, options, Ownership::Changes).ok()? {
             Plan::Write(mut planned) if !planned.removes && planned.ops.len() == 1 => {

@@ -31,10 +31,12 @@ async fn containers_are_not_decoded_unless_a_webhook_may_see_them() {
     let f = fixture().await;
     let created = value(&f.create("pods", pod("a")).await.unwrap());
     let target = target("pods", "a").with_subresource(Subresource::Status);
+
     for has_webhook in [false, true] {
         if has_webhook {
             f.add_unreachable_webhook("pods/status").await.unwrap();
         }
+
         let change = |pod: &Value| {
             assert_eq!(pod.has("spec.containers"), has_webhook);
             patch::merge(pod, &json!({ "status": { "message": has_webhook.to_string() } })).ok()

@@ -91,6 +91,7 @@ impl Request {
                 variables.push((*path, std::mem::take(text)));
             }
         }
+
         let paths: Vec<&str> = variables.iter().map(|(path, _)| *path).collect();
         let writer = (&caller.user.name, &caller.user.groups, &caller.manager, caller.skips_admission);
         let key = serde_json::to_vec(&(target.info().plural, &target.namespace, writer, paths, &shared)).ok();
@@ -122,14 +123,14 @@ type RawFields<'a> = BTreeMap<&'a str, &'a RawValue>;
 /// The value at a path such as `a.b[0].c`.
 fn locate<'a>(object: &RawFields<'a>, path: &str) -> Option<&'a RawValue> {
     let mut segments = path.split(['.', '[', ']']).filter(|segment| !segment.is_empty());
-    let mut found: &'a RawValue = object.get(segments.next()?).copied()?;
+    let mut current: &'a RawValue = object.get(segments.next()?).copied()?;
     for segment in segments {
-        found = match segment.parse::<usize>() {
-            Ok(index) => serde_json::from_str::<Vec<&'a RawValue>>(found.get()).ok()?.get(index).copied()?,
-            Err(_) => serde_json::from_str::<RawFields<'a>>(found.get()).ok()?.get(segment).copied()?,
+        current = match segment.parse::<usize>() {
+            Ok(index) => serde_json::from_str::<Vec<&'a RawValue>>(current.get()).ok()?.get(index).copied()?,
+            Err(_) => serde_json::from_str::<RawFields<'a>>(current.get()).ok()?.get(segment).copied()?,
         };
     }
-    Some(found)
+    Some(current)
 }
 
 impl Template {
@@ -138,6 +139,7 @@ impl Template {
         let draft = &change.draft;
         let json = &change.draft.body.json;
         let [Compare::Absent(_), compares @ ..] = change.compares.as_slice() else { return None };
+
         // The claim of an ephemeral volume is named after its pod.
         let indexes_name = draft.meta.index.iter().any(|(_, value)| value.contains(draft.key.name()));
         // The condition of a gated pod has the time of its creation.
@@ -145,6 +147,7 @@ impl Template {
         if change.ops.len() != 1 || indexes_name || is_gated || !request.shared.text(NAME).is_empty() {
             return None;
         }
+
         let fields: RawFields<'_> = serde_json::from_slice(json).ok()?;
         let variables = request.variables.iter().map(|(path, _)| *path).filter(|path| *path != NAME);
         let manager_time = target.is_core("pods").then_some(MANAGER_TIME);
@@ -163,6 +166,7 @@ impl Template {
         if name.is_empty() || ctx.view.get(&key).is_some() {
             return None;
         }
+
         let mut texts = Vec::with_capacity(self.slots.len());
         for (path, _) in &self.slots {
             let text = match *path {
@@ -173,8 +177,10 @@ impl Template {
             };
             texts.push(serde_json::to_string(text).ok()?);
         }
+
         let parts = self.slots.iter().zip(&texts).map(|((_, range), text)| (range.clone(), text.as_str()));
         let body = splice(&self.draft.body, parts.collect())?;
+
         let meta = &*self.draft.meta;
         let fields = meta.fields.iter().map(|(path, value)| (path, request.variable(path).unwrap_or(value))).collect();
         let mut compares = vec![Compare::Absent(key.clone())];
@@ -235,14 +241,17 @@ impl Api {
         if let Some(change) = template.and_then(|template| template.copy(ctx, target, request, uid)) {
             return Ok(Plan::Write(Box::new(change)));
         }
+
         let object = with_path_identity(target, decode(target, request.object(), options)?)?;
         let plan = self.plan_create(ctx, caller, target, &object, uid, options, Ownership::Changes)?;
+
         if let (Some((key, inputs)), Plan::Write(change)) = (lookup, &plan)
             && options.warnings.is_empty()
             && let Some(template) = Template::new(inputs, target, request, change)
         {
             self.templates.insert(key, template, &ctx.request_time.now);
         }
+
         Ok(plan)
     }
 }

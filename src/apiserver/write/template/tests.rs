@@ -38,6 +38,7 @@ async fn restrictions_apply_to_the_next_pod_of_a_template() {
         for _ in 0..2 {
             f.create("pods", pod()).await.unwrap();
         }
+
         let named = |spec: Value| json!({ "metadata": { "name": "a" }, "spec": spec });
         let added = match plural {
             "limitranges" => {
@@ -55,6 +56,7 @@ async fn restrictions_apply_to_the_next_pod_of_a_template() {
             _ => f.add_unreachable_webhook("pods").await,
         };
         added.unwrap();
+
         assert!(f.create("pods", pod()).await.is_err(), "{plural}");
     }
 }

@@ -19,6 +19,7 @@ fn deployment() -> Value {
 async fn allocated_fields_have_no_manager() {
     let f = fixture().await;
     let created = value(&f.create("services", service("s", json!({ "type": "NodePort" }))).await.unwrap());
+
     let owned = created.at("metadata.managedFields")[0].at("fieldsV1").at("f:spec").clone();
     for allocated in ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"] {
         assert!(
@@ -28,6 +29,7 @@ async fn allocated_fields_have_no_manager() {
     }
     let port = &owned["f:ports"]["k:{\"port\":80,\"protocol\":\"TCP\"}"];
     assert!(port.get("f:port").is_some() && port.get("f:nodePort").is_none(), "{port}");
+
     let ports = json!([{ "port": 80, "protocol": "TCP", "nodePort": 30998 }]);
     let config =
         json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": "s" }, "spec": { "ports": ports } });
@@ -49,6 +51,7 @@ async fn invalid_configurations_get_upstream_errors() {
         let error = f.api.apply(&f.caller, &target(plural, "a"), &config, &as_manager("x")).await.unwrap_err();
         (error.code, error.message)
     };
+
     let c = "ConfigMap";
     let ports = json!([{ "port": 80 }, { "port": 80 }]);
     for (plural, config, code, message) in [
@@ -103,16 +106,20 @@ async fn patches_that_yield_an_invalid_object_are_rejected() {
     let error_of = async |kind, patch: Value| {
         f.api.patch(&f.caller, &c, kind, &patch, &WriteOptions::default()).await.unwrap_err()
     };
+
     for kind in [PatchKind::Merge, PatchKind::Strategic] {
         let nameless = error_of(kind, json!({ "metadata": null })).await;
         assert_eq!(nameless.code, 400);
         assert!(nameless.message.ends_with("was undeterminable: name must be provided"), "{nameless}");
+
         let invalid = error_of(kind, json!({ "data": { "a": 5 } })).await;
         assert_eq!((invalid.code, invalid.reason), (422, "Invalid"));
         assert!(invalid.message.starts_with(" \"\" is invalid: patch: Invalid value: "), "{invalid}");
+
         let none = error_of(kind, json!("x")).await;
         assert_eq!(none.message, "json: cannot unmarshal string into Go value of type map[string]interface {}");
     }
+
     let none = error_of(PatchKind::Json, json!({ "op": "add" })).await;
     assert_eq!(none.code, 400);
     assert_eq!(f.store.view().get(&c.key()).unwrap().revision, created.revision);
@@ -124,6 +131,7 @@ async fn generation_tracks_changes_that_matter_to_controllers() {
     f.create("deployments", deployment()).await.unwrap();
     let d = target("deployments", "d");
     let annotation = |n: &str| json!({ "metadata": { "annotations": { "n": n }, "labels": { "l": n } } });
+
     let patched = async |target, n| {
         let options = WriteOptions::default();
         let object = f.api.patch(&f.caller, &target, PatchKind::Merge, &annotation(n), &options).await.unwrap();
@@ -132,21 +140,25 @@ async fn generation_tracks_changes_that_matter_to_controllers() {
         (metadata.text("annotations.n").to_owned(), metadata.text("labels.l").to_owned(), metadata.int("generation"))
     };
     let expected = |a: &str, b: &str, c| (a.to_owned(), b.to_owned(), Some(c));
+
     assert_eq!(patched(d.clone(), "1").await, expected("1", "1", 2));
     assert_eq!(
         patched(d.with_subresource(Subresource::Status), "2").await,
         expected("2", "1", 2),
         "a Deployment's status update must not change labels"
     );
+
     // For other kinds, a status update does change labels and finalizers.
     f.create("services", service("s", json!({}))).await.unwrap();
     let (annotation, label, _) = patched(target("services", "s").with_subresource(Subresource::Status), "3").await;
     assert_eq!((annotation.as_str(), label.as_str()), ("3", "3"));
+
     let status = target("services", "s").with_subresource(Subresource::Status);
     let finalizers = json!(["example.com/held"]);
     let patch = json!({ "metadata": { "finalizers": finalizers } });
     let after = f.api.patch(&f.caller, &status, PatchKind::Merge, &patch, &WriteOptions::default()).await.unwrap();
     assert_eq!(value(&after).at("metadata.finalizers"), &finalizers);
+
     // Binding a pod does not increment its generation.
     f.create("pods", pod("p")).await.unwrap();
     let bound = f.api.bind(&f.caller, "default", "p", &Binding::to("n1"), &WriteOptions::default()).await.unwrap();

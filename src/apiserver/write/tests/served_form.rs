@@ -29,10 +29,12 @@ async fn a_status_gets_its_unset_keys_and_repeating_it_writes_nothing() {
         set(&mut pod, "status.containerStatuses", json!([{ "name": "c" }]));
         Some(pod)
     };
+
     let first = f.api.modify(&f.caller, &status, report).await.unwrap();
     let served = value(&first);
     assert_eq!(served["status"]["conditions"][0].get("lastProbeTime"), Some(&Value::Null));
     assert_eq!(served["status"]["containerStatuses"][0]["lastState"], json!({}));
+
     assert_eq!(f.api.modify(&f.caller, &status, report).await.unwrap().revision, first.revision);
     let other = WriteOptions { manager: Some("other".to_owned()), ..WriteOptions::default() };
     assert_eq!(f.api.update(&f.caller, &status, served, &other).await.unwrap().revision, first.revision);
@@ -47,10 +49,12 @@ async fn an_object_stored_without_the_keys_is_not_changed_by_getting_them() {
     let put = Op::Put { key: deployment.key(), meta, body: body(&stored).unwrap() };
     f.store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
     let before = f.store.view().revision();
+
     remove(&mut stored, "metadata.resourceVersion");
     let options = WriteOptions::default();
     f.api.update(&f.caller, &deployment, stored.clone(), &options).await.unwrap();
     assert_eq!(f.store.view().revision(), before);
+
     let label = json!({ "metadata": { "labels": { "x": "y" } } });
     let after = value(&f.api.patch(&f.caller, &deployment, PatchKind::Merge, &label, &options).await.unwrap());
     assert_eq!((after.int("metadata.generation"), &after["spec"]), (Some(1), &stored["spec"]));
@@ -62,14 +66,17 @@ async fn a_scale_is_patched_with_the_workloads_kind_and_applied() {
     let (f, _) = with_deployment().await;
     let scale = target("deployments", "d").with_subresource(Subresource::Scale);
     let options = WriteOptions::default();
+
     for (kind, replicas) in [(PatchKind::Strategic, 3), (PatchKind::Merge, 4)] {
         let patch = json!({ "kind": "Deployment", "metadata": { "name": "d" }, "spec": { "replicas": replicas } });
         let scaled = f.api.patch(&f.caller, &scale, kind, &patch, &options).await.unwrap();
         assert_eq!(value(&scaled)["spec"]["replicas"], replicas);
     }
+
     let config = json!({ "apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": { "name": "d" }, "spec": { "replicas": 5 } });
     let applier = |force| WriteOptions { manager: Some("scaler".to_owned()), force, ..WriteOptions::default() };
     assert_eq!(f.api.apply(&f.caller, &scale, &config, &applier(false)).await.unwrap_err().code, 409);
+
     let (applied, _) = f.api.apply(&f.caller, &scale, &config, &applier(true)).await.unwrap();
     let applied = value(&applied);
     let entry = &applied["metadata"]["managedFields"][0];
@@ -82,6 +89,7 @@ async fn a_malformed_scale_does_not_scale_to_zero() {
     let (f, _) = with_deployment().await;
     let scale = target("deployments", "d").with_subresource(Subresource::Scale);
     let strict = WriteOptions { validation: FieldValidation::Strict, ..WriteOptions::default() };
+
     for body in [
         json!([]),
         json!({ "spec": 3 }),

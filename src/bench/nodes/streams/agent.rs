@@ -47,6 +47,7 @@ impl Agent {
         let masters = shared.masters.len();
         let mut master = self.host.first_master();
         let mut failures = 0_usize;
+
         loop {
             let mut session = Session::new(master);
             let ended = self.stream(&mut session).await;
@@ -57,6 +58,7 @@ impl Agent {
                     statistics.last_error = Some(format!("{error:#}"));
                 }
             }
+
             master = self.host.next_master(master);
             failures = if session.is_synced { 0 } else { failures + 1 };
             let rounds = u32::try_from(failures / masters).unwrap_or(u32::MAX);
@@ -90,6 +92,7 @@ impl Agent {
         let permit = host.shared.stream_handshakes.acquire().await?;
         let mut client = host.connect(session.master).await?;
         drop(permit);
+
         let (sender, outbound) = mpsc::unbounded::<NodeMessage>();
         // A closed stream is noticed on the inbound side.
         let send = move |message: Up| drop(sender.unbounded_send(NodeMessage { message: Some(message) }));
@@ -97,6 +100,7 @@ impl Agent {
         send(session.heartbeat(&host));
         let response = timeout(REQUEST_TIMEOUT, client.connect(outbound)).await.context("no response to Hello")?;
         let mut inbound = response?.into_inner();
+
         let mut last_received = Instant::now();
         let mut last_registration = None::<Instant>;
         let mut tokens = FuturesUnordered::<BoxFuture<'static, (String, bool)>>::new();
@@ -110,12 +114,14 @@ impl Agent {
                     json: objects::node(host.number, host.shared.node_port).to_string().into(),
                 }));
             }
+
             for output in std::mem::take(&mut self.pods.output) {
                 match output {
                     Output::Send(message) => send(message),
                     Output::FetchToken(pod) => tokens.push(Box::pin(host.clone().fetch_token(client.clone(), pod))),
                 }
             }
+
             let next_heartbeat = session.next_heartbeat;
             let resend_at = session.resend_at;
             tokio::select! {
@@ -156,6 +162,7 @@ impl Agent {
     fn receive(&mut self, message: Down, session: &mut Session) -> anyhow::Result<()> {
         self.digests.observe(&message);
         self.held.observe(&message, |_| ());
+
         let shared = &self.host.shared;
         match message {
             Down::Welcome(welcome) => {
@@ -186,6 +193,7 @@ impl Agent {
             }
             _ => {}
         }
+
         Ok(())
     }
 }

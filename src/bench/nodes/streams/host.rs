@@ -50,6 +50,7 @@ impl Host {
             extra_sans: Vec::new(),
         })?;
         let pems = Pems { ca: ca.certificate().to_owned(), certificate: issued.certificate, key: issued.key };
+
         Ok(Self {
             number,
             name,
@@ -107,6 +108,7 @@ impl Host {
             while let Some(until) = self.renewed_until() {
                 sleep_until(until).await;
             }
+
             let permit = self.shared.renewal_handshakes.acquire().await;
             // A heartbeat may have been acknowledged during the wait.
             if self.renewed_until().is_some() {
@@ -114,6 +116,7 @@ impl Host {
             }
             let connected = self.connect(master).await;
             drop(permit);
+
             if let Ok(client) = connected {
                 self.renew_at(master, client).await;
             }
@@ -126,6 +129,7 @@ impl Host {
         let cluster_id = self.shared.cluster_id.clone();
         let node = self.name.clone();
         let request = RenewRequest { cluster_id, node, address: self.address.to_string(), lineage: None };
+
         while !self.must_leave(master) && self.renewed_until().is_none() {
             let started = Instant::now();
             loop {
@@ -135,11 +139,13 @@ impl Host {
                     self.renewals.lock().renewed(started, heartbeat::from_millis(response.interval_ms));
                     break;
                 }
+
                 if started.elapsed() >= LEADERLESS_TIMEOUT {
                     return;
                 }
                 sleep(RENEWAL_RETRY_DELAY).await;
             }
+
             sleep_until(started + MIN_INTERVAL).await;
         }
     }
@@ -153,6 +159,7 @@ impl Host {
         if !self.shared.fetches_tokens {
             return (pod.uid, true);
         }
+
         let request = PodTokenRequest {
             cluster_id: self.shared.cluster_id.clone(),
             node: self.name.clone(),
@@ -162,11 +169,13 @@ impl Host {
             audience: String::new(),
             expiration_seconds: TOKEN_SECONDS,
         };
+
         let response = timeout(REQUEST_TIMEOUT, client.pod_token(request)).await;
         let response = response.unwrap_or_else(|_| Err(tonic::Status::deadline_exceeded("token request timed out")));
         if let Err(status) = &response {
             self.shared.record_failure(status.message());
         }
+
         (pod.uid, response.is_ok())
     }
 }

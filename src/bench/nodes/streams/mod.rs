@@ -76,6 +76,7 @@ pub(super) async fn serve(
         connection_refused_at: Mutex::new(vec![None; config.masters.len()]),
         statistics: Mutex::new(Statistics { synced: vec![0; config.masters.len()], ..Statistics::default() }),
     });
+
     for number in 0..settings.nodes {
         let host = Arc::new(Host::new(number, &ca, shared.clone())?);
         if settings.sends(Traffic::Renewals) {
@@ -83,9 +84,11 @@ pub(super) async fn serve(
         }
         let pods = Pods::new(number, settings.sends(Traffic::Events));
         task::spawn(Agent::new(host, pods).run());
+
         // Issuing all certificates at once would delay the first nodes' heartbeats.
         tokio::task::yield_now().await;
     }
+
     let mut written = Statistics::default();
     let temporary = statistics_file.with_extension("new");
     loop {

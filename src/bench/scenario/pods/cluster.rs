@@ -37,12 +37,14 @@ impl LocalCluster {
             let pod = &event["object"];
             let kind = event["type"].as_str();
             let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+
             if kind == Some("DELETED") {
                 self.running.remove(name);
             } else if pod["status"]["phase"] == "Running" {
                 self.running.insert(name.to_owned());
             }
         }
+
         Ok(())
     }
 }

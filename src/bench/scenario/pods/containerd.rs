@@ -63,8 +63,10 @@ restrict_oom_score_adj = true
 cni = {{ bin_dir = {cni}, conf_dir = {networks} }}
 "#
     );
+
     let addresses = json!({ "type": "host-local", "subnet": "10.88.0.0/16", "dataDir": dir.join("addresses") });
     let network = json!({ "cniVersion": "1.0.0", "name": "bench", "plugins": [{ "type": "ptp", "ipam": addresses }] });
+
     std::fs::create_dir(dir.join("networks"))?;
     std::fs::write(dir.join("networks/bench.conflist"), network.to_string())?;
     std::fs::write(dir.join("config.toml"), config)?;
@@ -77,6 +79,7 @@ impl Containerd {
         let arguments: Vec<String> =
             UNSHARE_ARGS.into_iter().chain(["-c", START_SCRIPT]).map(str::to_owned).chain(script_args).collect();
         let mut process = Process::spawn(Path::new("unshare"), &arguments, &dir.join("log"))?;
+
         let socket = dir.join("socket");
         let mut client =
             RuntimeServiceClient::new(Endpoint::try_from(format!("unix://{}", socket.display()))?.connect_lazy());
@@ -86,11 +89,13 @@ impl Containerd {
             ensure!(start.elapsed() < STARTUP_TIMEOUT, "containerd is not responding: {}", error.message());
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
+
         let mut import = tokio::process::Command::new(binary.with_file_name("ctr"));
         import.arg("--address").arg(&socket).args(["--namespace", "k8s.io", "images", "import"]).arg(image);
         let imported =
             import.output().await.context("failed to run ctr, which must be in the same directory as containerd")?;
         ensure!(imported.status.success(), "ctr images import: {}", String::from_utf8_lossy(&imported.stderr).trim());
+
         Ok(Self { client, dir: dir.to_owned(), pods: Vec::new(), _process: process, _cgroups: CgroupCleanup })
     }
 
@@ -108,6 +113,7 @@ impl Containerd {
             linux: Some(LinuxPodSandboxConfig { cgroup_parent: format!("/{CGROUP}") }),
         });
         let sandbox = client.run_pod_sandbox(RunPodSandboxRequest { config: config.clone() }).await?.into_inner();
+
         let container = CreateContainerRequest {
             pod_sandbox_id: sandbox.id.clone(),
             config: Some(ContainerConfig {
@@ -119,6 +125,7 @@ impl Containerd {
         };
         let container = client.create_container(container).await?.into_inner();
         client.start_container(container.clone()).await?;
+
         Ok((sandbox, container))
     }
 

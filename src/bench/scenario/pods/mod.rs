@@ -99,6 +99,7 @@ async fn measure(
         latencies.push(timed(runner.start(1)).await?);
         timed(runner.remove()).await?;
     }
+
     let start = measure_cost(options.pods, runner.start(options.pods)).await?;
     let removal = measure_cost(options.pods, runner.remove()).await?;
     Ok(PodsResult { system, alone_ms: median(latencies) * 1e3, start, removal })
@@ -143,6 +144,7 @@ fn table(report: &PodsReport) -> String {
         let [a, b, c, d, e] = values.map(|value| format!("{value:.1}"));
         [(*system).to_owned(), a, b, c, d, e]
     }));
+
     format!(
         "{}\n{} pods at once; CPU time of the whole machine, for raftsman with three masters and three nodes; {}\n",
         columns(&rows),

@@ -74,6 +74,7 @@ pub(crate) async fn policies(options: &PoliciesOptions) -> anyhow::Result<()> {
     let directory = tempfile::Builder::new().prefix("bench-policies-").tempdir_in(&options.dir)?;
     let (hosts, api) = LocalHosts::up(&directory.path().join("raftsman"), &options.local).await?;
     populate(&api, options).await?;
+
     let addresses = try_join_all(NODES.map(|node| node_port_address(&api, node))).await?;
     let measured = timeout(
         WAIT_TIMEOUT + PROBE_TIMEOUT * options.changes,
@@ -81,6 +82,7 @@ pub(crate) async fn policies(options: &PoliciesOptions) -> anyhow::Result<()> {
     )
     .await;
     let in_force = measured.context("timed out waiting for a policy change to be enforced")??;
+
     let policy = format!("{POLICIES}/app-0");
     let pod = format!("{PODS}/idle-0");
     let relabel = |client| json!({ "metadata": { "labels": objects::labels(1, client) } });
@@ -95,6 +97,7 @@ pub(crate) async fn policies(options: &PoliciesOptions) -> anyhow::Result<()> {
         .await?,
         node_cpu_ms_per_pod_change: measure_cpu_cost(&api, &hosts, options.changes, &pod, relabel).await?,
     };
+
     print(&table(&report), &report, options.json.as_deref())
 }
 
@@ -113,20 +116,24 @@ async fn patch(api: &Cluster, path: &str, patch: &Value) -> anyhow::Result<()> {
 async fn populate(api: &Cluster, options: &PoliciesOptions) -> anyhow::Result<()> {
     create(api, "/api/v1/nodes", (0..options.pods.div_ceil(PODS_PER_IDLE_NODE)).map(objects::idle_node)).await?;
     create(api, POLICIES, (0..options.policies).map(|app| objects::policy(app, false))).await?;
+
     let idle = |number: u32| {
         let labels = objects::labels(1 + number % (options.policies - 1), number % 2 == 1);
         objects::pod(&format!("idle-{number}"), &format!("idle-{}", number / PODS_PER_IDLE_NODE), &labels)
     };
     create(api, PODS, (0..options.pods).map(idle)).await?;
+
     let run = |number| async move {
         patch(api, &format!("{PODS}/idle-{number}/status"), &objects::running_status(number)).await
     };
     stream::iter(0..options.pods).map(run).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
+
     for node in NODES {
         let real = |app| objects::pod(&format!("{node}-{app}"), node, &objects::labels(app, false));
         create(api, PODS, (0..RUNNING_APPS).map(real)).await?;
     }
     create(api, "/api/v1/namespaces/default/services", std::iter::once(objects::service())).await?;
+
     let start = Instant::now();
     for name in NODES.iter().flat_map(|node| (0..RUNNING_APPS).map(move |app| format!("{node}-{app}"))) {
         while api.read(&format!("{PODS}/{name}")).await?["status"]["phase"] != "Running" {
@@ -134,6 +141,7 @@ async fn populate(api: &Cluster, options: &PoliciesOptions) -> anyhow::Result<()
             sleep(PROBE_TIMEOUT).await;
         }
     }
+
     Ok(())
 }
 
@@ -173,6 +181,7 @@ async fn measure_enforcement_latency(
         while join_all(addresses.iter().copied().map(is_allowed)).await.contains(&true) {
             sleep(CHANGE_INTERVAL).await;
         }
+
         let requested_at = Instant::now();
         let everywhere = async {
             join_all(addresses.iter().copied().map(wait_until_allowed)).await;
@@ -181,8 +190,10 @@ async fn measure_enforcement_latency(
         let open = objects::policy(0, true);
         let ((), took) = tokio::try_join!(patch(api, &path, &open), everywhere)?;
         latencies.push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
+
         patch(api, &path, &objects::policy(0, false)).await?;
     }
+
     Ok(Measurement::from_latencies(latencies, 0, start.elapsed()))
 }
 
@@ -196,11 +207,13 @@ async fn measure_cpu_cost(
     change: impl Fn(bool) -> Value,
 ) -> anyhow::Result<f64> {
     let cpu_time = || NODES.iter().map(|node| hosts.cpu_time(node)).sum::<anyhow::Result<Duration>>();
+
     let before = cpu_time()?;
     for number in 0..changes {
         patch(api, path, &change(number % 2 == 0)).await?;
         sleep(CHANGE_INTERVAL).await;
     }
+
     Ok(cpu_time()?.saturating_sub(before).as_secs_f64() * 1e3 / f64::from(changes) / NODES.len() as f64)
 }
 

@@ -14,6 +14,7 @@ use std::net::{SocketAddr, TcpListener};
 pub(super) fn start_backends(bytes: usize) -> anyhow::Result<[SocketAddr; 2]> {
     let listeners = [TcpListener::bind("127.0.0.1:0")?, TcpListener::bind("127.0.0.1:0")?];
     let addresses = [listeners[0].local_addr()?, listeners[1].local_addr()?];
+
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let text = Bytes::from("x".repeat(bytes));
     let serve = move || {
@@ -23,6 +24,7 @@ pub(super) fn start_backends(bytes: usize) -> anyhow::Result<[SocketAddr; 2]> {
         })
     };
     std::thread::Builder::new().name("pods".to_owned()).spawn(serve)?;
+
     Ok(addresses)
 }
 

@@ -195,8 +195,10 @@ mod tests {
             cpu_us,
             per_cpu_second: 1e6 / cpu_us,
         };
+
         let rows = vec![row("raftsman", 10.0), row("raftsman", 30.0), row("raftsman", 20.0)];
         assert_eq!(median_row(&rows, "raftsman").unwrap().cpu_us, 20.0);
+
         let report = ProxyReport {
             machine: Machine::current(),
             protocol: Protocol::Http1,

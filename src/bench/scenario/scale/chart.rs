@@ -29,6 +29,7 @@ pub(super) fn svg(report: &Report) -> String {
             .push(Series { name, points: rests.iter().map(|(pods, rest)| (*pods, rest.leader.resident_mb)).collect() });
         let followers = rests.iter().filter_map(|(pods, rest)| Some((*pods, rest.follower?.resident_mb)));
         memory.push(Series { name: "follower", points: followers.collect() });
+
         let probes = || results.sizes.iter().filter_map(|size| Some((f64::from(size.pods), size.failover?.probe)));
         failover.extend([
             Series { name: "new pod running", points: probes().map(|(pods, probe)| (pods, probe.running)).collect() },
@@ -36,6 +37,7 @@ pub(super) fn svg(report: &Report) -> String {
             Series { name: "first write", points: probes().map(|(pods, probe)| (pods, probe.written)).collect() },
         ]);
     }
+
     let nodes = report.nodes;
     let width = 2.0 * PANEL_WIDTH;
     let memory = panel(0.0, &format!("Resident memory with {nodes} nodes, MB"), &memory);
@@ -53,6 +55,7 @@ fn panel(offset: f64, title: &str, series: &[Series]) -> String {
     if series.is_empty() {
         return String::new();
     }
+
     let points = || series.iter().flat_map(|series| series.points.iter().copied());
     let x_ticks = ticks(points().map(|(pods, _)| pods).fold(MAX_TICKS, f64::max));
     let y_ticks = ticks(points().map(|(_, value)| value).fold(0.01, f64::max));
@@ -60,6 +63,7 @@ fn panel(offset: f64, title: &str, series: &[Series]) -> String {
     let y = |value: f64| (BOTTOM - (BOTTOM - TOP) * value / y_ticks.last().unwrap_or(&1.0)).round();
     let text =
         |x: f64, y: f64, attributes: &str, text: &str| format!("<text x='{x}' y='{y}' {attributes}>{text}</text>");
+
     let mut elements = vec![
         text(LEFT, TOP - 18.0, "font-weight='bold'", title),
         text(RIGHT, BOTTOM + 36.0, "text-anchor='end'", "pods"),
@@ -71,6 +75,7 @@ fn panel(offset: f64, title: &str, series: &[Series]) -> String {
         elements.push(format!("<path d='M{LEFT} {}H{RIGHT}' stroke='#ddd'/>", y(*tick)));
         elements.push(text(LEFT - 8.0, y(*tick) + 4.0, "text-anchor='end'", &tick.to_string()));
     }
+
     for ((series, color), line) in series.iter().zip(COLORS).zip(0_u8..) {
         let mut path = String::new();
         for (pods, value) in &series.points {
@@ -82,6 +87,7 @@ fn panel(offset: f64, title: &str, series: &[Series]) -> String {
         elements.push(format!("<polyline points='{path}' fill='none' stroke='{color}' stroke-width='2'/>"));
         elements.push(text(LEFT, BOTTOM + 48.0 + 16.0 * f64::from(line), &format!("fill='{color}'"), series.name));
     }
+
     format!("<g transform='translate({offset})'>\n{}\n</g>\n", elements.join("\n"))
 }
 

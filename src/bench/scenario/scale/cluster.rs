@@ -41,6 +41,7 @@ impl Cluster {
             idle_cores: 0.0,
             probes: 0,
         };
+
         eprintln!("{}: kubeconfig {}", cluster.servers.name, cluster.servers.kubeconfig().display());
         Ok(cluster)
     }
@@ -60,8 +61,10 @@ impl Cluster {
         let settings = Settings { protocol, nodes: options.nodes, without: options.without.clone() };
         let file = directory.join("nodes.json");
         std::fs::write(&file, serde_json::to_vec(&settings)?)?;
+
         let arguments = ["bench".to_owned(), "nodes".to_owned(), file.display().to_string()];
         self.nodes = Some(Process::spawn(&std::env::current_exe()?, &arguments, &directory.join("nodes.log"))?);
+
         for number in 0..options.nodes {
             let path = format!("/api/v1/nodes/{}", nodes::name(number));
             while !is_schedulable(&self.api.get(&path).await?) {
@@ -71,6 +74,7 @@ impl Cluster {
         if self.is_raftsman {
             self.wait_for_streams(|_| true).await?;
         }
+
         Ok(())
     }
 
@@ -162,6 +166,7 @@ impl Cluster {
                     leaders.push(index);
                 }
             }
+
             if let [leader] = leaders[..] {
                 return Ok(leader);
             }
@@ -174,9 +179,11 @@ impl Cluster {
         let nodes_cpu = |nodes: &Option<Process>| nodes.as_ref().map(|nodes| nodes.usage().cpu).unwrap_or_default();
         let before: Vec<_> =
             self.servers.processes.iter().map(|process| (process.usage().cpu, process.wake_ups())).collect();
+
         let nodes_before = nodes_cpu(&self.nodes);
         let start = Instant::now();
         self.pause(self.rest_period).await?;
+
         let seconds = start.elapsed().as_secs_f64();
         let percent = |now: Duration, before: Duration| now.saturating_sub(before).as_secs_f64() * 100.0 / seconds;
         let mut footprints = Vec::new();
@@ -190,6 +197,7 @@ impl Cluster {
                 resident_mb: process.resident_bytes() as f64 / 1e6,
             });
         }
+
         let total = footprints.iter().fold(Footprint::default(), |sum, more| sum.combine(*more, |a, b| a + b));
         let nodes_cpu_percent = percent(nodes_cpu(&self.nodes), nodes_before);
         let mut rest = Rest { leader: total, follower: None, total_cpu_percent: total.cpu_percent, nodes_cpu_percent };
@@ -197,6 +205,7 @@ impl Cluster {
             rest.leader = footprints.remove(self.leader().await?);
             rest.follower = footprints.into_iter().reduce(|a, b| a.combine(b, f64::max));
         }
+
         Ok(rest)
     }
 }

@@ -68,6 +68,7 @@ pub(super) async fn grow(cluster: &mut Cluster, pods: Range<u32>) -> anyhow::Res
     for group in deployments.chunk_by(|a, b| a.namespace == b.namespace) {
         create_namespace(cluster, &group[0].namespace).await?;
     }
+
     let meter = Meter::start(cluster);
     let mut created = 0_usize;
     let mut rolled_out = 0_usize;
@@ -75,9 +76,11 @@ pub(super) async fn grow(cluster: &mut Cluster, pods: Range<u32>) -> anyhow::Res
     for batch in deployments.chunks(BATCH_SIZE) {
         try_join_all(batch.iter().map(|deployment| deployment.create(&cluster.api))).await?;
         created += batch.len();
+
         let due = created.saturating_sub(MAX_PENDING_DEPLOYMENTS);
         wait_for_rollout(cluster, &deployments[rolled_out..due]).await?;
         rolled_out = due;
+
         if last_progress.elapsed() >= PROGRESS_INTERVAL {
             last_progress = Instant::now();
             let running = pods.start as usize + rolled_out * REPLICAS as usize;
@@ -86,6 +89,7 @@ pub(super) async fn grow(cluster: &mut Cluster, pods: Range<u32>) -> anyhow::Res
             eprintln!("  {running} pods run; resident MB {memory:?}{streams}");
         }
     }
+
     wait_for_rollout(cluster, &deployments[rolled_out..]).await?;
     meter.finish(cluster, "create", pods.end - pods.start).await
 }
@@ -95,6 +99,7 @@ pub(super) async fn churn(cluster: &mut Cluster, pods: u32, results: &mut Vec<Wo
     let total = pods / REPLICAS;
     let count = total.div_ceil(10).min(MAX_CHURNED_DEPLOYMENTS);
     let deployments: Vec<Deployment> = (0..count).map(Deployment::of_load).collect();
+
     let replicas = REPLICAS + ADDED_REPLICAS;
     let steps = [
         ("scale", ADDED_REPLICAS, json!({ "spec": { "replicas": replicas } })),
@@ -109,6 +114,7 @@ pub(super) async fn churn(cluster: &mut Cluster, pods: u32, results: &mut Vec<Wo
         wait_for_rollout(cluster, &deployments).await?;
         results.push(meter.finish(cluster, operation, count * changed).await?);
     }
+
     let meter = Meter::start(cluster);
     for batch in deployments.chunks(BATCH_SIZE) {
         try_join_all(batch.iter().map(|deployment| deployment.delete(&cluster.api))).await?;
@@ -118,6 +124,7 @@ pub(super) async fn churn(cluster: &mut Cluster, pods: u32, results: &mut Vec<Wo
             cluster.pause(POLL_INTERVAL).await?;
         }
     }
+
     results.push(meter.finish(cluster, "delete", count * replicas).await?);
     Ok(())
 }
@@ -127,11 +134,13 @@ pub(super) async fn churn(cluster: &mut Cluster, pods: u32, results: &mut Vec<Wo
 pub(super) async fn fairness(cluster: &mut Cluster, backlog: u32) -> anyhow::Result<Fairness> {
     create_namespace(cluster, BACKLOG_NAMESPACE).await?;
     let deployments = Deployment::backlog(backlog);
+
     let start = Instant::now();
     // Large batches, or the controllers would keep up with the client.
     for batch in deployments.chunks(10 * BATCH_SIZE) {
         try_join_all(batch.iter().map(|deployment| deployment.create(&cluster.api))).await?;
     }
+
     let mut probes = vec![probe(cluster, Instant::now()).await?.running];
     for deployment in &deployments {
         while !deployment.is_rolled_out(&cluster.api).await? {
@@ -139,5 +148,6 @@ pub(super) async fn fairness(cluster: &mut Cluster, backlog: u32) -> anyhow::Res
             cluster.pause(PROBE_INTERVAL).await?;
         }
     }
+
     Ok(Fairness { backlog, backlog_seconds: start.elapsed().as_secs_f64(), probes })
 }

@@ -101,6 +101,7 @@ fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
             steps.extend(options.restarts_at(pods).then_some(Step::Restart));
         }
     }
+
     steps.extend(options.has(Phase::Churn).then_some(Step::Churn));
     steps.extend(options.has(Phase::Fairness).then_some(Step::Fairness));
     steps
@@ -110,6 +111,7 @@ fn steps(options: &ScaleOptions, is_raftsman: bool) -> Vec<Step> {
 pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
     options.validate()?;
     raise_descriptor_limit(options.nodes)?;
+
     let mut report = Report {
         machine: Machine::current(),
         nodes: options.nodes,
@@ -118,6 +120,7 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
     };
     // Fails now, not after an hour, if a file cannot be written.
     save(&report, options)?;
+
     let mut held = None;
     for system in std::iter::once(ApiSystem::Raftsman).chain(options.kubernetes.clone().map(ApiSystem::Kubernetes)) {
         let name = if system == ApiSystem::Raftsman { "raftsman" } else { "kubernetes" };
@@ -133,17 +136,20 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
             }
         }
     }
+
     save(&report, options)?;
     print(&results::tables(&report), &report, options.json.as_deref())?;
     if let Some(cluster) = &held {
         eprintln!("holding the cluster until interrupted; {}", cluster.pids());
         std::future::pending::<()>().await;
     }
+
     for results in &report.systems {
         if let Some(error) = &results.error {
             bail!("{}: {error}", results.system);
         }
     }
+
     Ok(())
 }
 
@@ -154,12 +160,14 @@ async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Rep
     let start = Instant::now();
     for step in steps(options, cluster.is_raftsman) {
         eprintln!("{}: {:.0} s: {} ({})", results.system, start.elapsed().as_secs_f64(), step.title(), cluster.pids());
+
         let limit = step.timeout(options, results.sizes.last().map_or(0, |size| size.pods));
         let outcome = tokio::time::timeout(limit, run_step(step, cluster, options, &mut results)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("not finished within {limit:?} (--timeout-seconds)")));
         // A process that has exited is the more useful cause.
         results.error = cluster.check_running().and(outcome).err().map(|error| format!("{}: {error:#}", step.title()));
         results.streams = cluster.streams();
+
         report.systems.truncate(index);
         report.systems.push(results.clone());
         save(report, options)?;
@@ -167,6 +175,7 @@ async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Rep
             break;
         }
     }
+
     Ok(())
 }
 
@@ -199,6 +208,7 @@ fn run_step<'a>(
                 let rest = cluster.rest().await?;
                 let (leader, follower) = cluster.memory_growth(&resident).await?;
                 let elections = cluster.term().await?.zip(term).map(|(now, before)| now - before);
+
                 let kb_per_pod = |bytes: f64| bytes / 1e3 / f64::from(target - pods);
                 results.sizes.push(Size {
                     pods: target,
@@ -221,11 +231,13 @@ fn run_step<'a>(
             Step::Churn => load::churn(cluster, pods, &mut results.churn).await?,
             Step::Fairness => results.fairness = Some(load::fairness(cluster, options.backlog).await?),
         }
+
         if matches!(step, Step::Failover | Step::Restart) {
             cluster.rebalance().await?;
         }
         anyhow::Ok(())
     };
+
     work.boxed_local()
 }
 

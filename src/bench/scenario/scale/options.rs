@@ -93,18 +93,22 @@ impl ScaleOptions {
                 "--pods: {pods} is not a multiple of {REPLICAS}, a Deployment's size"
             );
         }
+
         for pods in &self.restart_at {
             ensure!(self.pods.contains(pods), "--restart-at: {pods} is not one of --pods");
         }
+
         let backlog = if self.has(Phase::Fairness) { self.backlog } else { 0 };
         let pods = self.pods.last().copied().unwrap_or(0) + backlog;
         let needed = pods.div_ceil(MAX_PODS_PER_NODE);
         ensure!(needed <= self.nodes, "{pods} pods (--pods and --backlog) need at least --nodes {needed}");
+
         if let Some(directory) = &self.kubernetes {
             for binary in ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
                 ensure!(directory.join(binary).is_file(), "--kubernetes: {} has no {binary}", directory.display());
             }
         }
+
         Ok(())
     }
 }

@@ -22,6 +22,7 @@ pub(super) async fn probe(cluster: &mut Cluster, start: Instant) -> anyhow::Resu
     let deployment = Deployment::probe(cluster.probes);
     deployment.create(&cluster.api).await?;
     let written = start.elapsed().as_secs_f64();
+
     let mut bound = None;
     loop {
         let pod = deployment.any_pod(&cluster.api).await?;
@@ -33,6 +34,7 @@ pub(super) async fn probe(cluster: &mut Cluster, start: Instant) -> anyhow::Resu
                 return Ok(Probe { written, bound, running: now });
             }
         }
+
         cluster.pause(PROBE_POLL_INTERVAL).await?;
     }
 }
@@ -59,14 +61,17 @@ pub(super) async fn restart(cluster: &mut Cluster) -> anyhow::Result<Outage> {
     while cluster.streams().is_some_and(|streams| streams.synced.iter().any(|count| *count > 0)) {
         cluster.pause(PROBE_POLL_INTERVAL).await?;
     }
+
     let start = Instant::now();
     cluster.servers.processes.iter_mut().try_for_each(Process::restart)?;
     let probe = probe(cluster, start).await?;
+
     cluster.wait_for_streams(|_| true).await?;
     let nodes_synced = start.elapsed().as_secs_f64();
     for master in 0..cluster.servers.addresses.len() {
         cluster.servers.wait_until_ready(master).await?;
     }
+
     Ok(Outage { probe, nodes_synced })
 }
 
@@ -78,9 +83,11 @@ pub(super) async fn status(cluster: &Cluster) -> anyhow::Result<f64> {
     for proxy in ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"] {
         command.env_remove(proxy);
     }
+
     let start = Instant::now();
     let output = command.output().await.context("cannot run raftsman status")?;
     let seconds = start.elapsed().as_secs_f64();
+
     let [stdout, stderr] = [&output.stdout, &output.stderr].map(|text| String::from_utf8_lossy(text));
     ensure!(output.status.success(), "raftsman status failed:\n{stdout}{stderr}");
     Ok(seconds)
@@ -94,6 +101,7 @@ pub(super) async fn dashboard(cluster: &Cluster) -> anyhow::Result<Option<f64>> 
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     client.call(Method::POST, path, "application/json", review.to_string().into()).await?;
+
     let summaries = client.clone().accepting(SUMMARY);
     let discovery = client.accepting(DISCOVERY);
     let responses = try_join_all([
@@ -105,6 +113,7 @@ pub(super) async fn dashboard(cluster: &Cluster) -> anyhow::Result<Option<f64>> 
     .await?;
     summaries.get("/api/v1/events?fieldSelector=type%3DWarning&limit=500").await?;
     let seconds = start.elapsed().as_secs_f64();
+
     let pods: Value = serde_json::from_slice(&responses[0])?;
     Ok((pods["kind"] == "PodSummary").then_some(seconds))
 }

@@ -156,6 +156,7 @@ pub(super) fn tables(report: &Report) -> String {
     let mut text = String::new();
     for results in &report.systems {
         text.push_str(&size_table(results));
+
         if !results.churn.is_empty() {
             let mut rows = vec![["CHURN", "PODS", "SECONDS", "CPU MS/POD", "NET CPU MS/POD"].map(str::to_owned)];
             for work in &results.churn {
@@ -165,6 +166,7 @@ pub(super) fn tables(report: &Report) -> String {
             }
             text.push_str(&format!("\n{}", columns(&rows)));
         }
+
         if let Some(Fairness { backlog, backlog_seconds, probes }) = &results.fairness {
             let count = probes.len();
             let worst = probes.iter().copied().fold(0.0, f64::max);
@@ -174,6 +176,7 @@ pub(super) fn tables(report: &Report) -> String {
                  {median:.2} s (median), at most {worst:.2} s\n"
             ));
         }
+
         if let Some(streams) = &results.streams {
             text.push_str(&format!("\nnodes: {streams}\n"));
         }
@@ -182,6 +185,7 @@ pub(super) fn tables(report: &Report) -> String {
         }
         text.push('\n');
     }
+
     format!("{text}{} nodes; {}, fsync on\n", report.nodes, report.machine)
 }
 
@@ -225,6 +229,7 @@ fn size_table(results: &Results) -> String {
     let scope = if results.system == "raftsman" { "LEADER" } else { "ALL PROCESSES" };
     let mut head = vec![format!("{} ({scope})", results.system.to_uppercase()), "EMPTY".into(), "NODES ONLY".into()];
     head.extend(results.sizes.iter().map(|size| format!("{} PODS", size.pods)));
+
     let mut rows = vec![head];
     let mut add_row = |title: &str, decimals: usize, values: Vec<Option<f64>>| {
         if values.iter().any(Option::is_some) {
@@ -232,6 +237,7 @@ fn size_table(results: &Results) -> String {
             rows.push(std::iter::once(title.to_owned()).chain(values.into_iter().map(cell)).collect());
         }
     };
+
     for (title, decimals, value) in REST_ROWS {
         let rests =
             [results.empty, results.nodes_only].into_iter().chain(results.sizes.iter().map(|size| Some(size.rest)));
@@ -240,5 +246,6 @@ fn size_table(results: &Results) -> String {
     for (title, decimals, value) in SIZE_ROWS {
         add_row(title, decimals, [None, None].into_iter().chain(results.sizes.iter().map(value)).collect());
     }
+
     columns(&rows)
 }

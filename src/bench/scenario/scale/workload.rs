@@ -64,6 +64,7 @@ impl Deployment {
             "spec": { "replicas": replicas, "selector": { "matchLabels": { "app": name } }, "template": template },
         });
         api.create(&format!("/apis/apps/v1/namespaces/{namespace}/deployments"), &deployment).await?;
+
         if *has_service {
             let service = json!({
                 "apiVersion": "v1",
@@ -73,6 +74,7 @@ impl Deployment {
             });
             api.create(&format!("/api/v1/namespaces/{namespace}/services"), &service).await?;
         }
+
         Ok(())
     }
 

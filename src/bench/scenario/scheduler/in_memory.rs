@@ -42,6 +42,7 @@ pub(super) fn decision_time_per_pod(nodes: u32, profile: PodProfile, count: u32)
     apply(&mut state, (0..nodes).map(|number| put(&objects::NODES, &node(number))).collect());
     let driver = SchedulerDriver::default();
     let key = driver.all_keys(&state.view()).pop().context("the scheduler has nothing to do")?;
+
     let mut spent = Duration::ZERO;
     let mut cycles = 0;
     let mut plan = |state: &State| {
@@ -50,12 +51,15 @@ pub(super) fn decision_time_per_pod(nodes: u32, profile: PodProfile, count: u32)
         let mono = Duration::from_secs(cycles);
         let now = Now { time, mono, seed: cycles, failure: None, since_last_write: None };
         let view = state.view();
+
         let start = thread_cpu_time();
         let plan = driver.plan(&view, &key, &now);
         (plan, thread_cpu_time().saturating_sub(start))
     };
+
     // Let the scheduler load the nodes before the pods arrive.
     plan(&state);
+
     let mut pods: HashMap<Key, Value> = HashMap::new();
     for number in 0..count {
         let mut pod = pod(profile, number);
@@ -65,9 +69,11 @@ pub(super) fn decision_time_per_pod(nodes: u32, profile: PodProfile, count: u32)
         pods.insert(Key::new(&objects::PODS, "default", meta::name(&pod)), pod);
     }
     apply(&mut state, pods.values().map(|pod| put(&objects::PODS, pod)).collect());
+
     while !pods.is_empty() {
         let (plan, took) = plan(&state);
         spent += took;
+
         let mut bound = Vec::new();
         for action in plan.actions() {
             if let Action::Bind { pod, node, .. } = action
@@ -77,8 +83,10 @@ pub(super) fn decision_time_per_pod(nodes: u32, profile: PodProfile, count: u32)
                 bound.push(put(&objects::PODS, &object));
             }
         }
+
         anyhow::ensure!(!bound.is_empty(), "{} pods fit on none of {nodes} nodes", pods.len());
         apply(&mut state, bound);
     }
+
     Ok(spent / count.max(1))
 }

@@ -86,6 +86,7 @@ async fn measure_scheduling(
 ) -> anyhow::Result<SchedulerResult> {
     let nodes = options.nodes;
     let count = options.pods;
+
     let before = servers.usage();
     let start = Instant::now();
     population.release(profile).await?;
@@ -96,14 +97,17 @@ async fn measure_scheduling(
         );
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+
     let seconds = start.elapsed().as_secs_f64();
     let cpu = servers.usage().cpu.checked_sub(before.cpu).context("CPU time ran backwards")?;
     let pod_count = f64::from(count);
     let per_second = pod_count / seconds;
     let masters_us_per_pod = cpu.as_secs_f64() * 1e6 / pod_count;
+
     let decision_time =
         tokio::task::spawn_blocking(move || in_memory::decision_time_per_pod(nodes, profile, count)).await??;
     let scheduler_us_per_pod = decision_time.as_secs_f64() * 1e6;
+
     Ok(SchedulerResult { pods: profile, count, seconds, per_second, masters_us_per_pod, scheduler_us_per_pod })
 }
 

@@ -15,6 +15,7 @@ fn evaluate(text: &str, object: &Json) -> Option<Result<Json, EvalError>> {
 fn aborts_expensive_expressions() {
     let list: Vec<i64> = (0..1000).collect();
     let object = json!({ "list": list, "text": "a".repeat(10_000) });
+
     for text in [
         "a.list.all(x, a.list.all(y, a.list.all(z, x + y + z >= 0)))",
         "a.list.map(x, a.list.map(y, a.list))",
@@ -28,8 +29,8 @@ fn aborts_expensive_expressions() {
          .map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x]).map(x, [x, x])",
         "a.list.exists(x, a.text.matches('(.*)(.*)(.*)(.*)(.*)(.*)(.*)(.*)(.*)[0-9' + string(x) + ']'))",
     ] {
-        let found = evaluate(text, &object).unwrap();
-        assert_eq!(found, Err(EvalError::CostLimitExceeded), "{text}");
+        let outcome = evaluate(text, &object).unwrap();
+        assert_eq!(outcome, Err(EvalError::CostLimitExceeded), "{text}");
     }
 }
 
@@ -106,6 +107,7 @@ fn nest_and_chain() {
             evaluate(&format!("{head}{}{tail}", link.repeat(count)), &json!([]));
         }
     }
+
     let brackets = [
         ("(", "a", ")"),
         ("[", "1", "]"),
@@ -139,15 +141,17 @@ fn nest_and_chain() {
 fn composite_variable_depth_is_bounded() {
     let mut environment = Environment::new().with_variable("a", Type::Dyn);
     environment.define("v0", "[a, a]").unwrap();
+
     let defined = (1..1000).take_while(|at| {
         let text = format!("[variables.v{0}, variables.v{0}]", at - 1);
         environment.define(&format!("v{at}"), &text).is_ok()
     });
     let last = defined.last().unwrap();
     assert!(last < 250, "{last}");
+
     let expression = environment.compile(&format!("variables.v{}", last - 2)).unwrap();
-    let found = expression.evaluate(&Inputs::new().with("a", &json!(1)), &mut Budget::for_request());
-    assert!(found.is_err(), "{found:?}");
+    let outcome = expression.evaluate(&Inputs::new().with("a", &json!(1)), &mut Budget::for_request());
+    assert!(outcome.is_err(), "{outcome:?}");
 }
 
 /// Tokens whose concatenations are mostly near-valid expressions.

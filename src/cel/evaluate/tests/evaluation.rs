@@ -36,8 +36,8 @@ fn assert_all_true(rows: &[&str]) {
 /// Asserts that every expression fails with an error that contains the given text.
 fn assert_all_fail(rows: &[(&str, &str)]) {
     for (text, message) in rows {
-        let found = run(text).expect_err(text);
-        assert!(found.contains(message), "{text}: {found}");
+        let error = run(text).expect_err(text);
+        assert!(error.contains(message), "{text}: {error}");
     }
 }
 
@@ -298,6 +298,7 @@ fn authorizer_checks() {
         let expression = Environment::for_admission(false, true).compile(text).unwrap();
         expression.evaluate(&Inputs::new().with_authorizer(&FakeAuthorizer, request), &mut Budget::for_request())
     };
+
     let scale = "authorizer.group('apps').resource('deployments').subresource('scale').namespace('test').name('web')";
     for (text, expected) in [
         (format!("{scale}.check('update').allowed()"), json!(true)),
@@ -311,9 +312,11 @@ fn authorizer_checks() {
     ] {
         assert_eq!(evaluate(&text), Ok(expected), "{text}");
     }
+
     let two = format!("{scale}.check('get').allowed() || {scale}.check('list').allowed()");
     assert_eq!(evaluate(&two), Ok(json!(false)));
     assert_eq!(evaluate(&format!("{two} || {scale}.check('watch').allowed()")), Err(EvalError::CostLimitExceeded));
+
     assert!(
         evaluate("authorizer.path(' ').check('get').allowed()").unwrap_err().to_string().contains("must not be empty")
     );
@@ -321,7 +324,7 @@ fn authorizer_checks() {
 
 #[test]
 fn results_are_json() {
-    for (text, found) in [
+    for (text, expected_json) in [
         ("object.spec.ports[0]", json!({ "name": "http", "port": 80 })),
         (
             "{'a': dyn([dyn(1), dyn(2u), dyn(1.5), dyn(2.0), dyn(true)]), 'b': dyn(null)}",
@@ -339,8 +342,9 @@ fn results_are_json() {
         ),
         ("Object{spec: Object.spec{list: [Object.spec.list{a: 1}]}}", json!({ "spec": { "list": [{ "a": 1 }] } })),
     ] {
-        assert_eq!(run(text), Ok(found), "{text}");
+        assert_eq!(run(text), Ok(expected_json), "{text}");
     }
+
     assert_all_fail(&[
         (
             "Object{spec: Object.wrong{}}",
@@ -355,6 +359,7 @@ fn results_are_json() {
 #[test]
 fn compile_errors_match_upstream() {
     let compile_error = |text: &str| Expression::compile(text, &["self"]).expect_err(text);
+
     assert_eq!(
         compile_error("self.a == b"),
         "compilation failed: ERROR: <input>:1:11: undeclared reference to 'b' (in container '')\n | self.a == b\n | ..........^"
@@ -363,6 +368,7 @@ fn compile_errors_match_upstream() {
         compile_error("self.a =="),
         "compilation failed: ERROR: <input>:1:10: Syntax error: mismatched input '<EOF>' expecting {'[', '{', '(', '.', '-', '!', 'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER}\n | self.a ==\n | .........^"
     );
+
     for (text, message) in [
         ("1 + 'a'", "1:3: found no matching overload for '_+_' applied to '(int, string)'"),
         ("'a'.foo()", "1:8: undeclared reference to 'foo' (in container '')"),
@@ -378,6 +384,7 @@ fn compile_errors_match_upstream() {
     ] {
         assert!(compile_error(text).contains(message), "{text}: {}", compile_error(text));
     }
+
     let several = compile_error("x +\n y");
     assert!(several.contains("<input>:1:1: ") && several.contains("\nERROR: <input>:2:2: "), "{several}");
 }
@@ -387,9 +394,11 @@ fn reports_used_variables_and_result_type() {
     let rule =
         Expression::compile("self.a >= oldSelf.a && [1].all(self2, self2 > 0)", &["self", "oldSelf", "self2"]).unwrap();
     assert!(rule.uses("self") && rule.uses("oldSelf") && !rule.uses("self2"));
+
     let mut environment = Environment::for_admission(true, false);
     environment.define("limit", "params.limit").unwrap();
     assert!(environment.compile("variables.limit > 1").unwrap().uses("params"));
+
     for (text, kind) in [
         ("object.spec.replicas > 1", "bool"),
         ("object.spec.paused", "dyn"),
@@ -401,10 +410,12 @@ fn reports_used_variables_and_result_type() {
     ] {
         assert_eq!(environment.compile(text).unwrap().result_type().to_string(), kind, "{text}");
     }
+
     let check_type = |text: &str, types: &[&str]| environment.compile(text).unwrap().check_result_type(types);
     assert_eq!(check_type("object.spec.replicas > 1", &["bool"]), Ok(()));
     assert_eq!(check_type("object.spec.paused", &["bool"]), Err("must evaluate to bool but got dyn".to_owned()));
     assert_eq!(check_type("null", &["string", "null_type"]), Ok(()));
+
     assert!(environment.compile("request.user").unwrap_err().contains("undefined field 'user'"));
 }
 

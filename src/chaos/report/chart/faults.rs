@@ -65,12 +65,14 @@ fn lanes<'a>(bars: impl Iterator<Item = Bar<'a>>) -> Vec<Vec<Bar<'a>>> {
         let after = |end: f64| end < bar.from;
         let with_label_space = lanes.iter().position(|lane| lane.last().is_none_or(|last| after(last.end())));
         let free = || lanes.iter().position(|lane| lane.last().is_none_or(|last| after(last.to)));
-        let found = if lanes.len() < MAX_LABEL_LANES { with_label_space } else { with_label_space.or_else(free) };
-        match found.and_then(|at| lanes.get_mut(at)) {
+        let lane_index = if lanes.len() < MAX_LABEL_LANES { with_label_space } else { with_label_space.or_else(free) };
+
+        match lane_index.and_then(|at| lanes.get_mut(at)) {
             Some(lane) => lane.push(bar),
             None => lanes.push(vec![bar]),
         }
     }
+
     lanes
 }
 
@@ -90,6 +92,7 @@ impl Chart<'_> {
         let mut spans: Vec<&FaultSpan> =
             self.model.record.faults.iter().filter(|span| span.skipped.is_none()).collect();
         spans.sort_by_key(|span| span.started);
+
         let hosts: BTreeSet<&String> = spans.iter().flat_map(|span| &span.targets).collect();
         for host in hosts {
             self.faults_on(
@@ -98,6 +101,7 @@ impl Chart<'_> {
             );
         }
         self.faults_on("on the cluster", spans.iter().copied().filter(|span| span.targets.is_empty()));
+
         self.y += 6.0;
         self.rows_top = self.y;
     }
@@ -129,9 +133,11 @@ impl Chart<'_> {
         let duration = span.healed.map_or("never healed".to_owned(), |until| {
             format!("for {:.1} s", until.saturating_sub(span.started).as_secs_f64())
         });
+
         self.draw(format_args!(
             r#"<rect x="{from:.1}" y="{y:.1}" width="{width:.1}" height="12" rx="2" fill="{fill}"><title>{description}{mark}: {begun:.1} s, {duration}</title></rect>"#
         ));
+
         let (class, x) = match (bar.fits_label(), bar.end() < next) {
             (true, _) => ("fault inside", from + 3.0),
             (false, true) => ("fault", bar.to + 3.0),

@@ -110,11 +110,13 @@ impl Chart<'_> {
             let seconds = self.model.seconds.get(&stream).map_or(&[][..], Vec::as_slice);
             let y = self.y;
             self.label(y + 14.0, stream.name());
+
             for (number, second) in seconds.iter().enumerate() {
                 let all = second.total();
                 if all == 0 {
                     continue;
                 }
+
                 // A sequential client starts no request while the previous one is running.
                 let more = seconds
                     .iter()
@@ -126,6 +128,7 @@ impl Chart<'_> {
                 let from = self.x(Duration::from_secs(number as u64));
                 // Slightly wider than a second, so that columns leave no gaps.
                 let width = (self.x(Duration::from_secs((number + span_seconds) as u64)) - from).max(0.8) + 0.02;
+
                 let mut at = y + height;
                 for (count, class, label) in [
                     (second.succeeded, "good", "succeeded"),
@@ -141,8 +144,10 @@ impl Chart<'_> {
                     }
                 }
             }
+
             self.y += height + 6.0;
         }
+
         self.y += 6.0;
     }
 
@@ -151,12 +156,14 @@ impl Chart<'_> {
         let writes = self.model.counts(Stream::Write).0 > 0;
         let (stream, label) = if writes { (Stream::Write, "write latency") } else { (Stream::Probe, "latency") };
         self.label(self.y + 10.0, label);
+
         let height = 90.0;
         let top = self.y + 22.0;
         let y = |duration: Duration| {
             let decades = (duration.as_secs_f64() * 1000.0).max(1.0).log10() / 4.0;
             top + height - height * decades.clamp(0.0, 1.0)
         };
+
         for ms in [1u64, 10, 100, 1000, 10_000] {
             let at = y(Duration::from_millis(ms));
             self.draw(format_args!(
@@ -165,6 +172,7 @@ impl Chart<'_> {
             let label = if ms < 1000 { format!("{ms} ms") } else { format!("{} s", ms / 1000) };
             self.label(at + 4.0, &label);
         }
+
         for (percent, class) in [(99, "p99"), (50, "p50")] {
             let mut path = String::new();
             let mut command = 'M';
@@ -180,6 +188,7 @@ impl Chart<'_> {
             }
             self.draw(format_args!(r#"<path class="{class}" d="{path}"/>"#));
         }
+
         self.y = top + height + 8.0;
     }
 
@@ -201,16 +210,19 @@ impl Chart<'_> {
         let y = self.y;
         let total = self.model.end.as_secs();
         let step = [5, 10, 15, 30, 60, 120, 300, 600].into_iter().find(|step| total / step <= 16).unwrap_or(900);
+
         for at in (0..=total).step_by(step as usize) {
             let x = self.x(Duration::from_secs(at));
             self.draw_background(format_args!(r#"<line class="grid" x1="{x:.1}" x2="{x:.1}" y1="0" y2="{y:.1}"/>"#));
             self.draw(format_args!(r#"<text class="tick" x="{x:.1}" y="{:.1}">{at} s</text>"#, y + 14.0));
         }
+
         if let Some(healed) = self.model.record.healed {
             let x = self.x(healed);
             self.draw(format_args!(r#"<line class="healed" x1="{x:.1}" x2="{x:.1}" y1="0" y2="{y:.1}"/>"#));
             self.draw(format_args!(r#"<text class="healed-word" x="{x:.1}" y="{:.1}">all healed</text>"#, y + 28.0));
         }
+
         self.y += 36.0;
     }
 }
@@ -224,12 +236,14 @@ pub(super) const STYLE: &str = "text{font:11px system-ui,sans-serif;fill:#334155
 
 pub(super) fn svg(model: &ReportModel<'_>) -> String {
     let mut chart = Chart { model, background: String::new(), text: String::new(), y: 8.0, rows_top: 0.0 };
+
     chart.faults();
     chart.leadership();
     chart.availability();
     chart.latency();
     chart.bands();
     chart.axis();
+
     let height = chart.y;
     let body = chart.background + &chart.text;
     format!(

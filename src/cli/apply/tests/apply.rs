@@ -47,12 +47,16 @@ async fn flags_reach_the_server() {
     let parameters = |validate: &str| format!("?fieldManager=raftsman-apply&fieldValidation={validate}");
     let patch = format!("PATCH {maps}/a");
     let post = format!("POST {maps}");
+
     assert_eq!(writes("").await, [patch.clone() + &parameters("Strict"), post + &parameters("Strict")]);
     assert_eq!(writes("-l x=z --validate=false").await, [patch + &parameters("Ignore")]);
+
     let forced = writes("-l x=z --server-side --force-conflicts --field-manager=me").await;
     assert_eq!(forced, [format!("PATCH {maps}/a?fieldManager=me&fieldValidation=Strict&force=true")]);
+
     let status = writes("-l x=z --server-side --subresource=status --validate=warn").await;
     assert_eq!(status, [format!("PATCH {maps}/a/status{}", parameters("Warn"))]);
+
     assert!(writes("--dry-run=client").await.is_empty());
     assert!(writes("--dry-run").await.is_empty(), "a bare --dry-run means client, as in kubectl");
     assert!(writes("--dry-run=server").await.iter().all(|line| line.ends_with("&dryRun=All")));
@@ -62,6 +66,7 @@ async fn flags_reach_the_server() {
 async fn rejects_unsupported_flags_with_hint() {
     let fake = FakeCluster::new();
     let server = server(&fake).await;
+
     for (flags, hint) in [
         ("-k dir", "kustomize build dir"),
         ("-f https://x/y.yaml", "curl"),
@@ -91,6 +96,7 @@ async fn an_immutable_field_is_changed_by_force_only() {
                 )
             };
             let object = || FakeResponse::Json(200, json!({"metadata": {"name": "a", "uid": "u"}}).to_string());
+
             match line.split(' ').next().unwrap() {
                 _ if discovery_response(line).is_some() => discovery_response(line).unwrap(),
                 "PATCH" => status(422, "Invalid"),
@@ -103,12 +109,15 @@ async fn an_immutable_field_is_changed_by_force_only() {
             }
         })
         .await;
+
     let (code, requests) = run_apply(&fake, &server, "-l x=z").await;
     assert_eq!((code.unwrap(), requests.len()), (ExitCode::FAILURE, 1));
+
     let (code, requests) = run_apply(&fake, &server, "-l x=z --force").await;
     assert_eq!(code.unwrap(), ExitCode::SUCCESS);
     let verbs: Vec<&str> = requests[1..].iter().map(|line| line.split(' ').next().unwrap()).collect();
     assert_eq!(verbs, ["PATCH", "POST", "DELETE", "POST"]);
+
     let bodies = server.bodies.lock().unwrap();
     let uids: Vec<&str> = bodies.iter().filter_map(|body| body["preconditions"]["uid"].as_str()).collect();
     assert_eq!(uids, ["u"], "the delete must not hit a recreated object");
@@ -122,15 +131,19 @@ async fn overwrite_false_preserves_changes_by_others() {
         let annotations = json!({ crate::apply::LAST_APPLIED: last_applied });
         json!({"metadata": {"name": "a", "resourceVersion": "7", "labels": {"x": label}, "annotations": annotations}})
     };
+
     for (label, rejected) in [("y", false), ("other", true)] {
         let object = live(label).to_string();
         let server =
             fake.server(move |line| discovery_response(line).unwrap_or(FakeResponse::Json(200, object.clone()))).await;
+
         let (code, requests) = run_apply(&fake, &server, "-l x=z --overwrite=false").await;
         assert_eq!(code.unwrap() == ExitCode::FAILURE, rejected, "{label}");
         assert_eq!(requests.len(), usize::from(!rejected), "{label}: {requests:?}");
+
         let sent = server.bodies.lock().unwrap().iter().all(|body| body["metadata"]["resourceVersion"] == "7");
         assert!(sent, "the write must be conditional on the version that was read");
+
         let (code, _) = run_apply(&fake, &server, "-l x=z").await;
         assert_eq!(code.unwrap(), ExitCode::SUCCESS, "{label}");
     }
@@ -152,6 +165,7 @@ async fn force_keeps_object_if_replacement_cannot_be_created() {
                 };
                 let object =
                     json!({"metadata": {"name": "a", "uid": "u", "resourceVersion": "7"}, "data": {"k": "old"}});
+
                 match line.split(' ').next().unwrap() {
                     _ if discovery_response(line).is_some() => discovery_response(line).unwrap(),
                     "POST" if line.contains("dryRun") => status(dry_run_status),
@@ -164,9 +178,11 @@ async fn force_keeps_object_if_replacement_cannot_be_created() {
                 }
             })
             .await;
+
         let (code, requests) = run_apply(&fake, &server, "-l x=z --force").await;
         assert_eq!(code.unwrap(), ExitCode::FAILURE);
         assert_eq!(requests.iter().map(|line| line.split(' ').next().unwrap()).collect::<Vec<_>>(), verbs);
+
         let restored = json!({"metadata": {"name": "a"}, "data": {"k": "old"}});
         assert_eq!(server.bodies.lock().unwrap().last() == Some(&restored), dry_run_status == 409);
     }

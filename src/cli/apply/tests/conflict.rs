@@ -19,9 +19,10 @@ fn field_changed_by_both_is_conflict() {
         // The manifest would revert another client's change.
         (1, 5, 1, true),
     ] {
-        let found = deployment_conflicts(&replicas(last), &replicas(live), &replicas(desired));
-        assert_eq!(found, if conflict { vec!["spec.replicas"] } else { vec![] }, "{last} {live} {desired}");
+        let actual = deployment_conflicts(&replicas(last), &replicas(live), &replicas(desired));
+        assert_eq!(actual, if conflict { vec!["spec.replicas"] } else { vec![] }, "{last} {live} {desired}");
     }
+
     let none = json!({});
     assert_eq!(
         deployment_conflicts(&none, &replicas(5), &replicas(2)),
@@ -47,14 +48,17 @@ fn server_defaults_are_not_conflicts() {
     }]));
     let desired = pods(json!([{"name": "a", "image": "i:2", "args": ["z"]}, {"name": "b"}]));
     assert!(deployment_conflicts(&last, &live, &desired).is_empty());
+
     let changed = pods(json!([{"name": "a", "image": "i:3", "args": ["x", "w"]}, {"name": "c"}]));
     let path = "spec.template.spec.containers[name=a]";
+
     let limits = |cpu: Value| pods(json!([{"name": "a", "resources": {"limits": {"cpu": cpu}}}]));
     let [milli, one, two] = [json!("1000m"), json!("1"), json!(2)].map(limits);
     assert!(
         deployment_conflicts(&milli, &one, &milli).is_empty() && deployment_conflicts(&milli, &one, &two).is_empty()
     );
     assert_eq!(deployment_conflicts(&milli, &two, &milli).len(), 1, "the quantities differ");
+
     // The probe is absent from both.
     assert_eq!(deployment_conflicts(&last, &changed, &desired), [format!("{path}.args"), format!("{path}.image")]);
 }
@@ -63,9 +67,10 @@ fn server_defaults_are_not_conflicts() {
 fn unkeyed_lists_compare_whole_and_sets_merge() {
     let rules = |verbs: &[&str]| json!({"rules": [{"verbs": verbs}]});
     let defaulted = json!({"rules": [{"verbs": ["get"], "added": true}]});
-    let found = |live: &Value, desired: &Value| conflicts(&rules(&["get"]), live, desired, None);
-    assert!(found(&defaulted, &rules(&["list"])).is_empty());
-    assert_eq!(found(&rules(&["get", "watch"]), &rules(&["list"])), ["rules"]);
+    let rule_conflicts = |live: &Value, desired: &Value| conflicts(&rules(&["get"]), live, desired, None);
+    assert!(rule_conflicts(&defaulted, &rules(&["list"])).is_empty());
+    assert_eq!(rule_conflicts(&rules(&["get", "watch"]), &rules(&["list"])), ["rules"]);
+
     let finalizers = |names: &[&str]| json!({"metadata": {"finalizers": names}});
     let last = finalizers(&["a/a"]);
     let live = finalizers(&["b/b"]);

@@ -70,13 +70,16 @@ fn changed_strategy_clears_old_fields() {
         let deployment = shape("apps", "v1", "Deployment");
         three_way(&deployment_with(last), &deployment_with(live), &deployment_with(desired), deployment)["spec"]["strategy"].clone()
     };
+
     let recreate = json!({"type": "Recreate"});
     // The server has added defaults.
     let live = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"}});
     let expected = json!({"type": "Recreate", "$retainKeys": ["type"]});
     assert_eq!(patch(&Value::Null, &live, &recreate), expected);
+
     let explicit = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": 1}});
     assert_eq!(patch(&explicit, &live, &recreate), expected);
+
     // Fields set by others stay while the manifest matches the live object.
     let rolling = json!({"type": "RollingUpdate"});
     assert_eq!(patch(&rolling, &live, &rolling), rolling);

@@ -22,6 +22,7 @@ async fn run_get(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>) {
                 FakeResponse::Json(200, table.to_string())
             };
             let gone = json!({"kind": "Status", "code": 410, "reason": "Expired", "message": "too old"}).to_string();
+
             match discovery_response(line) {
                 Some(response) => response,
                 None if line.contains("continue=third") => FakeResponse::Json(410, gone),
@@ -31,9 +32,11 @@ async fn run_get(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>) {
             }
         })
         .await;
+
     let args = std::iter::once("get").chain(line.split_whitespace());
     let mut options = GetArgs::try_parse_from(args).unwrap().options;
     options.target = fake.target(&[server.address]);
+
     let code = run(&options).await;
     let recorded = server.requests.lock().unwrap();
     (code, recorded.iter().filter(|line| discovery_response(line).is_none()).cloned().collect())
@@ -65,8 +68,10 @@ async fn quorum_loss_is_an_error_not_an_empty_list() {
         }
     };
     let survivor = fake.server(handler).await;
+
     let mut options = GetArgs::try_parse_from(["get", "pods"]).unwrap().options;
     options.target = fake.target(&[survivor.address]);
+
     // The error must end the command, which would otherwise report an empty result.
     let error = run(&options).await.unwrap_err().to_string();
     assert!(error.contains("reachable (m1), quorum requires 2: start m2 or m3"), "{error}");
@@ -97,9 +102,11 @@ fn prints_watch_event_column() {
     let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default(), false);
     let row = json!({"cells": ["web"], "object": {"metadata": {"name": "web"}}});
     let table = json!({"kind": "Table", "columnDefinitions": [{"name": "Name"}], "rows": [row]});
+
     printer.add(&table);
     printer.add_event(&table, "DELETED");
     assert_eq!(printer.drain(), "EVENT     NAME\nADDED     web\nDELETED   web\n");
+
     // A subresource for which the server has no table.
     let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default(), false);
     printer.add(&json!({"kind": "Scale", "metadata": {"name": "web", "creationTimestamp": "2026-01-01T00:00:00Z"}}));

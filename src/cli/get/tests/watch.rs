@@ -39,6 +39,7 @@ async fn wait_for_request(server: &Server, fragment: &str) -> String {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
+
     tokio::time::timeout(Duration::from_secs(10), wait)
         .await
         .unwrap_or_else(|_| unreachable!("never asked for {fragment}"))
@@ -56,9 +57,11 @@ async fn resumes_on_another_master_from_last_version() {
         })
         .await;
     let second = fake.server(|_| FakeResponse::Stream(event("MODIFIED", "12"))).await;
+
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let options = GetArgs::try_parse_from(["get", "pods", "-w"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
+
     assert!(wait_for_request(&first, "watch=true").await.contains("resourceVersion=5"));
     assert!(wait_for_request(&second, "watch=true").await.contains("resourceVersion=9"));
     task.abort();
@@ -71,6 +74,7 @@ async fn relists_when_version_expires() {
         json!({"type": "ERROR", "object": {"kind": "Status", "code": 410, "reason": "Expired", "message": "too old"}});
     let list = |version: &str| json!({"metadata": {"resourceVersion": version}, "columnDefinitions": [{"name": "Name"}], "rows": []});
     let lists = std::sync::Mutex::new(vec![list("50"), list("5")]);
+
     let server = fake
         .server(move |line| {
             if line.contains("resourceVersion=50") {
@@ -82,9 +86,11 @@ async fn relists_when_version_expires() {
             }
         })
         .await;
+
     let cluster = fake.cluster(&[server.address]).await;
     let options = GetArgs::try_parse_from(["get", "pods", "-w"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
+
     wait_for_request(&server, "resourceVersion=50").await;
     task.abort();
 }
@@ -98,9 +104,11 @@ async fn watches_without_server_print() {
             false => FakeResponse::Json(200, json!({"metadata": {"resourceVersion": "7"}, "items": []}).to_string()),
         })
         .await;
+
     let cluster = fake.cluster(&[server.address]).await;
     let options = GetArgs::try_parse_from(["get", "pods", "-w", "--server-print=false"]).unwrap().options;
     let task = tokio::spawn(async move { watch::run(&cluster, &options, &pods(), None).await });
+
     assert!(wait_for_request(&server, "watch=true").await.contains("resourceVersion=7"));
     task.abort();
 }

@@ -43,6 +43,7 @@ async fn resumes_on_another_master_without_duplicates() {
             if line.contains("/log") { FakeResponse::Truncated(log.to_owned()) } else { FakeResponse::Disconnect }
         })
         .await;
+
     let requested = Arc::new(Mutex::new(0));
     let second = fake
         .server(move |line| {
@@ -51,17 +52,21 @@ async fn resumes_on_another_master_without_duplicates() {
                 let log = "2026-01-01T00:00:01.1Z a\n2026-01-01T00:00:01.2Z b\n2026-01-01T00:00:01.3Z c\n";
                 return FakeResponse::Json(200, log.to_owned());
             }
+
             // Once its log has been read to the end, the container has ended.
             let ended = *requested.lock().unwrap() > 0;
             FakeResponse::Json(200, pod(!ended).to_string())
         })
         .await;
+
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let options = LogsArgs::try_parse_from(["logs", "-f", "web", "--tail=2"]).unwrap().options;
     let out = Buffer::default();
     let mut follower = Follower::new(&cluster, &options, &pod(true), "c".to_owned()).with_output(Box::new(out.clone()));
+
     follower.run().await.unwrap();
     assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), "a\nb\nc\n");
+
     let requested = second.requests.lock().unwrap();
     let log = requested.iter().find(|line| line.contains("/log")).unwrap();
     assert!(log.contains("sinceTime=2026-01-01T00%3A00%3A01Z") && !log.contains("tailLines"), "{log}");
@@ -82,10 +87,12 @@ async fn follow_honors_limit_bytes() {
             }
         })
         .await;
+
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let options = LogsArgs::try_parse_from(["logs", "-f", "web", "--limit-bytes=5"]).unwrap().options;
     let out = Buffer::default();
     let mut follower = Follower::new(&cluster, &options, &pod(true), "c".to_owned()).with_output(Box::new(out.clone()));
+
     tokio::time::timeout(std::time::Duration::from_secs(20), follower.run()).await.unwrap().unwrap();
     assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), "ab\ncd");
 }
@@ -99,6 +106,7 @@ async fn resumes_when_container_status_is_late() {
             if line.contains("/log") { FakeResponse::Truncated(log.to_owned()) } else { FakeResponse::Disconnect }
         })
         .await;
+
     let handler = |started: &'static str| {
         move |line: &str| {
             let log = "2026-01-01T00:00:05.1Z a\n2026-01-01T00:00:06.1Z b\n";
@@ -112,6 +120,7 @@ async fn resumes_when_container_status_is_late() {
             }
         }
     };
+
     // At the start, the pod's status still had the container ID from before its node was lost.
     for (started, expected) in [("2026-01-01T00:00:01Z", "a\nb"), ("2026-01-01T00:00:06Z", "a\n")] {
         let second = fake.server(handler(started)).await;
@@ -120,6 +129,7 @@ async fn resumes_when_container_status_is_late() {
         let out = Buffer::default();
         let mut follower =
             Follower::new(&cluster, &options, &pod(true), "c".to_owned()).with_output(Box::new(out.clone()));
+
         tokio::time::timeout(std::time::Duration::from_secs(20), follower.run()).await.unwrap().unwrap();
         assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), expected, "started {started}");
     }
@@ -141,6 +151,7 @@ async fn follow_ends_cleanly_when_pod_is_deleted() {
                     _ => FakeResponse::Json(400, bad_request.to_string()),
                 };
             }
+
             // The pod object is deleted after its container.
             match *logs {
                 1 => FakeResponse::Json(200, pod(true).to_string()),
@@ -148,10 +159,12 @@ async fn follow_ends_cleanly_when_pod_is_deleted() {
             }
         })
         .await;
+
     let cluster = fake.cluster(&[server.address]).await;
     let options = LogsArgs::try_parse_from(["logs", "-f", "web"]).unwrap().options;
     let out = Buffer::default();
     let mut follower = Follower::new(&cluster, &options, &pod(true), "c".to_owned()).with_output(Box::new(out.clone()));
+
     follower.run().await.unwrap();
     assert_eq!(String::from_utf8_lossy(&out.0.lock().unwrap()), "a\n");
 }

@@ -22,6 +22,7 @@ async fn run_logs(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>) {
                     "spec": {"containers": [{"name": "c"}, {"name": "d"}], "initContainers": [{"name": "i"}]},
                 })
             };
+
             let bad_request = json!({"kind": "Status", "code": 400, "reason": "BadRequest", "message": "no log"});
             if line.contains("/pods/b/log") {
                 FakeResponse::Json(400, bad_request.to_string())
@@ -36,10 +37,12 @@ async fn run_logs(line: &str) -> (anyhow::Result<ExitCode>, Vec<String>) {
             }
         })
         .await;
+
     let args = std::iter::once("logs").chain(line.split_whitespace());
     let mut options = LogsArgs::try_parse_from(args).unwrap().options;
     options.target = fake.target(&[server.address]);
     let code = run(&options).await;
+
     let prefix = "GET /api/v1/namespaces/default/pods/";
     let logs = server.requests.lock().unwrap();
     let logs = logs.iter().filter(|line| line.contains("/log?")).map(|line| line.trim_start_matches(prefix).to_owned());
@@ -75,6 +78,7 @@ async fn passes_flags_to_server() {
     let log_request =
         |container: &str| format!("a/log?container={container}&previous=true&timestamps=true&sinceSeconds=90");
     assert_eq!(all, [log_request("i"), log_request("c"), log_request("d")]);
+
     assert_eq!(
         run_logs("a d --since=500ms --limit-bytes=7").await.1,
         ["a/log?container=d&sinceSeconds=1&limitBytes=7"]
@@ -83,6 +87,7 @@ async fn passes_flags_to_server() {
         run_logs("a --since-time=2026-01-01T00:00:00Z").await.1,
         ["a/log?container=c&sinceTime=2026-01-01T00%3A00%3A00Z"]
     );
+
     assert!(run_logs("a --since=1m --since-time=2026-01-01T00:00:00Z").await.0.is_err());
     assert!(run_logs("a -c none").await.0.is_err());
 }

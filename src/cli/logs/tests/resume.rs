@@ -11,6 +11,7 @@ fn neither_duplicates_nor_loses_lines() {
     let first = ["2026-01-01T00:00:01.1Z a", "2026-01-01T00:00:01.2Z b", "2026-01-01T00:00:01.2Z c"];
     assert_eq!(accepted(&mut resume, &first), ["a", "b", "c"]);
     assert_eq!(resume.since(), Some("2026-01-01T00:00:01.2Z"));
+
     resume.start_resume();
     // The whole second is sent again; the third line with the newest timestamp is new.
     let second = [
@@ -21,6 +22,7 @@ fn neither_duplicates_nor_loses_lines() {
         "2026-01-01T00:00:01.25Z e",
     ];
     assert_eq!(accepted(&mut resume, &second), ["d", "e"]);
+
     resume.start_resume();
     assert_eq!(accepted(&mut resume, &["2026-01-01T00:00:01.25Z e", "2026-01-01T00:00:02Z "]), [""]);
 }

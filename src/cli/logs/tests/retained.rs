@@ -84,8 +84,10 @@ async fn a_log_is_not_printed_again_if_its_pod_disappears_midway() {
         _ => FakeResponse::Json(200, pod.to_string()),
     };
     let server = fake.server(respond).await;
+
     let mut options = options("web --all-containers");
     options.target = fake.target(&[server.address]);
+
     assert!(format!("{:#}", run(&options).await.unwrap_err()).contains("not found"));
     assert!(!server.requests.lock().unwrap().iter().any(|line| line.contains("/logs?")));
 }

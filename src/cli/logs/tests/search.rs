@@ -45,11 +45,14 @@ async fn run_search(line: &str) -> (String, bool, Vec<String>) {
             }
         })
         .await;
+
     let cluster = fake.cluster(&[server.address]).await;
     let pods = [pod("a", "web"), pod("b", "db"), pod("b", "lost")];
+
     let mut text = String::new();
     let mut clean = true;
     find(&cluster, &options(line), &pods, |lines| text.push_str(&joined(lines)), |_| clean = false).await;
+
     let requested = server.requests.lock().unwrap().clone();
     (text, clean, requested)
 }
@@ -97,16 +100,19 @@ fn master(lost: FakeResponse) -> impl Fn(&str) -> FakeResponse + Send + Sync + '
 async fn reports_unreachable_node_once_without_trying_every_master() {
     let message = "node n2 (192.0.2.2:6445) cannot be reached: Connection refused";
     let status = json!({"kind": "Status", "code": 503, "reason": "ServiceUnavailable", "message": message});
+
     let fake = FakeCluster::new();
     let mut servers = Vec::new();
     for _ in 0..3 {
         servers.push(fake.server(master(FakeResponse::Json(503, status.to_string()))).await);
     }
     let cluster = fake.cluster(&servers.iter().map(|server| server.address).collect::<Vec<_>>()).await;
+
     let mut text = String::new();
     let mut errors = Vec::new();
     let report = |error: anyhow::Error| errors.push(raftsman_client::output::format_error(&error));
     find(&cluster, &options("-A"), &pods_on_two_nodes(), |lines| text.push_str(&joined(lines)), report).await;
+
     assert_eq!((text.as_str(), errors.len()), ("[a/live/main] hit\n", 1), "{errors:?}");
     assert!(errors[0].starts_with("20 of the 20 logs on node n2") && !errors[0].contains("majority"), "{errors:?}");
     let requested = servers.iter().flat_map(|server| server.requests.lock().unwrap().clone());
@@ -139,12 +145,14 @@ async fn sorts_matching_lines_by_time() {
         requested.iter().all(|line| !line.contains("container=waits") && !line.contains("tailLines")),
         "{requested:?}"
     );
+
     let (text, _, requested) = run_search("-A -c main --timestamps --limit-bytes 30").await;
     assert!(text.starts_with("[b/db/main] 2026-01-01T00:00:01.25Z error:\n"), "{text}");
     assert!(
         requested.iter().all(|line| line.contains("tailLines=10") && !line.contains("limitBytes")),
         "{requested:?}"
     );
+
     assert_eq!(run_search("-A -c other").await.0, "");
 }
 
@@ -167,15 +175,18 @@ async fn pod_watch_survives_disconnect_and_expiry() {
             }
         })
         .await;
+
     let cluster = fake.cluster(&[server.address]).await;
     let options = options("--node n1 -l app=web");
     let mut pod_watch = PodWatch::new(&cluster, &options);
     let name = |pod: Value| pod["metadata"]["name"].as_str().unwrap().to_owned();
+
     assert_eq!(pod_watch.list().await.unwrap().into_iter().map(name).collect::<Vec<_>>(), ["old"]);
     // After `new`, the version expires and all pods are listed again.
     for expected in ["new", "old", "new"] {
         assert_eq!(name(pod_watch.next().await.unwrap()), expected);
     }
+
     let requested = server.requests.lock().unwrap();
     let first = "GET /api/v1/namespaces/default/pods?labelSelector=app%3Dweb&fieldSelector=spec.nodeName%3Dn1";
     assert_eq!(requested.first().map(String::as_str), Some(first));

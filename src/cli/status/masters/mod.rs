@@ -69,6 +69,7 @@ impl Masters {
             (index, members.map(|(code, body)| (code, json(&body), status)))
         };
         let mut pending: FuturesUnordered<_> = (0..api.masters().count()).map(query).collect();
+
         let mut without_quorum = None;
         let mut rejection = None;
         let mut tried = Vec::new();
@@ -88,6 +89,7 @@ impl Masters {
                 None => break,
             }
         }
+
         without_quorum.ok_or_else(|| rejection.unwrap_or_else(|| ConnectError::Unreachable { tried }.into()))
     }
 
@@ -110,9 +112,11 @@ impl Masters {
         let leader_ready = leader.is_some_and(|leader| leader.ready == Some(true));
         let lost_quorum = Some(Quorum::from_rows(&rows)).filter(|quorum| quorum.is_lost() && !leader_ready);
         let leader = leader.filter(|_| lost_quorum.is_none()).map(|leader| leader.id);
+
         for former in rows.iter_mut().filter(|row| row.role == "leader" && Some(row.id) != leader) {
             former.role = if former.voter { "voter" } else { "learner" }.to_owned();
         }
+
         Self {
             leader,
             lost_quorum,
@@ -145,6 +149,7 @@ impl Masters {
                 self.lines.len() - 1
             }
         };
+
         &mut self.lines[index]
     }
 
@@ -176,6 +181,7 @@ impl Masters {
             }
             row
         });
+
         json!({
             "leader": self.leader_row().map(|leader| &leader.name),
             "term": self.term,
@@ -204,19 +210,23 @@ impl Masters {
                     .to_owned()
             }
         };
+
         let processes = self.lines.iter().any(|line| line.process.is_some());
         let head = ["READY", "ROLE", "LAG", "APPLIED", "REVISION", "VERSION", "CERTIFICATE", "DISK FREE"];
         let front = ["MASTER", "ADDRESS"].into_iter().chain(processes.then_some("PROCESS"));
         let mut all: Vec<Vec<String>> = vec![front.chain(head).map(str::to_owned).collect()];
         all.extend(self.lines.iter().map(|line| line.cells(processes)));
         text.push_str(&columns(&all));
+
         if waiting.is_empty() && self.leader_row().is_none() {
             text.push_str(&format!("{NO_LEADER_ADVICE}\n"));
         }
+
         for MasterLine { row, .. } in &self.lines {
             if let Some(reason) = row.error.as_ref().or(row.reason.as_ref().filter(|reason| !reason.is_empty())) {
                 text.push_str(&format!("{}: {reason}\n", row.name));
             }
+
             text.push_str(&unreachable_advice(row));
             text.push_str(&expiry_notice(&row.name, row.certificate_days));
             text.push_str(&self.level_notice(row));
@@ -231,6 +241,7 @@ impl Masters {
                 text.push_str(&format!("{}: {}\n", row.name, warning.replace(char::is_control, " ")));
             }
         }
+
         text.extend(self.store.iter().map(StoreUsage::text));
         text.push_str(&crate::backup::status_text(self.lines.iter().map(|line| &line.row)));
         text
@@ -299,6 +310,7 @@ impl MasterLine {
         let row = &self.row;
         let number = |value: Option<u64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
         let text = |text: &str| if text.is_empty() { "-".to_owned() } else { text.to_owned() };
+
         let ready = match (&self.ready, row.ready) {
             (Some(readiness), _) => readiness.as_str(),
             (None, Some(true)) => "yes",
@@ -311,6 +323,7 @@ impl MasterLine {
             }
             _ => "-".to_owned(),
         };
+
         let front = [row.name.clone(), text(&row.address)].into_iter();
         let process = processes.then(|| text(self.process.as_deref().unwrap_or_default()));
         let rest = [
@@ -323,6 +336,7 @@ impl MasterLine {
             format_days(row.certificate_days),
             disk,
         ];
+
         front.chain(process).chain(rest).collect()
     }
 }
@@ -360,8 +374,10 @@ mod tests {
             }
         };
         let survivor = fake.server(script).await;
+
         let code = crate::status::run(&fake.target(&[survivor.address]), false).await.unwrap();
         assert_eq!(code, ExitCode::FAILURE);
+
         let requests = survivor.requests.lock().unwrap();
         assert!(requests.iter().all(|line| line.contains(MEMBERS_PATH) || line.contains(STATUS_PATH)), "{requests:?}");
     }
@@ -385,9 +401,11 @@ mod tests {
             Masters::from_responses(&json!({ "leader": 2, "term": 7, "members": rows }), &Value::Null)
         };
         let gone = Some("no answer within 1 s");
+
         let no_quorum = build([row(1, None), row(2, gone), row(3, gone)]);
         let expected = "Leader: none; 1 of 3 voting masters reachable (m1), quorum requires 2: start m2 or m3\n";
         assert!(no_quorum.text().starts_with(expected) && !no_quorum.is_healthy(), "{}", no_quorum.text());
+
         let voting = build([row(1, None), row(2, gone), row(3, None)]);
         assert!(
             voting.text().starts_with("Leader: none. A quorum") && voting.lost_quorum.is_none(),
@@ -417,13 +435,17 @@ mod tests {
                 Masters::from_responses(&json!({ "leader": 1, "members": [leader], "store": store }), &Value::Null);
             (masters.text(), masters.is_healthy())
         };
+
         let (text, healthy) = build(10, false, false);
         assert!(healthy && text.ends_with("\nStore: 10.0 of 100.0 MiB (10%)\n"), "{text}");
         assert!(text.contains("m1: the scheduled backup failed: no  space\n") && text.contains("m1: the store's disk"));
+
         let (text, healthy) = build(80, false, false);
         assert!(healthy && text.contains("(80%); at 100% new objects are refused"), "{text}");
+
         let (text, healthy) = build(100, true, false);
         assert!(!healthy && text.contains("(100%); new objects are refused"), "{text}");
+
         let (text, healthy) = build(10, false, true);
         assert!(!healthy && text.contains("controllers are not running"), "{text}");
     }
@@ -432,14 +454,17 @@ mod tests {
     fn names_master_that_holds_level_back() {
         let mut masters = masters();
         let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
+
         masters.lines[0].row.level = Some(2);
         assert_eq!(held(&masters), 0);
+
         masters.lines[1].row.level = Some(1);
         assert!(masters.text().contains("m2: the cluster stays at level 1 while") && held(&masters) == 1);
         // The binary may support a higher level, so the notice names every way to cap it.
         for hold in ["`levelAtMost`", "--level-at-most", "RAFTSMAN_LEVEL_AT_MOST"] {
             assert!(masters.text().contains(hold), "{hold}");
         }
+
         masters.lines[1].row.level = Some(2);
         assert_eq!(held(&masters), 0);
     }
@@ -448,14 +473,18 @@ mod tests {
     fn master_with_unreported_level_holds_level_back() {
         let mut masters = masters();
         let held = |masters: &Masters| masters.text().lines().filter(|line| line.contains("stays")).count();
+
         masters.lines[0].row.level = Some(2);
         masters.level = Some(1);
         let expected = "m2: the cluster stays at level 1 until this master reports its level; others have 2. Start it, or run `raftsman members remove m2`\n";
         assert!(masters.text().ends_with(expected) && held(&masters) == 1, "{}", masters.text());
+
         masters.line("m3").process = Some("pid 9".to_owned());
         assert_eq!(held(&masters), 1, "m3 is not a member yet");
+
         masters.level = Some(2);
         assert_eq!(held(&masters), 0, "no master is above the cluster level");
+
         masters.level = None;
         assert_eq!(held(&masters), 0, "the cluster's level is not known");
     }

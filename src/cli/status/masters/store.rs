@@ -29,10 +29,12 @@ impl StoreUsage {
         } else {
             ""
         };
+
         let low =
             self.low_disks.iter().map(|name| format!("{name}: the store's disk is nearly full; free space on it\n"));
         let mib = |bytes: u64| bytes as f64 / f64::from(1 << 20);
         let low = low.collect::<Vec<_>>().concat();
+
         let used = mib(self.used_bytes);
         let quota = mib(self.quota_bytes);
         format!("{low}\nStore: {used:.1} of {quota:.1} MiB ({percent}%){advice}\n")

@@ -97,12 +97,14 @@ fn pod(rng: &mut Rng, name: &str, app: &str) -> Value {
             {"type": "Ready", "status": "True", "lastTransitionTime": "2026-01-02T03:00:00Z"},
         ]},
     });
+
     pod["spec"]["priority"] = 0.into();
     pod["spec"]["terminationGracePeriodSeconds"] = 30.into();
     pod["spec"]["containers"][0]["ports"][0]["hostPort"] = 80.into();
     pod["spec"]["tolerations"] = json!([{"operator": "Exists", "effect": "NoExecute", "tolerationSeconds": 3}]);
     let status = json!({"name": "c", "image": "i", "imageID": "", "ready": true, "restartCount": 0});
     pod["status"]["containerStatuses"] = json!([status]);
+
     let mut pod = rng.vary(
         pod,
         &[
@@ -116,6 +118,7 @@ fn pod(rng: &mut Rng, name: &str, app: &str) -> Value {
             ("/status/containerStatuses/0/restartCount", |rng| rng.choose(&[0, i32::MAX]).into()),
         ],
     );
+
     pod["status"]["phase"] = rng.choose(&["Pending", "Running", "Running", "Succeeded", "Failed"]).into();
     if !rng.next_u64().is_multiple_of(3) {
         pod["spec"]["nodeName"] = rng.choose(&["n0", "n1", "n2", "gone"]).into();
@@ -124,6 +127,7 @@ fn pod(rng: &mut Rng, name: &str, app: &str) -> Value {
         pod["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:00Z".into();
         pod["metadata"]["deletionGracePeriodSeconds"] = rng.choose(&[0, 30, i64::MAX]).into();
     }
+
     pod
 }
 
@@ -132,6 +136,7 @@ pub fn cluster(seed: u64) -> Cluster {
     let mut rng = Rng(seed);
     let rng = &mut rng;
     let mut cluster = Cluster::default();
+
     let deleting = rng.next_u64().is_multiple_of(8);
     let mut namespace = json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x"}, "spec": {"finalizers": ["kubernetes"]},
@@ -140,6 +145,7 @@ pub fn cluster(seed: u64) -> Cluster {
         namespace["metadata"]["deletionTimestamp"] = "2026-01-02T03:04:00Z".into();
     }
     cluster.put(namespace);
+
     nodes(rng, &mut cluster);
     replicas(rng, &mut cluster);
     stateful_set(rng, &mut cluster);
@@ -156,6 +162,7 @@ pub fn cluster(seed: u64) -> Cluster {
     placement::devices(rng, &mut cluster);
     system_objects::addresses(rng, &mut cluster);
     system_objects::expiring(rng, &mut cluster);
+
     cluster
 }
 
@@ -168,6 +175,7 @@ fn nodes(rng: &mut Rng, cluster: &mut Cluster) {
         if name == "n1" && rng.next_u64().is_multiple_of(3) {
             labels[raftsman_api::simulation::LABEL] = "true".into();
         }
+
         let node = json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": name, "labels": labels, "annotations": {
@@ -180,6 +188,7 @@ fn nodes(rng: &mut Rng, cluster: &mut Cluster) {
                 "images": [{"names": ["i:latest"], "sizeBytes": 1}],
             },
         });
+
         cluster.put(rng.vary(
             node,
             &[
@@ -205,6 +214,7 @@ fn replicas(rng: &mut Rng, cluster: &mut Cluster) {
         },
         "status": {"replicas": 0, "updatedReplicas": 0, "readyReplicas": 0, "availableReplicas": 0, "collisionCount": 0},
     });
+
     let deployment = rng.vary(
         deployment,
         &[
@@ -220,6 +230,7 @@ fn replicas(rng: &mut Rng, cluster: &mut Cluster) {
         ],
     );
     let deployment = cluster.put(deployment);
+
     let set = |name: &str, image: &str| {
         let numbers = json!({
             "deployment.kubernetes.io/revision": "9223372036854775807",
@@ -238,6 +249,7 @@ fn replicas(rng: &mut Rng, cluster: &mut Cluster) {
         let pod = pod(rng, &format!("{name}-a"), "web");
         cluster.put(owned(pod, "ReplicaSet", &set));
     }
+
     let controller = json!({
         "apiVersion": "v1", "kind": "ReplicationController", "metadata": {"name": "old", "namespace": "x"},
         "spec": {"replicas": 1, "selector": {"app": "old"}, "template": template("old", "i")},
@@ -259,6 +271,7 @@ fn stateful_set(rng: &mut Rng, cluster: &mut Cluster) {
             "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0, "maxUnavailable": 1}},
         },
     });
+
     let set = rng.vary(
         set,
         &[
@@ -271,6 +284,7 @@ fn stateful_set(rng: &mut Rng, cluster: &mut Cluster) {
         ],
     );
     let set = cluster.put(set);
+
     for ordinal in [0, 1, 7, i64::from(i32::MAX), 2 * i64::from(i32::MAX), i64::MAX] {
         let pod = pod(rng, &format!("db-{ordinal}"), "db");
         cluster.put(if rng.next_u64().is_multiple_of(4) { pod } else { owned(pod, "StatefulSet", &set) });
@@ -289,6 +303,7 @@ fn daemon_set(rng: &mut Rng, cluster: &mut Cluster) {
             "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
         },
     });
+
     let mut set = rng.vary(
         set,
         &[
@@ -302,6 +317,7 @@ fn daemon_set(rng: &mut Rng, cluster: &mut Cluster) {
         set = rng.vary(set, &[("/spec/updateStrategy/rollingUpdate/maxSurge", Rng::int_or_percent)]);
     }
     let set = cluster.put(set);
+
     for name in ["agent-a", "agent-b", "agent-c"] {
         let mut pod = pod(rng, name, "agent");
         let failures = rng.choose(&["0", "3", "4294967295"]);
@@ -313,6 +329,7 @@ fn daemon_set(rng: &mut Rng, cluster: &mut Cluster) {
 fn job(rng: &mut Rng, cluster: &mut Cluster) {
     let mut template = template("run", "i");
     template["spec"]["restartPolicy"] = rng.choose(&["Never", "OnFailure"]).into();
+
     let indexed = !rng.next_u64().is_multiple_of(4);
     let mut job = json!({
         "apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": "run", "namespace": "x", "generation": 1},
@@ -327,6 +344,7 @@ fn job(rng: &mut Rng, cluster: &mut Cluster) {
         job["spec"]["backoffLimitPerIndex"] = 1.into();
         job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     }
+
     let job = rng.vary(
         job,
         &[
@@ -339,6 +357,7 @@ fn job(rng: &mut Rng, cluster: &mut Cluster) {
         ],
     );
     let job = cluster.put(job);
+
     for index in ["0", "5", "2147483646", "4294967295"] {
         let mut pod = pod(rng, &format!("run-{index}"), "run");
         pod["metadata"]["annotations"] = json!({
@@ -353,6 +372,7 @@ fn job(rng: &mut Rng, cluster: &mut Cluster) {
 fn cron_job(rng: &mut Rng, cluster: &mut Cluster) {
     let mut template = template("cron", "i");
     template["spec"]["restartPolicy"] = "Never".into();
+
     let cron = json!({
         "apiVersion": "batch/v1", "kind": "CronJob", "metadata": {
             "name": "cron", "namespace": "x", "creationTimestamp": rng.choose(&["0001-01-01T00:00:00Z", "2025-12-31T00:00:00Z"]),
@@ -365,6 +385,7 @@ fn cron_job(rng: &mut Rng, cluster: &mut Cluster) {
             "jobTemplate": {"spec": {"template": template}},
         },
     });
+
     let mut cron = rng.vary(
         cron,
         &[
@@ -376,6 +397,7 @@ fn cron_job(rng: &mut Rng, cluster: &mut Cluster) {
     if rng.next_u64().is_multiple_of(2) {
         cron["status"] = json!({"lastScheduleTime": rng.choose(&["0001-01-01T00:00:00Z", "9999-12-30T00:00:00Z"])});
     }
+
     cluster.put(cron);
 }
 
@@ -405,6 +427,7 @@ fn autoscaler(rng: &mut Rng, cluster: &mut Cluster) {
         },
         "status": {"currentReplicas": 1, "desiredReplicas": 1},
     });
+
     cluster.put(rng.vary(
         autoscaler,
         &[
@@ -435,6 +458,7 @@ fn volumes(rng: &mut Rng, cluster: &mut Cluster) {
         "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "slow"},
         "provisioner": "kubernetes.io/no-provisioner",
     }));
+
     let claim = json!({
         "apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "c", "namespace": "x"},
         "spec": {
@@ -442,6 +466,7 @@ fn volumes(rng: &mut Rng, cluster: &mut Cluster) {
         },
     });
     cluster.put(rng.vary(claim, &[("/spec/resources/requests/storage", Rng::quantity)]));
+
     for name in ["v1", "v2"] {
         let volume = json!({
             "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": name},

@@ -18,6 +18,7 @@ pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
     let spread =
         |when: &str| json!({"maxSkew": 1, "topologyKey": ZONE, "whenUnsatisfiable": when, "labelSelector": selector});
     let weight: fn(&mut Rng) -> Value = |rng| rng.choose(&[1, 100]).into();
+
     for (name, node) in [("a", Some("n0")), ("b", Some("n1")), ("c", None), ("d", None)] {
         let mut pod = template("choosy", "i");
         pod["apiVersion"] = "v1".into();
@@ -26,6 +27,7 @@ pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
         pod["metadata"]["namespace"] = "x".into();
         pod["metadata"]["annotations"] =
             json!({raftsman_api::simulation::RUN_DURATION_ANNOTATION: rng.choose(&["0s", "2562047h", "9000000000h"])});
+
         let larger = json!({"key": SIZE, "operator": rng.choose(&["Gt", "Lt"]), "values": [rng.choose(&SIZES[..2])]});
         let spec = &mut pod["spec"];
         spec["priority"] = 0.into();
@@ -38,6 +40,7 @@ pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
             "nodeAffinity": {PREFERRED: [{"weight": 1, "preference": {"matchExpressions": [larger]}}]},
             "podAffinity": {PREFERRED: [term]}, "podAntiAffinity": {PREFERRED: [term]},
         });
+
         let mut pod = rng.vary(
             pod,
             &[
@@ -53,6 +56,7 @@ pub fn constrained_pods(rng: &mut Rng, cluster: &mut Cluster) {
                 (&format!("/spec/affinity/podAntiAffinity/{PREFERRED}/0/weight"), weight),
             ],
         );
+
         if let Some(node) = node {
             pod["spec"]["nodeName"] = node.into();
         }
@@ -73,16 +77,19 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
         "apiVersion": storage, "kind": "StorageClass", "metadata": {"name": "driven"}, "provisioner": DRIVER,
         "volumeBindingMode": "WaitForFirstConsumer",
     }));
+
     for node in ["n0", "n1"] {
         let driver = json!({"name": DRIVER, "nodeID": node, "allocatable": {"count": 1}});
         let node = json!({"apiVersion": storage, "kind": "CSINode", "metadata": {"name": node}, "spec": {"drivers": [driver]}});
         cluster.put(rng.vary(node, &[("/spec/drivers/0/allocatable/count", Rng::count)]));
     }
+
     let capacity = json!({
         "apiVersion": storage, "kind": "CSIStorageCapacity", "metadata": {"name": "capacity", "namespace": "x"},
         "storageClassName": "driven", "nodeTopology": {}, "capacity": "1Gi", "maximumVolumeSize": "1Gi",
     });
     cluster.put(rng.vary(capacity, &[("/capacity", Rng::quantity), ("/maximumVolumeSize", Rng::quantity)]));
+
     let claim_spec = json!({
         "storageClassName": "driven", "accessModes": ["ReadWriteOncePod"], "resources": {"requests": {"storage": "1Gi"}},
     });
@@ -92,6 +99,7 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
             json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": metadata, "spec": claim_spec});
         rng.vary(claim, &[("/spec/resources/requests/storage", Rng::quantity)])
     };
+
     let mut bound = claim("bound");
     let waiting = claim("waiting");
     bound["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
@@ -99,6 +107,7 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
     bound["status"] = json!({"phase": "Bound"});
     let bound = cluster.put(bound);
     cluster.put(waiting);
+
     let volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume", "metadata": {"name": "driven", "labels": {ZONE: "a"}},
         "spec": {
@@ -109,6 +118,7 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
         "status": {"phase": "Bound"},
     });
     cluster.put(rng.vary(volume, &[("/spec/capacity/storage", Rng::quantity)]));
+
     let volumes = [
         ("bound", json!({"name": "v", "persistentVolumeClaim": {"claimName": "bound"}})),
         ("waiting", json!({"name": "v", "persistentVolumeClaim": {"claimName": "waiting"}})),
@@ -127,6 +137,7 @@ pub fn csi_volumes(rng: &mut Rng, cluster: &mut Cluster) {
 pub fn devices(rng: &mut Rng, cluster: &mut Cluster) {
     let object = |kind: &str, metadata: Value, spec: Value| json!({"apiVersion": "resource.k8s.io/v1", "kind": kind, "metadata": metadata, "spec": spec});
     cluster.put(object("DeviceClass", json!({"name": "any"}), json!({})));
+
     let device = json!({"name": "d", "attributes": {"numa": {"int": 0}}, "capacity": {"memory": {"value": "1"}}});
     let pool = json!({"name": "p", "generation": 1, "resourceSliceCount": 1});
     let slice = json!({"driver": "devices.example.com", "nodeName": "n0", "pool": pool, "devices": [device]});
@@ -139,11 +150,13 @@ pub fn devices(rng: &mut Rng, cluster: &mut Cluster) {
             ("/spec/devices/0/capacity/memory/value", Rng::quantity),
         ],
     ));
+
     let request =
         json!({"name": "r", "exactly": {"deviceClassName": "any", "allocationMode": "ExactCount", "count": 1}});
     let claim =
         object("ResourceClaim", json!({"name": "d", "namespace": "x"}), json!({"devices": {"requests": [request]}}));
     cluster.put(rng.vary(claim, &[("/spec/devices/requests/0/exactly/count", Rng::count)]));
+
     let mut spec = template("computes", "i")["spec"].take();
     spec["resourceClaims"] = json!([{"name": "d", "resourceClaimName": "d"}]);
     cluster.put(

@@ -17,6 +17,7 @@ pub fn addresses(rng: &mut Rng, cluster: &mut Cluster) {
         range["metadata"]["deletionTimestamp"] = rng.choose(&TIMES).into();
     }
     cluster.put(range);
+
     for (name, family, ip) in [("four", "IPv4", "10.96.0.4"), ("six", "IPv6", "fd00:96::6")] {
         let port = rng.choose(&[1, 65_535]);
         cluster.put(json!({

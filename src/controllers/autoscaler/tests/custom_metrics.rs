@@ -83,6 +83,7 @@ fn each_metric_type_queries_its_api_path() {
     let objects = [object_metric("networking.k8s.io/v1", "Ingress", one()), object_metric("v1", "Namespace", one())];
     let [ingress, namespace] = objects;
     let queries = Fixture::with_metrics(1, &[pods_metric(), ingress, namespace, external_metric(one())]).queries();
+
     let formatted =
         queries.iter().map(|query| format!("{:?} {} {:?}", query.api, query.path.join("/"), query.parameters));
     assert_eq!(
@@ -102,11 +103,13 @@ fn pods_metric_treats_missing_and_unready_pods_conservatively() {
     assert_eq!(fixture.round(&[list(&[("web-0", "20"), ("web-1", "30"), ("unrelated", "9k")])]), 5);
     assert_eq!(fixture.status()["currentMetrics"][0]["pods"]["current"], json!({"averageValue": "25"}));
     assert!(fixture.scaling_active_message().ends_with("from pods metric requests"));
+
     assert_eq!(
         Fixture::with_metrics(4, &[pods_metric()]).round(&[list(&[("web-0", "1"), ("web-1", "1")])]),
         3,
         "two count as 10"
     );
+
     let mut fixture = Fixture::with_metrics(2, &[pods_metric()]);
     fixture.cluster.edit(&Key::new(&PODS, "x", "web-1"), |pod| set(pod, "status.phase", "Pending"));
     assert_eq!(fixture.round(&[list(&[("web-0", "20"), ("web-1", "500")])]), 2, "one counts as 0");
@@ -119,20 +122,24 @@ fn value_and_average_value_targets() {
     assert_eq!(fixture.round(&[list(&[("main", "105")])]), 3, "within the tolerance");
     assert_eq!(fixture.round(&[list(&[("main", "200")])]), 4, "twice the two that are ready");
     assert_eq!(fixture.status()["currentMetrics"][0]["object"]["current"], json!({"value": "200"}));
+
     assert_eq!(
         Fixture::with_metrics(3, &[object_metric("v1", "Service", target("AverageValue", "30"))])
             .round(&[list(&[("", "200")])]),
         7
     );
+
     assert_eq!(
         Fixture::with_metrics(2, &[external_metric(target("Value", "10"))]).round(&[list(&[("", "10"), ("", "15")])]),
         5
     );
+
     let mut fixture = Fixture::with_metrics(2, &[external_metric(target("AverageValue", "10"))]);
     assert_eq!(fixture.round(&[list(&[("", "30"), ("", "1500m")])]), 4);
     assert_eq!(fixture.status()["currentMetrics"][0]["external"]["current"], json!({"averageValue": "15750m"}));
     let description = "waiting(&LabelSelector{MatchLabels:map[string]string{queue: a,},MatchExpressions:[]LabelSelectorRequirement{},})";
     assert!(fixture.scaling_active_message().ends_with(description), "{}", fixture.scaling_active_message());
+
     assert_eq!(
         Fixture::with_metrics(2, &[external_metric(target("AverageValue", "1m"))])
             .round(&[list(&[("", "9E"), ("", "9E")])]),

@@ -23,6 +23,7 @@ impl Fixture {
             "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web", "namespace": "x"},
             "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": "web"}}, "template": {"spec": {"containers": []}}},
         }));
+
         let cpu = json!({"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}});
         let mut autoscaler = json!({
             "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "web", "namespace": "x"},
@@ -33,9 +34,11 @@ impl Fixture {
         });
         spec.as_object().unwrap().iter().for_each(|(field, value)| autoscaler["spec"][field] = value.clone());
         let key = cluster.put(autoscaler).key.clone();
+
         let table = Arc::new(UsageTable::default());
         let adapter_metrics = Arc::new(AdapterMetrics::default());
         let controller = HpaController::new(table.clone(), adapter_metrics.clone());
+
         let mut fixture = Self { cluster, controller, table, adapter_metrics, key };
         fixture.cluster.advance(3600);
         fixture
@@ -48,6 +51,7 @@ impl Fixture {
         for name in self.cluster.names(&PODS) {
             self.cluster.remove(&Key::new(&PODS, "x", &name));
         }
+
         let mut all = Vec::new();
         for (number, usage) in usage.iter().enumerate() {
             let requests = json!({"requests": {"cpu": "500m", "memory": "100Mi"}});
@@ -60,6 +64,7 @@ impl Fixture {
                     {"type": "Ready", "status": "True", "lastTransitionTime": started},
                 ]},
             }));
+
             let cpu = u64::try_from(*usage).unwrap_or(0) * 1_000_000;
             let containers = vec![ContainerUsage { name: "c".to_owned(), cpu, memory: 50 << 20 }];
             if *usage >= 0 {
@@ -67,6 +72,7 @@ impl Fixture {
                 all.push((pod.meta.uid.to_string(), PodUsage { time: self.cluster.time, window, containers }));
             }
         }
+
         self.table.replace(all);
     }
 
@@ -80,14 +86,17 @@ impl Fixture {
     /// Status and reason of a condition.
     pub fn condition(&self, kind: &str) -> String {
         let autoscaler = self.cluster.json(&self.key);
-        let found = autoscaler.list("status.conditions").iter().find(|condition| condition.text("type") == kind);
-        found.map(|found| format!("{} {}", found.text("status"), found.text("reason"))).unwrap_or_default()
+        let condition = autoscaler.list("status.conditions").iter().find(|condition| condition.text("type") == kind);
+        condition
+            .map(|condition| format!("{} {}", condition.text("status"), condition.text("reason")))
+            .unwrap_or_default()
     }
 }
 
 #[test]
 fn scales_up_immediately_and_down_after_stabilization() {
     let mut fixture = Fixture::new(2, json!({}));
+
     fixture.set_pods(&[375, 375]);
     assert_eq!(fixture.step(), 3, "75% utilization with a target of 50%");
     let autoscaler = fixture.cluster.json(&fixture.key);
@@ -96,15 +105,20 @@ fn scales_up_immediately_and_down_after_stabilization() {
     assert_eq!(current, &json!({"averageUtilization": 75, "averageValue": "375m"}));
     assert_eq!(fixture.condition("AbleToScale"), "True SucceededRescale");
     assert_eq!(fixture.condition("ScalingActive"), "True ValidMetricFound");
+
     fixture.set_pods(&[260, 260, 260]);
     assert_eq!(fixture.step(), 3, "within the tolerance");
     assert_eq!(fixture.condition("AbleToScale"), "True ReadyForNewScale");
+
     fixture.set_pods(&[2500, 2500, 2500]);
     assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (6, "True ScaleUpLimit"));
+
     fixture.set_pods(&[2500; 6]);
     assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (10, "True TooManyReplicas"));
+
     fixture.set_pods(&[0; 10]);
     assert_eq!((fixture.step(), fixture.condition("AbleToScale").as_str()), (10, "True ScaleDownStabilized"));
+
     fixture.cluster.advance(300);
     assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (1, "True TooFewReplicas"));
 }
@@ -115,22 +129,27 @@ fn behavior_policies_limit_the_scaling_rate() {
     let up = json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Min", "policies": [policy("Pods", 2), policy("Percent", 100)]});
     let down = json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Max", "policies": [policy("Pods", 3)]});
     let mut fixture = Fixture::new(4, json!({"behavior": {"scaleUp": up, "scaleDown": down}}));
+
     fixture.set_pods(&[2500; 4]);
     assert_eq!(fixture.step(), 6);
+
     fixture.set_pods(&[2500; 6]);
     assert_eq!(
         (fixture.step(), fixture.condition("ScalingLimited").as_str()),
         (6, "True ScaleUpLimit"),
         "two a minute"
     );
+
     fixture.cluster.advance(60);
     assert_eq!(fixture.step(), 8);
+
     fixture.cluster.advance(60);
     fixture.set_pods(&[0; 8]);
     fixture.step();
     fixture.cluster.advance(60);
     fixture.set_pods(&[0; 8]);
     assert_eq!((fixture.step(), fixture.condition("ScalingLimited").as_str()), (5, "True ScaleDownLimit"));
+
     fixture.set_scale_down_rules(
         json!({"stabilizationWindowSeconds": 0, "selectPolicy": "Disabled", "policies": [policy("Pods", 3)]}),
     );
@@ -164,6 +183,7 @@ fn scaling_problems_are_reported_in_conditions() {
         Fixture::new(2, json!({"scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": "gone"}}));
     fixture.step();
     assert_eq!(fixture.condition("AbleToScale"), "False FailedGetScale");
+
     let mut fixture = Fixture::new(2, json!({}));
     let mut other = fixture.cluster.json(&fixture.key);
     set(&mut other, "metadata.name", "rival");
@@ -172,8 +192,10 @@ fn scaling_problems_are_reported_in_conditions() {
     fixture.set_pods(&[2500, 2500]);
     assert_eq!((fixture.step(), fixture.condition("ScalingActive").as_str()), (2, "False AmbiguousSelector"));
     assert!(fixture.cluster.view().list(&EVENTS, None).count() > 0);
+
     let mut fixture = Fixture::new(0, json!({}));
     assert_eq!((fixture.step(), fixture.condition("ScalingActive").as_str()), (0, "False ScalingDisabled"));
+
     let mut fixture = Fixture::new(12, json!({}));
     assert_eq!(fixture.step(), 10);
 }
@@ -203,6 +225,7 @@ fn planning_all_hpas_of_a_namespace_takes_linear_work() {
     let mut fixture = Fixture::new(1, json!({}));
     fixture.set_pods(&[250]);
     let Fixture { mut cluster, controller, key, .. } = fixture;
+
     for name in (1..100).map(|number| format!("app-{number}")) {
         let deployment = Key::new(&DEPLOYMENTS, "x", "web");
         let pod = Key::new(&PODS, "x", "web-0");
@@ -210,12 +233,14 @@ fn planning_all_hpas_of_a_namespace_takes_linear_work() {
         put_copy(&mut cluster, &pod, &name, |copy| set(copy, "metadata.labels.app", &*name));
         put_copy(&mut cluster, &key, &name, |copy| set(copy, "spec.scaleTargetRef.name", &*name));
     }
+
     let now = cluster.now();
     let view = cluster.view();
     target::LOOKUPS.set(0);
     for key in controller.all_keys(&view) {
         assert!(!controller.plan(&view, &key, &now).to_string().contains("AmbiguousSelector"));
     }
+
     // For each HPA: the first indexing, its own entry, the plan, and the check for other HPAs.
     assert_eq!((target::LOOKUPS.get(), controller.pods.scans()), (400, 1));
 }

@@ -57,6 +57,7 @@ fn background_deletion_removes_all_descendants() {
 fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String> {
     let mut queue = Vec::<Key>::new();
     let mut gone = Vec::new();
+
     loop {
         let view = cluster.view();
         for change in view.changes_after(&objects::CONFIG_MAPS, cursor).unwrap() {
@@ -64,9 +65,11 @@ fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String>
             gone.extend(change.deleted.then(|| change.key().name().to_owned()));
         }
         cursor = view.revision();
+
         if queue.is_empty() {
             return gone;
         }
+
         random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
         let key = queue.swap_remove(usize::try_from(random >> 33).unwrap() % queue.len());
         cluster.step(&GarbageCollector, &key);
@@ -142,6 +145,7 @@ fn ownership_cycles_do_not_deadlock() {
             let uid = format!("uid-{owner}");
             cluster.put(object(&name(at), &[(owner.as_str(), uid.as_str(), true)]));
         }
+
         let cursor = cluster.state.revision();
         delete_owner(&mut cluster, Propagation::Foreground);
         drive(&mut cluster, cursor, order);
@@ -191,16 +195,19 @@ proptest! {
             owners.dedup();
             owners
         };
+
         for at in 0..12 {
             let owned: Vec<_> = owners(at).iter().map(|o| (format!("o{o:02}"), format!("uid-o{o:02}"))).collect();
             let owned: Vec<_> = owned.iter().map(|(name, uid)| (name.as_str(), uid.as_str(), true)).collect();
             cluster.put(object(&format!("o{at:02}"), &owned));
         }
+
         let cursor = cluster.state.revision();
         for at in &deleted {
             cluster.remove(&key(&format!("o{at:02}")));
         }
         drive(&mut cluster, cursor, order);
+
         let mut left = Vec::new();
         for at in 0..12 {
             let owners = owners(at);
@@ -209,6 +216,7 @@ proptest! {
                 left.push(at);
             }
         }
+
         let left: Vec<String> = left.iter().map(|at| format!("o{at:02}")).collect();
         prop_assert_eq!(names(&cluster), left);
     }
@@ -263,6 +271,7 @@ fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
         let metadata = json!({"name": "w", "namespace": "x", "uid": "uid-w"});
         cluster.put(json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": metadata}));
         cluster.put(owned_by_widget("dependent", "example.com/v1"));
+
         cluster.delete(cluster.json(&crd), None, None);
         cluster.settle(&[&CrdController]);
         if collector_works {
@@ -271,6 +280,7 @@ fn a_crd_stays_until_the_dependents_of_its_objects_are_collected() {
         } else {
             cluster.advance(300);
         }
+
         cluster.settle(&[&CrdController]);
         assert!(cluster.view().get(&crd).is_none());
     }
@@ -284,15 +294,18 @@ fn dependents_of_live_owners_are_never_queued() {
         cluster.put(json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}))
     };
     let owned_by = |uid: &str| json!([{"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid}]);
+
     let owner = put("x", "owner", json!([]));
     let dangling = put("x", "dangling", owned_by("gone"));
     let foreign = put("y", "foreign", owned_by(&owner.meta.uid));
     for number in 0..10 {
         put("x", &format!("settled-{number}"), owned_by(&owner.meta.uid));
     }
+
     let view = cluster.view();
     let expected = [dangling.key.clone(), foreign.key.clone()];
     assert_eq!(GarbageCollector.all_keys(&view), expected);
+
     let changes = view.changes_after(&objects::CONFIG_MAPS, 0).unwrap();
     let affected: Vec<Key> = changes.flat_map(|change| GarbageCollector.affected_keys(change, &view)).collect();
     assert_eq!(affected, expected);
@@ -308,6 +321,7 @@ fn dependents_of_a_terminating_owner_are_queued_only_when_it_starts_to_wait() {
         let change = view.changes_after(&objects::CONFIG_MAPS, cursor).unwrap().next().unwrap();
         GarbageCollector.affected_keys(change, &view).contains(&key("child"))
     };
+
     assert!(!queues_child("finalizers", json!(["example.com/hold"])));
     assert!(queues_child("deletionTimestamp", json!("2026-01-02T03:04:05Z")));
     assert!(queues_child("finalizers", json!(["example.com/hold", FOREGROUND])));

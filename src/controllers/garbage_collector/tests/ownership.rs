@@ -56,12 +56,14 @@ fn no_controller_counts_a_dependent_of_another_namespace() {
         (&DeploymentController::default(), workload("apps/v1", "Deployment"), workload("apps/v1", "ReplicaSet")),
         (&CronJobController, workload("batch/v1", "CronJob"), workload("batch/v1", "Job")),
     ];
+
     let mut affected = Vec::new();
     for (controller, owner, dependent) in cases {
         let mut cluster = Cluster::default();
         cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
         let owner = cluster.put(owner);
         cluster.settle(&[controller]);
+
         let now = cluster.now();
         let before = controller.plan(&cluster.view(), &owner.key, &now);
         cluster.put(foreign(dependent, &owner));
@@ -70,6 +72,7 @@ fn no_controller_counts_a_dependent_of_another_namespace() {
             affected.push(format!("{}: {after}", controller.name()));
         }
     }
+
     assert!(affected.is_empty(), "{affected:#?}");
 }
 

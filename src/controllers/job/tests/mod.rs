@@ -20,6 +20,7 @@ fn pods_are_counted_until_the_job_completes() {
     assert!(pod.text("metadata.name").starts_with("sum-"));
     assert_eq!((fixture.count("active"), fixture.count("ready")), (2, 0));
     assert_eq!(fixture.status().text("startTime"), "2026-01-02T03:04:05Z");
+
     for left in [2, 1, 0] {
         let key = fixture.active()[0].clone();
         fixture.run(&key);
@@ -28,15 +29,18 @@ fn pods_are_counted_until_the_job_completes() {
         fixture.settle();
         assert_eq!(fixture.active().len(), left.min(2));
     }
+
     assert_eq!(fixture.conditions(), COMPLETE);
     assert_eq!((fixture.count("succeeded"), fixture.count("failed"), fixture.count("active")), (3, 0, 0));
     assert_eq!(fixture.status().text("completionTime"), "2026-01-02T03:04:05Z");
     assert_eq!(fixture.status().at("uncountedTerminatedPods"), &json!({}));
     assert!(fixture.pods().iter().all(|key| fixture.cluster.json(key).list("metadata.finalizers").is_empty()));
+
     let view = fixture.cluster.view();
     let has_event =
         view.list(&EVENTS, None).any(|event| fixture.cluster.json(&event.key).text("reason") == "Completed");
     assert!(has_event);
+
     fixture.settle();
     assert_eq!(fixture.pods().len(), 3, "its pods stay for their logs");
 }
@@ -73,11 +77,13 @@ fn a_work_queue_is_done_when_one_succeeds_and_the_rest_have_ended() {
 fn failures_back_off_and_fail_the_job_at_the_limit() {
     let mut fixture = Fixture::new(json!({"backoffLimit": 2}));
     fixture.settle();
+
     for (failures, wait) in [(1, 10), (2, 20)] {
         let key = fixture.active()[0].clone();
         fixture.finish(&key, 1);
         fixture.settle();
         assert_eq!((fixture.count("failed"), fixture.active().len()), (failures, 0));
+
         let key = fixture.key.clone();
         let plan = fixture.cluster.step(&JobController, &key);
         assert_eq!(plan.requeue_after, Some(Duration::from_secs(wait)));
@@ -85,6 +91,7 @@ fn failures_back_off_and_fail_the_job_at_the_limit() {
         fixture.settle();
         assert_eq!(fixture.active().len(), 1);
     }
+
     let key = fixture.active()[0].clone();
     fixture.finish(&key, 1);
     fixture.settle();
@@ -101,6 +108,7 @@ fn restarts_in_place_count_against_the_limit() {
     fixture.settle();
     let key = fixture.active()[0].clone();
     fixture.run(&key);
+
     for (restarts, finished) in [(1, false), (2, true)] {
         fixture.cluster.edit(&key, |pod| {
             let container = json!({"name": "c", "image": "", "imageID": "", "ready": true, "restartCount": restarts});
@@ -109,6 +117,7 @@ fn restarts_in_place_count_against_the_limit() {
         fixture.settle();
         assert_eq!(!fixture.conditions().is_empty(), finished, "{restarts}");
     }
+
     fixture.finish_terminating();
     fixture.settle();
     assert_eq!((fixture.conditions(), fixture.count("failed")), (failed("BackoffLimitExceeded").to_vec(), 1));
@@ -119,12 +128,15 @@ fn deadline_terminates_running_pods() {
     let mut fixture = Fixture::new(json!({"activeDeadlineSeconds": 60, "parallelism": 2, "completions": 2}));
     fixture.settle();
     fixture.active().iter().for_each(|key| fixture.run(key));
+
     let key = fixture.key.clone();
     assert_eq!(fixture.cluster.step(&JobController, &key).requeue_after, Some(Duration::from_secs(60)));
+
     fixture.cluster.advance(60);
     fixture.settle();
     assert_eq!(fixture.conditions(), ["FailureTarget:DeadlineExceeded"], "its pods are still terminating");
     assert_eq!((fixture.count("active"), fixture.count("terminating")), (0, 2));
+
     fixture.finish_terminating();
     fixture.settle();
     assert_eq!(fixture.conditions(), failed("DeadlineExceeded"));
@@ -139,15 +151,18 @@ fn suspended_job_has_no_pods_and_restarts_on_resume() {
         (fixture.pods().len(), fixture.conditions(), fixture.status().has("startTime")),
         (0, vec!["Suspended:JobSuspended".into()], false)
     );
+
     fixture.cluster.advance(5);
     let key = fixture.key.clone();
     fixture.cluster.edit(&key, |job| set(job, "spec.suspend", false));
     fixture.settle();
     assert_eq!((fixture.active().len(), fixture.status().text("startTime")), (2, "2026-01-02T03:04:10Z"));
+
     fixture.active().iter().for_each(|key| fixture.run(key));
     fixture.cluster.edit(&key, |job| set(job, "spec.suspend", true));
     fixture.settle();
     assert_eq!((fixture.active().len(), fixture.count("terminating")), (0, 2));
+
     fixture.finish_terminating();
     fixture.settle();
     assert_eq!((fixture.pods().len(), fixture.count("failed")), (0, 0), "suspended pods do not count as failed");
@@ -173,17 +188,20 @@ fn pods_that_a_suspension_deleted_cause_no_backoff() {
 fn deadline_counts_from_the_resume() {
     let mut fixture = Fixture::new(json!({"activeDeadlineSeconds": 60}));
     fixture.settle();
+
     fixture.cluster.advance(10);
     let key = fixture.key.clone();
     fixture.cluster.edit(&key, |job| set(job, "spec.suspend", true));
     fixture.settle();
     assert!(!fixture.status().has("startTime"), "a suspended job has not started");
+
     fixture.cluster.advance(60);
     fixture.cluster.edit(&key, |job| set(job, "spec.suspend", false));
     fixture.settle();
     assert_eq!((fixture.conditions(), fixture.active().len()), (vec![], 1));
     assert_eq!(fixture.status().text("startTime"), "2026-01-02T03:05:15Z");
     assert_eq!(fixture.cluster.step(&JobController, &key).requeue_after, Some(Duration::from_secs(60)));
+
     fixture.cluster.advance(60);
     fixture.settle();
     assert_eq!(fixture.conditions()[0], "FailureTarget:DeadlineExceeded");
@@ -210,8 +228,10 @@ fn a_job_of_another_controller_is_left_alone() {
             },
             "spec": {"containers": []}, "status": {"phase": "Failed"},
         }));
+
         fixture.cluster.advance(10);
         fixture.settle();
+
         let finalizers =
             fixture.cluster.json(&fixture.pods()[fixture.pods().len() - 1]).list("metadata.finalizers").len();
         let expected = if is_managed { (2, 0, true) } else { (1, 1, false) };
@@ -226,6 +246,7 @@ fn terminating_pod_is_replaced_according_to_the_policy() {
         fixture.settle();
         let key = fixture.active()[0].clone();
         fixture.run(&key);
+
         let pod = fixture.cluster.json(&key);
         fixture.cluster.delete(pod, None, None);
         fixture.settle();
@@ -236,6 +257,7 @@ fn terminating_pod_is_replaced_according_to_the_policy() {
             (usize::from(immediately), i64::from(immediately)),
             "{policy}"
         );
+
         fixture.finish_terminating();
         fixture.settle();
         fixture.cluster.advance(10);
@@ -290,8 +312,10 @@ fn deleting_a_job_queues_the_orphans_it_selected() {
     };
     let mine = fixture.cluster.put(orphan("mine", "sum")).key.clone();
     fixture.cluster.put(orphan("other", "else"));
+
     let before = fixture.cluster.view().revision();
     fixture.cluster.remove(&fixture.key.clone());
+
     let view = fixture.cluster.view();
     let change = view.changes_after(&JOBS, before).unwrap().next().unwrap();
     assert_eq!(JobController.affected_keys(change, &view), [mine]);
@@ -308,9 +332,11 @@ fn orphans_are_adopted_and_tracked() {
                 "spec": {"containers": []}, "status": {"phase": "Succeeded"},
             }));
         }
+
         fixture.settle();
         assert_eq!((fixture.pods().len(), fixture.count("succeeded")), (names.len(), i64::from(too_many) + 1));
         assert_eq!(fixture.conditions(), COMPLETE);
+
         let view = fixture.cluster.view();
         let has_event = |event: &Arc<Object>| fixture.cluster.json(&event.key).text("reason") == "TooManySucceededPods";
         assert_eq!(view.list(&EVENTS, None).any(has_event), too_many);

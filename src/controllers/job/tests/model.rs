@@ -114,6 +114,7 @@ impl Model {
             Step::Advance => self.fixture.cluster.advance(700),
             Step::Gc => self.fixture.cluster.settle(&[&pod_gc()]),
         }
+
         self.check();
     }
 
@@ -122,6 +123,7 @@ impl Model {
         if pod.text("status.phase") != "Running" {
             return;
         }
+
         let uid = pod.text("metadata.uid").to_owned();
         let tracked = !pod.list("metadata.finalizers").is_empty();
         if pod.has("metadata.deletionTimestamp") || !tracked {
@@ -132,12 +134,14 @@ impl Model {
         } else {
             self.failed.insert(uid);
         }
+
         self.fixture.finish(key, if succeeded { 0 } else { 1 });
     }
 
     /// Invariant: nothing is counted twice, and everything counted has happened.
     fn check(&self) {
         let status = self.fixture.status();
+
         let succeeded_count = self.fixture.count("succeeded");
         if self.indexed {
             let indexes: BTreeSet<&String> = self.succeeded.values().collect();
@@ -148,6 +152,7 @@ impl Model {
         } else {
             assert!(succeeded_count <= i64::try_from(self.succeeded.len() + self.deleted.len()).unwrap(), "{status}");
         }
+
         let failed_count = self.fixture.count("failed");
         assert!(failed_count <= i64::try_from(self.failed.len() + self.deleted.len()).unwrap(), "{status}");
     }
@@ -169,9 +174,11 @@ proptest! {
         let mut model = Model {
             fixture, indexed, succeeded: BTreeMap::new(), failed: BTreeSet::new(), deleted: BTreeSet::new(),
         };
+
         for step in steps {
             model.apply(step);
         }
+
         model.apply(Step::Parallelism(3));
         model.apply(Step::Suspend(false));
         for _ in 0..60 {
@@ -183,6 +190,7 @@ proptest! {
                     model.deleted.insert(pod.text("metadata.uid").to_owned());
                 }
             }
+
             model.fixture.finish_terminating();
             for key in model.fixture.active() {
                 model.fixture.run(&key);
@@ -190,6 +198,7 @@ proptest! {
             }
             model.check();
         }
+
         model.fixture.settle();
         // A Job whose last pod finishes while suspended completes without resuming.
         let mut conditions = model.fixture.conditions();
@@ -197,18 +206,20 @@ proptest! {
         prop_assert_eq!(conditions, COMPLETE);
         prop_assert!(model.fixture.count("succeeded") >= completions);
         prop_assert!(model.fixture.status().list("uncountedTerminatedPods.succeeded").is_empty());
+
         if indexed {
             prop_assert_eq!(model.fixture.count("succeeded"), completions, "each index once");
         } else {
             // Every pod that succeeded by itself is counted; deleted pods may or may not be.
             let min = model.succeeded.len();
             let max = model.succeeded.len() + model.deleted.len();
-            let found = usize::try_from(model.fixture.count("succeeded")).unwrap();
-            prop_assert!((min..=max).contains(&found), "{} not in {}..={}", found, min, max);
+            let succeeded_count = usize::try_from(model.fixture.count("succeeded")).unwrap();
+            prop_assert!((min..=max).contains(&succeeded_count), "{} not in {}..={}", succeeded_count, min, max);
         }
+
         let min = model.failed.len();
         let max = model.failed.len() + model.deleted.len();
-        let found = usize::try_from(model.fixture.count("failed")).unwrap();
-        prop_assert!((min..=max).contains(&found), "failed: {} not in {}..={}", found, min, max);
+        let failed_count = usize::try_from(model.fixture.count("failed")).unwrap();
+        prop_assert!((min..=max).contains(&failed_count), "failed: {} not in {}..={}", failed_count, min, max);
     }
 }

@@ -10,19 +10,23 @@ fn each_index_completes_once() {
     let mut fixture = Fixture::new(json!({"completionMode": "Indexed", "completions": 5, "parallelism": 3}));
     fixture.settle();
     assert_eq!(fixture.indexes(), ["0", "1", "2"]);
+
     let pod = fixture.cluster.json(&fixture.active()[0]);
     assert!(pod.text("metadata.name").starts_with("sum-0-"));
     assert_eq!(pod.text("spec.hostname"), "sum-0");
     assert_eq!(pod.list("spec.containers")[0]["env"][0]["name"], "JOB_COMPLETION_INDEX");
     assert_eq!(pod["metadata"]["labels"][job_pods::COMPLETION_INDEX], "0");
+
     fixture.finish_index("1", 0);
     assert_eq!(
         (fixture.indexes(), fixture.status().text("completedIndexes")),
         (vec!["0".into(), "2".into(), "3".into()], "1")
     );
+
     fixture.finish_index("2", 0);
     fixture.finish_index("3", 0);
     assert_eq!(fixture.status().text("completedIndexes"), "1-3");
+
     // A failed index is retried.
     fixture.cluster.advance(1);
     fixture.finish_index("4", 1);
@@ -30,6 +34,7 @@ fn each_index_completes_once() {
     fixture.cluster.advance(10);
     fixture.settle();
     assert_eq!(fixture.indexes(), ["0", "4"]);
+
     fixture.finish_index("0", 0);
     fixture.finish_index("4", 0);
     assert_eq!(
@@ -47,20 +52,24 @@ fn each_index_has_its_own_limit() {
     });
     let mut fixture = Fixture::new(spec);
     fixture.settle();
+
     fixture.finish_index("0", 1);
     assert_eq!(
         (fixture.indexes(), fixture.count("failed")),
         (vec!["1".to_owned()], 0),
         "the pod is not counted until it is replaced"
     );
+
     fixture.cluster.advance(10);
     fixture.settle();
     let second =
         fixture.cluster.json(&fixture.active().into_iter().find(|key| key.name().starts_with("sum-0")).unwrap());
     assert_eq!(second.at("metadata.annotations")["batch.kubernetes.io/job-index-failure-count"], "1");
     assert_eq!(fixture.count("failed"), 1);
+
     fixture.finish_index("0", 1);
     assert_eq!((fixture.indexes(), fixture.status().text("failedIndexes")), (vec!["1".to_owned()], "0"));
+
     fixture.finish_index("1", 0);
     assert_eq!(fixture.conditions(), failed("FailedIndexes"));
     assert_eq!(
@@ -78,6 +87,7 @@ fn failure_policy_ignores_or_fails_the_job() {
     let mut fixture =
         Fixture::new(json!({"podFailurePolicy": policy, "podReplacementPolicy": "Failed", "backoffLimit": 0}));
     fixture.settle();
+
     let key = fixture.active()[0].clone();
     fixture.cluster.edit(&key, |pod| {
         set(pod, "status.conditions", json!([{"type": "DisruptionTarget", "status": "True"}]));
@@ -86,6 +96,7 @@ fn failure_policy_ignores_or_fails_the_job() {
     fixture.settle();
     assert_eq!((fixture.count("failed"), fixture.conditions().len()), (0, 0), "ignored");
     assert!(fixture.cluster.json(&key).list("metadata.finalizers").is_empty());
+
     fixture.cluster.advance(10);
     fixture.settle();
     let key = fixture.active()[0].clone();
@@ -107,8 +118,10 @@ fn fail_index_rule_fails_the_index_immediately() {
     });
     let mut fixture = Fixture::new(spec);
     fixture.settle();
+
     fixture.finish_index("0", 7);
     assert_eq!((fixture.status().text("failedIndexes"), fixture.conditions().len()), ("0", 0));
+
     fixture.finish_index("1", 7);
     fixture.finish_terminating();
     fixture.settle();
@@ -123,11 +136,14 @@ fn success_policy_completes_the_job_early() {
     let mut fixture = Fixture::new(spec);
     fixture.settle();
     fixture.active().iter().for_each(|key| fixture.run(key));
+
     fixture.finish_index("1", 0);
     fixture.finish_index("2", 0);
     assert_eq!(fixture.conditions().len(), 0);
+
     fixture.finish_index("3", 0);
     assert_eq!(fixture.conditions(), ["SuccessCriteriaMet:SuccessPolicy"], "the other pods are still terminating");
+
     fixture.finish_terminating();
     fixture.settle();
     assert_eq!(fixture.conditions(), ["SuccessCriteriaMet:SuccessPolicy", "Complete:SuccessPolicy"]);
@@ -143,6 +159,7 @@ fn a_rule_for_success_may_name_indexes_or_a_count_alone() {
         let spec = json!({"completionMode": "Indexed", "completions": 4, "parallelism": 4, "successPolicy": policy});
         let mut fixture = Fixture::new(spec);
         fixture.settle();
+
         for index in ends {
             assert_eq!(fixture.conditions().len(), 0, "{rule} before {index}");
             fixture.finish_index(index, 0);
@@ -159,6 +176,7 @@ fn first_matching_failure_rule_wins() {
     ]});
     let mut fixture = Fixture::new(json!({"podFailurePolicy": policy, "podReplacementPolicy": "Failed"}));
     fixture.settle();
+
     for (code, expected) in [(1, vec![]), (2, failed("PodFailurePolicy").to_vec())] {
         let key = fixture.active()[0].clone();
         fixture.finish(&key, code);
@@ -175,6 +193,7 @@ fn an_indexed_job_grows_and_shrinks() {
     fixture.settle();
     fixture.finish_index("0", 0);
     fixture.finish_index("3", 0);
+
     let resize = |fixture: &mut Fixture, size: i64| {
         let key = fixture.key.clone();
         fixture.cluster.edit(&key, |job| {
@@ -183,11 +202,14 @@ fn an_indexed_job_grows_and_shrinks() {
         });
         fixture.settle();
     };
+
     resize(&mut fixture, 2);
     assert_eq!((fixture.indexes(), fixture.status().text("completedIndexes")), (vec!["1".to_owned()], "0"));
     assert_eq!((fixture.count("succeeded"), fixture.count("failed")), (1, 0), "indexes beyond completions are dropped");
+
     resize(&mut fixture, 5);
     assert_eq!(fixture.indexes(), ["1", "2", "3", "4"]);
+
     for index in ["1", "2", "3", "4"] {
         fixture.finish_index(index, 0);
     }

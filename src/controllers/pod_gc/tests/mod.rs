@@ -17,6 +17,7 @@ fn pod(name: &str, node: Option<&str>, deleting: bool, phase: &str) -> Value {
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "x"},
         "spec": {"containers": []}, "status": {"phase": phase},
     });
+
     if let Some(node) = node {
         pod["spec"]["nodeName"] = node.into();
     }
@@ -24,6 +25,7 @@ fn pod(name: &str, node: Option<&str>, deleting: bool, phase: &str) -> Value {
         pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         pod["metadata"]["deletionGracePeriodSeconds"] = 30.into();
     }
+
     pod
 }
 
@@ -46,6 +48,7 @@ fn deletes_only_orphaned_and_unscheduled_terminating_pods() {
         }
         cluster.put(pod);
     }
+
     cluster.advance(40);
     cluster.settle(&[&PodGc { fencing_deadline: Duration::from_secs(60), ..controller(0) }]);
     assert_eq!(cluster.names(&PODS), ["kept", "kept-ending", "kept-fenced", "kept-waiting"]);
@@ -57,6 +60,7 @@ fn deleted_live_node_has_time_to_register_again() {
     let heartbeats = Arc::new(crate::HeartbeatTable::default());
     let controller = PodGc { heartbeats: heartbeats.clone(), ..controller(0) };
     cluster.put(pod("p", Some("n1"), false, "Running"));
+
     cluster.advance(3600);
     heartbeats.record("n1", cluster.mono);
     cluster.advance(39);
@@ -64,10 +68,12 @@ fn deleted_live_node_has_time_to_register_again() {
     let plan = cluster.step(&controller, &key);
     assert!(plan.is_empty(), "{plan}");
     assert_eq!(plan.requeue_after, Some(Duration::from_secs(1)));
+
     // A pod bound to a node that has not registered yet.
     cluster.advance(3600);
     let early = cluster.put(pod("early", Some("n3"), false, "Pending")).key.clone();
     assert_eq!(cluster.step(&controller, &early).requeue_after, Some(QUARANTINE_PERIOD));
+
     let plan = cluster.step(&controller, &key).to_string();
     assert!(plan.contains("DeletionByPodGC") && plan.contains("Failed"), "{plan}");
     assert_eq!(cluster.names(&PODS), ["early"]);
@@ -85,6 +91,7 @@ fn pods_with_finalizers_are_failed_unless_their_node_may_be_alive() {
         pod["metadata"]["finalizers"] = json!(["batch.kubernetes.io/job-tracking"]);
         cluster.put(pod);
     }
+
     let controller = self::controller(0);
     cluster.advance(40);
     cluster.settle(&[&controller]);
@@ -92,6 +99,7 @@ fn pods_with_finalizers_are_failed_unless_their_node_may_be_alive() {
     assert_eq!(["gone", "nowhere", "silent"].map(|name| phase(&cluster, name)), ["Failed", "Failed", "Running"]);
     let gone = cluster.json(&Key::new(&PODS, "x", "gone"));
     assert_eq!(gone["status"]["conditions"][0]["reason"], "DeletionByPodGC");
+
     // The out-of-service taint asserts that the node's pods have stopped.
     cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
         node["spec"]["taints"] = json!([{"key": fencing::OUT_OF_SERVICE, "effect": "NoExecute"}]);
@@ -110,10 +118,12 @@ fn deletes_pods_of_nodes_unseen_since_a_restore() {
             "metadata": {"name": name, "namespace": "kube-node-lease"},
         }));
     }
+
     let floor = cluster.state.revision() + 1000;
     let ops = vec![raftsman_state::Op::BeginEpoch { revision: floor, epoch: 7 }];
     cluster.state.apply(1, &raftsman_state::Txn { ops, ..raftsman_state::Txn::default() });
     cluster.edit(&Key::new(&LEASES, "kube-node-lease", "n3"), |lease| lease["spec"]["holderIdentity"] = "n3".into());
+
     for name in ["n1", "n2", "n3"] {
         cluster.put(pod(&format!("on-{name}"), Some(name), true, "Running"));
     }
@@ -121,12 +131,15 @@ fn deletes_pods_of_nodes_unseen_since_a_restore() {
     set["metadata"]["ownerReferences"] =
         json!([{"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "set", "uid": "s", "controller": true}]);
     cluster.put(set);
+
     let heartbeats = Arc::new(crate::HeartbeatTable::default());
     let controller = PodGc { heartbeats: heartbeats.clone(), ..controller(0) };
+
     cluster.advance(39);
     heartbeats.record("n1", cluster.mono);
     cluster.settle(&[&controller]);
     assert_eq!(cluster.names(&PODS), ["on-n1", "on-n2", "on-n3", "set-0"], "the nodes may still come back");
+
     cluster.advance(1);
     cluster.settle(&[&controller]);
     // n3 is silent but sent a heartbeat after the restore; the StatefulSet's pod is not known to have stopped.
@@ -141,14 +154,18 @@ fn the_out_of_service_taint_releases_pods_of_a_node_that_is_silent_since_a_resto
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": "n1", "namespace": "kube-node-lease"},
     }));
+
     let ops = vec![raftsman_state::Op::BeginEpoch { revision: cluster.state.revision() + 1000, epoch: 7 }];
     cluster.state.apply(1, &raftsman_state::Txn { ops, ..raftsman_state::Txn::default() });
+
     let mut with_claim = pod("db", Some("n1"), true, "Running");
     with_claim["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "data"}}]);
     cluster.put(with_claim);
+
     cluster.advance(100);
     cluster.settle(&[&controller(0)]);
     assert_eq!(cluster.names(&PODS), ["db"]);
+
     cluster.edit(&Key::new(&NODES, "", "n1"), |node| {
         node["spec"]["taints"] = json!([{"key": fencing::OUT_OF_SERVICE, "effect": "NoExecute"}]);
     });

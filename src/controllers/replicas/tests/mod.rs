@@ -43,25 +43,31 @@ fn status(cluster: &Cluster, key: &Key) -> Value {
 fn pods_are_created_from_the_template_and_counted() {
     let mut cluster = Cluster::default();
     let set = cluster.put(rs("web", 2)).key.clone();
+
     cluster.settle(&[&controller()]);
     let names = cluster.names(&PODS);
     assert_eq!(names.len(), 2);
+
     let created = cluster.json(&Key::new(&PODS, "x", &names[0]));
     assert!(names[0].starts_with("web-"), "{names:?}");
     assert_eq!(created.text("metadata.generateName"), "web-");
     assert_eq!(created.at("metadata.labels"), &json!({"app": "web", "tier": "front"}));
     assert_eq!(created.at("metadata.annotations"), &json!({"note": "kept"}));
+
     let owner = &created.list("metadata.ownerReferences")[0];
     assert_eq!(owner["uid"], cluster.json(&set)["metadata"]["uid"]);
     assert_eq!((&owner["kind"], &owner["controller"]), (&json!("ReplicaSet"), &json!(true)));
+
     let expected = json!({"replicas": 2, "fullyLabeledReplicas": 2, "observedGeneration": 1, "terminatingReplicas": 0});
     assert_eq!(status(&cluster, &set), expected);
+
     for name in &names {
         cluster.run_pod(&Key::new(&PODS, "x", name), true);
     }
     cluster.settle(&[&controller()]);
     assert_eq!(status(&cluster, &set)["readyReplicas"], 2);
     assert_eq!(status(&cluster, &set)["availableReplicas"], 2);
+
     let events: Vec<_> =
         cluster.view().list(&objects::EVENTS, Some("x")).map(|event| cluster.json(&event.key)).collect();
     assert_eq!(events.iter().filter(|event| event["reason"] == "SuccessfulCreate").count(), 2);
@@ -80,6 +86,7 @@ fn a_replication_controller_selects_by_its_templates_labels() {
         }))
         .key
         .clone();
+
     cluster.settle(&[&ReplicasController::replication_controllers()]);
     assert_eq!(cluster.names(&PODS).len(), 1);
     assert_eq!(status(&cluster, &key)["replicas"], 1);
@@ -91,10 +98,12 @@ fn matching_orphans_are_adopted_and_relabelled_pods_released() {
     cluster.put(pod("orphan", json!({"app": "web"})));
     cluster.put(pod("unrelated", json!({"app": "other"})));
     let set = cluster.put(rs("web", 1));
+
     cluster.settle(&[&controller()]);
     assert_eq!(cluster.names(&PODS), ["orphan", "unrelated"], "the adopted one is enough");
     let orphan = Key::new(&PODS, "x", "orphan");
     assert_eq!(cluster.view().get(&orphan).unwrap().meta.controller().unwrap().uid, set.meta.uid);
+
     cluster.edit(&orphan, |pod| set_label(pod, "app", "debug"));
     cluster.settle(&[&controller()]);
     assert!(cluster.view().get(&orphan).unwrap().meta.controller().is_none(), "released");
@@ -110,10 +119,12 @@ fn a_pod_that_is_being_deleted_is_replaced_at_once() {
     let mut cluster = Cluster::default();
     let set = cluster.put(rs("web", 1)).key.clone();
     cluster.settle(&[&controller()]);
+
     let first = Key::new(&PODS, "x", &cluster.names(&PODS)[0]);
     cluster.edit(&first, |pod| super::tests::set(pod, "spec.nodeName", "n1"));
     let json = cluster.json(&first);
     cluster.delete(json, None, None);
+
     cluster.settle(&[&controller()]);
     assert_eq!(cluster.names(&PODS).len(), 2);
     assert_eq!(
@@ -137,12 +148,14 @@ fn lowest_ranked_pod_is_deleted_first() {
         ("restarted more", json!({"restarts": 3})),
         ("younger", json!({"created": "2026-01-02T03:04:00Z"})),
     ];
+
     for (case, change) in cases {
         let mut cluster = Cluster::default();
         let owner = cluster.put(rs("web", 0));
         let reference = json!([{
             "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "web", "uid": &*owner.meta.uid, "controller": true,
         }]);
+
         let mut all = vec![("better", base.clone())];
         let mut worse = base.clone();
         worse.as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
@@ -150,6 +163,7 @@ fn lowest_ranked_pod_is_deleted_first() {
         if case == "doubled up" {
             all.push(("companion", json!({"node": "n2", "phase": "Running", "ready": base["ready"], "created": base["created"], "cost": "9"})));
         }
+
         for (name, traits) in &all {
             let mut object = pod(name, json!({"app": "web"}));
             set(&mut object, "metadata.ownerReferences", reference.clone());
@@ -175,6 +189,7 @@ fn lowest_ranked_pod_is_deleted_first() {
             }
             cluster.put(object);
         }
+
         cluster.edit(&owner.key, |owner| set(owner, "spec.replicas", all.len() - 1));
         let plan = cluster.step(&controller(), &owner.key);
         let deleted: Vec<_> = plan
@@ -193,10 +208,12 @@ fn availability_waits_for_min_ready_seconds() {
     set(&mut object, "spec.minReadySeconds", 10);
     let key = cluster.put(object).key.clone();
     cluster.settle(&[&controller()]);
+
     cluster.run_pod(&Key::new(&PODS, "x", &cluster.names(&PODS)[0]), true);
     let plan = cluster.step(&controller(), &key);
     assert_eq!(plan.requeue_after, Some(std::time::Duration::from_secs(10)));
     assert_eq!(status(&cluster, &key).get("availableReplicas"), None);
+
     cluster.advance(10);
     cluster.step(&controller(), &key);
     assert_eq!(status(&cluster, &key)["availableReplicas"], 1);
@@ -221,6 +238,7 @@ fn rejection_is_reported_as_a_condition_and_an_event_until_resolved() {
 fn a_repeated_rejection_does_not_rewrite_the_status() {
     let mut cluster = Cluster::default();
     let key = cluster.put(rs("web", 1)).key.clone();
+
     let status_writes = ["web-aaaaa", "web-bbbbb"].map(|name| {
         let mut now = cluster.now();
         now.failure = Some(Arc::new(Failure { verb: "create", message: format!("pod {name} exceeds the quota") }));
@@ -231,6 +249,7 @@ fn a_repeated_rejection_does_not_rewrite_the_status() {
         }
         patches.len()
     });
+
     assert_eq!(status_writes, [1, 0]);
     assert_eq!(status(&cluster, &key)["conditions"][0]["message"], "pod web-aaaaa exceeds the quota");
 }
@@ -273,18 +292,24 @@ fn only_pod_changes_that_matter_queue_the_owner() {
     cluster.put(rs("web", 1));
     cluster.settle(&[&controller()]);
     let pod = Key::new(&PODS, "x", &cluster.names(&PODS)[0]);
+
     let queued = |cluster: &Cluster| {
         let view = cluster.view();
         let change = view.changes_after(&PODS, 0).unwrap().last().unwrap().clone();
         controller().affected_keys(&change, &view).len()
     };
+
     assert_eq!(queued(&cluster), 1);
+
     cluster.edit(&pod, |pod| set(pod, "spec.nodeName", "n1"));
     assert_eq!(queued(&cluster), 1);
+
     cluster.run_pod(&pod, false);
     assert_eq!(queued(&cluster), 0);
+
     cluster.run_pod(&pod, true);
     assert_eq!(queued(&cluster), 1);
+
     cluster.edit(&pod, |pod| set_label(pod, "app", "debug"));
     assert_eq!(queued(&cluster), 1);
 }
@@ -321,6 +346,7 @@ proptest! {
     fn converges_to_exactly_the_wanted_number(steps in prop::collection::vec(step(), 0..60)) {
         let mut cluster = Cluster::default();
         let sets = [cluster.put(rs("a", 3)).key.clone(), cluster.put(rs("b", 2)).key.clone()];
+
         for step in steps {
             let names = cluster.names(&PODS);
             let pick = |index: usize| (!names.is_empty()).then(|| Key::new(&PODS, "x", &names[index % names.len()]));
@@ -346,6 +372,7 @@ proptest! {
                 },
             }
         }
+
         cluster.settle(&[&controller()]);
         for key in &sets {
             let view = cluster.view();

@@ -145,13 +145,16 @@ async fn slow_start_stops_at_the_first_rejection() {
             let now = cluster.now();
             ReplicasController::replica_sets().plan(&cluster.view(), &key, &now)
         });
+
         let clock = Arc::new(SystemClock::new());
         let recorder = Arc::new(EventRecorder::new(api.clone(), api.clone(), clock.clone()));
         let executor = PlanExecutor::new("c", api.clone(), api.clone(), clock, recorder, 128);
+
         let creates = Plan { slow_start: plan.slow_start, ..Plan::none() };
         let outcome = Arc::new(executor).execute(creates).await;
         (matches!(outcome, Outcome::Succeeded(_)), api.creates.load(Ordering::SeqCst))
     };
+
     assert_eq!(execute(0, 100).await, (true, 100));
     assert_eq!(execute(usize::MAX, 100).await, (false, 1));
 }
@@ -240,6 +243,7 @@ impl Controller for PanickingController {
             self.tries.fetch_add(1, Ordering::SeqCst);
             panic!("deliberate test panic");
         }
+
         let mut plan = Plan::none();
         let name = format!("made-{}", key.name());
         let target = Key::new(&CONFIG_MAPS, "x", &name);
@@ -247,6 +251,7 @@ impl Controller for PanickingController {
             let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "x"}});
             plan.push(Action::Create { key: target, object });
         }
+
         plan
     }
 }
@@ -258,6 +263,7 @@ async fn planner_panic_affects_no_other_key_or_controller() {
         |name: &str| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "x"}});
     cluster.put(map("wrong"));
     cluster.put(map("a"));
+
     let api = FakeApi::new(cluster, 0);
     let panicking = Arc::new(PanickingController::default());
     let (cancel, task) = api.runner(vec![panicking.clone(), Arc::new(ReplicasController::replica_sets())]);
@@ -265,13 +271,16 @@ async fn planner_panic_affects_no_other_key_or_controller() {
         cluster.names(&CONFIG_MAPS) == ["a", "made-a", "wrong"] && cluster.names(&PODS).len() == 2
     })
     .await;
+
     api.with(|cluster| cluster.put(map("b")));
     api.wait_until(|cluster| cluster.names(&CONFIG_MAPS) == ["a", "b", "made-a", "made-b", "wrong"]).await;
+
     while panicking.tries.load(Ordering::SeqCst) < 4 {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
     assert!(raftsman_util::panic_guard::counts()["clumsy"] >= 4);
     assert!(!task.is_finished());
+
     cancel.cancel();
     task.await.unwrap();
 }
@@ -282,6 +291,7 @@ async fn nothing_is_created_in_a_terminating_namespace() {
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "x", "deletionTimestamp": "2026-01-01T00:00:00Z"},
     }));
+
     let api = FakeApi::new(cluster, 0);
     let (cancel, task) = api.runner(vec![Arc::new(ReplicasController::replica_sets())]);
     // The ReplicaSet's status is still written.
@@ -289,6 +299,7 @@ async fn nothing_is_created_in_a_terminating_namespace() {
         cluster.json(&Key::new(&raftsman_controller::objects::REPLICA_SETS, "x", "web"))["status"].is_object()
     })
     .await;
+
     cancel.cancel();
     task.await.unwrap();
     assert_eq!(api.creates.load(Ordering::SeqCst), 0);

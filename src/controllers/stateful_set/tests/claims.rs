@@ -11,6 +11,7 @@ use serde_json::{Value, json};
 fn pods_and_revisions_are_adopted_and_released() {
     let mut fixture = Fixture::new(web(1));
     fixture.run();
+
     // Orphan the pod and the revision; a new StatefulSet of the same name adopts them.
     for (resource, name) in
         [(&PODS, "web-0".to_owned()), (&CONTROLLER_REVISIONS, fixture.cluster.names(&CONTROLLER_REVISIONS)[0].clone())]
@@ -24,6 +25,7 @@ fn pods_and_revisions_are_adopted_and_released() {
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web-x", "namespace": "x", "labels": {"app": "web"}},
         "spec": {"containers": []}, "status": {"phase": "Running"},
     }));
+
     fixture.cluster.remove(&fixture.key.clone());
     fixture.cluster.put(web(1));
     fixture.run();
@@ -32,10 +34,12 @@ fn pods_and_revisions_are_adopted_and_released() {
     assert_eq!(pod.list("metadata.ownerReferences")[0]["uid"], fixture.cluster.json(&fixture.key)["metadata"]["uid"]);
     assert!(!fixture.cluster.json(&pod_key("web-x")).has("metadata.ownerReferences"), "the name has no valid ordinal");
     assert_eq!(fixture.cluster.names(&CONTROLLER_REVISIONS).len(), 1);
+
     fixture.cluster.edit(&pod_key("web-0"), |pod| set(pod, "metadata.labels.app", "debug"));
     fixture.settle();
     assert!(!fixture.cluster.json(&pod_key("web-0")).has("metadata.ownerReferences"));
     assert_eq!(fixture.status().int("replicas"), Some(0), "a pod that it does not own has the name");
+
     fixture.cluster.remove(&pod_key("web-0"));
     fixture.run();
     assert_eq!(fixture.status()["readyReplicas"], 1);
@@ -69,6 +73,7 @@ fn claims_are_created_before_pods_and_retained() {
     assert_eq!(pod.list("spec.volumes")[0]["persistentVolumeClaim"]["claimName"], "data-web-1");
     let claim = fixture.cluster.json(&Key::new(&CLAIMS, "x", "data-web-1"));
     assert_eq!(claim.at("metadata.labels"), &json!({"app": "web"}));
+
     fixture.edit("spec.replicas", 0);
     fixture.run();
     assert_eq!(fixture.pods().len(), 0);
@@ -81,20 +86,24 @@ fn retention_policy_determines_the_claim_owner() {
     let mut fixture = Fixture::new(with_claims(json!({"whenDeleted": "Delete", "whenScaled": "Retain"})));
     fixture.run();
     assert_eq!(owners(&fixture, "data-web-0"), ["StatefulSet"]);
+
     fixture.edit("spec.persistentVolumeClaimRetentionPolicy", json!({"whenDeleted": "Delete", "whenScaled": "Delete"}));
     fixture.run();
     assert_eq!(owners(&fixture, "data-web-1"), ["StatefulSet"]);
+
     fixture.edit("spec.replicas", 1);
     fixture.settle();
     assert_eq!(
         (owners(&fixture, "data-web-0"), owners(&fixture, "data-web-1")),
         (vec!["StatefulSet".into()], vec!["Pod".into()])
     );
+
     // Scaled up again before the garbage collector deletes the claim: the pod waits for a new one.
     fixture.run_nodes();
     fixture.edit("spec.replicas", 2);
     fixture.settle();
     assert_eq!(fixture.pods(), ["web-0"]);
+
     let old_uid = fixture.cluster.view().get(&Key::new(&CLAIMS, "x", "data-web-1")).unwrap().meta.uid.clone();
     fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController]);
     assert_ne!(fixture.cluster.view().get(&Key::new(&CLAIMS, "x", "data-web-1")).unwrap().meta.uid, old_uid);
@@ -112,6 +121,7 @@ fn a_claim_that_another_controls_is_not_taken_over() {
         "apiVersion": "v1", "kind": "PersistentVolumeClaim",
         "metadata": {"name": "data-web-0", "namespace": "x", "ownerReferences": foreign_owners},
     }));
+
     fixture.run();
     assert_eq!(fixture.pods(), ["web-0", "web-1"]);
     assert_eq!(fixture.cluster.json(&key).at("metadata.ownerReferences"), &foreign_owners);
@@ -123,15 +133,18 @@ fn a_claim_that_another_controls_is_not_taken_over() {
 fn recreated_set_waits_for_the_old_claims_to_be_deleted() {
     let mut fixture = Fixture::new(with_claims(json!({"whenDeleted": "Delete", "whenScaled": "Retain"})));
     fixture.run();
+
     fixture.cluster.remove(&fixture.key.clone());
     for name in fixture.pods() {
         fixture.cluster.remove(&pod_key(&name));
     }
+
     let key = Key::new(&CLAIMS, "x", "data-web-0");
     let old_uid = fixture.cluster.view().get(&key).unwrap().meta.uid.clone();
     fixture.cluster.put(with_claims(json!({"whenDeleted": "Delete", "whenScaled": "Retain"})));
     fixture.settle();
     assert_eq!(fixture.pods().len(), 0);
+
     fixture.cluster.settle(&[&crate::garbage_collector::GarbageCollector, &StatefulSetController]);
     fixture.run();
     assert_eq!(fixture.pods(), ["web-0", "web-1"]);

@@ -42,6 +42,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => (0..2_usize).prop_map(Step::Reconnect),
         1 => Just(Step::Gc),
     ];
+
     let late = simple.clone().prop_map(|step| Step::DelayedPlan(Box::new(step)));
     prop_oneof![6 => simple, 1 => late]
 }
@@ -74,6 +75,7 @@ impl Model {
 
     fn apply(&mut self, step: Step) {
         let controller = StatefulSetController;
+
         match step {
             Step::Plan => {
                 let key = self.fixture.key.clone();
@@ -119,6 +121,7 @@ impl Model {
             Step::Reconnect(node) => self.set_reachable(node, true),
             Step::Gc => self.fixture.cluster.settle(&[&pod_gc()]),
         }
+
         let mut names: Vec<&String> = self.running.values().map(|(name, _)| name).collect();
         let all = names.len();
         names.sort_unstable();
@@ -162,6 +165,7 @@ impl Model {
         if !self.ordered {
             return;
         }
+
         let ordinals = |verb: &str| -> Vec<i64> {
             let pods = plan.actions().filter(|action| action.verb() == verb && action.key().resource == *PODS);
             pods.map(|action| identity::split(action.key().name()).unwrap().1).collect()
@@ -169,6 +173,7 @@ impl Model {
         let created = ordinals("create");
         let deleted = ordinals("delete");
         assert!(created.len() + deleted.len() <= 1, "{plan}");
+
         for ordinal in created.iter().flat_map(|created| 0..*created) {
             let pod = self.fixture.cluster.json(&pod_key(&format!("web-{ordinal}")));
             assert!(raftsman_api::pod::is_ready(&pod) && !pod.has("metadata.deletionTimestamp"), "{plan}");
@@ -179,6 +184,7 @@ impl Model {
     fn heal(&mut self) {
         self.set_reachable(0, true);
         self.set_reachable(1, true);
+
         for _ in 0..200 {
             let before = self.fixture.cluster.view().revision();
             self.fixture.settle();
@@ -190,10 +196,12 @@ impl Model {
                     self.start(&key, index);
                 }
             }
+
             if self.fixture.cluster.view().revision() == before {
                 return;
             }
         }
+
         panic!("did not converge");
     }
 }
@@ -207,12 +215,13 @@ proptest! {
         for step in steps {
             model.apply(step);
         }
+
         model.heal();
         let desired = model.fixture.cluster.json(&model.fixture.key).int("spec.replicas").unwrap();
         let expected: Vec<String> = (0..desired).map(|ordinal| format!("web-{ordinal}")).collect();
         prop_assert_eq!(model.fixture.pods(), expected);
         let image = model.fixture.cluster.json(&model.fixture.key).list("spec.template.spec.containers")[0].text("image").to_owned();
-        prop_assert!(model.fixture.images().iter().all(|found| *found == image));
+        prop_assert!(model.fixture.images().iter().all(|pod_image| *pod_image == image));
         prop_assert_eq!(model.fixture.status().int("readyReplicas").unwrap_or(0), desired);
     }
 }

@@ -80,14 +80,17 @@ fn a_volume_follows_its_pods_and_is_on_one_node_at_a_time() {
     cluster.put(pod("a", "n1"));
     cluster.settle(&[&controller()]);
     assert_eq!(attached(&cluster), ["n1"]);
+
     cluster.put(pod("b", "n2"));
     let plan = cluster.step(&controller(), &Key::new(&VOLUMES, "", "pv"));
     assert!(plan.to_string().contains("Multi-Attach error for volume \"pv\""), "{plan}");
+
     // Its pod is gone, and the node has not unmounted it yet.
     cluster.put(node("n1", "True", json!([format!("kubernetes.io/csi/{DRIVER}^h")])));
     cluster.remove(&Key::new(&PODS, "x", "a"));
     cluster.settle(&[&controller()]);
     assert_eq!(attached(&cluster), ["n1"]);
+
     cluster.put(node("n1", "True", json!([])));
     cluster.settle(&[&controller()]);
     assert_eq!(attached(&cluster), ["n2"]);
@@ -104,6 +107,7 @@ fn idle_volume_is_detached_after_a_delay() {
         cluster.settle(&[&controller()]);
         assert_eq!(attached(&cluster), ["n1"], "the delay restarts each time");
     }
+
     cluster.advance(3);
     cluster.settle(&[&controller()]);
     assert!(attached(&cluster).is_empty());
@@ -114,6 +118,7 @@ fn a_lost_node_keeps_a_volume_until_it_is_out_of_service() {
     let mut cluster = cluster(json!(["ReadWriteOnce"]));
     cluster.put(pod("a", "n1"));
     cluster.settle(&[&controller()]);
+
     cluster.remove(&Key::new(&PODS, "x", "a"));
     let now = cluster.now().time.to_string();
     let mut lost = node("n1", "Unknown", json!([format!("kubernetes.io/csi/{DRIVER}^h")]));
@@ -121,11 +126,13 @@ fn a_lost_node_keeps_a_volume_until_it_is_out_of_service() {
     cluster.put(lost.clone());
     let plan = cluster.step(&controller(), &Key::new(&VOLUMES, "", "pv"));
     assert!(plan.requeue_after.is_some() && attached(&cluster) == ["n1"], "{plan}");
+
     let taint = json!([{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]);
     set(&mut lost, "spec.taints", taint);
     cluster.put(lost);
     cluster.settle(&[&controller()]);
     assert!(attached(&cluster).is_empty());
+
     cluster.put(pod("b", "n2"));
     cluster.settle(&[&controller()]);
     cluster.remove(&Key::new(&VOLUMES, "", "pv"));
@@ -156,10 +163,12 @@ fn ephemeral_volume_gets_a_claim_owned_by_the_pod() {
     let mut pod = pod("a", "n1");
     set(&mut pod, "spec.volumes", json!([{"name": "d", "ephemeral": {"volumeClaimTemplate": template}}]));
     let pod = cluster.put(pod);
+
     cluster.settle(&[&EphemeralVolumeController]);
     let created = cluster.json(&Key::new(&CLAIMS, "x", "a-d"));
     assert_eq!((created.text("metadata.labels.of"), created.list("spec.accessModes").len()), ("pod", 1));
     assert_eq!(created.list("metadata.ownerReferences")[0]["uid"], json!(pod.meta.uid));
+
     let mut foreign = created.clone();
     set(&mut foreign, "metadata.ownerReferences", Value::Null);
     cluster.put(foreign);
@@ -177,13 +186,16 @@ fn a_volume_to_be_recycled_is_given_to_a_node_that_reaches_it() {
     set(&mut released, "spec.persistentVolumeReclaimPolicy", "Recycle");
     set(&mut released, "spec.claimRef.uid", "gone");
     let key = cluster.put(released).key.clone();
+
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(cluster.json(&key).text("status.phase"), "Released");
     let recycler = |cluster: &Cluster| cluster.json(&key).at("metadata.annotations")[SCRUBBED_BY].clone();
     assert_eq!(recycler(&cluster), Value::Null);
+
     cluster.put(node("n2", "True", json!([])));
     let plan = cluster.step(&PersistentVolumeController, &key);
     assert_eq!(recycler(&cluster), json!("n2"), "{plan}");
+
     cluster.edit(&key, |volume| set(volume, "spec.claimRef", Value::Null));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(cluster.json(&key).text("status.phase"), "Available");
@@ -199,18 +211,22 @@ fn recycling_moves_to_another_node_only_when_the_first_is_known_to_be_gone() {
     set(&mut released, "spec.claimRef.uid", "gone");
     let key = cluster.put(released).key.clone();
     let recycler = |cluster: &Cluster| cluster.json(&key).at("metadata.annotations")[SCRUBBED_BY].clone();
+
     cluster.put(node("n1", "True", json!([])));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(recycler(&cluster), json!("n1"));
+
     let mut lost = node("n1", "Unknown", json!([]));
     cluster.put(lost.clone());
     cluster.put(node("n2", "True", json!([])));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(recycler(&cluster), json!("n1"), "n1 may still be recycling it");
+
     set(&mut lost, "spec.taints", json!([{"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"}]));
     cluster.put(lost);
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(recycler(&cluster), json!("n2"));
+
     cluster.remove(&Key::new(&NODES, "", "n2"));
     cluster.put(node("n3", "True", json!([])));
     cluster.settle(&[&PersistentVolumeController]);
@@ -250,6 +266,7 @@ fn cluster_with_lost_node(volume_fencing: &str, report: &Value) -> (Cluster, Arc
     cluster.put(pod("a", "n1"));
     cluster.settle(&[&controller()]);
     cluster.advance(100);
+
     let mut lost = node("n1", "Unknown", json!([UNIQUE_NAME]));
     lost["status"]["conditions"][0]["lastTransitionTime"] = json!(cluster.now().time.to_string());
     let witnesses = json!([{"id": 1, "members": [{"name": "n2", "address": "10.0.0.2:6445"}]}]);
@@ -257,6 +274,7 @@ fn cluster_with_lost_node(volume_fencing: &str, report: &Value) -> (Cluster, Arc
         json!({FENCED_VOLUMES_ANNOTATION: report.to_string(), WITNESSES_ANNOTATION: witnesses.to_string()});
     cluster.put(lost);
     cluster.put(pod("b", "n2"));
+
     let heartbeats = Arc::new(HeartbeatTable::default());
     heartbeats.record("n1", cluster.mono);
     (cluster, heartbeats)
@@ -266,18 +284,22 @@ fn cluster_with_lost_node(volume_fencing: &str, report: &Value) -> (Cluster, Arc
 fn fenced_volume_moves_once_the_lease_has_expired_and_its_pods_are_released() {
     let (mut cluster, heartbeats) = cluster_with_lost_node("true", &json!({"fenced": [UNIQUE_NAME]}));
     let controller = controller_with(&heartbeats);
+
     cluster.remove(&Key::new(&PODS, "x", "a"));
     cluster.advance(33);
     heartbeats.confirm_silence("n1", cluster.mono);
     let plan = cluster.step(&controller, &Key::new(&VOLUMES, "", "pv"));
     assert_eq!(plan.requeue_after, Some(Duration::from_millis(600)), "{plan}");
+
     cluster.advance(1);
     cluster.settle(&[&controller]);
     assert_eq!(attached(&cluster), ["n1"], "the witnesses have not confirmed the whole wait");
+
     heartbeats.confirm_silence("n1", cluster.mono);
     cluster.put(pod("second", "n1"));
     cluster.settle(&[&controller]);
     assert_eq!(attached(&cluster), ["n1"], "a pod on the node has not been released");
+
     cluster.remove(&Key::new(&PODS, "x", "second"));
     cluster.settle(&[&controller]);
     assert_eq!(attached(&cluster), ["n2"]);
@@ -308,11 +330,13 @@ fn unfenced_volume_stays_for_six_minutes_and_the_waiting_pod_is_told_why() {
     ] {
         let (mut cluster, heartbeats) = cluster_with_lost_node(volume_fencing, &report);
         let controller = controller_with(&heartbeats);
+
         cluster.remove(&Key::new(&PODS, "x", "a"));
         cluster.advance(358);
         heartbeats.confirm_silence("n1", cluster.mono);
         let plan = cluster.step(&controller, &Key::new(&VOLUMES, "", "pv"));
         assert!(plan.to_string().contains(reason) && attached(&cluster) == ["n1"], "{plan}");
+
         cluster.advance(3);
         cluster.settle(&[&controller]);
         assert_eq!(attached(&cluster), ["n2"]);
@@ -323,12 +347,14 @@ fn unfenced_volume_stays_for_six_minutes_and_the_waiting_pod_is_told_why() {
 fn fenced_volume_returns_to_a_node_only_after_its_old_mount_is_gone() {
     let (mut cluster, heartbeats) = cluster_with_lost_node("true", &json!({"fenced": [UNIQUE_NAME]}));
     let controller = controller_with(&heartbeats);
+
     for name in ["a", "b"] {
         cluster.remove(&Key::new(&PODS, "x", name));
     }
     cluster.advance(34);
     heartbeats.confirm_silence("n1", cluster.mono);
     cluster.settle(&[&controller]);
+
     let mut returned = node("n1", "True", json!([UNIQUE_NAME]));
     returned["metadata"]["annotations"] =
         json!({FENCED_VOLUMES_ANNOTATION: json!({"withdrawn": [UNIQUE_NAME]}).to_string()});
@@ -336,6 +362,7 @@ fn fenced_volume_returns_to_a_node_only_after_its_old_mount_is_gone() {
     cluster.put(pod("c", "n1"));
     cluster.settle(&[&controller]);
     assert!(attached(&cluster).is_empty());
+
     // The new pod's own use of the volume does not count.
     cluster.put(node("n1", "True", json!([UNIQUE_NAME])));
     cluster.settle(&[&controller]);
@@ -349,8 +376,10 @@ fn report_from_before_a_restore_is_not_trusted() {
         "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": "n1", "namespace": "kube-node-lease"},
     }));
+
     let ops = vec![raftsman_state::Op::BeginEpoch { revision: cluster.state.revision() + 1000, epoch: 7 }];
     cluster.state.apply(1, &raftsman_state::Txn { ops, ..raftsman_state::Txn::default() });
+
     cluster.remove(&Key::new(&PODS, "x", "a"));
     cluster.advance(60);
     heartbeats.confirm_silence("n1", cluster.mono);

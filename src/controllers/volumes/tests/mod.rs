@@ -61,6 +61,7 @@ fn smallest_fitting_volume_is_bound_and_retained() {
         cluster.put(volume(name, size, "Retain"));
     }
     cluster.put(claim("data", Some("slow"), "2Gi"));
+
     cluster.settle(&[&PersistentVolumeController]);
     let json = cluster.json(&claim_key("data"));
     assert_eq!((json.text("spec.volumeName"), json.text("status.phase")), ("right", "Bound"));
@@ -69,11 +70,13 @@ fn smallest_fitting_volume_is_bound_and_retained() {
         (phase(&cluster, &volume_key("right")), phase(&cluster, &volume_key("big"))),
         ("Bound".into(), "Available".into())
     );
+
     let stored = cluster.json(&claim_key("data"));
     cluster.delete(stored, None, None);
     cluster.settle(&[&PersistentVolumeController]);
     assert!(cluster.names(&CLAIMS).is_empty());
     assert_eq!(phase(&cluster, &volume_key("right")), "Released");
+
     // A new claim of the same name must not get the old data.
     cluster.put(claim("data", Some("slow"), "2Gi"));
     cluster.settle(&[&PersistentVolumeController]);
@@ -103,24 +106,29 @@ fn directory_is_provisioned_for_the_first_consumer_and_deleted_with_its_claim() 
     }));
     cluster.put(class("local-path", true));
     cluster.put(claim("data", None, "1Gi"));
+
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(cluster.json(&claim_key("data")).text("spec.storageClassName"), "local-path");
     assert!(cluster.names(&VOLUMES).is_empty(), "there is no consumer yet");
+
     cluster.edit(&claim_key("data"), |claim| set(claim, "metadata.annotations", json!({SELECTED_NODE: "n1"})));
     cluster.settle(&[&PersistentVolumeController]);
     let stored = cluster.json(&claim_key("data"));
     let name = format!("pvc-{}", stored.text("metadata.uid"));
     assert_eq!((stored.text("spec.volumeName"), stored.text("status.phase")), (name.as_str(), "Bound"));
+
     let volume = cluster.json(&volume_key(&name));
     assert_eq!(volume.text("spec.csi.volumeHandle"), name);
     assert_eq!(volume.text("spec.persistentVolumeReclaimPolicy"), "Delete");
     let term = &volume.list("spec.nodeAffinity.required.nodeSelectorTerms")[0];
     assert_eq!(term.list("matchExpressions")[0]["values"], json!(["host-1"]));
+
     let typed = serde_json::from_value(volume).unwrap();
     for (host, reachable) in [("host-1", true), ("host-2", false)] {
         let node = serde_json::from_value(json!({"metadata": {"labels": {"kubernetes.io/hostname": host}}})).unwrap();
         assert_eq!(raftsman_api::volumes::is_reachable_from(&typed, &node), reachable);
     }
+
     // A claim that is in use is not removed.
     cluster.put(json!({
         "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "user", "namespace": "x"},
@@ -131,6 +139,7 @@ fn directory_is_provisioned_for_the_first_consumer_and_deleted_with_its_claim() 
     cluster.delete(json, None, None);
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!((cluster.names(&CLAIMS).len(), cluster.names(&VOLUMES).len()), (1, 1));
+
     cluster.remove(&Key::new(&PODS, "x", "user"));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!((cluster.names(&CLAIMS).len(), cluster.names(&VOLUMES).len()), (0, 0));
@@ -150,10 +159,12 @@ fn local_path_rejects_unsupported_claims() {
         let mut cluster = Cluster::default();
         cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}));
         cluster.put(class("local-path", false));
+
         let mut unsupported = claim("data", Some("local-path"), "1Gi");
         set(&mut unsupported, "metadata.annotations", json!({SELECTED_NODE: "n1"}));
         set(&mut unsupported, path, value);
         cluster.put(unsupported);
+
         let plan = cluster.step(&PersistentVolumeController, &claim_key("data"));
         assert!(plan.to_string().contains(expected), "{plan}");
     }
@@ -165,10 +176,12 @@ fn a_binding_that_was_left_half_done_is_finished() {
     cluster.put(volume("one", "1Gi", "Retain"));
     cluster.put(volume("two", "1Gi", "Retain"));
     cluster.put(claim("data", Some("slow"), "1Gi"));
+
     let now = cluster.now();
     let plan = PersistentVolumeController.plan(&cluster.view(), &claim_key("data"), &now);
     let chain = &plan.chains[0];
     assert_eq!(chain.len(), 2, "{plan}");
+
     cluster.execute(&chain[0]).unwrap();
     cluster.settle(&[&PersistentVolumeController]);
     let taken = chain[0].key().name().to_owned();
@@ -184,11 +197,13 @@ fn attributes_class_must_match_and_later_changes_are_left_to_the_resizer() {
         set(&mut object, "spec.volumeAttributesClassName", class);
         object
     };
+
     cluster.put(volume("plain", "1Gi", "Retain"));
     cluster.put(with(volume("gold", "2Gi", "Retain"), "gold"));
     cluster.put(with(claim("data", Some("slow"), "1Gi"), "gold"));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(cluster.json(&claim_key("data")).text("spec.volumeName"), "gold");
+
     let changed = with(cluster.json(&volume_key("gold")), "silver");
     cluster.put(changed);
     cluster.settle(&[&PersistentVolumeController]);

@@ -15,6 +15,7 @@ fn released_directory() -> Cluster {
     let mut cluster = Cluster::default();
     let metadata = json!({"name": "n1", "annotations": {DELETES_ON_ORDER: "true"}});
     cluster.put(json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata}));
+
     let mut directory = volume("pv", "1Gi", "Delete");
     set(&mut directory, "spec.hostPath", Value::Null);
     set(
@@ -24,6 +25,7 @@ fn released_directory() -> Cluster {
     );
     set(&mut directory, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
     cluster.put(directory);
+
     cluster.settle(&[&PersistentVolumeController]);
     cluster
 }
@@ -78,11 +80,14 @@ fn a_volume_released_before_a_restore_is_not_recycled() {
         set(&mut released, "metadata.annotations", annotations);
         set(&mut released, "spec.claimRef", json!({"namespace": "x", "name": "data", "uid": "gone"}));
         cluster.put(released);
+
         cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(phase(&cluster, &volume_key("pv")), "Released");
+
         cluster.state.apply(1, &Txn { ops: vec![Op::BeginEpoch { revision: 1000, epoch: 7 }], ..Txn::default() });
         cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(cluster.json(&volume_key("pv")).text("status.reason"), "VolumeFailedRecycle");
+
         cluster.edit(&volume_key("pv"), |volume| set(volume, "spec.claimRef", Value::Null));
         cluster.settle(&[&PersistentVolumeController]);
         cluster.edit(&volume_key("pv"), |volume| {
@@ -126,6 +131,7 @@ fn a_named_volume_must_fit() {
         let mut named = prebound_claim();
         set(&mut named, path, value);
         cluster.put(named);
+
         cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(
             (phase(&cluster, &claim_key("data")), phase(&cluster, &volume_key("pv"))),
@@ -139,13 +145,16 @@ fn a_named_volume_must_fit() {
 fn prebound_claim_is_queued_by_its_volume_and_lost_to_another_claim() {
     let mut cluster = Cluster::default();
     cluster.put(prebound_claim());
+
     let before = cluster.view().revision();
     cluster.put(volume("pv", "1Gi", "Retain"));
     let view = cluster.view();
     let created = view.changes_after(&VOLUMES, before).unwrap().next().unwrap();
     assert!(PersistentVolumeController.affected_keys(created, &view).contains(&claim_key("data")));
+
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(phase(&cluster, &claim_key("data")), "Bound");
+
     cluster.edit(&volume_key("pv"), |volume| set(volume, "spec.claimRef.uid", "another"));
     cluster.settle(&[&PersistentVolumeController]);
     assert_eq!(phase(&cluster, &claim_key("data")), "Lost");
@@ -167,6 +176,7 @@ fn a_volume_that_its_claim_never_used_is_not_recycled() {
 fn only_scheduled_users_protect_a_claim() {
     let named = json!({"name": "v", "persistentVolumeClaim": {"claimName": "db-v"}});
     let ephemeral = json!({"name": "v", "ephemeral": {}});
+
     for (node, volume, protected) in
         [(json!("n1"), &named, true), (Value::Null, &named, false), (json!("n1"), &ephemeral, false)]
     {
@@ -175,6 +185,7 @@ fn only_scheduled_users_protect_a_claim() {
             "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "db", "namespace": "x"},
             "spec": {"nodeName": node, "containers": [], "volumes": [volume]},
         }));
+
         cluster.delete(claim("db-v", Some("slow"), "1Gi"), None, None);
         cluster.settle(&[&PersistentVolumeController]);
         assert_eq!(cluster.names(&CLAIMS).len(), usize::from(protected), "{node} {volume}");
@@ -185,12 +196,14 @@ fn only_scheduled_users_protect_a_claim() {
 fn orphaned_pods_end_only_with_a_namespace_that_is_deleted_after_their_creation() {
     let mut cluster = Cluster::default();
     let now = cluster.now().time.as_second();
+
     let namespace = |name: &str| json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}, "spec": {"finalizers": ["kubernetes"]}});
     cluster.put(namespace("alive"));
     for name in ["terminating", "deleted", "reused"] {
         cluster.delete(namespace(name), None, None);
     }
     cluster.remove(&Key::new(&NAMESPACES, "", "deleted"));
+
     let pods = [("absent", -9), ("alive", -9), ("deleted", -9), ("reused", 9), ("terminating", -9)];
     let pods = pods.map(|(namespace, offset)| OrphanedPod {
         namespace: namespace.to_owned(),
@@ -201,6 +214,7 @@ fn orphaned_pods_end_only_with_a_namespace_that_is_deleted_after_their_creation(
     let report = Orphans { pods: pods.into(), ..Orphans::default() }.annotation();
     let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "annotations": {REPORT_ANNOTATION: report}}});
     let key = cluster.put(node).key.clone();
+
     cluster.settle(&[&OrphanedPodController]);
     assert_eq!(cluster.json(&key).at("metadata.annotations")[REMOVE_PODS_ANNOTATION], "in-deleted,in-terminating");
 }

@@ -112,10 +112,12 @@ fn update_keeps_the_replicas_that_an_autoscaler_set() {
     let (mut member, work) = member();
     let deployment = apply(&mut member, &work);
     member.edit(&deployment, |live| set(live, "spec.replicas", 7));
+
     let fields = json!({"spec": {"scaleTargetRef": {"kind": "Deployment", "name": "web"}}});
     let mut autoscaler = object("autoscaling/v2", "HorizontalPodAutoscaler", "web", fields);
     set(&mut autoscaler, "metadata.namespace", "shop");
     member.put(autoscaler);
+
     let mut hub = Hub::divided("Deployment");
     for (total, expected) in [(9, 7), (0, 0)] {
         hub.edit(&hub.workload.clone(), "spec.replicas", json!(total));

@@ -47,15 +47,18 @@ impl Hub {
         cluster.put(json!({"apiVersion": "v1", "kind": "Namespace", "metadata": metadata}));
         cluster.put(object("v1", "ConfigMap", "settings", json!({"data": {"color": "blue"}})));
         cluster.put(object("v1", "Secret", "unrelated", json!({})));
+
         let container = json!({"name": "c", "image": "web:1", "envFrom": [{"configMapRef": {"name": "settings"}}]});
         let fields = json!({"spec": {"replicas": 6, "template": {"spec": {"containers": [container]}}}});
         let workload = cluster.put(object("apps/v1", kind, "web", fields)).key.clone();
+
         spec["resources"] = json!([{"group": "apps", "resource": workload.resource.plural()}]);
         spec["dependencies"] = true.into();
         spec["failoverSeconds"] = 3.into();
         spec["returnSeconds"] = 30.into();
         let policy = object(&format!("{GROUP}/{VERSION}"), "PlacementPolicy", "web", json!({"spec": spec}));
         let policy = cluster.put(policy).key.clone();
+
         let mut hub = Self { cluster, workload, policy };
         for name in MEMBERS {
             hub.set_health(name, true);
@@ -77,6 +80,7 @@ impl Hub {
             "status": if healthy { "True" } else { "False" },
             "lastTransitionTime": format_seconds(self.cluster.time),
         });
+
         let registration = json!(Registration::default()).to_string();
         self.cluster.put(json!({
             "apiVersion": "multicluster.x-k8s.io/v1alpha1",
@@ -343,14 +347,18 @@ fn deleting_a_template_with_orphan_propagation_leaves_its_copies() {
 fn recreated_template_is_placed_once_the_healthy_members_have_deleted_the_old_copies() {
     let mut hub = Hub::divided("StatefulSet");
     let template = hub.cluster.json(&hub.workload);
+
     hub.set_health("c", false);
     hub.cluster.remove(&hub.workload);
     hub.recreate(template);
+
     hub.report_ready(&["a"]);
     assert_eq!(hub.replicas(), [None; 3]);
+
     hub.report_ready(&["b"]);
     assert_eq!(hub.replicas(), [Some(2), Some(2), None]);
     assert!(hub.condition("message").contains("2 replicas may still run in c"));
+
     hub.order_move("c=a");
     assert_eq!(hub.replicas(), [Some(4), Some(2), None]);
 }
@@ -402,11 +410,13 @@ fn every_volume_with_data_pins_its_workload() {
     let claim = json!({"volumes": [{"name": "v", "persistentVolumeClaim": {"claimName": "v"}}]});
     let patch = json!([{"op": "replace", "path": "/spec/template/spec", "value": claim}]);
     let overrides = json!([{"group": "apps", "resource": "deployments", "patch": patch}]);
+
     for (source, overrides, moves) in
         [("emptyDir", json!([]), true), ("nfs", json!([]), false), ("emptyDir", overrides, false)]
     {
         let mut hub = Hub::new("Deployment", json!({"strategy": "Divide", "overrides": overrides}));
         hub.edit(&hub.workload.clone(), "spec.template.spec.volumes", json!([{"name": "v", source: {}}]));
+
         hub.set_health("a", false);
         hub.wait(600);
         assert_eq!(hub.replicas()[1], Some(if moves { 3 } else { 2 }), "{source} {overrides}");
@@ -432,6 +442,7 @@ fn service_keeps_only_the_node_ports_that_a_client_set() {
         "metadata": {"managedFields": [{"fieldsV1": fields}]},
         "spec": {"clusterIP": "10.96.0.7", "clusterIPs": ["10.96.0.7"], "ports": ports},
     });
+
     let manifest = template::manifest(&Key::new(&"services".into(), "templates", "web"), &service, "shop");
     let ports = json!([{"port": 80, "protocol": "TCP", "nodePort": 30080}, {"port": 81, "protocol": "TCP"}]);
     assert_eq!(manifest["spec"], json!({"ports": ports}));

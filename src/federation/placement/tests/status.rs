@@ -30,6 +30,7 @@ fn hub_with_job() -> (Hub, Key) {
         "selector": {"matchLabels": {"app": "migrate"}},
         "template": {"metadata": {"labels": {"app": "migrate"}}, "spec": pod},
     });
+
     let job = hub.select(object("batch/v1", "Job", "migrate", json!({"spec": spec})));
     (hub, job)
 }
@@ -38,6 +39,7 @@ fn hub_with_job() -> (Hub, Key) {
 fn job_finishes_when_it_has_in_every_cluster() {
     let succeeded = json!({"state": "Ready", "counts": {"succeeded": 1}});
     let failed = json!({"state": "Failed", "message": "the Job failed", "counts": {"failed": 1}});
+
     for (last, outcome, successes) in [(succeeded.clone(), "Complete", 3), (failed, "Failed", 2)] {
         let (mut hub, job) = hub_with_job();
         report(&mut hub, "c", &job, json!({"state": "Progressing", "counts": {"active": 1}}));
@@ -45,9 +47,11 @@ fn job_finishes_when_it_has_in_every_cluster() {
         for member in ["a", "b"] {
             report(&mut hub, member, &job, succeeded.clone());
         }
+
         let template = hub.cluster.json(&job);
         assert_eq!((template.int("status.active"), template.int("status.succeeded")), (Some(1), Some(2)));
         assert!(!template.has("status.conditions"));
+
         report(&mut hub, "c", &job, last);
         let template = hub.cluster.json(&job);
         assert_eq!((template.int("status.active"), template.int("status.succeeded")), (Some(0), Some(successes)));
@@ -66,11 +70,13 @@ fn job_keeps_its_result_after_its_deletion_and_does_not_run_again() {
         let mut member = Cluster::default();
         let work = member.put(work).key.clone();
         let job = apply(&mut member, &work);
+
         let mut live = member.json(&job);
         live["status"] = json!({"failed": 1, "conditions": [{"type": condition, "status": "True"}]});
         live["metadata"]["finalizers"] = json!(["foregroundDeletion"]);
         member.delete(live, None, None);
         assert_eq!(request(&mut member, &work), None);
+
         member.remove(&job);
         assert_eq!(request(&mut member, &work), None);
         let status = member.json(&work)["status"].clone();
@@ -110,6 +116,7 @@ fn policy_is_summed_again_only_for_changes_that_it_shows() {
     let mut hub = Hub::divided("Deployment");
     let template = hub.workload.clone();
     let work = work_key("a", &work_name(&hub.workload));
+
     for (key, path, expected) in [
         (&work, "status.counts.availableReplicas", false),
         (&work, "status.counts.readyReplicas", true),
@@ -119,6 +126,7 @@ fn policy_is_summed_again_only_for_changes_that_it_shows() {
     ] {
         let before = hub.cluster.view().revision();
         hub.cluster.edit(key, |object| set(object, path, 1));
+
         let view = hub.cluster.view();
         let change = view.changes_after(&key.resource, before).ok().unwrap().next().unwrap();
         assert_eq!(SummaryController.affected_keys(change, &view).contains(&hub.policy), expected, "{path}");

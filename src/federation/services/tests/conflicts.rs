@@ -68,6 +68,7 @@ fn oldest_export_wins_every_other_property() {
         let config = json!({"clientIP": {"timeoutSeconds": seconds}});
         json!({"sessionAffinity": "ClientIP", "sessionAffinityConfig": config})
     };
+
     for (older, newer, reasons) in [
         (affinity(10), json!({}), "SessionAffinityConflict"),
         (affinity(10), affinity(20), "SessionAffinityConfigConflict"),
@@ -111,6 +112,7 @@ fn headless_import_keeps_the_endpoints_of_a_cluster_that_lost_its_port() {
 fn namespace_imports_only_from_the_clusters_that_it_names() {
     let mut federation = exported_twice(json!({"ports": [port("other", 80)]}), json!({}));
     assert_eq!(federation.routes(1), ["80 10.3.0.5:8080"]);
+
     let mut import_from = |clusters: &str| {
         for cluster in &mut federation.clusters[..2] {
             let mut namespace = namespace();
@@ -122,6 +124,7 @@ fn namespace_imports_only_from_the_clusters_that_it_names() {
         assert_eq!(federation.condition(0, &SERVICE_EXPORTS, "Conflict"), "False NoConflicts");
         federation.import(1)["status"]["clusters"].clone()
     };
+
     assert_eq!(import_from("north, east"), json!([{"cluster": "east"}]));
     assert!(import_from("").is_null());
 }

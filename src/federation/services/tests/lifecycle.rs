@@ -10,9 +10,11 @@ use std::sync::Arc;
 fn export_creates_an_import_in_every_cluster() {
     let mut federation = Federation::new();
     federation.export(0, json!({}));
+
     for (kind, expected) in [("Valid", "True Valid"), ("Ready", "True Exported"), ("Conflict", "False NoConflicts")] {
         assert_eq!(federation.condition(0, &SERVICE_EXPORTS, kind), expected);
     }
+
     for index in 0..3 {
         let import = federation.import(index);
         let expected = json!({
@@ -44,13 +46,16 @@ fn import_exists_while_any_cluster_exports() {
     let mut federation = Federation::new();
     federation.export(0, json!({}));
     let first = federation.import(2);
+
     federation.export(1, json!({}));
     assert_eq!(federation.routes(2), ["80 10.1.0.5:8080", "80 10.2.0.5:8080"]);
+
     federation.unexport(0);
     assert_eq!(federation.routes(2), ["80 10.2.0.5:8080"]);
     for path in ["metadata.uid", "spec.ips"] {
         assert_eq!(federation.import(2).at(path), first.at(path));
     }
+
     federation.unexport(1);
     assert!((0..3).all(|index| federation.import(index).is_null()));
 }
@@ -60,12 +65,14 @@ fn derived_objects_belong_to_the_import_and_slices_name_one_source() {
     let mut federation = Federation::new();
     federation.export(0, json!({}));
     federation.export(2, json!({}));
+
     let import = federation.import(0);
     let slices = federation.slices(0);
     for object in slices.iter().chain([&federation.clusters[0].json(&derived_key())]) {
         assert_eq!(meta::controller(object).unwrap().uid, meta::uid(&import));
         assert_eq!(meta::label(object, "multicluster.kubernetes.io/service-name"), Some("web"));
     }
+
     assert_eq!(slices.len(), 2);
     for (slice, (cluster, node)) in slices.iter().zip([("east", "n1"), ("west", "")]) {
         assert_eq!(meta::label(slice, "multicluster.kubernetes.io/source-cluster"), Some(cluster));
@@ -103,6 +110,7 @@ fn template_namespace_neither_exports_nor_imports() {
 fn changes_queue_the_service_that_they_concern() {
     let mut federation = Federation::new();
     federation.export(0, json!({}));
+
     let view = federation.clusters[0].view();
     let queued = |controller: &dyn Controller, resource: &Resource| {
         let changes = view.changes_after(resource, 0).unwrap();
@@ -110,6 +118,7 @@ fn changes_queue_the_service_that_they_concern() {
         keys.dedup();
         keys
     };
+
     for resource in [&*SERVICES, &*ENDPOINT_SLICES, &*CLUSTER_REPORTS, &*PEER_REPORTS] {
         assert_eq!(queued(&ExportController, resource), [key(&SERVICE_EXPORTS)], "{resource}");
         assert_eq!(queued(&ImportController, resource), [key(&SERVICE_IMPORTS)], "{resource}");
@@ -158,6 +167,7 @@ fn traffic_settings_follow_the_service() {
         "sessionAffinity": "ClientIP", "sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 10}},
         "internalTrafficPolicy": "Local", "trafficDistribution": "PreferSameNode",
     });
+
     let mut federation = Federation::new();
     federation.export(0, settings.clone());
     for object in [federation.import(1), federation.clusters[1].json(&derived_key())] {
@@ -165,9 +175,11 @@ fn traffic_settings_follow_the_service() {
             assert_eq!(object["spec"][field], *value);
         }
     }
+
     let hints = |index: usize| federation.slices(index)[0]["endpoints"][0]["hints"].clone();
     assert_eq!(hints(0), json!({"forZones": [{"name": "a"}], "forNodes": [{"name": "n1"}]}));
     assert!(hints(1).is_null(), "a remote endpoint has no hints");
+
     federation.deploy(0, json!({}));
     federation.settle();
     for object in [federation.import(1), federation.clusters[1].json(&derived_key())] {
@@ -218,12 +230,15 @@ fn large_service_is_sharded_and_one_change_rewrites_one_report() {
     let endpoints: Vec<Value> =
         (0..600).map(|n| json!({"addresses": [format!("10.1.{}.{}", n / 200, n % 200 + 1)]})).collect();
     federation.clusters[0].edit(&key(&ENDPOINT_SLICES), |slice| set(slice, "endpoints", endpoints));
+
     federation.export_with(0, json!({}));
     assert_eq!(federation.routes(1).len(), 600);
+
     let cluster = &mut federation.clusters[0];
     assert!(cluster.names(&CLUSTER_REPORTS).len() > 1);
     cluster.edit(&key(&ENDPOINT_SLICES), |slice| set(&mut slice["endpoints"][7], "conditions.ready", false));
     assert_eq!(cluster.step(&ExportController, &key(&SERVICE_EXPORTS)).actions().count(), 1);
+
     federation.unexport(0);
     let view = federation.clusters[0].view();
     assert!(view.list(&CLUSTER_REPORTS, None).all(|report| json_of(report).flag("spec.withdrawn")));
@@ -248,9 +263,11 @@ fn foreign_objects_are_left_alone() {
         "apiVersion": "v1", "kind": "Service",
         "metadata": {"namespace": "shop", "name": derived_name("web")}, "spec": {"clusterIP": "10.96.0.8"},
     }));
+
     federation.export(0, json!({}));
     assert_eq!(federation.condition(2, &SERVICE_IMPORTS, "Ready"), "False NameConflict");
     assert!(!federation.import(2).has("spec.ips") && federation.slices(2).is_empty());
+
     federation.unexport(0);
     assert_eq!(federation.clusters[1].view().get(&import.key), Some(&import));
     assert_eq!(federation.clusters[2].view().get(&service.key), Some(&service));
@@ -275,6 +292,7 @@ fn deleted_derived_service_returns_with_its_address_unless_that_is_rejected() {
     federation.export(0, json!({}));
     let cluster = &mut federation.clusters[1];
     cluster.remove(&derived_key());
+
     let requested = |cluster: &mut Cluster, failure: Option<Arc<Failure>>| {
         let mut now = cluster.now();
         now.failure = failure;
@@ -282,6 +300,7 @@ fn deleted_derived_service_returns_with_its_address_unless_that_is_rejected() {
         let Some(Action::Create { object, .. }) = plan.actions().next() else { panic!("{plan}") };
         object["spec"]["clusterIPs"].clone()
     };
+
     assert_eq!(requested(cluster, None), json!(["10.96.1.9"]));
     let failure = Failure { verb: "create", message: "already allocated".to_owned() };
     assert!(requested(cluster, Some(Arc::new(failure))).is_null());
@@ -320,12 +339,14 @@ fn endpoints_beyond_the_last_shard_are_reported() {
     federation.deploy(0, json!({}));
     let endpoints: Vec<Value> =
         (0..16_001).map(|n| json!({"addresses": [format!("10.1.{}.{}", n / 200, n % 200 + 1)]})).collect();
+
     let cluster = &mut federation.clusters[0];
     cluster.edit(&key(&ENDPOINT_SLICES), |slice| set(slice, "endpoints", endpoints));
     cluster.put(json!({
         "apiVersion": "multicluster.x-k8s.io/v1beta1", "kind": "ServiceExport",
         "metadata": {"namespace": "shop", "name": "web"},
     }));
+
     cluster.step(&ExportController, &key(&SERVICE_EXPORTS));
     assert_eq!(cluster.names(&CLUSTER_REPORTS).len(), 32);
     assert_eq!(federation.condition(0, &SERVICE_EXPORTS, "Ready"), "False Failed");

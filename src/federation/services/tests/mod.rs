@@ -63,6 +63,7 @@ impl Federation {
             cluster.put(namespace());
             clusters.push(cluster);
         }
+
         Self { clusters }
     }
 
@@ -72,11 +73,13 @@ impl Federation {
         spec.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
         let target = |it: &Value| port(it.text("name"), u16::try_from(it.int("port").unwrap()).unwrap() + 8000);
         let ports: Vec<Value> = spec.list("ports").iter().map(target).collect();
+
         let cluster = &mut self.clusters[index];
         cluster.put(json!({
             "apiVersion": "v1", "kind": "Service", "spec": spec,
             "metadata": {"namespace": "shop", "name": "web", "labels": {"own": "x"}, "annotations": {"own": "x"}},
         }));
+
         let address = format!("10.{}.0.5", index + 1);
         cluster.put(json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4", "ports": ports,
@@ -136,6 +139,7 @@ impl Federation {
                 }));
             }
         }
+
         for index in 0..NAMES.len() {
             for copy in &copies {
                 self.clusters[index].put(copy.clone());
@@ -164,6 +168,7 @@ impl Federation {
     /// Where each port of the derived Service leads, as sorted `PORT ADDRESS:TARGET`.
     fn routes(&self, index: usize) -> Vec<String> {
         let service = self.clusters[index].json(&derived_key());
+
         let mut routes = Vec::new();
         for slice in self.slices(index) {
             assert_eq!(meta::label(&slice, "kubernetes.io/service-name"), Some(meta::name(&service)));
@@ -176,6 +181,7 @@ impl Federation {
                 }
             }
         }
+
         routes.sort();
         routes
     }

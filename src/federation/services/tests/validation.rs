@@ -17,6 +17,7 @@ fn hub_rejects_invalid_reports() {
     let mut member = Member { pod_cidrs: pod_cidrs(0), ..Member::default() };
     member.pod_cidrs.push("127.0.0.0/8".parse().unwrap());
     assert_eq!(validate(&member, &content()), Ok(()));
+
     let too_many = json!(vec![content()["groups"][0]["endpoints"][0].clone(); 501]);
     for (pointer, value, expected) in [
         ("/groups/0/endpoints/0/address", json!("10.2.0.5"), "outside the cluster's pod ranges"),
@@ -58,6 +59,7 @@ fn importer_ignores_a_report_of_another_type_or_about_another_service() {
             "metadata": {"namespace": NAMESPACE, "name": "east.export.shop.web.0"},
             "spec": {"cluster": "east", "type": report_type, "content": content},
         }));
+
         federation.settle();
         assert_eq!(!federation.import(1).is_null(), is_imported, "{report_type} {service}");
     }

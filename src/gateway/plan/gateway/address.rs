@@ -60,6 +60,7 @@ pub fn place(
         }
         Err(problem) => return Placement { pending: Some(problem), ..Placement::default() },
     };
+
     let mut needs_own = false;
     let mut uses_shared = false;
     for state in listeners.iter_mut().filter(|state| state.needs_port()) {
@@ -75,6 +76,7 @@ pub fn place(
             needs_own = true;
         }
     }
+
     let fallback = if uses_shared { shared } else { Vec::new() };
     if !needs_own {
         if uses_shared || mode == Mode::Shared {
@@ -87,6 +89,7 @@ pub fn place(
             ..Placement::default()
         };
     }
+
     let copied = CopiedMetadata::new(class, gateway);
     let request = ServiceRequest {
         metadata: &copied,
@@ -99,6 +102,7 @@ pub fn place(
         true => Err(("NoResources", port_limit_message())),
         false => services.ensure(gateway, &request).and_then(|own| check_assigned(gateway, &requested, own)),
     };
+
     let selects_pool = class_pool(class).is_none();
     match own {
         Ok(own) => {
@@ -173,6 +177,7 @@ fn request(class: &GatewayClass, gateway: &Gateway, shared: &[Address]) -> Resul
         let message = format!("spec.addresses: type {kind} is not supported; use IPAddress or Hostname");
         return Err(("UnsupportedAddress", message));
     }
+
     let mut modes = vec![annotated_mode(&class.metadata)?, annotated_mode(&gateway.metadata)?];
     let mut requested = Vec::new();
     for spec in specs {
@@ -189,6 +194,7 @@ fn request(class: &GatewayClass, gateway: &Gateway, shared: &[Address]) -> Resul
             return Err((reason, message));
         }
     }
+
     let mode = match (modes.contains(&Some(Mode::Shared)), modes.contains(&Some(Mode::Dedicated))) {
         (true, true) => {
             let message = format!(
@@ -201,10 +207,12 @@ fn request(class: &GatewayClass, gateway: &Gateway, shared: &[Address]) -> Resul
         (false, true) => Mode::Dedicated,
         (false, false) => Mode::Automatic,
     };
+
     // The parameters may describe who can reach the address.
     if mode == Mode::Dedicated && gateway.spec.infrastructure.parameters_ref.is_some() {
         return Err(("InvalidParameters", "spec.infrastructure.parametersRef is not supported; remove it".to_owned()));
     }
+
     Ok((mode, requested))
 }
 
@@ -216,12 +224,14 @@ fn check_assigned(gateway: &Gateway, requested: &[IpAddr], own: OwnService) -> R
         true => format!("see `kubectl -n {namespace} describe service {name}`"),
         false => format!("it does not exist yet, and the log of the proxy in {namespace} reports why if that persists"),
     };
+
     if requested.is_empty() {
         return match own.addresses.is_empty() {
             true => Err(("AddressNotAssigned", format!("the Gateway's Service has no address yet; {hint}"))),
             false => Ok(own),
         };
     }
+
     if let Some(missing) = specs.iter().find(|spec| !own.addresses.iter().any(|address| matches(spec, address))) {
         let message = format!("the Gateway's Service has not been given the address {:?}; {hint}", missing.value);
         return Err(("AddressNotUsable", message));
@@ -230,5 +240,6 @@ fn check_assigned(gateway: &Gateway, requested: &[IpAddr], own: OwnService) -> R
         let message = format!("spec.addresses must have an entry for each IP family of the Gateway's Service; {hint}");
         return Err(("AddressNotUsable", message));
     }
+
     Ok(own)
 }

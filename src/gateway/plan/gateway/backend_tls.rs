@@ -45,12 +45,14 @@ impl<'a> BackendTlsPolicies<'a> {
             .map(|(name, policy)| PolicyState::new(cache, settings, name, policy))
             .collect();
         policies.sort_by_key(|state| (created(&state.policy.metadata), state.name));
+
         let mut winners = BTreeMap::new();
         for (index, state) in policies.iter().enumerate() {
             for target in &state.targets {
                 winners.entry(target.clone()).or_insert(index);
             }
         }
+
         Self { cache, policies, winners, users: BTreeMap::new() }
     }
 
@@ -82,12 +84,14 @@ impl<'a> BackendTlsPolicies<'a> {
                 accepted = accepted.ignoring(&["spec.options".to_owned()]);
             }
             let conditions = vec![accepted, Condition::unless("ResolvedRefs", state.unresolved.as_ref())];
+
             let users: BTreeSet<usize> =
                 state.targets.iter().filter_map(|(service, _)| self.users.get(service)).flatten().copied().collect();
             let ancestors = users.into_iter().filter_map(|user| gateways.get(user)).map(|gateway| {
                 let NamespacedName { namespace, name } = gateway.name;
                 (json!({ "group": GROUP, "kind": "Gateway", "namespace": namespace, "name": name }), conditions.clone())
             });
+
             let controller = settings.gateway_controller.as_str();
             let generation = policy.metadata.generation;
             let merged = ParentStatuses { key: "ancestorRef", controller, generation, now }.merge(
@@ -105,6 +109,7 @@ impl<'a> BackendTlsPolicies<'a> {
                 ));
             }
         }
+
         changes
     }
 
@@ -132,6 +137,7 @@ impl<'a> PolicyState<'a> {
         let owner = Owner { kind: "BackendTLSPolicy", name };
         let CaBundle { pem, unresolved } =
             CaBundle::resolve(cache, owner, &validation.ca_certificate_refs, "InvalidKind");
+
         let ca = match validation.well_known_ca_certificates.as_deref() {
             Some("System") if settings.has_system_cas => Ok(None),
             Some("System") => Err((
@@ -142,6 +148,7 @@ impl<'a> PolicyState<'a> {
             None if pem.is_empty() => Err(("NoValidCACertificate", "caCertificateRefs names no valid CA".to_owned())),
             None => Ok(Some(pem)),
         };
+
         let alt_name = |name: &AltName| match &name.uri {
             Some(uri) => SubjectAltName::Uri(uri.clone()),
             None => SubjectAltName::Dns(name.hostname.clone().unwrap_or_default()),
@@ -154,6 +161,7 @@ impl<'a> PolicyState<'a> {
             }),
             identity: None,
         });
+
         let targets = policy.spec.target_refs.iter().filter(|target| target.is_core("Service"));
         let targets =
             targets.map(|target| (NamespacedName::new(&name.namespace, &target.name), target.section_name.as_deref()));

@@ -39,6 +39,7 @@ impl CopiedMetadata {
             let mut patterns = allowed.into_iter().flat_map(|list| list.split(',')).map(str::trim);
             patterns.any(|pattern| pattern.strip_suffix('*').map_or(pattern == key, |prefix| key.starts_with(prefix)))
         };
+
         let spec = &gateway.spec.infrastructure;
         let mut copied = BTreeMap::new();
         for (field, entries) in [("labels", &spec.labels), ("annotations", &spec.annotations)] {
@@ -48,6 +49,7 @@ impl CopiedMetadata {
                 }
             }
         }
+
         Self(copied)
     }
 
@@ -65,6 +67,7 @@ impl CopiedMetadata {
                 metadata[field][key] = Value::Null;
             }
         }
+
         let mut keys = Vec::new();
         for ((field, key), value) in &self.0 {
             metadata[*field][key] = json!(value);

@@ -68,9 +68,11 @@ impl<'a> ListenerState<'a> {
         };
         let allowed = &listener.allowed_routes.kinds;
         kinds.retain(|kind| allowed.is_empty() || allowed.iter().any(|spec| is_kind(spec, *kind)));
+
         let mode = listener.tls.as_ref().and_then(|tls| tls.mode.as_deref());
         let is_opaque = matches!(name, "TCP" | "UDP") || (name == "TLS" && mode == Some("Passthrough"));
         let terminates = protocol == Some(ListenerProtocol::Tls) && !is_opaque;
+
         let validation = if name == "HTTPS" { ClientValidation::of(cache, gateway, listener) } else { None };
         let rejection = match protocol {
             None => Some((
@@ -79,6 +81,7 @@ impl<'a> ListenerState<'a> {
             )),
             Some(_) => validation.as_ref().and_then(|validation| validation.check.as_ref().err()).cloned(),
         };
+
         let mut state = Self {
             owner,
             listener,
@@ -106,6 +109,7 @@ impl<'a> ListenerState<'a> {
         if other.port() != self.port() || self.protocol.is_none() || !other.needs_port() {
             return None;
         }
+
         let (reason, what) = if other.protocol != self.protocol {
             ("ProtocolConflict", "with another protocol")
         } else if other.host == self.host {
@@ -113,6 +117,7 @@ impl<'a> ListenerState<'a> {
         } else {
             return None;
         };
+
         let Owner { kind, name } = other.owner;
         Some((reason, format!("listener {} of {kind} {name} uses the same port {what}", other.listener.name)))
     }
@@ -183,6 +188,7 @@ impl<'a> ListenerState<'a> {
             draft.set_namespace(&self.owner.name.namespace);
             let route = draft.add_route(Route::default());
             let stream = Stream { route, terminate: false };
+
             let has_https =
                 all.iter().any(|other| other.listener.protocol == "HTTPS" && other.listener.port == self.listener.port);
             for socket in &self.sockets {
@@ -201,9 +207,11 @@ impl<'a> ListenerState<'a> {
             // The Gateway's other listeners on this port may be served on the shared address.
             draft.isolate_listener(self.listener.port, &self.host, gateway);
         }
+
         for socket in self.sockets.iter().copied().filter(|_| self.reserves_hosts()) {
             draft.isolate_listener(socket, &self.host, gateway);
             let Some(protocol) = self.protocol.filter(|_| self.is_served()) else { continue };
+
             if socket.local_port.is_some() {
                 draft.open_listener(socket, protocol);
             }

@@ -65,19 +65,23 @@ pub fn plan(
             listener.add_to_table(index, draft);
         }
     }
+
     let mut policies = BackendTlsPolicies::new(cache, settings);
     let mut statuses = routes::plan(cache, settings, owners, &mut gateways, &mut policies, draft, now);
     for GatewayState { listeners, .. } in &gateways {
         listeners.iter().for_each(|listener| listener.close_unrouted(listeners, draft));
     }
+
     statuses.extend(policies.statuses(&gateways, settings, now));
     for gateway in &gateways {
         statuses.extend(status::gateway(gateway, now));
         statuses.extend(gateway.sets.iter().filter_map(|set| status::listener_set(gateway, set, now)));
     }
+
     let classes = cache.gateway_classes.values();
     let classes = classes.filter(|class| class.spec.controller_name == settings.gateway_controller);
     statuses.extend(classes.filter_map(|class| status::class(class, now)));
+
     (statuses, services.finish())
 }
 
@@ -90,13 +94,15 @@ fn find<'a>(cache: &'a ObjectCache, settings: &Settings, services: &mut ServiceP
     let mut sets_by_parent = listener_sets(cache);
     let mut all: Vec<_> = cache.gateways.iter().collect();
     all.sort_by_key(|(name, gateway)| (created(&gateway.metadata), *name));
-    let mut found = Vec::new();
+
+    let mut states = Vec::new();
     for (name, gateway) in all {
         let Some(class) = class_of(cache, gateway) else { continue };
         if class.spec.controller_name != settings.gateway_controller || cache.is_template(name) {
             services.release(gateway);
             continue;
         }
+
         let mut sets = sets_by_parent.remove(name).unwrap_or_default();
         let mut specs: Vec<_> =
             gateway.spec.listeners.iter().map(|listener| (Owner { kind: "Gateway", name }, listener)).collect();
@@ -109,11 +115,13 @@ fn find<'a>(cache: &'a ObjectCache, settings: &Settings, services: &mut ServiceP
                 specs.extend(set.spec.listeners.iter().map(|listener| (owner, listener)));
             }
         }
+
         let mut listeners: Vec<ListenerState<'a>> = Vec::new();
         for (owner, listener) in specs {
             let state = ListenerState::new(cache, gateway, owner, listener, &listeners);
             listeners.push(state);
         }
+
         let placement = address::place(class, gateway, &mut listeners, settings, services);
         for state in &mut listeners {
             state.bind_error = state.sockets.iter().find_map(|socket| cache.listener_errors.get(socket)).cloned();
@@ -122,9 +130,10 @@ fn find<'a>(cache: &'a ObjectCache, settings: &Settings, services: &mut ServiceP
 
         let is_shared = listeners.iter().flat_map(|state| &state.sockets).any(|socket| socket.local_port.is_none());
         let address = if is_shared { SHARED_ADDRESS.to_owned() } else { name.to_string() };
-        found.push(GatewayState { name, address, gateway, sets, listeners, placement, identity });
+        states.push(GatewayState { name, address, gateway, sets, listeners, placement, identity });
     }
-    found
+
+    states
 }
 
 /// Groups ListenerSets by their Gateway, oldest first.
@@ -147,7 +156,8 @@ fn selects(cache: &ObjectCache, filter: &NamespaceFilter, own_namespace: &str, n
         Some("All") => true,
         Some("Selector") => {
             let selector = filter.selector.as_ref().and_then(|selector| Selector::from_label_selector(selector).ok());
-            let labels = cache.namespaces.get(&NamespacedName::new("", namespace)).map(|found| &found.metadata.labels);
+            let labels =
+                cache.namespaces.get(&NamespacedName::new("", namespace)).map(|object| &object.metadata.labels);
             let label = |key: &str| labels?.as_ref()?.get(key).map(String::as_str);
             selector.is_some_and(|selector| selector.matches(label))
         }

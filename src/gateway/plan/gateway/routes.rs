@@ -65,9 +65,11 @@ impl Attachments {
             let identity = gateway.identity.clone().transpose();
             self.origins.push(Origin { gateway: Some(index), is_opaque: state.is_opaque, policies, identity });
         }
+
         if !state.is_served() {
             return;
         }
+
         // A more specific listener takes its hosts away from this one.
         let narrower: Vec<&ListenerState<'_>> = gateway
             .listeners
@@ -116,11 +118,13 @@ pub(super) fn plan(
     }
     // Oldest first, so that a new route cannot take the budget or the stream of one that is already served.
     routes.sort_by_key(|route| (created(&route.object.metadata), route.name));
+
     let mut gateway_indexes: BTreeMap<(&str, NamespacedName), usize> = BTreeMap::new();
     for (index, gateway) in gateways.iter().enumerate() {
         gateway_indexes.insert(("Gateway", gateway.name.clone()), index);
         gateway_indexes.extend(gateway.sets.iter().map(|set| (("ListenerSet", set.name.clone()), index)));
     }
+
     let mut changes = Vec::new();
     for route in routes {
         let mut attachments = Attachments::default();
@@ -140,6 +144,7 @@ pub(super) fn plan(
                 ));
             }
         }
+
         let mut problems = RuleProblems::default();
         if !parents.is_empty() {
             if attachments.origins.is_empty() {
@@ -151,8 +156,10 @@ pub(super) fn plan(
             problems =
                 RulePlanner { cache, route, attachments: &attachments, policies, draft, unresolved: None }.plan();
         }
+
         changes.extend(status(settings, route, &parents, &problems, now));
     }
+
     changes
 }
 
@@ -241,6 +248,7 @@ fn status(
         }
         entries.push((Value::clone(parent), conditions));
     }
+
     let controller = settings.gateway_controller.as_str();
     let generation = object.metadata.generation;
     let statuses = ParentStatuses { key: "parentRef", controller, generation, now };

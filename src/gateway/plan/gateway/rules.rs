@@ -60,6 +60,7 @@ impl RulePlanner<'_, '_> {
     fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), String> {
         let attachments = self.attachments;
         let name = format!("{} {}", self.route.kind.name(), self.route.name);
+
         let mut result = Ok(());
         // Indexed like the origins.
         let mut routes = Vec::new();
@@ -70,6 +71,7 @@ impl RulePlanner<'_, '_> {
             });
             routes.push((self.draft.add_route(Route { name: name.clone(), ..route }), origin));
         }
+
         if !matches!(self.route.kind, RouteKind::Http | RouteKind::Grpc) {
             for Attachment { socket, host, origin } in &attachments.all {
                 let Some(&(route, origin)) = routes.get(*origin) else { continue };
@@ -77,16 +79,19 @@ impl RulePlanner<'_, '_> {
             }
             return result;
         }
+
         let all = [RouteMatch::default()];
         let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
         for (number, spec) in matches.iter().enumerate() {
             self.add_match(spec, &routes, (index, number))?;
         }
+
         result
     }
 
     fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, String> {
         check_fields(rule)?;
+
         let filters = Filters::parse(&rule.filters)?;
         let backends: Result<Vec<_>, String> =
             rule.backend_refs.iter().map(|backend| self.weighted(backend, origin)).collect();
@@ -95,6 +100,7 @@ impl RulePlanner<'_, '_> {
             cors => Some(Arc::new(Policies { cors, ..origin.policies.as_deref().cloned().unwrap_or_default() })),
         };
         let timeouts = rule.timeouts.clone().unwrap_or_default();
+
         Ok(Route {
             redirect: filters.redirect,
             rewrite: filters.rewrite,
@@ -118,6 +124,7 @@ impl RulePlanner<'_, '_> {
         let attachments = self.attachments;
         let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget())?;
         let when = filters::conditions(spec, &mut self.draft.regex_budget())?;
+
         let rank = Rank {
             default: false,
             pattern: Reverse(if let PathMatch::Pattern(pattern) = &path { pattern.len() } else { 0 }),
@@ -128,6 +135,7 @@ impl RulePlanner<'_, '_> {
             name: self.route.name.clone(),
             index,
         };
+
         // In a GRPCRoute, a match on the service, which is a prefix, precedes a match on the method alone.
         let yields_above = (self.route.kind == RouteKind::Grpc).then_some(0);
         for Attachment { socket, host, origin } in &attachments.all {
@@ -141,6 +149,7 @@ impl RulePlanner<'_, '_> {
                 rule,
             });
         }
+
         Ok(())
     }
 
@@ -169,23 +178,26 @@ impl RulePlanner<'_, '_> {
 
     /// Returns the backend's index in the table, or `None` if it must get no requests.
     fn add_backend(&mut self, reference: &ObjectReference, origin: &Origin) -> Option<usize> {
-        let mut found = match self.resolve(reference) {
-            Ok(found) => found,
+        let mut backend = match self.resolve(reference) {
+            Ok(backend) => backend,
             Err(problem) => {
                 self.unresolved.get_or_insert(problem);
                 return None;
             }
         };
+
         if self.route.kind == RouteKind::Grpc {
-            found.protocol = Protocol::H2c;
+            backend.protocol = Protocol::H2c;
         }
+
         let gateway = origin.gateway.filter(|_| !origin.is_opaque);
-        if let Some(tls) = gateway.and_then(|gateway| self.policies.for_backend(&found, gateway)) {
+        if let Some(tls) = gateway.and_then(|gateway| self.policies.for_backend(&backend, gateway)) {
             // The status of the policy or the Gateway reports these errors.
             let identity = origin.identity.clone().transpose().ok()?;
-            found.tls = Some(Arc::new(BackendTls { identity, ..tls.ok()? }));
+            backend.tls = Some(Arc::new(BackendTls { identity, ..tls.ok()? }));
         }
-        Some(self.draft.add_backend(found))
+
+        Some(self.draft.add_backend(backend))
     }
 
     fn resolve(&self, reference: &ObjectReference) -> Result<Backend, Problem> {
@@ -201,12 +213,14 @@ impl RulePlanner<'_, '_> {
         if is_external_name(self.cache, &service) {
             return Err(("InvalidKind", format!("Service {service} is of type ExternalName, which is not supported")));
         }
+
         let port = reference.port.unwrap_or(0);
-        let (found, protocol) = match self.route.kind {
+        let (resolved, protocol) = match self.route.kind {
             RouteKind::Udp => (udp_backend(self.cache, service.clone(), port), "UDP"),
             _ => (backend(self.cache, service.clone(), PortRef::Number(port.into())), "TCP"),
         };
-        found.ok_or_else(|| {
+
+        resolved.ok_or_else(|| {
             let hint = missing_port_hint(self.cache, &service, PortRef::Number(port.into()));
             ("BackendNotFound", format!("Service {service} does not exist or has no {protocol} port {port}{hint}"))
         })

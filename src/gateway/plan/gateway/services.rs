@@ -143,6 +143,7 @@ impl<'a> ServicePlanner<'a> {
     pub fn new(cache: &'a ObjectCache, settings: &Settings) -> Self {
         let shared = settings.service.as_ref().and_then(|name| cache.services.get(name)).map(|service| &**service);
         let namespace = settings.service.as_ref().map(|name| &name.namespace);
+
         let mut existing = BTreeMap::new();
         let mut used_ports: BTreeSet<u16> = settings.listen_ports.iter().copied().collect();
         let mut claimed = used_ports.clone();
@@ -155,10 +156,12 @@ impl<'a> ServicePlanner<'a> {
                 existing.insert(uid, Existing { name, service, gateway, local_ports });
             }
         }
+
         // Plans based on a stale cache can assign a port twice. Whichever Gateway kept it would get the other's clients.
-        for found in existing.values_mut() {
-            found.local_ports.retain(|_, local| !contested.contains(local));
+        for own_service in existing.values_mut() {
+            own_service.local_ports.retain(|_, local| !contested.contains(local));
         }
+
         Self { cache, shared, existing, used_ports, granted: BTreeMap::new(), changes: Vec::new() }
     }
 
@@ -182,6 +185,7 @@ impl<'a> ServicePlanner<'a> {
                 "the proxy has no Service with a selector to copy for this Gateway; see --service",
             ));
         };
+
         let has_balancer = !status::load_balancer_addresses(shared).is_empty();
         let namespace = shared.metadata.namespace.as_deref().unwrap_or_default();
         let name = NamespacedName::new(namespace, &format!("{NAME_PREFIX}{uid}"));
@@ -189,18 +193,21 @@ impl<'a> ServicePlanner<'a> {
             Some(existing) => (Some(existing.service), existing.local_ports),
             None => (None, BTreeMap::new()),
         };
+
         if let Some(key) = foreign_annotation(shared).filter(|_| current.is_none() && !request.is_approved) {
             return Err(not_assigned(&format!(
                 "the proxy's Service has the annotation {key}, which a Service for this Gateway would lack; an \
                  administrator can allow that with a GatewayClass annotated {MODE_ANNOTATION}: dedicated"
             )));
         }
+
         local_ports.retain(|port, _| request.ports.contains(port));
         // The cluster IP is a fallback only where the shared Service has no load balancer either.
         let read: fn(&Service) -> Vec<Address> =
             if has_balancer { status::load_balancer_addresses } else { status::addresses };
         let addresses = current.map(read).unwrap_or_default();
         let own = OwnService { name: name.clone(), exists: current.is_some(), addresses, local_ports };
+
         if !request.addresses.is_empty() && !has_balancer {
             // The request could take the address that the shared Service is about to get back.
             return match current {
@@ -210,11 +217,13 @@ impl<'a> ServicePlanner<'a> {
                 }
             };
         }
+
         let mut targets = BTreeMap::new();
         for port in &request.ports {
             let local = own.local_ports.get(port).copied().or_else(|| self.allocate(uid, *port));
             targets.insert(*port, local.ok_or_else(|| not_assigned("the proxy has no free local port"))?);
         }
+
         let mut desired = desired(shared, gateway, &targets, request);
         request.metadata.add_to_patch(&mut desired["metadata"], current);
         let action = match current {
@@ -229,6 +238,7 @@ impl<'a> ServicePlanner<'a> {
                 ServiceAction::Create(desired)
             }
         };
+
         self.changes.push(ServiceChange { name, action });
         Ok(own)
     }
@@ -273,15 +283,18 @@ fn desired(shared: &Service, gateway: &Gateway, targets: &BTreeMap<Port, u16>, r
     let template = json!(shared.spec);
     let mut spec: serde_json::Map<String, Value> =
         INHERITED_FIELDS.into_iter().map(|field| (field.to_owned(), template[field].clone())).collect();
+
     let ports = targets.iter().map(|(Port { number, is_udp }, local)| match *is_udp {
         true => json!({ "name": format!("udp-{number}"), "port": number, "protocol": "UDP", "targetPort": local }),
         false => json!({ "name": format!("tcp-{number}"), "port": number, "targetPort": local }),
     });
     spec.insert("ports".to_owned(), ports.collect());
+
     let addresses: Vec<String> = request.addresses.iter().map(IpAddr::to_string).collect();
     let addresses = (!addresses.is_empty()).then(|| addresses.join(","));
     let pool = request.pool.or(annotation(shared, POOL_ANNOTATION));
     let uid = gateway.metadata.uid.as_deref().unwrap_or_default();
+
     json!({
         "apiVersion": "v1",
         "kind": "Service",

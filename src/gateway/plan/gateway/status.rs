@@ -113,6 +113,7 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
     let old = &state.gateway.status;
     let placement = &state.placement;
     let listeners = listeners_of(state, Owner { kind: "Gateway", name: state.name });
+
     let none_accepted = !state.listeners.iter().any(ListenerState::is_accepted);
     let rejection =
         placement.rejection.clone().or_else(|| none_accepted.then(|| no_valid_listener("ListenersNotValid")));
@@ -125,6 +126,7 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
         let (_, message) = listeners.iter().find_map(|listener| listener.unresolved())?;
         Some(("ListenersNotResolved", message))
     });
+
     let mut all = vec![
         match &rejection {
             Some(problem) => Condition::unless("Accepted", Some(problem)),
@@ -140,6 +142,7 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
             ..Condition::new_true("InsecureFrontendValidationMode", "ConfigurationChanged")
         });
     }
+
     let addresses = placement.addresses.iter().map(|address| match address {
         Address::Ip(ip) => json!({ "type": "IPAddress", "value": ip }),
         Address::Hostname(name) => json!({ "type": "Hostname", "value": name }),
@@ -149,11 +152,13 @@ pub(super) fn gateway(state: &GatewayState<'_>, now: jiff::Timestamp) -> Option<
         "conditions": conditions(&old["conditions"], &all, metadata.generation, now),
         "listeners": listener_statuses(&listeners, old, metadata.generation, now),
     });
+
     // Omitted where ListenerSets were never used, because older CRDs prune it.
     if !state.sets.is_empty() || !old["attachedListenerSets"].is_null() {
         let attached = state.sets.iter().filter(|set| set_rejection(state, set).is_none()).count();
         status["attachedListenerSets"] = json!(attached);
     }
+
     StatusChange::if_changed("gateways", metadata, old, status)
 }
 
@@ -179,6 +184,7 @@ pub(super) fn listener_set(
     let metadata = &set.set.metadata;
     let old = &set.set.status;
     let listeners = listeners_of(parent, Owner { kind: "ListenerSet", name: set.name });
+
     let all = match set_rejection(parent, set) {
         Some(problem) => ["Accepted", "Programmed"].map(|kind| Condition::unless(kind, Some(&problem))),
         None => {
@@ -188,6 +194,7 @@ pub(super) fn listener_set(
             [accepted(&listeners, Vec::new()), Condition::unless("Programmed", pending.as_ref())]
         }
     };
+
     let status = json!({
         "conditions": conditions(&old["conditions"], &all, metadata.generation, now),
         "listeners": listener_statuses(&listeners, old, metadata.generation, now),
@@ -207,6 +214,7 @@ fn listener_statuses(
         let name = state.listener.name.as_str();
         let before = old["listeners"].as_array().into_iter().flatten().find(|old| old["name"] == name);
         let before = before.map_or(&Value::Null, |old| &old["conditions"]);
+
         let kinds: Vec<Value> = state.kinds.iter().map(|kind| json!({ "group": GROUP, "kind": kind.name() })).collect();
         statuses.push(json!({
             "name": name,
@@ -215,6 +223,7 @@ fn listener_statuses(
             "conditions": conditions(before, &listener_conditions(state), generation, now),
         }));
     }
+
     statuses
 }
 
@@ -223,12 +232,14 @@ fn listener_conditions(state: &ListenerState<'_>) -> [Condition; 4] {
         Some((reason, message)) => Condition { message: message.clone(), ..Condition::new_true("Conflicted", reason) },
         None => Condition::new_false("Conflicted", "NoConflicts", ""),
     };
+
     let not_programmed = match (state.is_valid(), state.is_served()) {
         (_, true) => state.bind_error.clone().map(|message| ("Pending", message)),
         (true, false) => Some(("Pending", "the Gateway has no address for this listener".to_owned())),
         (false, false) => state.conflict.clone().or_else(|| Some(("Invalid", "see the other conditions".to_owned()))),
     };
     let unavailable = state.bind_error.clone().map(|message| ("PortUnavailable", message));
+
     [
         Condition::unless("Accepted", state.rejection.as_ref().or(state.conflict.as_ref()).or(unavailable.as_ref())),
         conflicted,

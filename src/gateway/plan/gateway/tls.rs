@@ -26,6 +26,7 @@ fn key_pair(
     if !may_refer(cache, owner.kind, &owner.name.namespace, "Secret", &secret) {
         return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to Secret {secret}")));
     }
+
     match cache.certificates.get(&secret).map(Arc::as_ref) {
         Some(Ok(key)) => Ok(Arc::clone(key)),
         Some(Err(error)) => Err((invalid, format!("Secret {secret}: {error}"))),
@@ -103,9 +104,11 @@ fn ca<'a>(
     if !may_refer(cache, owner.kind, &owner.name.namespace, "ConfigMap", &name) {
         return Err(("RefNotPermitted", format!("no ReferenceGrant permits the reference to ConfigMap {name}")));
     }
+
     let invalid = |message: &str| ("InvalidCACertificateRef", format!("ConfigMap {name} {message}"));
-    let found = cache.ca_config_maps.get(&name).ok_or_else(|| invalid("does not exist or has no key ca.crt"))?;
-    let pem = found.data.pem.trim_start_matches('\u{feff}');
+    let config_map = cache.ca_config_maps.get(&name).ok_or_else(|| invalid("does not exist or has no key ca.crt"))?;
+    let pem = config_map.data.pem.trim_start_matches('\u{feff}');
+
     match root_store(pem.as_bytes()) {
         Ok(roots) if !roots.is_empty() => Ok(pem),
         Ok(_) => Err(invalid("has no PEM certificate in ca.crt")),
@@ -137,12 +140,14 @@ impl ClientValidation {
                 "tls.frontendValidation is not supported; use the Gateway's spec.tls.frontend".to_owned(),
             );
         }
+
         let FrontendTls { default, per_port } = match FrontendTls::deserialize(gateway.spec.tls.frontend.as_ref()?) {
             Ok(frontend) => frontend,
             Err(error) => return unsupported(format!("spec.tls.frontend: {error}")),
         };
         let for_port = per_port.into_iter().find(|entry| entry.port == listener.port);
         let validation = for_port.map_or(default, |entry| entry.tls).validation?;
+
         let name = NamespacedName::from_metadata(&gateway.metadata);
         let owner = Owner { kind: "Gateway", name: &name };
         let bundle = CaBundle::resolve(cache, owner, &validation.ca_certificate_refs, "InvalidCACertificateKind");
@@ -151,6 +156,7 @@ impl ClientValidation {
             Ok(ca) => Ok(ClientCheck::new(ca, required)),
             Err(_) => Err(("NoValidCACertificate", "spec.tls.frontend names no valid CA for this port".to_owned())),
         };
+
         Some(Self { check, unresolved: bundle.unresolved })
     }
 }

@@ -226,7 +226,7 @@ impl ObjectReference {
 
     /// Whether this refers to `kind` of the core group. An absent kind counts as `kind`.
     pub fn is_core(&self, kind: &str) -> bool {
-        self.kind.as_deref().is_none_or(|found| found == kind)
+        self.kind.as_deref().is_none_or(|own_kind| own_kind == kind)
             && self.group.as_deref().is_none_or(|group| matches!(group, "" | "core"))
     }
 

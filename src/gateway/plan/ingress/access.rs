@@ -32,6 +32,7 @@ pub fn read(
     let whitelist = source_ranges("whitelist-source-range");
     let allowlist = source_ranges("allowlist-source-range");
     let denylist = source_ranges("denylist-source-range");
+
     policies.allowed_sources = match (whitelist?, allowlist?) {
         (Some(old), Some(new)) if old != new => {
             return Err("whitelist-source-range and allowlist-source-range differ; keep one".to_owned());
@@ -39,12 +40,15 @@ pub fn read(
         (old, new) => new.or(old),
     };
     policies.denied_sources = denylist?.unwrap_or_default();
+
     policies.basic_auth = basic_auth(reader, cache, namespace)?;
+
     let satisfy_any = reader.lenient("satisfy", |value| match value {
         "any" | "all" => Ok(value == "any"),
         _ => Err("expected any or all".to_owned()),
     });
     policies.satisfy_any = satisfy_any.unwrap_or(false);
+
     Ok(())
 }
 
@@ -56,24 +60,28 @@ fn basic_auth(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str) -> 
         (Some(_), _) => return Err("auth-type: only basic is supported".to_owned()),
         (None, Some(_)) => return Err("auth-secret: auth-type must be basic".to_owned()),
     };
+
     let secret = secrets::find(cache, namespace, reference).map_err(|error| format!("auth-secret: {error}"))?;
     let users = match reader.text("auth-secret-type") {
         None | Some("auth-file") => secret.auth_file.as_ref().ok_or("auth-secret: the Secret has no key `auth`")?,
         Some("auth-map") => &secret.auth_map,
         Some(_) => return Err("auth-secret-type: expected auth-file or auth-map".to_owned()),
     };
+
     match (users.problems.first(), users.hashes.is_empty()) {
         (Some(problem), true) => return Err(format!("auth-secret: no user can be used; {problem}")),
         (None, true) => return Err("auth-secret: the Secret has no users".to_owned()),
         (Some(problem), false) => reader.invalid.push(format!("auth-secret: some users cannot sign in; {problem}")),
         (None, false) => {}
     }
+
     let realm = reader.lenient("auth-realm", |realm| {
         if realm.contains(char::is_control) {
             return Err("must not contain control characters".to_owned());
         }
         Ok(realm.trim_matches('"'))
     });
+
     Ok(Some(BasicAuth {
         realm: realm.unwrap_or("Authentication Required").to_owned(),
         users: Arc::clone(&users.hashes),
@@ -100,12 +108,14 @@ pub fn client_certificate(
         }
         Some(_) => return Err("auth-tls-verify-client: expected on, off, optional or optional_no_ca".to_owned()),
     };
+
     let ca = reader.strict("auth-tls-secret", |reference| secrets::find(cache, namespace, reference)?.client_ca())?;
     let ca = match (ca, verify) {
         (Some(ca), _) => ca,
         (None, Some(_)) => return Err("auth-tls-verify-client: auth-tls-secret must name a Secret".to_owned()),
         (None, None) => return Ok(None),
     };
+
     let depth = reader.strict("auth-tls-verify-depth", number)?.unwrap_or(VERIFY_DEPTH);
     Ok(Some(ClientCertificate {
         ca: ca.with_max_intermediates(depth as usize),
@@ -135,10 +145,12 @@ pub fn backend_tls(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str
     let name = reader.strict("proxy-ssl-name", |name| {
         if is_host_name(name) { Ok(name.to_owned()) } else { Err("expected a host name".to_owned()) }
     })?;
+
     let mut tls = BackendTls::default();
     if let Some(key_pair) = secret.and_then(|secret| secret.key_pair.clone()) {
         tls.identity = Some(ClientIdentity(key_pair.map_err(|error| format!("proxy-ssl-secret: {error}"))?));
     }
+
     if reader.strict("proxy-ssl-verify", boolean)? == Some(true) {
         let secret = secret.filter(|secret| root_store(&secret.ca).is_ok_and(|roots| !roots.is_empty()));
         let secret = secret.ok_or("proxy-ssl-verify: proxy-ssl-secret must name a Secret with a valid ca.crt")?;
@@ -146,11 +158,13 @@ pub fn backend_tls(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str
         tls.verification =
             Some(ServerVerification { ca: Some(secret.ca.clone()), names: vec![SubjectAltName::Dns(name)] });
     }
+
     if reader.lenient("proxy-ssl-server-name", boolean) == Some(true) {
         if name.is_none() {
             reader.invalid.push("proxy-ssl-server-name: proxy-ssl-name must name the host to send".to_owned());
         }
         tls.server_name = name;
     }
+
     Ok(tls)
 }

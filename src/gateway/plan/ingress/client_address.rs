@@ -10,11 +10,13 @@ use std::collections::BTreeMap;
 /// the proxy's own Service.
 pub(super) fn hiding_service<'a>(cache: &'a ObjectCache, settings: &Settings) -> Option<&'a NamespacedName> {
     let own = settings.service.as_ref().filter(|_| !settings.behind_proxy)?;
+
     let own_selector = cache.services.get(own).and_then(|service| selector(service));
     let contradicts = |(key, value): (&String, &String)| {
         own_selector.and_then(|selector| selector.get(key)).is_some_and(|own_value| own_value != value)
     };
     let may_select_proxy = |service: &Service| !selector(service).into_iter().flatten().any(contradicts);
+
     cache
         .services
         .range(NamespacedName::new(&own.namespace, "")..)

@@ -98,16 +98,18 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
     if REQUEST_HOSTS.contains(&url.authority) {
         return Ok(own_route);
     }
+
     let host = url.host.trim_end_matches('.').to_ascii_lowercase();
     if host.is_empty() || !is_host_name(&host) || host.parse::<Ipv4Addr>().is_ok() {
         return Err("the host must be a DNS name or $host; name a server in the cluster by its Service".to_owned());
     }
     let port = url.port.unwrap_or(if url.tls { 443 } else { 80 });
+
     // Services come first, or an Ingress in any namespace could claim a Service's name as its host.
     if let Some(service) = service_name(&host, scope) {
-        let mut found = service_port(service, port, scope)?;
-        found.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
-        return Ok(AuthServer::Backend(draft.add_backend(found)));
+        let mut backend = service_port(service, port, scope)?;
+        backend.tls = url.tls.then(|| Arc::new(BackendTls { server_name: Some(host), ..BackendTls::default() }));
+        return Ok(AuthServer::Backend(draft.add_backend(backend)));
     }
 
     // Hosts and pods may have public addresses.
@@ -132,6 +134,7 @@ fn server(url: &Url<'_>, scope: Scope<'_>, draft: &mut TableBuilder) -> Result<A
         _ if url.tls => None,
         _ => return Err(format!("Ingresses of several namespaces serve {host}; name the server by its Service")),
     };
+
     Ok(AuthServer::Dns { host, port, tls: url.tls, served })
 }
 
@@ -253,6 +256,7 @@ fn sign_in(url: &str, parameter: &str) -> Result<Template, String> {
 fn snippet_headers(snippet: &str) -> Result<Vec<(HeaderName, Template)>, String> {
     let lines = snippet.lines().filter(|line| !line.trim_start().starts_with('#'));
     let directives = lines.flat_map(|line| line.split(';')).filter(|directive| !directive.trim().is_empty());
+
     let header = |directive: &str| match directive.split_whitespace().collect::<Vec<_>>()[..] {
         ["proxy_set_header", name, value] => {
             let unquoted = |text: &str| text.trim_matches(['"', '\'']).to_owned();
@@ -260,11 +264,13 @@ fn snippet_headers(snippet: &str) -> Result<Vec<(HeaderName, Template)>, String>
         }
         _ => Err::<_, String>("only `proxy_set_header NAME VALUE;` is supported".to_owned()),
     };
+
     if snippet.len() > MAX_URL_BYTES {
         return Err(format!("is longer than {MAX_URL_BYTES} bytes"));
     }
     if snippet.matches('$').count() > Template::MAX_VARIABLES {
         return Err(format!("has more than {} variables", Template::MAX_VARIABLES));
     }
+
     directives.map(header).collect()
 }

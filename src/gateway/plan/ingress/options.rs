@@ -64,16 +64,18 @@ impl Options {
                 .invalid
                 .push("canary: not supported, so other Ingresses with the same paths get all requests".to_owned());
         }
+
         traffic::read(&mut reader, &mut options.policies);
         let client_certificate =
             access::client_certificate(&mut reader, scope.cache, scope.namespace, &mut draft.regex_budget());
         options.invalid_client_certificate = client_certificate.is_err();
         let results = [
-            client_certificate.map(|found| options.policies.client_certificate = found),
+            client_certificate.map(|certificate| options.policies.client_certificate = certificate),
             access::read(&mut reader, scope.cache, scope.namespace, &mut options.policies),
-            external_auth::read(&mut reader, scope, draft).map(|found| options.policies.external_auth = found),
+            external_auth::read(&mut reader, scope, draft).map(|auth| options.policies.external_auth = auth),
             options.read_backend_protocol(&mut reader, scope),
         ];
+
         let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
         if !errors.is_empty() {
             // An error leaves related annotations unread, although they are supported.
@@ -85,6 +87,7 @@ impl Options {
                 format!("All requests get 403 until this is corrected: {}", errors.join("; ")),
             );
         }
+
         options.report(&reader);
         options
     }
@@ -121,15 +124,16 @@ impl Options {
     }
 
     fn read_backend_protocol(&mut self, reader: &mut Reader<'_>, scope: Scope<'_>) -> Result<(), String> {
-        let found = reader.lenient("backend-protocol", |name| match name.to_ascii_uppercase().as_str() {
+        let protocol_and_tls = reader.lenient("backend-protocol", |name| match name.to_ascii_uppercase().as_str() {
             "HTTP" => Ok((None, false)),
             "HTTPS" => Ok((Some(Protocol::Http), true)),
             "GRPC" => Ok((Some(Protocol::H2c), false)),
             "GRPCS" => Ok((Some(Protocol::H2c), true)),
             _ => Err("only HTTP, HTTPS, GRPC and GRPCS are supported".to_owned()),
         });
-        let (protocol, tls) = found.unwrap_or((None, false));
+        let (protocol, tls) = protocol_and_tls.unwrap_or((None, false));
         self.protocol = protocol;
+
         // A passthrough backend expects TLS also for the requests that arrive over plain HTTP.
         if tls || self.passthrough {
             self.backend_tls = Some(Arc::new(access::backend_tls(reader, scope.cache, scope.namespace)?));

@@ -79,6 +79,7 @@ impl RewriteTarget {
             if !is_host_name(url.host) {
                 return Err("the URL's host must be a DNS name".to_owned());
             }
+
             target.redirect = Some(Redirect {
                 scheme: Some(if url.tls { "https" } else { "http" }.to_owned()),
                 host: Some(url.host.to_owned()),
@@ -88,12 +89,14 @@ impl RewriteTarget {
             });
             target.path = url.path;
         }
+
         if !target.path.split('$').skip(1).all(|rest| rest.starts_with(|next: char| next.is_ascii_digit())) {
             return Err("only the variables $1 to $9 are supported".to_owned());
         }
         if target.path.matches('$').count() > Template::MAX_VARIABLES {
             return Err(format!("has more than {} variables", Template::MAX_VARIABLES));
         }
+
         Ok(target)
     }
 

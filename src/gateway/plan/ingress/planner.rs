@@ -75,10 +75,12 @@ impl<'a> Planner<'a, '_> {
             if self.options.canary && self.hosts.restricted_by_other(self.name, &host).is_some() {
                 continue;
             }
+
             for (number, path) in paths(rule).iter().enumerate() {
                 self.add_path(&host, path, index, number);
             }
             served_hosts.insert(host.clone());
+
             if self.options.passthrough {
                 self.add_passthrough(&host, rule);
             }
@@ -90,6 +92,7 @@ impl<'a> Planner<'a, '_> {
                 self.add(&host, &PathMatch::Exact("/".to_owned()), route, Position::Fallback);
             }
         }
+
         if let Some(default) = ingress.spec.as_ref().and_then(|spec| spec.default_backend.as_ref()) {
             // The default backend serves unmatched paths of these hosts, and all unknown hosts.
             for host in rules(ingress).iter().map(rule_host).chain([HostPattern::Any]) {
@@ -120,12 +123,14 @@ impl<'a> Planner<'a, '_> {
         let is_challenge = is_acme_challenge(path, self.options);
         let added = if is_challenge { HostPolicies::default() } else { self.host_policies(host) };
         let mut route = self.route(host, added, &path.backend);
+
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
             let position =
                 Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
+
             match self.draft.regex_budget().compile(&pattern, copies) {
                 Ok(compiled) => {
                     if let Some(target) = target {
@@ -145,6 +150,7 @@ impl<'a> Planner<'a, '_> {
                 }
             }
         }
+
         // An open `/app(/|$)(.*)` would take `/APP/admin`, and as the longer path even `/app/admin`.
         let literal = text.trim_end_matches('/');
         if self.options.restricts_access()
@@ -156,6 +162,7 @@ impl<'a> Planner<'a, '_> {
             let position = Position::Pattern { index: (index, number), length, yields_above: yields_above(text) };
             self.add(host, &PathMatch::StartsWith(literal.to_owned()), route.clone(), position);
         }
+
         self.add(host, &path_match(path), route, Position::Path(index, number));
     }
 
@@ -164,6 +171,7 @@ impl<'a> Planner<'a, '_> {
         if self.warnings.iter().any(|(reason, _)| *reason == REASON) {
             return;
         }
+
         let effect = if restricted {
             "all requests that start with their literal prefix get 403, which may be the whole host"
         } else {
@@ -233,6 +241,7 @@ impl<'a> Planner<'a, '_> {
         if !self.scope.cache.services.contains_key(&service) {
             return Err(format!("Service {service} does not exist"));
         }
+
         let port = reference.port.clone().unwrap_or_default();
         let number = port.number.unwrap_or(0);
         let wanted = port.name.as_deref().map_or(PortRef::Number(number), PortRef::Name);
@@ -244,26 +253,28 @@ impl<'a> Planner<'a, '_> {
 
     fn route(&mut self, host: &HostPattern, added: HostPolicies<'a>, target: &IngressBackend) -> Route {
         let options = self.options;
-        let found = self.resolve(target).map(|found| Backend {
-            protocol: options.protocol.unwrap_or(found.protocol),
-            tls: options.backend_tls.clone().or(found.tls),
-            ..found
+        let backend = self.resolve(target).map(|backend| Backend {
+            protocol: options.protocol.unwrap_or(backend.protocol),
+            tls: options.backend_tls.clone().or(backend.tls),
+            ..backend
         });
+
         let prefix = options.forwarded_prefix.clone();
         let prefix = prefix.map(|value| HeaderChange::Set(HeaderName::from_static("x-forwarded-prefix"), value));
         Route {
             rewrite: Rewrite { host: options.upstream_host.clone(), path: None },
             request_headers: prefix.into_iter().collect(),
-            ..self.route_to(host, added, found)
+            ..self.route_to(host, added, backend)
         }
     }
 
-    fn route_to(&mut self, host: &HostPattern, added: HostPolicies<'a>, found: Result<Backend, String>) -> Route {
+    fn route_to(&mut self, host: &HostPattern, added: HostPolicies<'a>, resolved: Result<Backend, String>) -> Route {
         // The backend of a redirect is often a placeholder.
-        if let (Err(error), None) = (&found, &self.options.policies.url_redirect) {
+        if let (Err(error), None) = (&resolved, &self.options.policies.url_redirect) {
             self.warn("BackendNotFound", format!("{error}, so its requests get 503"));
         }
-        let backend = found.ok().map(|backend| self.draft.add_backend(backend));
+
+        let backend = resolved.ok().map(|backend| self.draft.add_backend(backend));
         let backends = vec![WeightedBackend { backend, weight: 1, ..WeightedBackend::default() }];
         Route { backends, ..self.base_route(host, added) }
     }
@@ -274,6 +285,7 @@ impl<'a> Planner<'a, '_> {
             Position::Pattern { index, length, yields_above } => (index, length, Some(yields_above)),
             Position::Fallback => ((usize::MAX, 0), 0, None),
         };
+
         // A canary must not take all requests by being older than its main Ingress.
         let canary = self.options.canary;
         let rank = Rank {
@@ -286,12 +298,14 @@ impl<'a> Planner<'a, '_> {
             name: self.name.clone(),
             index,
         };
+
         let wildcard_domain = match host {
             HostPattern::Wildcard(domain) => Some(domain.clone()),
             _ => None,
         };
         let conditions = Conditions { wildcard_domain, ..Conditions::default() };
         let rule = Rule { conditions, route: self.draft.add_route(route), prefix_len: 0, yields_above, gateway: None };
+
         for port in self.settings.http_ports.iter().chain(&self.settings.https_ports) {
             let host = host.clone();
             let path = path.clone();
@@ -329,6 +343,7 @@ impl<'a> Planner<'a, '_> {
             self.warn("PassthroughRejected", message.to_owned());
             return;
         };
+
         let policies = &self.options.policies;
         let authenticates =
             policies.basic_auth.is_some() || policies.external_auth.is_some() || policies.client_certificate.is_some();
@@ -338,8 +353,9 @@ impl<'a> Planner<'a, '_> {
             self.warn("PassthroughRejected", message);
             return;
         }
-        let found = self.resolve(&root.backend).map(|found| Backend { tls: None, ..found });
-        let route = self.route_to(host, self.host_policies(host), found);
+
+        let backend = self.resolve(&root.backend).map(|backend| Backend { tls: None, ..backend });
+        let route = self.route_to(host, self.host_policies(host), backend);
         let route = self.draft.add_route(route);
         for port in &self.settings.https_ports {
             self.draft.add_stream(*port, host, Stream { route, terminate: false });
@@ -379,6 +395,7 @@ impl<'a> Planner<'a, '_> {
                     continue;
                 }
             };
+
             for host in tls_hosts(tls) {
                 for port in &self.settings.https_ports {
                     self.draft.add_certificate(*port, &host, key);

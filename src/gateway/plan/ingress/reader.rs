@@ -77,9 +77,9 @@ impl<'a> Reader<'a> {
     }
 
     pub fn unsupported(&self) -> Unsupported<'a> {
-        let mut found = Unsupported::find(self.unread.iter().map(|(key, value)| (*key, *value)));
-        found.ignored.extend(&self.ignored);
-        found
+        let mut annotations = Unsupported::find(self.unread.iter().map(|(key, value)| (*key, *value)));
+        annotations.ignored.extend(&self.ignored);
+        annotations
     }
 }
 
@@ -138,6 +138,7 @@ impl<'a> Url<'a> {
             Some(("https", rest)) => (true, rest),
             _ => return Err("expected a URL that starts with http:// or https://".to_owned()),
         };
+
         let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
         let (host, port) = match authority.split_once(':') {
             Some((host, port)) => (host, Some(port.parse::<u16>().map_err(|_| "the URL's host or port is invalid")?)),
@@ -146,6 +147,7 @@ impl<'a> Url<'a> {
         if host.is_empty() || host.contains('@') {
             return Err("the URL must have a host and no user name".to_owned());
         }
+
         let path = if path.starts_with('/') { path.to_owned() } else { format!("/{path}") };
         Ok(Self { tls, authority, host, port, path })
     }

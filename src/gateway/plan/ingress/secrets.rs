@@ -59,6 +59,7 @@ impl From<Secret> for SecretData {
     fn from(secret: Secret) -> Self {
         let data = secret.data.unwrap_or_default();
         let value = |key: &str| data.get(key).map(|bytes| bytes.0.as_slice());
+
         let mut auth_map = Users::default();
         for (user, hash) in &data {
             match PasswordHash::parse(&String::from_utf8_lossy(&hash.0)) {
@@ -70,6 +71,7 @@ impl From<Secret> for SecretData {
                 Err(_) => {}
             }
         }
+
         let key_pair = value("tls.crt").zip(value("tls.key"));
         Self {
             ca: value("ca.crt").unwrap_or_default().to_vec(),

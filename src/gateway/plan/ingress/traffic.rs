@@ -17,16 +17,19 @@ pub fn read(reader: &mut Reader<'_>, policies: &mut Policies) {
     policies.app_root = reader.lenient("app-root", absolute_path).filter(|path| *path != "/").map(str::to_owned);
     policies.url_redirect = url_redirect(reader, "temporal-redirect", StatusCode::FOUND)
         .or_else(|| url_redirect(reader, "permanent-redirect", StatusCode::MOVED_PERMANENTLY));
+
     policies.cors = cors(reader).unwrap_or_else(|error| {
         // The default origin is `*`, so falling back to it would allow more than was meant.
         reader.skip("cors-");
         reader.invalid.push(format!("{error}, so CORS is off"));
         None
     });
+
     policies.affinity =
         cookie_affinity(reader).or_else(|| reader.lenient("upstream-hash-by", Template::parse).map(Affinity::Hash));
     policies.limits = limits(reader);
     policies.max_body_bytes = reader.lenient("proxy-body-size", size).filter(|bytes| *bytes > 0);
+
     let mut timeout = |name: &str| reader.lenient(name, seconds).filter(|timeout| !timeout.is_zero());
     policies.timeouts = Timeouts {
         connect: timeout("proxy-connect-timeout"),
@@ -55,8 +58,11 @@ fn cors(reader: &mut Reader<'_>) -> Result<Option<Cors>, String> {
     if reader.strict("enable-cors", boolean)? != Some(true) {
         return Ok(None);
     }
-    let or_default =
-        |found: Option<Vec<String>>, default: &str| found.unwrap_or_else(|| list(default).map(str::to_owned).collect());
+
+    let or_default = |configured: Option<Vec<String>>, default: &str| {
+        configured.unwrap_or_else(|| list(default).map(str::to_owned).collect())
+    };
+
     Ok(Some(Cors {
         origins: or_default(reader.strict("cors-allow-origin", origins)?, "*"),
         methods: or_default(reader.strict("cors-allow-methods", tokens)?, CORS_METHODS),
@@ -93,16 +99,19 @@ fn tokens(text: &str) -> Result<Vec<String>, String> {
 
 fn cookie_affinity(reader: &mut Reader<'_>) -> Option<Affinity> {
     reader.lenient("affinity", |kind| if kind == "cookie" { Ok(()) } else { Err("expected cookie".to_owned()) })?;
+
     let path = reader.lenient("session-cookie-path", cookie_attribute).unwrap_or("/");
     let mut attributes = format!("; Path={path}; HttpOnly");
     if let Some(domain) = reader.lenient("session-cookie-domain", cookie_attribute) {
         attributes += &format!("; Domain={domain}");
     }
+
     // Both are relative to the response, and browsers prefer Max-Age.
     let expires = reader.lenient("session-cookie-expires", number);
     if let Some(seconds) = reader.lenient("session-cookie-max-age", number).or(expires) {
         attributes += &format!("; Max-Age={seconds}");
     }
+
     let same_site = reader.lenient("session-cookie-samesite", |value| {
         let known = ["None", "Lax", "Strict"].into_iter().find(|known| known.eq_ignore_ascii_case(value));
         known.ok_or_else(|| "expected None, Lax or Strict".to_owned())
@@ -113,6 +122,7 @@ fn cookie_affinity(reader: &mut Reader<'_>) -> Option<Affinity> {
     if reader.lenient("session-cookie-secure", boolean) == Some(true) {
         attributes += "; Secure";
     }
+
     let name = reader.lenient("session-cookie-name", token).unwrap_or_else(|| COOKIE_NAME.to_owned());
     Some(Affinity::Cookie { name, attributes })
 }
@@ -123,6 +133,7 @@ fn cookie_attribute(text: &str) -> Result<&str, String> {
 
 fn limits(reader: &mut Reader<'_>) -> Option<Limits> {
     let mut positive = |name: &str| reader.lenient(name, number).filter(|count| *count > 0);
+
     let multiplier = positive("limit-burst-multiplier").unwrap_or(BURST_MULTIPLIER);
     let rate = |requests: u32, seconds: u64| Rate {
         requests,
@@ -132,10 +143,12 @@ fn limits(reader: &mut Reader<'_>) -> Option<Limits> {
     let per_minute = positive("limit-rpm").map(|requests| rate(requests, 60));
     let per_second = positive("limit-rps").map(|requests| rate(requests, 1));
     let rates = per_minute.into_iter().chain(per_second).collect::<Vec<_>>();
+
     let connections = positive("limit-connections");
     if rates.is_empty() && connections.is_none() {
         return None;
     }
+
     let exempt = ["limit-whitelist", "limit-allowlist"].into_iter().filter_map(|name| reader.lenient(name, ranges));
     Some(Limits { rates, connections, exempt: exempt.flatten().collect() })
 }

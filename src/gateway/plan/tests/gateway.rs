@@ -29,8 +29,8 @@ fn plan_with_gateway(objects: &str) -> Plan {
 
 /// Returns `REASON` for a true condition and `!REASON` for a false one.
 pub fn condition(conditions: &Value, kind: &str) -> String {
-    let found = conditions.as_array().unwrap().iter().find(|condition| condition["type"] == kind).unwrap();
-    format!("{}{}", if found["status"] == "True" { "" } else { "!" }, found["reason"].as_str().unwrap())
+    let entry = conditions.as_array().unwrap().iter().find(|condition| condition["type"] == kind).unwrap();
+    format!("{}{}", if entry["status"] == "True" { "" } else { "!" }, entry["reason"].as_str().unwrap())
 }
 
 fn route_condition(plan: &Plan, kind: &str) -> String {
@@ -51,6 +51,7 @@ fn match_precedence_follows_gateway_api() {
   - matches: [{ path: { type: RegularExpression, value: '/[0-9]+/x' } }, { queryParams: [{ name: a, value: b }] }]
     backendRefs: [{ name: web, port: 4 }]";
     let plan = plan_with_gateway(&route("a", spec));
+
     let table = [
         ("x/", "1"),
         ("x/v2/y", "2"),
@@ -66,6 +67,7 @@ fn match_precedence_follows_gateway_api() {
     for (request, expected) in table {
         assert_eq!(lookup(&plan, request), expected, "{request}");
     }
+
     assert_eq!(route_condition(&plan, "Accepted"), "Accepted");
     assert_eq!(route_condition(&plan, "ResolvedRefs"), "ResolvedRefs");
 }
@@ -83,6 +85,7 @@ spec:
   - { name: one, port: 80, protocol: HTTP, hostname: one.example.com }
 ---
 ";
+
     let route = |section: &str, port: u16| {
         format!(
             "kind: HTTPRoute\nmetadata: {{ name: {section}, namespace: default }}\nspec:\n  parentRefs: [{{ name: gate, \
@@ -92,6 +95,7 @@ spec:
     };
     let routes = route("any", 1) + &route("wild", 2) + &route("one", 3);
     let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", routes.trim_end_matches("---\n")));
+
     let table = [
         ("a.com/any", "1"),
         ("a.com/wild", ""),
@@ -104,6 +108,7 @@ spec:
     for (request, expected) in table {
         assert_eq!(lookup(&plan, request), expected, "{request}");
     }
+
     let gateway = plan.statuses.iter().find(|change| change.plural == "gateways").unwrap();
     let listeners = gateway.status["listeners"].as_array().unwrap();
     assert!(listeners.iter().all(|listener| listener["attachedRoutes"] == 1));
@@ -132,13 +137,16 @@ fn other_namespaces_need_a_grant() {
              gateway.networking.k8s.io, kind: HTTPRoute, namespace: {from} }}]\n  to: [{{ group: '', kind: Service }}]\n"
         )
     };
+
     let plan = plan_with_gateway(&route("a", spec));
     assert_eq!(
         (lookup(&plan, "x/"), route_condition(&plan, "ResolvedRefs")),
         ("-".to_owned(), "!RefNotPermitted".to_owned())
     );
+
     let plan = plan_with_gateway(&(route("a", spec) + &grant("other")));
     assert_eq!(lookup(&plan, "x/"), "-");
+
     let plan = plan_with_gateway(&(route("a", spec) + &grant("default")));
     assert_eq!(
         (lookup(&plan, "x/"), route_condition(&plan, "ResolvedRefs")),
@@ -155,6 +163,7 @@ fn listeners_restrict_route_namespaces() {
         let plan = plan(&format!("{BASE_OBJECTS}{gateway}{from_shop}"));
         (lookup(&plan, "x/"), route_condition(&plan, "Accepted"))
     };
+
     let yes = ("12".to_owned(), "Accepted".to_owned());
     let no = (String::new(), "!NotAllowedByListeners".to_owned());
     assert_eq!(with("{ from: All }"), yes);
@@ -173,11 +182,14 @@ fn reports_unsupported_values() {
     backendRefs: [{ name: web, port: 1 }]
   - matches: [{ path: { value: /b } }]
     backendRefs: [{ name: web, port: 2 }]";
+
     let plan = plan_with_gateway(&route("a", spec));
     assert_eq!(["x/a", "x/b"].map(|request| lookup(&plan, request)), ["-", "2"]);
     assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
+
     let bad = "  rules: [{ matches: [{ path: { type: RegularExpression, value: '(' } }] }]";
     assert_eq!(route_condition(&plan_with_gateway(&route("a", bad)), "Accepted"), "!UnsupportedValue");
+
     let gone = "  rules: [{ backendRefs: [{ name: nobody, port: 1 }] }]";
     assert_eq!(route_condition(&plan_with_gateway(&route("a", gone)), "ResolvedRefs"), "!BackendNotFound");
 }
@@ -192,10 +204,12 @@ fn regular_expressions_of_a_namespace_have_a_memory_budget() {
          backendRefs: [{{ name: web, port: 2 }}]",
         hosts.join(", ")
     );
+
     let other = "---\nkind: HTTPRoute\nmetadata: { name: a, namespace: shop }\nspec:\n  \
                  parentRefs: [{ name: gate, namespace: default }]\n  \
                  rules: [{ matches: [{ path: { type: RegularExpression, value: '/[0-9]+' } }], \
                  backendRefs: [{ name: web, port: 12 }] }]\n";
+
     let plan = plan_with_gateway(&format!("{}{other}", route("a", &spec)));
     assert_eq!(route_condition(&plan, "PartiallyInvalid"), "UnsupportedValue");
     assert!(plan.statuses.iter().any(|change| change.status.to_string().contains("exceed 32 MiB")));
@@ -217,10 +231,12 @@ spec:
 {more_rules}"
         )
     };
+
     // Syntax errors are the quickest way to fill the budget.
     let invalid = "  - matches: [{ path: { type: RegularExpression, value: '(' } }]\n".repeat(MAX_EXPRESSIONS);
     let plan = plan_with_gateway(&[dated("old", 2023, &invalid), dated("new", 2024, "")].join("---"));
     assert_eq!(["x/old/7", "x/new/7"].map(|request| lookup(&plan, request)), ["1", ""]);
+
     let status = &plan.statuses.iter().find(|change| change.name.name == "new").unwrap().status;
     assert_eq!(condition(&status["parents"][0]["conditions"], "Accepted"), "!UnsupportedValue");
     assert!(status.to_string().contains("exceed 32 MiB"), "{status}");
@@ -236,10 +252,12 @@ fn tls_requires_permitted_certificate() {
         let resolved = condition(&gateway.status["listeners"][0]["conditions"], "ResolvedRefs");
         (lookup_at(&plan, 443, "x/"), resolved)
     };
+
     let secret = "---\nkind: Secret\nmetadata: { name: x, namespace: default }\n";
     let names = "{ certificateRefs: [{ name: x }] }";
     assert_eq!(with(names, secret), ("1".to_owned(), "ResolvedRefs".to_owned()));
     assert_eq!(with(names, ""), (String::new(), "!InvalidCertificateRef".to_owned()));
+
     let other = "{ certificateRefs: [{ name: x, namespace: shop }] }";
     assert_eq!(with(other, &secret.replace("default", "shop")), (String::new(), "!RefNotPermitted".to_owned()));
 }
@@ -248,8 +266,10 @@ fn tls_requires_permitted_certificate() {
 fn skips_unchanged_status() {
     let yaml = format!("{BASE_OBJECTS}{GATEWAY}{}", route("a", "  rules: [{ backendRefs: [{ name: web, port: 1 }] }]"));
     let mut cache = cache_from_yaml(&yaml);
+
     let plan = Plan::new(&cache, &settings(), now());
     assert_eq!(plan.statuses.len(), 3);
+
     for change in &plan.statuses {
         let status = change.status.clone();
         match change.plural {
@@ -261,6 +281,7 @@ fn skips_unchanged_status() {
             _ => std::sync::Arc::make_mut(cache.gateway_classes.get_mut(&change.name).unwrap()).status = status,
         }
     }
+
     let later = "2026-01-02T00:00:00Z".parse().unwrap();
     let again = Plan::new(&cache, &settings(), later).statuses;
     assert!(again.is_empty(), "{again:?}");
@@ -292,20 +313,24 @@ spec:
 ---
 "
         );
+
         let hosts = format!("  hostnames: [admin.com, '*.com']\n{TO_WEB}");
         let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", route("a", &hosts)));
         assert_eq!(lookup(&plan, "other.com/"), "1");
         let accepted = condition(&gateway_status(&plan)["listeners"][0]["conditions"], "Accepted");
         format!("{:?} {accepted}", ["admin.com/", "other.com/"].map(|request| lookup_at(&plan, 443, request)))
     };
+
     let validation = "{ validation: { caCertificateRefs: [{ kind: ConfigMap, name: ca }] } }";
     assert_eq!(with("", ""), r#"["1", "1"] Accepted"#);
     assert_eq!(with(&format!("frontend: {{ default: {validation} }}"), ""), r#"["", ""] !NoValidCACertificate"#);
+
     let per_port = |default: &str, tls: &str| {
         format!("frontend: {{ default: {default}, perPort: [{{ port: 443, tls: {tls} }}] }}")
     };
     assert_eq!(with(&per_port("{}", validation), ""), r#"["", ""] !NoValidCACertificate"#);
     assert_eq!(with(&per_port(validation, "{}"), ""), r#"["1", "1"] Accepted"#);
+
     assert_eq!(with("frontend: { defaults: {} }", ""), r#"["", ""] !UnsupportedValue"#);
     assert_eq!(with("", "frontendValidation: {}"), r#"["", "1"] !UnsupportedValue"#);
 }
@@ -320,9 +345,10 @@ fn gateway_is_served_only_at_requested_address() {
     ] {
         let gateway = GATEWAY.replace("  listeners:", &format!("  addresses: [{address}]\n  listeners:"));
         let plan = plan(&format!("{BASE_OBJECTS}{gateway}{}", route("a", TO_WEB)));
+
         let conditions = &gateway_status(&plan)["conditions"];
-        let found = [lookup(&plan, "x/"), condition(conditions, "Accepted"), condition(conditions, "Programmed")];
-        assert_eq!(found, [served, accepted, programmed], "{address}");
+        let actual = [lookup(&plan, "x/"), condition(conditions, "Accepted"), condition(conditions, "Programmed")];
+        assert_eq!(actual, [served, accepted, programmed], "{address}");
     }
 }
 
@@ -331,6 +357,7 @@ fn misspelled_field_disables_rule_and_ignored_field_is_reported() {
     let with = |fields: &str| {
         plan_with_gateway(&route("a", &format!("  rules: [{{ {fields}, backendRefs: [{{ name: web, port: 1 }}] }}]")))
     };
+
     for fields in ["match: [{ path: { value: /public } }]", "matches: [{ paths: { value: /public } }]"] {
         let plan = with(fields);
         assert_eq!(
@@ -339,6 +366,7 @@ fn misspelled_field_disables_rule_and_ignored_field_is_reported() {
             "{fields}"
         );
     }
+
     let plan = with("name: all, retry: { attempts: 2 }");
     assert_eq!(lookup(&plan, "x/"), "1");
     let status = &plan.statuses.iter().find(|change| change.plural == "httproutes").unwrap().status;

@@ -102,8 +102,9 @@ fn gateway_that_asks_for_an_address_is_never_on_the_shared_one() {
         (DEDICATED, "infrastructure: { parametersRef: { name: x } }", "", "!Invalid"),
     ] {
         let plan = plan_of(&[&gateway(annotation, HTTP, spec), ROUTE, &own_service(&[80])]);
-        let found = [lookup(&plan, "x/"), lookup_on(&plan, own(80), "x/"), gateway_condition(&plan, "Programmed")];
-        assert_eq!(found, ["", on_own, programmed], "{annotation}{spec}");
+
+        let actual = [lookup(&plan, "x/"), lookup_on(&plan, own(80), "x/"), gateway_condition(&plan, "Programmed")];
+        assert_eq!(actual, ["", on_own, programmed], "{annotation}{spec}");
         assert!(!actions(&plan).iter().any(|action| matches!(action, ServiceAction::Delete { .. })));
     }
 }
@@ -216,11 +217,13 @@ fn ports_are_limited_per_namespace() {
     let later = gateway("", OTHER_PORT, "").replace("gate,", "later,").replace("u1", "u2");
     let elsewhere = gateway("", OTHER_PORT, "").replace("gate, namespace: default", "x, namespace: shop");
     let plan = plan_of(&[&gateway("", &listeners.join(", "), ""), &later, &elsewhere.replace("u1", "u3")]);
+
     let ports = |action: &ServiceAction| match action {
         ServiceAction::Create(service) => service["spec"]["ports"].as_array().unwrap().len(),
         other => panic!("{other:?}"),
     };
     assert_eq!(actions(&plan).iter().map(ports).collect::<Vec<_>>(), [MAX_PORTS_PER_NAMESPACE, 1]);
+
     for (name, index) in [("gate", MAX_PORTS_PER_NAMESPACE), ("later", 0)] {
         let conditions = &status(&plan, "gateways", name)["listeners"][index]["conditions"];
         assert_eq!(condition(conditions, "Accepted"), "!PortUnavailable");

@@ -69,16 +69,19 @@ fn streams_are_served_only_on_the_gateways_own_address() {
         &route("UDPRoute", "a", TO_WEB),
         &route("HTTPRoute", "a", TO_WEB),
     ]);
+
     let terminates = |port: u16, host: &str| Some(plan.table.port(own(port))?.stream(host)?.terminate);
     assert_eq!(["a.com", "b.com"].map(|host| terminates(443, host)), [Some(false), Some(true)]);
     let unknown = plan.table.port(own(443)).unwrap().stream("c.com").unwrap();
     assert!(plan.table.routes[unknown.route].backends.is_empty());
     assert_eq!(terminates(5432, ""), Some(false));
+
     assert_eq!(
         plan.table.listeners.values().copied().collect::<Vec<_>>(),
         [ListenerProtocol::Tls, ListenerProtocol::Tcp]
     );
     assert!(plan.table.port(443_u16).is_none());
+
     let accepted = ["tlsroutes", "tcproutes", "udproutes", "httproutes"]
         .map(|plural| route_condition(&plan, plural, "a", "Accepted"));
     assert_eq!(accepted, ["Accepted", "Accepted", "Accepted", "!NotAllowedByListeners"]);
@@ -161,6 +164,7 @@ fn backend_tls_prefers_the_ports_policy_and_then_the_first() {
         &policy("b", "", "ca"),
         &policy("c", "sectionName: two", "ca"),
     ]);
+
     let settings: Vec<_> = plan.table.backends.iter().map(|backend| backend.tls.as_deref().unwrap()).collect();
     assert_eq!(settings.iter().map(|tls| tls.server_name.as_deref().unwrap()).collect::<Vec<_>>(), ["a.com", "c.com"]);
     assert!(settings.iter().all(|tls| tls.identity.is_some() && tls.verification.as_ref().unwrap().ca.is_some()));
@@ -192,13 +196,16 @@ fn cors_and_mirror_fractions_reach_the_table() {
     let mirror = |share: &str| {
         format!("{{ type: RequestMirror, requestMirror: {{ backendRef: {{ name: web, port: 2 }}, {share} }} }}")
     };
+
     let mirrors = ["", "percent: 20", "fraction: { numerator: 1, denominator: 3 }"].map(mirror).join(", ");
     let rules =
         format!("rules: [{{ filters: [{{ type: CORS, cors: {{ allowOrigins: ['https://a.com'] }} }}, {mirrors}] }}]");
     let plan = plan_of(&[&gateway("", HTTP, ""), &route("HTTPRoute", "a", &rules)]);
+
     let route = &plan.table.routes[0];
     let shares: Vec<_> = route.mirrors.iter().map(|mirror| (mirror.numerator, mirror.denominator)).collect();
     assert_eq!(shares, [(100, 100), (20, 100), (1, 3)]);
+
     let cors = route.policies.as_ref().unwrap().cors.as_ref().unwrap();
     assert_eq!((cors.origins.join(","), cors.max_age), ("https://a.com".to_owned(), 5));
 }

@@ -40,6 +40,7 @@ fn routes_by_host_and_path() {
         ("example.com/x", ""),
         ("nobody.com/", ""),
     ];
+
     for (request, expected) in table {
         assert_eq!(lookup(&plan, request), expected, "{request}");
         assert_eq!(lookup_at(&plan, 443, request), expected, "with TLS: {request}");
@@ -66,6 +67,7 @@ fn only_ingresses_of_the_proxys_classes_are_served() {
         );
         lookup(&plan_with(&ingress), "x/")
     };
+
     assert_eq!(backend_for("", ", ingressClassName: ours"), "1");
     assert_eq!(backend_for("", ", ingressClassName: other"), "");
     assert_eq!(backend_for("", ", ingressClassName: nobody"), "");
@@ -92,9 +94,10 @@ spec:
   rules:
   - http: { paths: [{ path: /a, pathType: Prefix, backend: { service: { name: web, port: { number: 4 } } } }] }
 ";
+
     let plan = plan_with(both);
-    let found = ["b.com/b", "b.com/x", "c.com/x", "c.com/a"].map(|request| lookup(&plan, request));
-    assert_eq!(found, ["1", "2", "3", "4"]);
+    let ports = ["b.com/b", "b.com/x", "c.com/x", "c.com/a"].map(|request| lookup(&plan, request));
+    assert_eq!(ports, ["1", "2", "3", "4"]);
 }
 
 #[test]
@@ -153,9 +156,11 @@ spec:
   - { hosts: [three.com], secretName: gone }
 ",
     );
+
     let port = plan.table.port(443).unwrap();
     let find = |host: Option<&str>| port.certificate(host).unwrap();
     let same = |a: Option<&str>, b: Option<&str>| Arc::<CertifiedKey>::ptr_eq(&find(a), &find(b));
+
     assert!(same(Some("ONE.com"), Some("a.one.com")));
     assert!(!same(Some("one.com"), Some("two.com")));
     assert!(same(None, Some("one.com")), "the first certificate is used without SNI");
@@ -206,6 +211,7 @@ metadata: { name: b, namespace: default, annotations: { nginx.ingress.kubernetes
 spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: { number: 1 } } } }
 ",
     );
+
     let expected = [
         ("AccessControlInvalid", "auth-type: auth-secret must name a Secret"),
         ("AnnotationIgnored", ": nginx.ingress.kubernetes.io/proxy-buffer-size"),
@@ -214,6 +220,7 @@ spec: { ingressClassName: other, defaultBackend: { service: { name: gone, port: 
         ("BackendNotFound", "ExternalName"),
         ("SecretNotFound", "Secret default/gone"),
     ];
+
     assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);
     for (warning, (reason, text)) in plan.warnings.iter().zip(expected) {
         assert!(
@@ -289,6 +296,7 @@ spec:
       - { path: /admin/public, pathType: Prefix, backend: { service: { name: web, port: { number: 12 } } } }
 ",
     );
+
     let denied = ["a.com/admin/7", "a.com/ADMIN", "a.com/admins"];
     assert_eq!(denied.map(|request| lookup(&plan, request)), ["1", "1", "1"]);
     let others = ["a.com/x", "a.com/admin/public", "b.com/admin"];
@@ -315,6 +323,7 @@ spec:
 {more_paths}"
         )
     };
+
     // Syntax errors are the quickest way to fill the budget.
     let invalid = "      - { path: '/(', pathType: ImplementationSpecific, backend: {} }\n".repeat(MAX_EXPRESSIONS);
     let ingresses = [
@@ -322,10 +331,12 @@ spec:
         ingress("default", "new", 2024, 2, ""),
         ingress("shop", "other", 2025, 11, ""),
     ];
+
     let plan = plan_with(&ingresses.join("---"));
     assert_eq!(["old.com/7", "new.com/7", "other.com/7"].map(|request| lookup(&plan, request)), ["1", "2", "11"]);
     // Only the expression over the budget is widened to its literal prefix.
     assert_eq!(["new.com/x", "other.com/x"].map(|request| lookup(&plan, request)), ["2", ""]);
+
     let rejected: Vec<_> = plan.warnings.iter().filter(|warning| warning.reason == "PathRegexRejected").collect();
     let names: Vec<_> = rejected.iter().map(|warning| warning.object.name.as_str()).collect();
     assert_eq!(names, ["old", "new"]);

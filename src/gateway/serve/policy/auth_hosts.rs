@@ -45,16 +45,18 @@ impl AuthHosts {
     pub async fn resolve(&self, host: &str, port: u16, workers: usize, share: Option<Share>) -> AuthHost {
         let slot = self.slot(host, port, workers, share);
         let mut known = slot.lock().await;
+
         if Instant::now() >= known.expires {
             let mut ttl = RETRY_DELAY;
-            if let Ok(found) = tokio::net::lookup_host((host, port)).await {
-                known.addresses = found.take(MAX_ADDRESSES).map(|address| address.ip().to_canonical()).collect();
+            if let Ok(resolved) = tokio::net::lookup_host((host, port)).await {
+                known.addresses = resolved.take(MAX_ADDRESSES).map(|address| address.ip().to_canonical()).collect();
                 let public = known.addresses.iter().filter(|address| is_public(**address));
                 known.public.set_endpoints(&public.map(|address| SocketAddr::new(*address, port)).collect::<Vec<_>>());
                 ttl = ADDRESS_TTL;
             }
             known.expires = Instant::now() + ttl;
         }
+
         known.clone()
     }
 

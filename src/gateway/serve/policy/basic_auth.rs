@@ -46,6 +46,7 @@ impl PasswordChecker {
         if let Some(hash) = auth.users.get(&user) {
             return self.verify(hash, password, requester).await;
         }
+
         // Take as long as for a wrong password, so that user names cannot be probed.
         if let Some(other) = auth.users.values().next() {
             self.verify(other, [password.as_slice(), b"\xff"].concat(), requester).await?;
@@ -62,27 +63,32 @@ impl PasswordChecker {
         if hash.is_cheap() {
             return Ok(hash.verify(&password));
         }
+
         let input = [hash.as_bytes(), b"\0".as_slice(), password.as_slice()].concat();
         let key = digest::digest(&digest::SHA256, &input).as_ref().to_vec();
         let is_verified = || self.verified.lock().get(&key).is_some();
         if is_verified() {
             return Ok(true);
         }
+
         let turn = tokio::time::timeout(QUEUE_TIMEOUT, self.queue.wait(requester)).await.ok().flatten();
         let turn = turn.ok_or((StatusCode::SERVICE_UNAVAILABLE, "too many passwords are waiting to be checked"))?;
         // Browsers send the same password with several requests at once.
         if is_verified() {
             return Ok(true);
         }
+
         let hash = hash.clone();
         // The task holds the turn, because it continues if the client disconnects.
         let task = tokio::task::spawn_blocking(move || (hash.verify(&password), turn));
         let Ok((true, _turn)) = task.await else { return Ok(false) };
+
         let mut verified = self.verified.lock();
         verified.put(key, ());
         if verified.len() > MAX_CACHED_PASSWORDS {
             verified.pop_lru();
         }
+
         Ok(true)
     }
 }

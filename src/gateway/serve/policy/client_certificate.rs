@@ -29,6 +29,7 @@ pub fn check(
         // certificate.
         return Err((StatusCode::MISDIRECTED_REQUEST, "the host requires its own TLS connection"));
     }
+
     let (subject, issuer) = leaf.and_then(names).unzip();
     let failure = match (policy.mode, valid) {
         (ClientCertificateMode::Required, None) => Some("a client certificate is required"),
@@ -43,11 +44,13 @@ pub fn check(
             None => (StatusCode::BAD_REQUEST, message),
         });
     }
+
     if let Some(pattern) = &policy.subject
         && !(valid == Some(true) && subject.as_ref().is_some_and(|subject| pattern.is_match(subject)))
     {
         return Err((StatusCode::FORBIDDEN, "the client certificate's subject is not allowed"));
     }
+
     let result = valid.map_or("NONE", |valid| if valid { "SUCCESS" } else { "FAILED:certificate not trusted" });
     for (name, value) in [
         ("ssl-client-verify", Some(result.to_owned())),
@@ -60,6 +63,7 @@ pub fn check(
         let value = value.and_then(|value| HeaderValue::try_from(value).ok());
         decision.certificate_headers.extend(value.map(|value| HeaderChange::Set(name, value)));
     }
+
     Ok(())
 }
 

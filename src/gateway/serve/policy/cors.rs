@@ -15,6 +15,7 @@ impl Cors {
     pub(super) fn response_headers(&self, request: &Variables<'_>) -> Vec<HeaderChange> {
         let requested = |name: HeaderName| request.headers.get(name).cloned();
         let mut changes = vec![HeaderChange::Add(header::VARY, HeaderValue::from_static("Origin"))];
+
         let origin = if self.nginx && self.origins.iter().any(|origin| origin == "*") {
             Some(HeaderValue::from_static("*"))
         } else {
@@ -25,6 +26,7 @@ impl Cors {
             changes.extend((!self.nginx).then_some(HeaderChange::Remove(header::ACCESS_CONTROL_ALLOW_ORIGIN)));
             return changes;
         }
+
         let mut set = |name: HeaderName, value: Option<HeaderValue>| {
             changes.extend(value.map(|value| HeaderChange::Set(name, value)));
         };
@@ -35,6 +37,7 @@ impl Cors {
             }
             HeaderValue::try_from(items.join(", ")).ok().filter(|value| !value.is_empty())
         };
+
         set(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
         set(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, self.credentials.then(|| HeaderValue::from_static("true")));
         set(header::ACCESS_CONTROL_EXPOSE_HEADERS, list(&self.expose_headers, None));
@@ -45,6 +48,7 @@ impl Cors {
             set(header::ACCESS_CONTROL_ALLOW_HEADERS, list(&self.headers, headers));
             set(header::ACCESS_CONTROL_MAX_AGE, Some(self.max_age.into()));
         }
+
         changes
     }
 

@@ -49,11 +49,13 @@ impl Decision {
         if response.status().as_u16() < 400 {
             HeaderChange::apply(&self.success_headers, response.headers_mut());
         }
+
         let headers = response.headers_mut();
         HeaderChange::apply(&self.response_headers, headers);
         if let Some(hsts) = &self.hsts {
             headers.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(hsts.clone());
         }
+
         if let Some((name, attributes)) = &self.cookie
             && let Some(id) = pod.map(endpoint_id)
             && self.preference != Some(Preference::Endpoint(id))
@@ -121,6 +123,7 @@ impl PolicyContext<'_> {
         if !authority.is_empty() && (authority.contains('@') || authority.parse::<Authority>().is_err()) {
             return Err((StatusCode::BAD_REQUEST, "invalid Host header"));
         }
+
         let mut scheme = self.client.scheme;
         let mut client = self.client.address.ip();
         if self.worker.shared.behind_proxy {
@@ -133,6 +136,7 @@ impl PolicyContext<'_> {
                 client = address.ok_or((StatusCode::BAD_REQUEST, "invalid X-Forwarded-For header"))?.to_canonical();
             }
         }
+
         Ok(Variables { scheme, host, authority, path, query, method, headers, client })
     }
 
@@ -150,15 +154,18 @@ impl PolicyContext<'_> {
             let location = format!("https://{}{}", request.host, request.request_uri());
             return Err(decision.redirect(status, location.as_bytes()));
         }
+
         if let Some(policy) = &policies.client_certificate {
             client_certificate::check(policy, self.client.tls.as_ref(), request, decision)?;
         }
+
         if let Some(cors) = &policies.cors {
             decision.response_headers.extend(cors.response_headers(request));
             if cors.is_preflight(request) {
                 return Err((StatusCode::NO_CONTENT, ""));
             }
         }
+
         if let Some(root) = policies.app_root.as_ref().filter(|_| request.path == "/") {
             let location = format!("{}://{}{root}", request.scheme, request.authority);
             return Err(decision.redirect(StatusCode::FOUND, location.as_bytes()));
@@ -166,20 +173,24 @@ impl PolicyContext<'_> {
         if let Some(redirect) = &policies.url_redirect {
             return Err(decision.redirect(redirect.status, redirect.location.render(request).as_bytes()));
         }
+
         let length = request.headers.get(header::CONTENT_LENGTH);
         let length = length.and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
         if length.zip(policies.max_body_bytes).is_some_and(|(length, limit)| length > limit) {
             return Err((StatusCode::PAYLOAD_TOO_LARGE, "the request body is too large"));
         }
+
         if let Some(limits) = policies.limits.as_ref().filter(|limits| !contains(&limits.exempt, request.client)) {
             let limiter = &self.worker.shared.policies.limiter;
             decision.permit =
                 limiter.admit(limits, self.route.namespace(), &self.route.name, request.client, Instant::now())?;
         }
+
         self.authorize(policies, request, decision).await?;
         if let Some(affinity) = &policies.affinity {
             decision.set_affinity(affinity, request);
         }
+
         Ok(())
     }
 
@@ -192,6 +203,7 @@ impl PolicyContext<'_> {
         if contains(&policies.denied_sources, request.client) {
             return Err(SOURCE_FORBIDDEN);
         }
+
         // First, because `satisfy_any` may skip the checks.
         if policies.basic_auth.is_some() {
             decision.request_headers.push(HeaderChange::Remove(header::AUTHORIZATION));
@@ -199,6 +211,7 @@ impl PolicyContext<'_> {
         for name in policies.external_auth.iter().flat_map(|auth| &auth.response_headers) {
             decision.request_headers.extend(HeaderChange::remove_spellings(request.headers, name));
         }
+
         // With `satisfy_any` the first success decides, and otherwise the first failure.
         let is_final = |result: &Result<(), LocalResponse>| result.is_ok() == policies.satisfy_any;
         let mut result = Ok(());
@@ -208,6 +221,7 @@ impl PolicyContext<'_> {
                 return result;
             }
         }
+
         let mut challenge = None;
         if let Some(auth) = &policies.basic_auth {
             let requester = Requester { namespace: self.route.namespace(), client: request.client };
@@ -215,11 +229,13 @@ impl PolicyContext<'_> {
             challenge = (!accepted).then(|| HeaderChange::Add(header::WWW_AUTHENTICATE, auth.challenge()));
             result = if accepted { Ok(()) } else { Err((StatusCode::UNAUTHORIZED, "authentication is required")) };
         }
+
         if let Some(auth) = &policies.external_auth
             && (policies.basic_auth.is_none() || !is_final(&result))
         {
             result = self.authenticate(auth, request, decision).await;
         }
+
         decision.response_headers.extend(challenge.filter(|_| result.is_err()));
         result
     }

@@ -36,6 +36,7 @@ impl PolicyContext<'_> {
             tracing::warn!(route = self.route.name, error, "external authentication failed");
             AUTH_FAILED
         })?;
+
         let copy = |name: &header::HeaderName| -> Vec<HeaderChange> {
             let values = response.headers.get_all(name).into_iter();
             values.map(|value| HeaderChange::Add(name.clone(), value.clone())).collect()
@@ -44,6 +45,7 @@ impl PolicyContext<'_> {
         let changes =
             if auth.always_set_cookie { &mut decision.response_headers } else { &mut decision.success_headers };
         changes.extend(cookies);
+
         match (response.status, &auth.sign_in) {
             (status, _) if status.is_success() => {
                 decision.request_headers.extend(auth.response_headers.iter().flat_map(copy));
@@ -76,6 +78,7 @@ impl PolicyContext<'_> {
         if has_parent_segment(parts.uri.path()) {
             return Err("the URL's path contains a .. segment");
         }
+
         let pool = self.select_pool(&auth.server, &mut parts, request.host).await?;
         let http2 = pool.backend().protocol == Protocol::H2c;
         if http2 {
@@ -85,6 +88,7 @@ impl PolicyContext<'_> {
                 headers::set_https_scheme(&mut parts);
             }
         }
+
         let mut request = Request::from_parts(parts, RequestBody::Buffered(None));
         let reply = forward(self.worker, &pool, &mut request, ForwardOptions::new(http2, None)).await;
         Ok(reply.map_err(|_| "no endpoint responded")?.parts)
@@ -92,18 +96,22 @@ impl PolicyContext<'_> {
 
     fn build_request(&self, auth: &ExternalAuth, request: &Variables<'_>) -> Option<request::Parts> {
         let (mut parts, ()) = Request::new(()).into_parts();
+
         // As HTTP/2, so that several `Cookie` headers are joined.
         parts.headers = request.headers.clone();
         parts.version = Version::HTTP_2;
         parts.headers.insert(header::HOST, HeaderValue::from_str(request.authority).ok()?);
         headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, false);
         parts.headers.remove(header::CONTENT_LENGTH);
+
         // As in nginx: some servers read `X_Original_URL` as `X-Original-URL`.
         for name in request.headers.keys().filter(|name| name.as_str().contains('_')) {
             parts.headers.remove(name);
         }
+
         parts.method = auth.method.clone().unwrap_or_default();
         parts.uri = auth.path.render(request).parse::<http::uri::PathAndQuery>().ok()?.into();
+
         let uri = request.request_uri();
         // Servers decide by these, so none may come from the client.
         for (name, value) in [
@@ -122,9 +130,11 @@ impl PolicyContext<'_> {
         ] {
             parts.headers.insert(name, HeaderValue::try_from(value).ok()?);
         }
+
         for (name, value) in &auth.request_headers {
             parts.headers.insert(name, HeaderValue::try_from(value.render(request)).ok()?);
         }
+
         Some(parts)
     }
 
@@ -141,15 +151,17 @@ impl PolicyContext<'_> {
             AuthServer::Routed { namespace } => return self.routed_pool(parts, namespace, client_host),
             AuthServer::Dns { host, port, tls, served } => (host, *port, *tls, served),
         };
+
         let shared = &self.worker.shared;
         let share = shared.routing().idle_share(self.route.namespace());
-        let found = shared.policies.auth_hosts.resolve(host, port, shared.workers, share).await;
+        let auth_host = shared.policies.auth_hosts.resolve(host, port, shared.workers, share).await;
+
         match served {
-            Some(served) if served.addresses.iter().any(|own| found.addresses.contains(own)) => {
+            Some(served) if served.addresses.iter().any(|own| auth_host.addresses.contains(own)) => {
                 self.routed_pool(parts, &served.namespace, client_host)
             }
-            _ if found.addresses.is_empty() => Err("the host name does not resolve"),
-            _ if tls && found.has_public_address() => Ok(found.public),
+            _ if auth_host.addresses.is_empty() => Err("the host name does not resolve"),
+            _ if tls && auth_host.has_public_address() => Ok(auth_host.public),
             _ => Err("the host is neither this gateway nor a public HTTPS server: name the server by its Service"),
         }
     }
@@ -167,6 +179,7 @@ impl PolicyContext<'_> {
         if !readings(&path, 0).is_empty() || headers::remove_dot_segments(&path).is_some() {
             return Err("the URL's path is ambiguous");
         }
+
         let query = parts.uri.query();
         let method = &parts.method;
         let headers = &parts.headers;
@@ -176,6 +189,7 @@ impl PolicyContext<'_> {
         let table = &routing.table;
         let listener = self.client.listener;
         let (rule, route) = table.find(listener, &info).ok_or("no route matches the URL")?;
+
         if route.restricts_access() {
             return Err("the URL's route restricts access");
         }
@@ -185,26 +199,30 @@ impl PolicyContext<'_> {
         if route.namespace() != namespace {
             return Err("the URL's route belongs to another namespace");
         }
-        if route.redirect.is_some() || route.policies.as_ref().is_some_and(|found| found.url_redirect.is_some()) {
+        if route.redirect.is_some() || route.policies.as_ref().is_some_and(|policies| policies.url_redirect.is_some()) {
             return Err("the URL's route is a redirect");
         }
+
         // If the server's own rule is missing, an application that answers every path with 200 would admit everyone.
         let catch_all = table.find(listener, &RequestInfo { path: UNNAMED_PATH, ..info });
         if host == client_host && catch_all.is_some_and(|(catch_all, _)| catch_all.route == rule.route) {
             return Err("only a catch-all rule matches the URL: add a rule for its path, or name the Service");
         }
+
         if let Some(rewritten) = route.rewrite.path.as_ref().map(|change| change.apply(&path, rule.prefix_len)) {
             if has_parent_segment(&rewritten) {
                 return Err("the rewritten path contains a .. segment");
             }
             headers::set_uri(parts, Some(&rewritten), false).map_err(|_| "the rewritten path is not valid")?;
         }
+
         let chosen = choose_weighted(&route.backends).ok_or("the URL's route has no backend")?;
         if let Some(host) = &route.rewrite.host {
             parts.headers.insert(header::HOST, host.clone());
         }
         HeaderChange::apply(&route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
+
         chosen.backend.and_then(|index| routing.pool(index)).cloned().ok_or("the URL's route has no backend")
     }
 }

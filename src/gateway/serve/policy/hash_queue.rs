@@ -61,6 +61,7 @@ mod tests {
         let served = Mutex::new(Vec::new());
         let address = |host: u8| IpAddr::from([192, 0, 2, host]);
         let flood = Requester { namespace: "a", client: address(0) };
+
         // Requesters that share no queue with the flood.
         let is_apart = |other: &Requester<'_>| {
             queue.index((other.namespace, other.client)) != queue.index((flood.namespace, flood.client))
@@ -69,6 +70,7 @@ mod tests {
         let neighbour = (1..9).map(|host| Requester { client: address(host), ..flood }).find(is_apart).unwrap();
         let foreign = ["b", "c", "d", "e"].map(|namespace| Requester { namespace, ..flood });
         let foreign = foreign.into_iter().find(is_apart).unwrap();
+
         let queue = &queue;
         let log = &served;
         let requests = [flood; 20].into_iter().chain([neighbour, foreign]).enumerate();
@@ -78,6 +80,7 @@ mod tests {
             log.lock().push(index);
         }))
         .await;
+
         let served = served.into_inner();
         assert!(served[..5].contains(&20) && served[..5].contains(&21), "{served:?}");
     }

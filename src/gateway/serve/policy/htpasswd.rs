@@ -87,6 +87,7 @@ impl PasswordHash {
         let unsupported = || "the password hash is not supported: create it with `htpasswd -B`".to_owned();
         let sha_crypt =
             |id: &str, rounds, salt: &str| Scheme::ShaCrypt { sha512: id == "6", rounds, salt: salt.into() };
+
         let (scheme, expected): (Scheme, Vec<u8>) = match *text.split('$').collect::<Vec<_>>() {
             ["", "2a" | "2b" | "2y", cost, hash] if hash.len() == 53 => {
                 if cost.parse::<u32>().map_err(|_| unsupported())? > MAX_BCRYPT_COST {
@@ -118,6 +119,7 @@ impl PasswordHash {
                 _ => return Err(unsupported()),
             },
         };
+
         Ok(Self { scheme, expected, text: text.to_owned() })
     }
 
@@ -173,6 +175,7 @@ fn md5_crypt(password: &[u8], magic: &[u8], salt: &[u8]) -> Vec<u8> {
 /// "Unix crypt using SHA-256 and SHA-512", by Ulrich Drepper.
 fn sha_crypt(password: &[u8], sha512: bool, rounds: usize, salt: &[u8]) -> Vec<u8> {
     let sha = |input: &[u8]| hash(if sha512 { &digest::SHA512 } else { &digest::SHA256 }, input);
+
     let alternate = sha(&[password, salt, password].concat());
     let mut input = [password, salt].concat();
     input.extend(repeat_to(&alternate, password.len()));
@@ -180,9 +183,11 @@ fn sha_crypt(password: &[u8], sha512: bool, rounds: usize, salt: &[u8]) -> Vec<u
         input.extend_from_slice(if set { alternate.as_slice() } else { password });
     }
     let initial = sha(&input);
+
     let password = repeat_to(&sha(&password.repeat(password.len())), password.len());
     let copies = 16 + usize::from(initial.first().copied().unwrap_or_default());
     let salt = repeat_to(&sha(&salt.repeat(copies)), salt.len());
+
     let order: &[u8] = if sha512 { &SHA512_ORDER } else { &SHA256_ORDER };
     encode(&stretch(&sha, initial, &password, &salt, rounds), order)
 }

@@ -79,12 +79,14 @@ impl Limiter {
         if !self.charge(limits, namespace, key, now) {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "the client exceeds the route's rate limit"));
         }
+
         let Some(limit) = limits.connections else { return Ok(None) };
         let mut in_flight = self.in_flight.lock();
         let count = in_flight.get(&key).copied().unwrap_or_default();
         if count >= limit {
             return Err((StatusCode::SERVICE_UNAVAILABLE, "the client exceeds the route's connection limit"));
         }
+
         in_flight.insert(key, count + 1);
         Ok(Some(ConnectionPermit { in_flight: Arc::clone(&self.in_flight), key }))
     }
@@ -92,6 +94,7 @@ impl Limiter {
     /// Counts the request against every rate, or against none if one is exceeded.
     fn charge(&self, limits: &Limits, namespace: &str, key: Key, now: Instant) -> bool {
         let mut rates = self.rates.lock();
+
         let mut charged = Vec::new();
         for rate in &limits.rates {
             let key = (key, rate.period);
@@ -103,9 +106,11 @@ impl Limiter {
             }
             charged.push((key, due + interval));
         }
+
         for (key, due) in charged {
             rates.put(namespace, key, due);
         }
+
         true
     }
 }

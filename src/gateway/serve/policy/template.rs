@@ -95,6 +95,7 @@ impl Template {
         if text.matches('$').count() > Self::MAX_VARIABLES {
             return Err(format!("has more than {} variables", Self::MAX_VARIABLES));
         }
+
         let mut parts = Vec::new();
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
@@ -105,10 +106,12 @@ impl Template {
                     after.split_at(end.unwrap_or(after.len()))
                 }
             };
+
             let unsupported = || format!("the variable ${} is not supported", name.escape_debug());
             parts.extend([Part::Text(before.to_owned()), Part::variable(name).ok_or_else(unsupported)?]);
             rest = tail;
         }
+
         parts.push(Part::Text(rest.to_owned()));
         Ok(Self(parts))
     }
@@ -135,6 +138,7 @@ impl Template {
                 Part::Argument(name) => text.push_str(request.argument(name).unwrap_or_default()),
             }
         }
+
         text
     }
 }
@@ -158,10 +162,12 @@ mod tests {
             headers: &headers,
             client: [192, 0, 2, 1].into(),
         };
+
         let render = |text: &str| Template::parse(text).unwrap().render(&request);
         assert_eq!(render("$scheme://$http_host$request_uri"), "https://a.com:444/x?a=1&b=2");
         assert_eq!(render("${host}x?rd=$escaped_request_uri"), "a.comx?rd=%2Fx%3Fa%3D1%26b%3D2");
         assert_eq!(render("$cookie_id $arg_b $http_x_user $remote_addr $arg_c"), "2 2 ann 192.0.2.1 ");
+
         assert_eq!(Template::parse("$secret"), Err("the variable $secret is not supported".to_owned()));
         assert!(Template::parse("${host").is_err());
     }

@@ -37,6 +37,7 @@ async fn auth_server() -> FakePod {
 fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthServer>, url: &str) -> Proxy {
     let proxy = start(true);
     let mut draft = TableBuilder::default();
+
     let url = url.strip_prefix("http://").unwrap();
     let (host, path) = url.split_at(url.find('/').unwrap());
     let external_auth = Some(ExternalAuth {
@@ -49,6 +50,7 @@ fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthSe
         request_headers: Vec::new(),
         always_set_cookie: false,
     });
+
     let client_certificate = Some(ClientCertificate {
         ca: ClientCa::parse(&Ca::generate().pem(), b"").unwrap(),
         mode: ClientCertificateMode::Optional,
@@ -56,18 +58,22 @@ fn start_with_external_auth(pod: &FakePod, server: &FakePod, kind: Option<AuthSe
         error_page: None,
         forward_certificate: false,
     });
+
     let policies = Policies { external_auth, client_certificate, ..Policies::default() };
     let protected = route(&mut draft, backend(pod), Some(policies));
     serve(&mut draft, 80_u16, "/a", protected);
+
     let open = route(&mut draft, backend(server), None);
     let mut rewriting = open.clone();
     let pattern = regex::Regex::new("^/app/x(.*)").unwrap();
     rewriting.rewrite.path = Some(PathChange::Regex(RegexRewrite { pattern, replacement: "/public/$1".to_owned() }));
     let url_redirect = Some(UrlRedirect { location: template("/"), status: StatusCode::FOUND });
     let moved = Route { policies: Some(Policies { url_redirect, ..Policies::default() }.into()), ..open.clone() };
-    for (prefix, found) in [("/", open.clone()), ("/oauth2", open), ("/app", rewriting), ("/moved", moved)] {
-        serve(&mut draft, 80_u16, prefix, found);
+
+    for (prefix, open_route) in [("/", open.clone()), ("/oauth2", open), ("/app", rewriting), ("/moved", moved)] {
+        serve(&mut draft, 80_u16, prefix, open_route);
     }
+
     activate(&proxy, draft, &[pod, server]);
     proxy
 }
@@ -78,20 +84,24 @@ async fn the_authentication_server_decides_and_names_the_user() {
     let server = auth_server().await;
     let proxy = start_with_external_auth(&pod, &server, None, "http://$host/check");
     let request = |verdict: &str| Request::get("/a?b").header("cookie", verdict);
+
     assert_eq!(send(&proxy, request("401"), "").await.headers()["location"], "https://a.com/start?rd=%2Fa%3Fb");
     for (verdict, expected) in [("403", 403), ("302", 500), ("404", 500)] {
         assert_eq!(status(&proxy, request(verdict)).await, expected);
     }
     assert_eq!(pod.requests(), 0);
+
     let mut forged = request("202").header("connection", "x-user, x-original-url").header("x-original-url", "/public");
     for name in ["x-user", "x_user", "x-groups"] {
         forged = forged.header(name, "root");
     }
+
     let response = send(&proxy, forged, "").await;
     let seen = response.body();
     assert!(seen.contains("x-user: ann\n") && seen.contains("x-url: http://a.com/a?b\n"), "{seen}");
     assert!(!seen.contains("root"), "{seen}");
     assert_eq!(response.headers()["set-cookie"], "s=1");
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -120,6 +130,7 @@ async fn an_authentication_url_reaches_only_what_its_author_can() {
             .map(|address| ServedHost { namespace: "default".to_owned(), addresses: vec![address.parse().unwrap()] });
         AuthServer::Dns { host: "127.0.0.1".to_owned(), port: server.address.port(), tls: true, served }
     };
+
     for (kind, url, expected) in [
         (routed("default"), "http://$host/oauth2/auth", 200),
         (routed("default"), "http://$host/app/xy", 200),
@@ -142,5 +153,6 @@ async fn an_authentication_url_reaches_only_what_its_author_can() {
         assert_eq!(status(&proxy, Request::get("/a").header("cookie", "200")).await, expected, "{url}");
         proxy.stop(Duration::from_secs(5)).await;
     }
+
     assert_eq!((pod.requests(), server.requests()), (4, 4));
 }

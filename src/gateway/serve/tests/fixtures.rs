@@ -63,6 +63,7 @@ pub fn serve(draft: &mut TableBuilder, listener: impl Into<ListenerId>, prefix: 
         name: NamespacedName::default(),
         index: (0, 0),
     };
+
     let rule = Rule { conditions: Conditions::default(), route, prefix_len: 0, yields_above: None, gateway: Some(0) };
     let path = PathMatch::Prefix(prefix.to_owned());
     draft.add(Entry { listener: listener.into(), host: HostPattern::Any, path, rank, rule });
@@ -148,6 +149,7 @@ impl Ca {
             reason_code: None,
             invalidity_date: None,
         };
+
         let params = CertificateRevocationListParams {
             this_update: past,
             next_update: rcgen::date_time_ymd(year, 1, 1),

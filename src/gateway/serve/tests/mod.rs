@@ -81,6 +81,7 @@ async fn retries_when_pod_refuses_connections() {
     let good = FakePod::echo().await;
     let dead = FakePod::dead().await;
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dead, &good]);
+
     for _ in 0..10 {
         assert_eq!(send(&proxy, Request::get("/"), "").await.status(), StatusCode::OK);
         assert_eq!(
@@ -90,6 +91,7 @@ async fn retries_when_pod_refuses_connections() {
         );
     }
     assert_eq!(good.requests(), 20);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -115,15 +117,18 @@ async fn retries_only_idempotent_requests() {
     let good = FakePod::echo().await;
     let dying = FakePod::crashing().await;
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&dying, &good]);
+
     for _ in 0..4 {
         assert_eq!(send(&proxy, Request::put("/"), "body").await.status(), StatusCode::OK);
     }
     assert!(dying.requests() >= 1);
+
     update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[]);
     update(&proxy, plan(&format!("{BASE_OBJECTS}{CATCH_ALL_INGRESS}")), &[&dying]);
     let before = dying.requests();
     assert_eq!(send(&proxy, Request::post("/"), "body").await.status(), StatusCode::BAD_GATEWAY);
     assert_eq!(dying.requests(), before + 1);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -228,6 +233,7 @@ async fn proxies_websocket() {
             }
         }
     });
+
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
     let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let (mut socket, _) = tokio_tungstenite::client_async("ws://a.com/chat", stream).await.unwrap();
@@ -236,12 +242,14 @@ async fn proxies_websocket() {
         assert_eq!(socket.next().await.unwrap().unwrap(), Message::text(text));
     };
     echo("one").await;
+
     let address = proxy.listener_configs[0].address;
     let stopped = tokio::spawn(proxy.stop(Duration::from_secs(60)));
     // Wait until the proxy stops accepting connections.
     while TcpStream::connect(address).await.is_ok() {}
     echo("two").await;
     assert!(!stopped.is_finished(), "shutdown waits for open tunnels");
+
     drop(socket);
     stopped.await.unwrap();
 }
@@ -257,16 +265,19 @@ async fn proxies_grpc_with_trailers() {
         Response::new(http_body_util::BodyExt::boxed(StreamBody::new(futures::stream::iter(frames))))
     })
     .await;
+
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
     let stream = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     let client = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = client.unwrap();
     tokio::spawn(connection);
+
     let request = Request::post("http://a.com/Service/Call").header("content-type", "application/grpc");
     let request = request.header("te", "trailers").body(Full::new(Bytes::from("hello"))).unwrap();
     let response = sender.send_request(request).await.unwrap().into_body().collect().await.unwrap();
     assert_eq!(response.trailers().unwrap()["grpc-status"], "0");
     assert_eq!(response.to_bytes(), "hello");
+
     drop(sender);
     proxy.stop(Duration::from_secs(5)).await;
 }
@@ -277,6 +288,7 @@ async fn new_certificate_applies_to_next_handshake() {
         "kind: Secret\nmetadata: {{ name: a.com, namespace: default }}\n---{}  \n",
         CATCH_ALL_INGRESS.replace("spec: {", "spec: { tls: [{ hosts: [a.com], secretName: a.com }],")
     );
+
     let proxy = start_proxy(&with_tls, &[]);
     let address = proxy.listener_configs[1].address;
     let served_certificate = || async move {
@@ -286,11 +298,14 @@ async fn new_certificate_applies_to_next_handshake() {
         let stream = connector.connect(ServerName::try_from("a.com").unwrap(), stream).await.unwrap();
         stream.get_ref().1.peer_certificates().unwrap()[0].to_vec()
     };
+
     let first = served_certificate().await;
     assert_eq!(served_certificate().await, first);
+
     // Each plan generates a new certificate for the Secret.
     update(&proxy, plan(&format!("{BASE_OBJECTS}{with_tls}")), &[]);
     assert_ne!(served_certificate().await, first);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -310,8 +325,10 @@ async fn in_flight_request_completes_during_shutdown() {
         }
     })
     .await;
+
     let proxy = start_proxy(CATCH_ALL_INGRESS, &[&pod]);
     let address = proxy.listener_configs[0].address;
+
     let (response, ()) = tokio::join!(send(&proxy, Request::get("/"), ""), async {
         started.notified().await;
         proxy.shared.drain();
@@ -319,6 +336,7 @@ async fn in_flight_request_completes_during_shutdown() {
     });
     assert_eq!(response.body(), "done");
     assert_eq!(response.headers()["connection"], "close");
+
     proxy.stop(Duration::from_secs(5)).await;
     assert!(TcpStream::connect(address).await.is_err());
 }
@@ -339,8 +357,10 @@ spec:
       - { path: /admin, pathType: Prefix, backend: { service: { name: web, port: { number: 1 } } } }
       - { path: '/ops(/|$)(.*)', pathType: ImplementationSpecific, backend: { service: { name: web, port: { number: 1 } } } }
 ";
+
     let pod = FakePod::echo().await;
     let proxy = start_proxy(&format!("{CATCH_ALL_INGRESS}{restricted}"), &[&pod]);
+
     for path in [
         "/admin",
         "//admin/",
@@ -354,11 +374,14 @@ spec:
     ] {
         assert_eq!(send(&proxy, Request::get(path), "").await.status(), StatusCode::FORBIDDEN, "{path}");
     }
+
     for path in ["/x/..%2fadmin", "/x%2F%2e%2e%2Fadmin", "/x/..;/admin", "/x/..%5cadmin"] {
         assert_eq!(send(&proxy, Request::get(path), "").await.status(), StatusCode::BAD_REQUEST, "{path}");
     }
     assert_eq!(pod.requests(), 0);
+
     let response = send(&proxy, Request::get("/bucket//a%2fb%7E;v=1"), "").await;
     assert_eq!(response.body(), "GET /bucket//a%2fb%7E;v=1 a.com 127.0.0.1", "backends get the client's spelling");
+
     proxy.stop(Duration::from_secs(5)).await;
 }

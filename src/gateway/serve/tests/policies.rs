@@ -51,6 +51,7 @@ fn logging_in(credentials: &str) -> http::request::Builder {
 async fn source_ranges_trust_only_the_proxy_in_front() {
     let pod = FakePod::echo().await;
     let denying = Policies { denied_sources: vec!["127.0.0.1/32".parse().unwrap()], ..allowing("127.0.0.0/8") };
+
     for (behind_proxy, policies, forwarded, expected) in [
         (false, allowing("127.0.0.0/8"), "192.0.2.1", 200),
         (false, allowing("192.0.2.0/24"), "192.0.2.1", 403),
@@ -64,9 +65,11 @@ async fn source_ranges_trust_only_the_proxy_in_front() {
         let all = route(&mut draft, backend(&pod), Some(policies));
         serve(&mut draft, 80_u16, "/", all);
         activate(&proxy, draft, &[&pod]);
+
         assert_eq!(status(&proxy, Request::get("/").header("x-forwarded-for", forwarded)).await, expected);
         proxy.stop(Duration::from_secs(5)).await;
     }
+
     assert_eq!(pod.requests(), 2);
 }
 
@@ -75,6 +78,7 @@ async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
     let pod = FakePod::echo().await;
     let proxy = start(false);
     let mut draft = TableBuilder::default();
+
     for prefix in ["/admin", "/@@manage", "/caf\u{e9}", "/a%20b/v1:keys"] {
         let restricted = route(&mut draft, backend(&pod), Some(allowing("192.0.2.0/24")));
         serve(&mut draft, 80_u16, prefix, restricted);
@@ -84,6 +88,7 @@ async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
         serve(&mut draft, 80_u16, prefix, open);
     }
     activate(&proxy, draft, &[&pod]);
+
     for path in [
         "//admin",
         "/%61dmin",
@@ -100,9 +105,11 @@ async fn no_spelling_of_a_restricted_path_reaches_the_backend() {
         assert_eq!(status(&proxy, Request::get(path)).await, 403, "{path}");
     }
     assert_eq!(pod.requests(), 0);
+
     for path in ["/admin/public/a%2Fb;v", "/admin/x%20y/%40", "/%40manage"] {
         assert_eq!(status(&proxy, Request::get(path)).await, 200, "{path}");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -138,6 +145,7 @@ async fn basic_authentication_follows_the_current_passwords() {
 #[tokio::test]
 async fn satisfy_any_needs_one_check_instead_of_all() {
     let pod = FakePod::echo().await;
+
     for (satisfy_any, range, expected) in [
         (false, "127.0.0.0/8", [401, 200]),
         (false, "192.0.2.0/24", [403, 403]),
@@ -175,17 +183,20 @@ async fn redirects_to_a_url_with_hsts_only_over_https() {
     let pod = FakePod::echo().await;
     let proxy = start(true);
     let mut draft = TableBuilder::default();
+
     let url_redirect =
         Some(UrlRedirect { location: template("$scheme://b.com$request_uri"), status: StatusCode::FOUND });
     let policies = Policies { url_redirect, hsts: "max-age=1".parse().ok(), ..Policies::default() };
     let all = route(&mut draft, backend(&pod), Some(policies));
     serve(&mut draft, 80_u16, "/", all);
     activate(&proxy, draft, &[&pod]);
+
     for scheme in ["http", "https"] {
         let response = send(&proxy, Request::get("/a?b").header("x-forwarded-proto", scheme), "").await;
         assert_eq!(response.headers()["location"], format!("{scheme}://b.com/a?b"));
         assert_eq!(response.headers().contains_key("strict-transport-security"), scheme == "https");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -198,14 +209,18 @@ async fn preflights_are_answered_for_allowed_origins_only() {
     let proxy = start_with(Policies { cors: Some(cors), ..Policies::default() }, &[&pod]);
     let preflight =
         |origin: &str| Request::options("/").header("origin", origin).header("access-control-request-method", "PUT");
+
     let allowed = send(&proxy, preflight("https://b.com"), "").await;
     assert_eq!(allowed.headers()["access-control-allow-methods"], "PUT");
+
     let denied = send(&proxy, preflight("https://c.com"), "").await;
     assert!(!denied.headers().contains_key("access-control-allow-origin"));
     assert_eq!(pod.requests(), 0);
+
     let simple = send(&proxy, Request::get("/").header("origin", "https://b.com"), "").await;
     assert_eq!(simple.headers()["access-control-allow-origin"], "https://b.com");
     assert_eq!(pod.requests(), 1);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -256,15 +271,19 @@ async fn a_request_in_flight_counts_against_the_connection_limit() {
         }
     })
     .await;
+
     let limits = Some(Limits { connections: Some(1), ..Limits::default() });
     let proxy = start_with(Policies { limits, ..Policies::default() }, &[&pod]);
+
     let mut first = TcpStream::connect(proxy.listener_configs[0].address).await.unwrap();
     first.write_all(b"POST / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ncontent-length: 1\r\n\r\n").await.unwrap();
     arrived.recv().await.unwrap();
     assert_eq!(status(&proxy, Request::get("/")).await, 503);
+
     first.write_all(b"x").await.unwrap();
     first.read_to_end(&mut Vec::new()).await.unwrap();
     assert_eq!(status(&proxy, Request::get("/")).await, 200);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -299,12 +318,15 @@ async fn large_bodies_are_rejected_with_or_without_a_length() {
         Response::new(full(""))
     })
     .await;
+
     let proxy = start_with(Policies { max_body_bytes: Some(4), ..Policies::default() }, &[&pod]);
     assert_eq!(send(&proxy, Request::post("/"), "1234").await.status(), 200);
     assert_eq!(send(&proxy, Request::post("/"), "12345").await.status(), 413);
+
     let head = "POST / HTTP/1.1\r\nhost: a.com\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n";
     let response = send_raw(&proxy, &format!("{head}3\r\n123\r\n2\r\n45\r\n0\r\n\r\n")).await;
     assert!(response.starts_with("HTTP/1.1 413"), "{response}");
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -328,11 +350,14 @@ async fn a_rewrite_cannot_leave_its_target() {
     all.rewrite.path = Some(PathChange::Regex(RegexRewrite { pattern, replacement: "/public/$1".to_owned() }));
     serve(&mut draft, 80_u16, "/", all);
     activate(&proxy, draft, &[&pod]);
+
     assert_eq!(send(&proxy, Request::get("/appx?y"), "").await.body(), "GET /public/x?y a.com 127.0.0.1");
+
     // The last one fits a URI only before the rewrite.
     for path in ["/app../secret", "/app%2e%2e%2fsecret", &format!("/app{}", "x".repeat(65_528))] {
         assert_eq!(status(&proxy, Request::get(path)).await, 400, "{path}");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -344,6 +369,7 @@ async fn a_mirror_gets_its_fraction() {
         std::future::ready(Response::new(full("")))
     })
     .await;
+
     let pod = FakePod::echo().await;
     let proxy = start(false);
     let mut draft = TableBuilder::default();
@@ -353,9 +379,11 @@ async fn a_mirror_gets_its_fraction() {
         serve(&mut draft, 80_u16, prefix, mirrored);
     }
     activate(&proxy, draft, &[&pod, &mirror]);
+
     for path in ["/never", "/never", "/always"] {
         assert_eq!(send(&proxy, Request::post(path), "body").await.status(), 200);
     }
     assert_eq!(received.recv().await.unwrap(), "/always");
+
     proxy.stop(Duration::from_secs(5)).await;
 }

@@ -38,6 +38,7 @@ async fn https(
     if let Some(identity) = identity {
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(Arc::clone(identity)));
     }
+
     let stream = TcpStream::connect(proxy.listener_configs[1].address).await.unwrap();
     let name = ServerName::try_from(name.to_owned()).unwrap();
     get(TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()?, host).await.ok()
@@ -54,6 +55,7 @@ async fn tls_pod(key: Arc<CertifiedKey>, clients: Option<ClientCa>) -> FakePod {
     let builder =
         builder.with_client_cert_verifier(clients.map_or_else(WebPkiClientVerifier::no_client_auth, |ca| ca.verifier));
     let acceptor = TlsAcceptor::from(Arc::new(builder.with_cert_resolver(Arc::new(SingleCertAndKey::from(key)))));
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move {
@@ -69,12 +71,14 @@ async fn tls_pod(key: Arc<CertifiedKey>, clients: Option<ClientCa>) -> FakePod {
             });
         }
     });
+
     FakePod { address, requests: Arc::default() }
 }
 
 fn start_with_client_ca(pod: &FakePod, ca: &Ca, mode: ClientCertificateMode, required: bool) -> Proxy {
     let proxy = start(false);
     let mut draft = TableBuilder::default();
+
     let clients = ClientCa::parse(&ca.pem(), b"").unwrap();
     let subject = (mode == ClientCertificateMode::Required).then(|| regex::Regex::new("^CN=ann$").unwrap());
     let policy = ClientCertificate { ca: clients.clone(), mode, subject, error_page: None, forward_certificate: true };
@@ -82,9 +86,11 @@ fn start_with_client_ca(pod: &FakePod, ca: &Ca, mode: ClientCertificateMode, req
         route(&mut draft, backend(pod), Some(Policies { client_certificate: Some(policy), ..Policies::default() }));
     serve(&mut draft, 80_u16, "/", all.clone());
     serve(&mut draft, 443_u16, "/", all);
+
     let host = HostPattern::parse("a.com");
     draft.add_certificate(443_u16, &host, &ca.issue("a.com"));
     draft.request_client_certificate(443_u16, &host, CertificateRequest { ca: clients, required });
+
     activate(&proxy, draft, &[pod]);
     proxy
 }
@@ -132,10 +138,12 @@ fn activate_hosts(proxy: &Proxy, pod: &FakePod, hosts: &[(&str, Option<ClientCa>
             let mode = ClientCertificateMode::Required;
             ClientCertificate { ca, mode, subject: None, error_page: None, forward_certificate: false }
         });
-        let found = route(&mut draft, backend(pod), Some(Policies { client_certificate, ..Policies::default() }));
-        serve(&mut draft, 443_u16, "/", found.clone());
-        serve(&mut draft, 443_u16, &format!("/{host}"), found);
+
+        let host_route = route(&mut draft, backend(pod), Some(Policies { client_certificate, ..Policies::default() }));
+        serve(&mut draft, 443_u16, "/", host_route.clone());
+        serve(&mut draft, 443_u16, &format!("/{host}"), host_route);
     }
+
     activate(proxy, draft, &[pod]);
 }
 
@@ -147,6 +155,7 @@ async fn revocation_lists_and_the_depth_limit_apply() {
     let revoking = |year| ClientCa::parse(&ca.pem(), &ca.revoke("bob", year)).unwrap();
     let depth = |limit| ClientCa::parse(&ca.pem(), b"").unwrap().with_max_intermediates(limit);
     let deep = ca.subordinate("one").subordinate("two").issue("ann");
+
     for (index, (clients, identity, expected)) in [
         (revoking(2999), ca.issue("ann"), 200),
         (revoking(2999), ca.issue("bob"), 400),
@@ -160,6 +169,7 @@ async fn revocation_lists_and_the_depth_limit_apply() {
         activate_hosts(&proxy, &pod, &[("a.com", Some(clients))]);
         assert_eq!(status(https(&proxy, "a.com", "a.com", Some(&identity)).await), Some(expected), "case {index}");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -170,9 +180,11 @@ async fn neither_a_shared_connection_nor_a_resumed_session_replaces_a_certificat
     let ours = Ca::generate();
     let theirs = Ca::generate();
     let clients = |ca: &Ca| ClientCa::parse(&ca.pem(), b"").ok();
+
     let mut config = client_config(Trust::SkipVerify, None, &[]).unwrap();
     config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(theirs.issue("ann")));
     let connector = TlsConnector::from(Arc::new(config));
+
     let connect = async |name: &'static str| {
         let stream = TcpStream::connect(proxy.listener_configs[1].address).await.unwrap();
         let stream = connector.connect(ServerName::try_from(name).unwrap(), stream).await.unwrap();
@@ -208,16 +220,18 @@ async fn neither_a_shared_connection_nor_a_resumed_session_replaces_a_certificat
 async fn a_stream_with_source_ranges_is_closed_behind_a_proxy() {
     let ca = Ca::generate();
     let pod = tls_pod(ca.issue("web"), None).await;
+
     for (behind_proxy, expected) in [(false, Some("web HTTP/1.1")), (true, None)] {
         let proxy = start(behind_proxy);
         let mut draft = TableBuilder::default();
         let policies = Policies { allowed_sources: Some(vec!["127.0.0.0/8".parse().unwrap()]), ..Policies::default() };
         let tls = Some(Arc::new(BackendTls { server_name: Some("web".to_owned()), ..BackendTls::default() }));
-        let found = route(&mut draft, Backend { tls, ..backend(&pod) }, Some(policies));
-        let stream = Stream { route: draft.add_route(found), terminate: true };
+        let stream_route = route(&mut draft, Backend { tls, ..backend(&pod) }, Some(policies));
+        let stream = Stream { route: draft.add_route(stream_route), terminate: true };
         draft.add_stream(443_u16, &HostPattern::Any, stream);
         draft.add_certificate(443_u16, &HostPattern::Any, &ca.issue("a.com"));
         activate(&proxy, draft, &[&pod]);
+
         assert_eq!(https(&proxy, "a.com", "a.com", None).await.map(Response::into_body).as_deref(), expected);
         proxy.stop(Duration::from_secs(5)).await;
     }
@@ -229,12 +243,14 @@ async fn backends_are_verified_by_ca_and_name() {
     let other = Ca::generate();
     let pod = tls_pod(ca.issue("web"), ClientCa::parse(&ca.pem(), b"").ok()).await;
     let identity = Some(ClientIdentity(ca.issue("gateway")));
+
     let verified = |ca: &Ca, name: &str, names: Vec<SubjectAltName>| BackendTls {
         server_name: Some(name.to_owned()),
         verification: Some(ServerVerification { ca: Some(ca.pem()), names }),
         identity: identity.clone(),
     };
     let uri = |name: &str| vec![SubjectAltName::Uri(format!("spiffe://test/{name}"))];
+
     let cases = [
         (verified(&ca, "web", vec![]), Protocol::Http, Some("web HTTP/1.1")),
         (verified(&ca, "web", vec![]), Protocol::H2c, Some("web HTTP/2.0")),
@@ -246,14 +262,16 @@ async fn backends_are_verified_by_ca_and_name() {
         (verified(&ca, "web", uri("db")), Protocol::Http, None),
         (BackendTls::default(), Protocol::Http, None),
     ];
+
     let proxy = start(false);
     let mut draft = TableBuilder::default();
     for (index, (tls, protocol, _)) in cases.iter().enumerate() {
         let target = Backend { tls: Some(Arc::new(tls.clone())), protocol: *protocol, ..backend(&pod) };
-        let found = route(&mut draft, target, None);
-        serve(&mut draft, 80_u16, &format!("/{index}"), found);
+        let case_route = route(&mut draft, target, None);
+        serve(&mut draft, 80_u16, &format!("/{index}"), case_route);
     }
     activate(&proxy, draft, &[&pod]);
+
     // Concurrently, because each failure is retried.
     let requests = (0..cases.len()).map(|index| send(&proxy, Request::get(format!("/{index}")), ""));
     for (response, (tls, _, expected)) in futures::future::join_all(requests).await.iter().zip(&cases) {
@@ -262,6 +280,7 @@ async fn backends_are_verified_by_ca_and_name() {
             None => assert_eq!(response.status(), 502, "{:?}", tls.server_name),
         }
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -272,18 +291,21 @@ async fn sni_selects_passthrough_termination_or_https() {
     let plain = FakePod::echo().await;
     let proxy = start(false);
     let mut draft = TableBuilder::default();
+
     let restricted = Policies { allowed_sources: Some(vec!["192.0.2.0/24".parse().unwrap()]), ..Policies::default() };
     for (host, pod, terminate, policies) in
         [("*.a.com", &secure, false, None), ("b.com", &plain, true, None), ("c.com", &secure, false, Some(restricted))]
     {
-        let found = route(&mut draft, backend(pod), policies);
-        let stream = Stream { route: draft.add_route(found), terminate };
+        let stream_route = route(&mut draft, backend(pod), policies);
+        let stream = Stream { route: draft.add_route(stream_route), terminate };
         draft.add_stream(443_u16, &HostPattern::parse(host), stream);
     }
+
     draft.add_certificate(443_u16, &HostPattern::parse("www.a.com"), &ca.issue("www.a.com"));
     let all = route(&mut draft, backend(&plain), None);
     serve(&mut draft, 443_u16, "/", all);
     activate(&proxy, draft, &[&secure, &plain]);
+
     for (name, expected) in [
         ("x.a.com", Some("x.a.com HTTP/1.1")),
         ("b.com", Some("GET / b.com ")),
@@ -292,6 +314,7 @@ async fn sni_selects_passthrough_termination_or_https() {
     ] {
         assert_eq!(https(&proxy, name, name, None).await.map(Response::into_body).as_deref(), expected, "{name}");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -308,11 +331,13 @@ async fn a_request_for_another_listener_is_misdirected() {
     let all = route(&mut draft, backend(&pod), None);
     serve(&mut draft, 443_u16, "/", all);
     activate(&proxy, draft, &[&pod]);
+
     for (name, host, expected) in
         [("x.a.com", "y.a.com", 200), ("x.a.com", "www.a.com", 421), ("www.a.com", "x.a.com", 421)]
     {
         assert_eq!(status(https(&proxy, name, host, None).await), Some(expected), "{name} {host}");
     }
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -321,6 +346,7 @@ async fn listeners_open_and_close_with_the_table() {
     let pod = FakePod::echo().await;
     let proxy = start(false);
     let mut draft = TableBuilder::default();
+
     let [http, tcp] = [80, 5432].map(|port| ListenerId { port, local_port: Some(0) });
     let taken = ListenerId { port: 81, local_port: Some(proxy.listener_configs[0].address.port()) };
     for (id, protocol) in
@@ -328,21 +354,26 @@ async fn listeners_open_and_close_with_the_table() {
     {
         draft.open_listener(id, protocol);
     }
+
     let all = route(&mut draft, backend(&pod), None);
     let stream = Stream { route: draft.add_route(all.clone()), terminate: false };
     draft.add_stream(tcp, &HostPattern::Any, stream);
     serve(&mut draft, http, "/", all);
     activate(&proxy, draft, &[&pod]);
+
     assert_eq!(proxy.shared.listener_address(taken), None);
     assert_eq!(send(&proxy, Request::get("/"), "").await.status(), 404, "the shared address has its own rules");
+
     let [http, tcp] = [http, tcp].map(|id| proxy.shared.listener_address(id).unwrap());
     // Accepted before the connection after it is served.
     let mut idle = TcpStream::connect(http).await.unwrap();
     for (address, expected) in [(http, "GET / a.com 127.0.0.1"), (tcp, "GET / a.com ")] {
         assert_eq!(get(TcpStream::connect(address).await.unwrap(), "a.com").await.unwrap().body(), expected);
     }
+
     activate(&proxy, TableBuilder::default(), &[]);
     assert!(idle.read_u8().await.is_err());
     while TcpStream::connect(http).await.is_ok() {}
+
     proxy.stop(Duration::from_secs(5)).await;
 }

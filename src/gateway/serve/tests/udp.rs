@@ -32,6 +32,7 @@ async fn each_client_gets_only_the_replies_of_its_pod() {
     let pod = socket().await;
     let other = socket().await;
     let listener = activate(&proxy, &[(&pod, 1)]);
+
     let clients = [(socket().await, Vec::new()), (socket().await, vec![7_u8; 60_000])];
     let mut sessions = Vec::new();
     for (client, payload) in clients.iter().chain(&clients) {
@@ -43,8 +44,10 @@ async fn each_client_gets_only_the_replies_of_its_pod() {
         assert_eq!(receive(client).await, (received, listener));
         sessions.push(session);
     }
+
     assert_ne!(sessions[0], sessions[1]);
     assert_eq!(sessions[..2], sessions[2..]);
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -54,14 +57,17 @@ async fn client_follows_weights_and_endpoints() {
     let client = socket().await;
     let first = socket().await;
     let second = socket().await;
+
     for (weights, expected) in [([1, 0], &first), ([0, 1], &second)] {
         let listener = activate(&proxy, &[(&first, weights[0]), (&second, weights[1])]);
         client.send_to(b"weight", listener).await.unwrap();
         assert_eq!(receive(expected).await.0, b"weight");
     }
+
     proxy.shared.routing().pools()[1].set_endpoints(&[first.local_addr().unwrap()]);
     client.send_to(b"endpoint", proxy.shared.listener_address(UDP_LISTENER).unwrap()).await.unwrap();
     assert_eq!(receive(&first).await.0, b"endpoint");
+
     proxy.stop(Duration::from_secs(5)).await;
 }
 
@@ -73,12 +79,14 @@ async fn each_proxy_uses_up_one_hop() {
     let pod = socket().await;
     let listener = activate(&first, &[(&pod, 1)]);
     first.shared.routing().pools()[0].set_endpoints(&[activate(&second, &[(&pod, 1)])]);
+
     for hop_limit in [3_u8, 2, 1, 255] {
         client.set_ttl(hop_limit.into()).unwrap();
         client.send_to(&[hop_limit], listener).await.unwrap();
     }
     assert_eq!(receive(&pod).await.0, [3]);
     assert_eq!(receive(&pod).await.0, [255]);
+
     first.stop(Duration::from_secs(5)).await;
     second.stop(Duration::from_secs(5)).await;
 }

@@ -92,13 +92,16 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let forwarding = setup(dir.path(), "0\n");
         let current = || std::fs::read_to_string(&forwarding.setting).unwrap();
+
         for name in ["a", "b", "a"] {
             forwarding.acquire(name).unwrap();
             assert_eq!(current(), "1");
         }
+
         forwarding.release("a").unwrap();
         forwarding.release("a").unwrap();
         assert_eq!(current(), "1", "b is up");
+
         forwarding.release("b").unwrap();
         assert_eq!(current(), "0");
         assert!(!forwarding.users.exists());

@@ -53,6 +53,7 @@ impl Egress {
                 && !(allowed && IpFamily::BOTH.iter().any(|family| chain.is_iptables_filter(*family)))
         });
         let dropping: Vec<String> = dropping.map(|chain| chain.to_string()).collect();
+
         Ok((!dropping.is_empty()).then(|| {
             format!(
                 "this machine's firewall drops forwarded packets: {}. If pods cannot reach other networks, allow forwarding to and from {}",

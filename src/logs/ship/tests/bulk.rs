@@ -58,10 +58,12 @@ async fn a_shutdown_during_an_outage_loses_nothing() {
     let host = Host::new();
     engine.lock().outage = Some(503);
     host.write(&info("shop", "web"), &["one"]);
+
     let running = host.ship(&sink);
     let status = running.until(|status| status.error.is_some()).await;
     assert_eq!((status.pending, status.error.as_deref()), (1, Some("HTTP status 503")));
     assert!(running.shipper.metrics().contains("raftsman_log_sink_failing{sink=\"search\"} 1"));
+
     running.shut_down().await;
     engine.lock().outage = None;
     assert_eq!(host.ship(&sink).until_shipped(1).await.error, None);
@@ -81,6 +83,7 @@ async fn only_temporary_failures_of_documents_are_sent_again() {
     ]
     .into();
     host.write(&info("shop", "web"), &["busy", "good", "bad", "no pipeline", "long term"]);
+
     assert_eq!(host.ship(&sink).until_shipped(3).await.rejected, 2);
     assert_eq!(engine.lock().messages(), ["good", "busy", "no pipeline"]);
     assert_eq!(engine.lock().conflicts, 0);
@@ -90,6 +93,7 @@ async fn only_temporary_failures_of_documents_are_sent_again() {
 async fn an_archived_index_does_not_hold_up_newer_lines() {
     let now = crate::search::api::unix_nanos(jiff::Timestamp::now());
     let earlier = now - 26 * 3600 * SECOND;
+
     for (time, failure, is_rejected) in [
         (earlier, (400, "index_closed_exception"), true),
         (earlier, (403, "cluster_block_exception"), true),
@@ -102,6 +106,7 @@ async fn an_archived_index_does_not_hold_up_newer_lines() {
         let host = Host::new();
         engine.lock().item_failures = [Some(failure)].into();
         host.store.append(&info("shop", "web"), [record(time, b"line")]).unwrap();
+
         let status = host.ship(&sink).until(|status| status.shipped + status.rejected == 1).await;
         assert_eq!(status.rejected == 1, is_rejected, "{time} {failure:?}");
     }
@@ -122,14 +127,17 @@ async fn what_retention_removes_during_an_outage_is_counted() {
     let (engine, sink) = Engine::start().await;
     let host = Host::new();
     let web = info("shop", "web");
+
     engine.lock().outage = Some(503);
     host.write(&web, &["in flight"]);
     let running = host.ship(&sink);
     running.until(|status| status.error.is_some()).await;
+
     host.write(&web, &["lost", "lost too"]);
     running.until(|status| status.pending == 3).await;
     host.store.enforce_limits(SystemTime::now() + Duration::from_secs(365 * 86_400));
     running.until(|status| status.dropped == 2).await;
+
     host.write(&web, &["new"]);
     engine.lock().outage = None;
     assert_eq!(running.until_shipped(2).await.dropped, 2);
@@ -159,13 +167,16 @@ async fn a_busy_stream_does_not_starve_another() {
     let (engine, sink) = Engine::start().await;
     let host = Host::new();
     let busy = info("shop", "busy");
+
     engine.lock().outage = Some(503);
     host.write(&busy, &vec!["x".repeat(16_000).as_str(); 600]);
     let running = host.ship(&sink);
     running.until(|status| status.error.is_some()).await;
+
     host.write(&info("shop", "quiet"), &["quiet"]);
     engine.lock().outage = None;
     running.until_shipped(601).await;
+
     let position = engine.lock().messages().iter().position(|message| message == "quiet").unwrap();
     assert!(position < 300, "{position}");
 }
@@ -176,18 +187,22 @@ async fn a_master_ships_copies_only_of_lost_hosts_and_without_duplicates() {
     let node = Host::new();
     let master = Host::new();
     let web = info("shop", "web");
+
     node.write(&web, &["shipped"]);
     let running = node.ship(&sink);
     running.until_shipped(1).await;
     running.shut_down().await;
+
     node.write(&web, &["last words"]);
     node.copy_to(&master, &web);
     let mut own = info("shop", "own");
     own.id.host = "m1".into();
     master.write(&own, &["own"]);
+
     let running = master.ship(&sink);
     running.until_shipped(1).await;
     assert_eq!(engine.lock().messages(), ["shipped", "own"]);
+
     running.shipper.set_lost_hosts(["n1".into()].into());
     running.until_shipped(3).await;
     assert_eq!(engine.lock().messages(), ["shipped", "own", "last words"]);
@@ -201,12 +216,15 @@ async fn replaced_credentials_are_read_and_never_shown() {
     let path = host.directory.path().join("credentials");
     sink.credentials_file = Some(path.clone());
     std::fs::write(&path, "hunter2").unwrap();
+
     host.write(&info("shop", "web"), &["one"]);
     let running = host.ship(&sink);
     let error = running.until(|status| status.error.is_some()).await.error.unwrap();
     assert!(error.contains("USER:PASSWORD") && !error.contains("hunter2"), "{error}");
+
     std::fs::write(&path, "me:hunter2\n").unwrap();
     running.until(|status| status.error.as_ref().is_some_and(|error| error.contains("status 401"))).await;
+
     std::fs::write(&path, "\u{feff}me:pass\r\n").unwrap();
     assert_eq!(running.until_shipped(1).await.rejected, 0);
 }

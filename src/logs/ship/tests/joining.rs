@@ -14,6 +14,7 @@ fn join(records: &[Record<'_>], pattern: Option<&str>, stops: &[usize]) -> Vec<(
     let mut emit = |entry: Entry<'_>| {
         entries.push((entry.offset, entry.partial, String::from_utf8_lossy(entry.text).into_owned()))
     };
+
     let mut next = 0;
     let mut emitted = [0; 2];
     for stop in stops.iter().copied().filter(|stop| *stop < records.len()).chain([records.len()]) {
@@ -24,9 +25,11 @@ fn join(records: &[Record<'_>], pattern: Option<&str>, stops: &[usize]) -> Vec<(
         if stop == records.len() {
             joiner.close_before(u64::MAX, &mut emit);
         }
+
         next = joiner.open_offset().map_or(stop, |offset| offset as usize);
         emitted = joiner.emitted();
     }
+
     entries
 }
 

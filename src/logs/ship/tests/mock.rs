@@ -39,18 +39,21 @@ async fn serve_connection(mut stream: BufReader<TcpStream>, handler: Handler) ->
         while !head.ends_with("\r\n\r\n") {
             stream.read_line(&mut head).await.ok().filter(|length| *length > 0)?;
         }
+
         let line = head.split_once(" HTTP/1.1")?.0.to_owned();
         let headers: BTreeMap<String, String> = head
             .lines()
             .filter_map(|line| line.split_once(": "))
             .map(|(name, value)| (name.to_lowercase(), value.to_owned()))
             .collect();
+
         let mut body = vec![0_u8; headers["content-length"].parse().unwrap()];
         stream.read_exact(&mut body).await.ok()?;
         if headers.contains_key("content-encoding") {
             let compressed = std::mem::take(&mut body);
             GzDecoder::new(compressed.as_slice()).read_to_end(&mut body).unwrap();
         }
+
         let (status, body) = handler(Request { line, headers, body });
         let head = format!("HTTP/1.1 {status} Status\r\ncontent-length: {}\r\n\r\n", body.len());
         stream.write_all(&[head.into_bytes(), body].concat()).await.ok()?;
@@ -99,6 +102,7 @@ impl Engine {
         if self.max_request_bytes.is_some_and(|limit| request.body.len() > limit) {
             return (413, Value::Null);
         }
+
         let text = std::str::from_utf8(&request.body).unwrap();
         if request.line.starts_with("POST /_bulk?require_alias=true&") {
             assert_eq!(request.headers["content-type"], "application/x-ndjson");
@@ -106,12 +110,14 @@ impl Engine {
             let items: Vec<Value> = lines.chunks(2).map(|pair| self.create(pair[0], pair[1])).collect();
             return (200, json!({ "items": items }));
         }
+
         let body: Value = serde_json::from_str(text).unwrap();
         if request.line.starts_with("POST /raftsman-logs-*/_search") {
             self.last_search = body;
             let hits: Vec<Value> = self.documents.iter().map(|(_, _, source)| json!({ "_source": source })).collect();
             return (200, json!({ "timed_out": false, "_shards": { "failed": 0 }, "hits": { "hits": hits } }));
         }
+
         assert!(request.line.starts_with("PUT /raftsman-logs-"), "{}", request.line);
         for alias in body["aliases"].as_object().unwrap().keys() {
             self.aliases.insert(alias.clone(), body["mappings"]["properties"].clone());
@@ -127,14 +133,17 @@ impl Engine {
             };
             json!({ "create": { "status": status, "error": error } })
         };
+
         let action: Value = serde_json::from_str(action).unwrap();
         let source: Value = serde_json::from_str(source).unwrap();
         let [alias, id] = ["_index", "_id"].map(|field| action["create"][field].as_str().unwrap().to_owned());
         assert!(id.len() <= 512);
+
         let Some(mapped) = self.aliases.get(&alias) else { return result(404, "index_not_found_exception") };
         for field in source.as_object().unwrap().keys() {
             assert!(mapped.get(field).is_some(), "{field} is not in the mappings");
         }
+
         if let Some((status, kind)) = self.item_failures.pop_front().flatten() {
             return result(status, kind);
         }
@@ -142,6 +151,7 @@ impl Engine {
             self.conflicts += 1;
             return result(409, "version_conflict_engine_exception");
         }
+
         self.documents.push((alias, id, source));
         json!({ "create": { "status": 201 } })
     }

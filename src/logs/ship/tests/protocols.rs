@@ -25,6 +25,7 @@ async fn collector(responses: Vec<(u16, Vec<u8>)>) -> (Received, LogSink) {
     let received = Received::default();
     let responses = Mutex::new(VecDeque::from(responses));
     let shared = received.clone();
+
     let url = serve(move |request| {
         assert_eq!(request.line, "POST /v1/logs");
         assert_eq!(request.headers["content-type"], "application/x-protobuf");
@@ -36,8 +37,10 @@ async fn collector(responses: Vec<(u16, Vec<u8>)>) -> (Received, LogSink) {
                 shared.lock().push((pod.clone(), record.body.unwrap().string_value.unwrap()));
             }
         }
+
         responses.lock().pop_front().unwrap_or((200, Vec::new()))
     });
+
     (received, LogSink::new("otlp", LogSinkKind::Otlp, &url.await))
 }
 
@@ -45,6 +48,7 @@ async fn collector(responses: Vec<(u16, Vec<u8>)>) -> (Received, LogSink) {
 async fn otlp_is_sent_again_only_if_nothing_was_stored() {
     // `partial_success { rejected_log_records: 1 }`
     let partial = vec![0x0a, 0x02, 0x08, 0x01];
+
     for (status, body, requests, shipped, rejected) in [
         (204, Vec::new(), 1, 2, 0),
         (200, partial, 1, 1, 1),
@@ -60,6 +64,7 @@ async fn otlp_is_sent_again_only_if_nothing_was_stored() {
         let (received, sink) = collector(vec![(status, body)]).await;
         let host = Host::new();
         host.write(&info("shop", "web"), &["one", ""]);
+
         let result = host.ship(&sink).until(|status| status.shipped + status.rejected == 2).await;
         assert_eq!((result.shipped, result.rejected), (shipped, rejected), "{status}");
         let request = ["one", ""].map(|body| ("web".to_owned(), body.to_owned()));
@@ -76,9 +81,11 @@ async fn a_sink_that_cannot_deduplicate_gets_only_the_end_of_a_lost_host() {
         node.store.append(&info("shop", pod), [record(time, b"line")]).unwrap();
         node.copy_to(&master, &info("shop", pod));
     }
+
     let running = master.ship(&sink);
     running.shipper.set_lost_hosts(["n1".into()].into());
     running.until_shipped(2).await;
+
     let mut pods: Vec<String> = received.lock().iter().map(|(pod, _)| pod.clone()).collect();
     pods.sort();
     assert_eq!(pods, ["last", "recent"]);
@@ -106,9 +113,11 @@ async fn syslog_frames_are_escaped_and_of_limited_size() {
     if let Source::Container(source) = &mut web.source {
         source.labels.insert("a".into(), r#""]\"#.into());
     }
+
     let long = "é".repeat(5_000);
     let error = Record { channel: Channel::Stderr, ..record(NEW_YEAR + 1_500, b"failed") };
     host.store.append(&web, [error, record(NEW_YEAR, long.as_bytes())]).unwrap();
+
     let _running = host.ship(&sink);
     let mut stream = BufReader::new(listener.accept().await.unwrap().0);
     let expected = concat!(
@@ -116,6 +125,7 @@ async fn syslog_frames_are_escaped_and_of_limited_size() {
         r#"namespace="shop" pod="web" container="app" restartCount="0" label="a=\"\]\\" offset="0"] failed"#
     );
     assert_eq!(read_frame(&mut stream).await, expected);
+
     let first = read_frame(&mut stream).await;
     let second = read_frame(&mut stream).await;
     assert!(first.len() <= 8_000);
@@ -128,11 +138,13 @@ async fn syslog_repeats_a_batch_that_the_server_did_not_read() {
     let (listener, sink) = syslog_server().await;
     let host = Host::new();
     let web = info("shop", "web");
+
     host.write(&web, &["unread"]);
     let running = host.ship(&sink);
     let (first, _) = listener.accept().await.unwrap();
     running.until_shipped(1).await;
     first.readable().await.unwrap();
+
     // Closing with unread data resets the connection.
     drop(first);
     host.write(&web, &["next"]);
@@ -149,6 +161,7 @@ async fn syslog_keeps_every_batch_that_the_server_has_not_acknowledged() {
     let listener = socket.listen(2).unwrap();
     let url = format!("tcp://{}", listener.local_addr().unwrap());
     let syslog = Syslog::new(&LogSink::new("syslog", LogSinkKind::Syslog, &url), "c-1").unwrap();
+
     // The first exceeds the server's buffer, and both fit into the client's.
     let texts = ["a".repeat(8_000), "b".to_owned()];
     let [first, second] = texts.clone().map(|text| {
@@ -158,8 +171,10 @@ async fn syslog_keeps_every_batch_that_the_server_has_not_acknowledged() {
         batch.add(group);
         batch
     });
+
     syslog.send(&first).await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(200), syslog.send(&second)).await.is_err());
+
     drop(listener.accept().await.unwrap());
     let receive = async {
         let mut stream = BufReader::new(listener.accept().await.unwrap().0);
@@ -174,13 +189,16 @@ async fn what_retention_removes_while_a_request_hangs_is_counted() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let host = Host::new();
     let sink = LogSink::new("otlp", LogSinkKind::Otlp, &format!("http://{}", listener.local_addr().unwrap()));
+
     host.write(&info("shop", "web"), &["in flight"]);
     let running = host.ship(&sink);
     let _connection = listener.accept().await.unwrap();
+
     let job = info("shop", "job");
     host.write(&job, &["lost", "lost too"]);
     host.store.close(&job.id).unwrap();
     assert_eq!(running.until(|status| status.pending == 3).await.error, None);
+
     host.store.enforce_limits(SystemTime::now() + Duration::from_secs(365 * 86_400));
     assert_eq!(running.until(|status| status.dropped == 2).await.error, None);
 }

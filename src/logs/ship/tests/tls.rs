@@ -28,6 +28,7 @@ fn file(host: &Host, name: &str, content: &str) -> Option<PathBuf> {
 async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
     let server = self_signed(server_name);
     let client = self_signed("n1");
+
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let roots = Arc::new(root_store(client.0.as_bytes()).unwrap());
     let config = rustls::ServerConfig::builder_with_provider(provider.clone())
@@ -37,13 +38,16 @@ async fn add_tls(host: &Host, sink: &mut LogSink, server_name: &str) {
         .with_single_cert(parse_certificates(server.0.as_bytes()).unwrap(), parse_key(server.1.as_bytes()).unwrap())
         .unwrap();
     let acceptor = TlsAcceptor::from(Arc::new(config));
+
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let backend = sink.url.split_once("://").unwrap().1.to_owned();
     let scheme = if sink.kind == LogSinkKind::Syslog { "tls" } else { "https" };
     sink.url = format!("{scheme}://{}", listener.local_addr().unwrap());
+
     sink.ca_file = file(host, "ca.crt", &server.0);
     sink.cert_file = file(host, "client.crt", &client.0);
     sink.key_file = file(host, "client.key", &client.1);
+
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let handshake = acceptor.accept(stream);
@@ -62,19 +66,23 @@ async fn https_verifies_both_sides() {
     let host = Host::new();
     let mut wrong_name = sink.clone();
     host.write(&info("shop", "web"), &["one"]);
+
     let error_of = async |sink: &LogSink| {
         let running = host.ship(sink);
         let error = running.until(|status| status.error.is_some() || status.shipped > 0).await.error;
         running.shut_down().await;
         error.unwrap()
     };
+
     add_tls(&host, &mut wrong_name, "other.example.com").await;
     assert!(error_of(&wrong_name).await.contains("not valid for name"));
+
     add_tls(&host, &mut sink, "127.0.0.1").await;
     let wrong_ca = LogSink { ca_file: file(&host, "other.crt", &self_signed("127.0.0.1").0), ..sink.clone() };
     assert!(error_of(&wrong_ca).await.contains("invalid peer certificate"));
     error_of(&LogSink { cert_file: None, key_file: None, ..sink.clone() }).await;
     assert!(engine.lock().messages().is_empty());
+
     host.ship(&sink).until_shipped(1).await;
     assert_eq!(engine.lock().messages(), ["one"]);
 }
@@ -102,9 +110,11 @@ async fn headers_are_sent_and_never_shown() {
     let host = Host::new();
     sink.headers_file = file(&host, "headers", "X-Scope-OrgID: shop\nBearer hunter2\n");
     host.write(&info("shop", "web"), &["one"]);
+
     let running = host.ship(&sink);
     let error = running.until(|status| status.error.is_some()).await.error.unwrap();
     assert!(error.ends_with("headers: line 2: expected Name: value"), "{error}");
+
     file(&host, "headers", "\u{feff}X-Scope-OrgID: shop\r\n\r\nAuthorization: Bearer hunter2\r\n");
     running.until_shipped(1).await;
 }

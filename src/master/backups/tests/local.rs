@@ -63,11 +63,13 @@ async fn configured_directory_follows_the_schedule_and_keeps_other_files() {
     f.write("backups/raftsman-c-mine.backup", "by hand");
     f.write("backups/raftsman-other-20200101T000000Z.backup", "");
     f.write("backups/raftsman-c-20200101T000000Z.backup.7.part", "");
+
     let tasks = f.backups(json!({ "every": "1h", "keep": 2, "dir": f.path("backups") })).spawn();
     tokio::time::sleep(HOUR * 7 / 2).await;
     let others = ["raftsman-c-mine.backup", "raftsman-other-20200101T000000Z.backup"].map(str::to_owned);
     assert_eq!(f.files(), [[name("0200"), name("0300")], others].concat());
     assert_eq!(keys_in(&f.path("backups").join(name("0300")), &[]), Some(0));
+
     let before = f.files();
     drop(tasks);
     tokio::time::sleep(HOUR * 2).await;
@@ -107,15 +109,18 @@ async fn master_without_quorum_neither_writes_nor_deletes_and_becomes_overdue() 
         local.run_once().await.unwrap();
         f.advance(HOUR);
     }
+
     f.store.block_reads(true);
     let backups = f.backups(json!({ "every": "1h", "keep": 1 }));
     let status = backups.status();
     let _tasks = backups.spawn();
     tokio::time::sleep(HOUR).await;
     assert_eq!(f.files(), [name("0000"), name("0100")]);
+
     let metrics = status.metrics();
     assert!(metrics.contains("raftsman_backup_age_seconds{destination=\"local\"} 7200\n"), "{metrics}");
     assert!(metrics.contains("raftsman_backup_overdue{destination=\"local\"} 1\n"), "{metrics}");
+
     f.store.block_reads(false);
     tokio::time::sleep(POLL_INTERVAL).await;
     assert!(f.files().len() == 1 && !status.ages()[0].overdue);
@@ -139,15 +144,18 @@ async fn new_cluster_keeps_the_backups_of_an_earlier_one() {
 async fn cluster_created_with_a_clock_in_the_past_keeps_the_backups_of_an_earlier_one() {
     let mut f = Fixture::new().await;
     let config = json!({ "every": "1h", "keep": 1 });
+
     f.advance(HOUR * 2);
     f.create_cluster().await;
     f.backups(config.clone()).local.unwrap().run_once().await.unwrap();
+
     *f.clock.advanced.lock() = HOUR / 2;
     f.create_cluster().await;
     for _ in 0..4 {
         f.backups(config.clone()).local.unwrap().run_once().await.unwrap();
         f.advance(HOUR);
     }
+
     assert_eq!(f.files(), [name("0200"), name("0330")]);
 }
 
@@ -169,15 +177,18 @@ async fn restored_cluster_does_not_count_the_backup_of_an_empty_one() {
 async fn changed_keys_make_a_backup_due() {
     let f = Fixture::new().await;
     let start = || f.backups(json!({ "every": "6h" })).local.unwrap();
+
     // A master that has just joined.
     std::fs::remove_file(f.path("pki/ca.key")).unwrap();
     let mut local = start();
     local.run_once().await.unwrap();
+
     for file in ["pki/ca.key", "pki/sa.key", "passphrase", "pki/disk.key"] {
         f.advance(HOUR);
         f.write(file, "changed");
         local.run_once().await.unwrap();
     }
+
     f.advance(HOUR);
     f.write("pki/sa.key", "changed before a restart");
     start().run_once().await.unwrap();
@@ -215,11 +226,13 @@ async fn failed_backup_is_reported_deletes_nothing_and_is_retried() {
     f.write("passphrase", "");
     f.write(&format!("backups/{}", name("0000")), "the only one");
     f.advance(HOUR);
+
     let config = json!({ "every": "1h", "keep": 1, "dir": f.path("backups"), "passphraseFile": f.path("passphrase") });
     let _tasks = f.backups(config).spawn();
     tokio::time::sleep(POLL_INTERVAL / 2).await;
     assert_eq!(f.files(), [name("0000")]);
     assert!(f.tasks.warnings()[0].contains("backup.passphraseFile"));
+
     f.write("passphrase", "better\n");
     tokio::time::sleep(POLL_INTERVAL).await;
     assert_eq!((f.files(), f.tasks.warnings()), (vec![name("0101")], Vec::new()));
@@ -230,12 +243,14 @@ async fn failed_backup_is_reported_deletes_nothing_and_is_retried() {
 #[tokio::test]
 async fn backup_that_would_take_the_space_of_the_store_is_not_written() {
     let f = Fixture::new().await;
+
     // The previous backup, whose size predicts the next one's, is sparse and as large as the free space.
     let previous = format!("backups/{}", name("0000"));
     f.write(&previous, "");
     let free = crate::quota::DiskSpace::from_path(f.root.path()).unwrap().free;
     std::fs::File::options().write(true).open(f.path(&previous)).unwrap().set_len(free).unwrap();
     f.advance(HOUR);
+
     for config in [Value::Null, json!({ "dir": f.path("backups") })] {
         let error = f.backups(config).local.unwrap().run_once().await.unwrap_err();
         assert!(error.contains("MiB for the store"), "{error}");

@@ -57,13 +57,16 @@ async fn unverified_upload_displaces_nothing() {
     let (f, mock, config) = start().await;
     let mut s3 = f.backups(config).s3.unwrap();
     run_hourly(&f, &mut s3, 2).await;
+
     mock.inject(Some(Fault::TruncateUploads));
     assert!(s3.run_once().await.unwrap_err().contains("read back differently"));
     assert_eq!(names(&mock), [name("0000"), name("0100")]);
+
     // An upload that cannot be read back may be intact. It stays, and is verified later.
     mock.inject(Some(Fault::InterruptDownloads));
     assert!(s3.run_once().await.unwrap_err().contains("failed to verify"));
     assert_eq!(names(&mock).len(), 3);
+
     mock.inject(None);
     s3.run_once().await.unwrap();
     assert_eq!(names(&mock), [name("0100"), name("0200")]);
@@ -83,15 +86,18 @@ async fn new_leader_replaces_a_damaged_backup_and_continues_the_schedule() {
 #[tokio::test]
 async fn uploads_nothing_without_its_passphrase_and_a_large_backup_in_parts() {
     let (f, mock, mut config) = start().await;
+
     let xorshift =
         std::iter::successors(Some(1_u64), |x| Some(x ^ (x << 13)).map(|x| x ^ (x >> 7)).map(|x| x ^ (x << 17)));
     let noise: Vec<[u8; 8]> = xorshift.take(raftsman_s3::PART_BYTES / 8).map(u64::to_le_bytes).collect();
     for (index, chunk) in noise.concat().chunks(1 << 20).enumerate() {
         f.put("secrets", &index.to_string(), chunk.to_vec()).await;
     }
+
     config["passphraseFile"] = json!(f.path("later"));
     let mut s3 = f.backups(config).s3.unwrap();
     assert!(s3.run_once().await.unwrap_err().contains("backup.passphraseFile") && mock.keys().is_empty());
+
     f.write("later", "secret");
     s3.run_once().await.unwrap();
     let object = mock.get(&mock.keys()[0]).unwrap();

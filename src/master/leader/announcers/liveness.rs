@@ -82,15 +82,18 @@ impl Liveness {
         self.track_announcers(nodes, self.clock.mono());
         let heartbeats = self.heartbeats.clone();
         self.lost.retain(|name, (last, _)| nodes.contains_key(name) && heartbeats.last_seen(name) == *last);
+
         let liveness = &*self;
         let due = |(name, node): &(&String, &Node)| {
             liveness.heartbeat_age(name) >= heartbeat_timeout(node) + liveness.slack(name)
                 && !liveness.lost.contains_key(*name)
         };
+
         // It may be this master that is partitioned, so a probe counts only between two confirmations by a quorum.
         if !nodes.iter().any(|node| due(&node)) || store.confirm_leadership().await.is_err() {
             return;
         }
+
         let probes = first_probes(nodes.iter().filter(due)).into_iter().map(|(name, node)| async move {
             let result = match node.address {
                 Some(address) => probe((address, liveness.port).into()).await,
@@ -103,11 +106,13 @@ impl Liveness {
             };
             (name, result, timeout + liveness.slack(name))
         });
+
         let mut probed = join_all(probes).await;
         probed.retain(|(name, _, timeout)| self.heartbeat_age(name) >= *timeout);
         if probed.is_empty() || store.confirm_leadership().await.is_err() {
             return;
         }
+
         for (name, result, timeout) in probed {
             // A heartbeat may have arrived meanwhile.
             let last = self.heartbeats.last_seen(name);
@@ -166,21 +171,27 @@ mod tests {
         let mut liveness = Liveness::new(heartbeats.clone(), clock.clone(), port);
         let store = MemoryStore::default();
         set_quorum(&store, true);
+
         let node = |address: &str| Node { address: address.parse().ok(), is_announcer: true };
         // The second node has no address, so its probe gets no response.
         let nodes = [("lives".to_owned(), node("127.0.0.1")), ("dead".to_owned(), node(""))].into();
+
         liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty(), "no timeout has passed yet");
+
         while clock.mono() < ANNOUNCER_HEARTBEAT_TIMEOUT {
             tokio::time::sleep(liveness.next_check(&nodes).unwrap()).await;
         }
+
         set_quorum(&store, false);
         liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty(), "the leader itself may be partitioned");
+
         set_quorum(&store, true);
         liveness.check(&nodes, &store).await;
         assert_eq!(liveness.unresponsive(), BTreeSet::from(["dead".to_owned()]));
         assert_eq!(liveness.lost(), liveness.unresponsive());
+
         heartbeats.record("dead", clock.mono());
         liveness.check(&nodes, &store).await;
         assert!(liveness.lost().is_empty() && liveness.has_heartbeat("dead"));
@@ -210,15 +221,18 @@ mod tests {
         let mut liveness = Liveness::new(heartbeats.clone(), Arc::new(SystemClock::new()), 0);
         let nodes: BTreeMap<String, Node> =
             [("announcer".to_owned(), Node { address: None, is_announcer: true })].into();
+
         heartbeats.record("announcer", seconds(1));
         liveness.track_announcers(&nodes, seconds(9));
         assert_eq!(["announcer", "other"].map(|name| liveness.slack(name)), [Duration::ZERO; 2]);
+
         heartbeats.record_interval(heartbeat::MAX_INTERVAL, seconds(9));
         liveness.track_announcers(&nodes, seconds(10));
         assert_eq!(
             ["announcer", "other"].map(|name| liveness.slack(name)),
             [seconds(8), Duration::from_millis(13_500)]
         );
+
         heartbeats.record("announcer", seconds(10));
         assert_eq!(liveness.slack("announcer"), Duration::ZERO);
     }

@@ -59,18 +59,22 @@ impl AnnouncerTask {
         let mut events = EventCorrelator::default();
         let mut nodes = BTreeMap::new();
         let mut nodes_revision = None;
+
         loop {
             #[cfg(test)]
             PASSES.set(PASSES.get() + 1);
+
             let view = self.store.view();
             let revision = tables::newest_revision(&view, WATCHED_FOR_LIVENESS);
             if nodes_revision.replace(revision) != Some(revision) {
                 nodes = plan::nodes(&view);
             }
+
             liveness.check(&nodes, &*self.store).await;
             let moves = plan::plan(&view, &liveness.lost());
             let unresponsive_ops =
                 plan::unresponsive_ops(&view, &liveness.unresponsive(), |node| liveness.has_heartbeat(node));
+
             if !moves.is_empty() || !unresponsive_ops.is_empty() {
                 if self.commit(&moves, unresponsive_ops).await {
                     self.emit_events(&view, moves, &mut events).await;
@@ -79,6 +83,7 @@ impl AnnouncerTask {
                 }
                 continue;
             }
+
             let due = liveness.next_check(&nodes);
             let next_check = async {
                 match due {
@@ -86,6 +91,7 @@ impl AnnouncerTask {
                     None => std::future::pending().await,
                 }
             };
+
             let has_reservations = view.table(&Resource::from(RESERVATIONS)).is_some_and(|table| !table.is_empty());
             let watched = if has_reservations { WATCHED } else { WATCHED_FOR_LIVENESS };
             let pause = PASS_INTERVAL_PER_NODE.saturating_mul(u32::try_from(nodes.len()).unwrap_or(u32::MAX));
@@ -95,6 +101,7 @@ impl AnnouncerTask {
                 tokio::time::sleep(pause.min(RETRY_DELAY)).await;
                 changed.await;
             };
+
             tokio::select! {
                 () = paced => {}
                 () = next_check => {}
@@ -110,6 +117,7 @@ impl AnnouncerTask {
             txn.compares.push(Compare::Revision(key.clone(), *revision));
             txn.ops.push(Op::Put { key: key.clone(), meta: Arc::new(Meta::default()), body: Body::plain(json) });
         }
+
         match self.store.propose(txn).await {
             Ok(Outcome::Committed(_)) => {
                 for Move { key, from, reservation, .. } in moves {
@@ -134,6 +142,7 @@ impl AnnouncerTask {
         for Move { key, reservation: Reservation { namespace, service, node }, .. } in moves {
             let service = Key::new(&Resource::from("services"), &namespace, &service);
             let Some(object) = view.get(&service) else { continue };
+
             let regarding =
                 ObjectRef { key: service, api_version: "v1", kind: "Service", uid: object.meta.uid.clone() };
             let message = format!("Node {node} announces address {}", key.name());
@@ -142,6 +151,7 @@ impl AnnouncerTask {
                 actions.push(record_event(view, &event, source, &occurrence, self.clock.time()));
             }
         }
+
         // Events are best effort; a failure does not undo a move.
         join_all(actions.iter().map(|action| self.executor.execute(CONTROLLER, action))).await;
     }

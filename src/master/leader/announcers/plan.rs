@@ -63,12 +63,15 @@ pub(super) fn unresponsive_ops(
 ) -> Vec<Op> {
     let resource = Resource::from(UNRESPONSIVE_NODES);
     let key = |name: &str| Key::new(&resource, "", name);
+
     let new = silent.iter().filter(|name| view.get(&key(name)).is_none());
     let put = |name: &String| Op::Put { key: key(name), meta: Arc::new(Meta::default()), body: Body::plain("{}") };
+
     let known = view.list(&resource, None).map(|object| object.key.clone());
     let is_node = |name: &str| view.get(&Key::new(&Resource::from("nodes"), "", name)).is_some();
     let recovered =
         known.filter(|key| !silent.contains(key.name()) && (has_heartbeat(key.name()) || !is_node(key.name())));
+
     new.map(put).chain(recovered.map(|key| Op::Delete { key })).collect()
 }
 
@@ -78,19 +81,23 @@ fn eligible_nodes(view: &View, lost: &BTreeSet<String>) -> BTreeMap<String, Vec<
     let fits = |object: &&Arc<Object>| {
         !object.meta.deleting && object.meta.label(EXCLUDED_LABEL).is_none() && !lost.contains(object.key.name())
     };
+
     let nodes = view.list(&Resource::from("nodes"), None).filter(fits).filter_map(|object| {
         let node = NodeSummary::of(object);
         let families: Vec<bool> = node.internal_ips.iter().map(IpAddr::is_ipv4).collect();
         (node.is_ready && node.can_announce)
             .then(|| (node.private_network.is_some(), object.key.name().to_owned(), families))
     });
+
     let (behind_nat, others): (Vec<_>, Vec<_>) = nodes.partition(|(behind_nat, ..)| *behind_nat);
     let covered: BTreeSet<bool> = others.iter().flat_map(|(_, _, families)| families).copied().collect();
+
     let mut eligible: BTreeMap<_, _> = others.into_iter().map(|(_, name, families)| (name, families)).collect();
     for (_, name, mut families) in behind_nat {
         families.retain(|family| !covered.contains(family));
         eligible.insert(name, families);
     }
+
     eligible
 }
 
@@ -102,14 +109,17 @@ fn endpoint_nodes(view: &View, reservation: &Reservation) -> Option<BTreeSet<Str
     if spec.external_traffic_policy.as_deref() != Some("Local") {
         return None;
     }
+
     let slices = Resource::from("discovery.k8s.io/endpointslices");
     let mut ready = BTreeSet::new();
     let mut terminating = BTreeSet::new();
     let is_of_service = |slice: &&Arc<Object>| slice.meta.label(SERVICE_NAME) == Some(reservation.service.as_str());
+
     for slice in view.list(&slices, Some(&reservation.namespace)).filter(is_of_service) {
         let Ok(slice) = slice.typed(decoded::<EndpointSlice>) else { continue };
         for endpoint in slice.endpoints.iter().flatten() {
             let Some(node) = endpoint.node_name.clone() else { continue };
+
             let conditions = endpoint.conditions.clone().unwrap_or_default();
             let is_ready = conditions.ready.unwrap_or(true);
             if is_ready {
@@ -119,6 +129,7 @@ fn endpoint_nodes(view: &View, reservation: &Reservation) -> Option<BTreeSet<Str
             }
         }
     }
+
     Some(if ready.is_empty() { terminating } else { ready }).filter(|nodes| !nodes.is_empty())
 }
 
@@ -133,13 +144,16 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
     let mut unassigned = Vec::new();
     let mut load_by_node: BTreeMap<String, usize> = BTreeMap::new();
     let mut eligible_cache = None;
+
     for (object, current) in reservations(view) {
         let eligible = eligible_cache.get_or_insert_with(|| eligible_nodes(view, lost));
         let ipv4 = !object.key.name().contains(':');
         let fits = |node: &str| eligible.get(node).is_some_and(|families| families.contains(&ipv4));
+
         let local = endpoint_nodes(view, &current);
         let local = local.filter(|local| local.iter().any(|node| fits(node)));
         let is_allowed = |node: &str| fits(node) && local.as_ref().is_none_or(|local| local.contains(node));
+
         if is_allowed(&current.node) {
             *load_by_node.entry(current.node).or_default() += 1;
         } else {
@@ -147,6 +161,7 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
             unassigned.push((object, current, candidates));
         }
     }
+
     let mut moves = Vec::new();
     for (object, current, candidates) in unassigned {
         let address = object.key.name();
@@ -154,10 +169,12 @@ pub(super) fn plan(view: &View, lost: &BTreeSet<String>) -> Vec<Move> {
         // Without a candidate, the IP stays where it is.
         let Some(node) = candidates.into_iter().min_by_key(load) else { continue };
         *load_by_node.entry(node.clone()).or_default() += 1;
+
         let from = current.node.clone();
         let reservation = Reservation { node, ..current };
         moves.push(Move { key: object.key.clone(), revision: object.revision, from, reservation });
     }
+
     moves
 }
 
@@ -223,16 +240,20 @@ mod tests {
         for ip in 1..=6 {
             fixture.address(&format!("192.0.2.20{ip}"), "web", "");
         }
+
         let first = fixture.settle(&[]);
         for node in ["n1", "n2", "n3"] {
             assert_eq!(first.iter().filter(|line| line.ends_with(node)).count(), 2, "{first:?}");
         }
+
         let second = fixture.settle(&["n2"]);
         assert!(second.iter().all(|line| !line.ends_with("n2")), "{second:?}");
         let stayed = first.iter().filter(|line| second.contains(line)).count();
         assert_eq!(stayed, 4, "only the lost node's IPs moved");
+
         // Nothing moves back when the node returns.
         assert_eq!(fixture.settle(&[]), second);
+
         // Without candidates, the IPs stay.
         assert_eq!(fixture.settle(&["n1", "n2", "n3"]), second);
     }
@@ -246,7 +267,9 @@ mod tests {
         fixture.put("nodes", "", "old", json!({ "status": { "conditions": [{ "type": "Ready", "status": "True" }] } }));
         fixture.address("192.0.2.200", "web", "n1");
         fixture.address("fd00::1", "web", "");
+
         assert_eq!(fixture.settle(&[]), ["192.0.2.200 n3", "fd00::1 "], "no node has an IPv6 address");
+
         let own: Option<IpAddr> = "192.0.2.3".parse().ok();
         let all = nodes(&fixture.0.view());
         assert_eq!(all.get("n3"), Some(&Node { address: own, is_announcer: true }));
@@ -276,15 +299,19 @@ mod tests {
         }
         fixture.put("services", "x", "web", json!({ "spec": { "externalTrafficPolicy": "Local" } }));
         fixture.address("192.0.2.200", "web", "n1");
+
         let endpoints = |fixture: &mut Fixture, all: Value| {
             let labels = json!({ SERVICE_NAME: "web" });
             let slice = json!({ "metadata": { "labels": labels }, "addressType": "IPv4", "endpoints": all });
             fixture.put("discovery.k8s.io/endpointslices", "x", "web-1", slice);
         };
+
         assert_eq!(fixture.settle(&[]), ["192.0.2.200 n1"], "the Service has no endpoints");
+
         let terminating = json!({ "ready": false, "serving": true, "terminating": true });
         endpoints(&mut fixture, json!([{ "addresses": ["10.0.0.2"], "nodeName": "n2", "conditions": terminating }]));
         assert_eq!(fixture.settle(&[]), ["192.0.2.200 n2"], "a terminating endpoint is better than none");
+
         endpoints(
             &mut fixture,
             json!([
@@ -301,6 +328,7 @@ mod tests {
         let mut fixture = Fixture::default();
         fixture.node("n1", "True", json!({}));
         fixture.node("n2", "True", json!({}));
+
         let silent = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<String>>();
         let mut step = |names: &[&str], heard: &[&str]| {
             let ops = unresponsive_ops(&fixture.0.view(), &silent(names), |name| heard.contains(&name));
@@ -310,7 +338,9 @@ mod tests {
                 .map(|object| object.key.name().to_owned())
                 .collect::<Vec<_>>()
         };
+
         assert_eq!(step(&["n1", "gone"], &[]), ["gone", "n1"]);
+
         // A new leader has no heartbeat from it yet.
         assert_eq!(step(&[], &[]), ["n1"]);
         assert_eq!(step(&["n2"], &["n2"]), ["n1", "n2"]);

@@ -66,6 +66,7 @@ impl TermState {
         let registered = view.table(&NODES);
         let now = self.clock.mono();
         let mut unregistered = self.unregistered.lock();
+
         for node in nodes {
             if registered.is_some_and(|table| table.get("", node).is_some()) {
                 unregistered.remove(node);
@@ -73,6 +74,7 @@ impl TermState {
                 unregistered.insert(node.clone(), now);
             }
         }
+
         unregistered.retain(|_, seen| now.saturating_sub(*seen) < UNREGISTERED_RETENTION);
         unregistered.len()
     }
@@ -155,11 +157,13 @@ impl LeaderMemory {
     /// Records heartbeats, then confirms leadership with a quorum. `None` if this master is not the leader.
     pub async fn acknowledge(&self, nodes: &[String], store: &dyn Store) -> Option<Ack> {
         let recorded = self.record(nodes)?;
+
         let interval = {
             let view = store.view();
             self.interval(&view, recorded.count_unregistered(nodes, &view))
         };
         recorded.table.record_interval(interval, recorded.clock.mono());
+
         // The order matters: any later leader is then elected after the heartbeats were recorded, and waits the full
         // deadline.
         let term = store
@@ -168,6 +172,7 @@ impl LeaderMemory {
             .inspect_err(|error| tracing::debug!(%error, "failed to confirm leadership for heartbeats"))
             .ok()?;
         recorded.table.record_quorum(recorded.clock.mono());
+
         let same = self.state.read().as_ref().is_some_and(|now| Arc::ptr_eq(&now.table, &recorded.table));
         let ack = (same && term == recorded.term).then_some(Ack { term, valid_for: self.deadline, interval })?;
         self.note_interval(ack);
@@ -200,6 +205,7 @@ impl Recipient {
                 let valid_ms = millis(ack.valid_for);
                 let interval_ms = millis(ack.interval);
                 let ack = HeartbeatAck { sequence, term: ack.term, valid_ms, interval_ms };
+
                 let message = MasterMessage { message: Some(Message::HeartbeatAck(ack)) };
                 if let Err(TrySendError::Full(message)) = out.try_send(Ok(message)) {
                     // The stream is busy with a sync, and must not delay the other nodes.
@@ -312,6 +318,7 @@ async fn relay(
     let mut batch: Vec<PendingHeartbeat> = Vec::new();
     let mut in_flight = JoinSet::new();
     let mut next_request = tokio::time::Instant::now();
+
     while inbox.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
         let is_scaled = memory.recent_interval().is_some_and(|interval| interval > heartbeat::MIN_INTERVAL);
         let is_awaited = batch.iter().any(|(_, recipient)| matches!(recipient, Recipient::Caller(_)));
@@ -328,15 +335,18 @@ async fn relay(
 
         let pause = if is_scaled { SCALED_REQUEST_INTERVAL } else { MIN_REQUEST_INTERVAL };
         next_request = tokio::time::Instant::now() + pause;
+
         while in_flight.try_join_next().is_some() {}
         let now = *leadership.borrow();
         let Some(leader) = now.leader else {
             batch.clear();
             continue;
         };
+
         while in_flight.len() >= MAX_IN_FLIGHT {
             in_flight.join_next().await;
         }
+
         let heartbeats = std::mem::take(&mut batch);
         let memory = memory.clone();
         let sender = sender.clone();
@@ -349,6 +359,7 @@ async fn relay(
             }),
             None => in_flight.spawn(forward(memory, sender, leader, leadership, heartbeats)),
         };
+
         if in_flight.len() > 1 {
             tokio::time::sleep(BATCH_DELAY).await;
         }
@@ -382,9 +393,11 @@ async fn forward(
         ack = sender.send(leader, nodes(&heartbeats)) => ack,
         _ = leadership.wait_for(|now| now.leader != Some(leader)) => None,
     };
+
     if let Some(ack) = ack {
         memory.note_interval(ack);
     }
+
     reply(heartbeats, ack);
 }
 

@@ -44,13 +44,16 @@ async fn slow_request_blocks_no_other_heartbeat_and_ends_on_leader_change() {
     let store = Arc::new(MemoryStore::default());
     store.set_leadership(follows(2));
     let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE, None)), slow.clone(), store.clone());
+
     let first = tokio::spawn({
         let relay = relay.clone();
         async move { relay.heartbeat("n1").await }
     });
     slow.first_call.notified().await;
+
     let second = tokio::time::timeout(TEST_TIMEOUT, relay.heartbeat("n2")).await;
     assert_eq!(second.unwrap(), Some(ack(2)));
+
     store.set_leadership(follows(3));
     let first = tokio::time::timeout(TEST_TIMEOUT, first).await;
     assert_eq!(first.unwrap().unwrap(), None);
@@ -61,17 +64,22 @@ async fn only_a_confirmed_leader_acknowledges() {
     let store = MemoryStore::default();
     let memory = LeaderMemory::new(DEADLINE, None);
     let nodes = ["n1".to_owned()];
+
     store.set_leadership(leads(7));
     assert_eq!(memory.acknowledge(&nodes, &store).await, None, "the leader tasks have not started");
+
     let (table, _) = memory.begin(7, &store.view());
     assert_eq!(memory.acknowledge(&nodes, &store).await, Some(ack(7)));
     assert!(table.last_seen("n1").is_some());
+
     // Deposed without knowing it yet; the quorum check fails.
     store.set_leadership(follows(8));
     assert_eq!(memory.acknowledge(&nodes, &store).await, None);
+
     // Re-elected, but the table still belongs to the earlier term.
     store.set_leadership(leads(9));
     assert_eq!(memory.acknowledge(&nodes, &store).await, None);
+
     memory.begin(9, &store.view());
     assert_eq!(memory.acknowledge(&nodes, &store).await, Some(ack(9)));
     assert_eq!(table.last_seen("n2"), None);
@@ -84,10 +92,12 @@ async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
     store.set_leadership(follows(2));
     let relay = Relay::start(Arc::new(LeaderMemory::new(DEADLINE, None)), slow.clone(), store.clone());
     let (out, mut sent) = mpsc::channel(1);
+
     relay.stream_heartbeat("n1".into(), 1, &out);
     slow.first_call.notified().await;
     tokio::time::sleep(ACK_TIMEOUT * 2).await;
     slow.resume.notify_one();
+
     relay.stream_heartbeat("n1".into(), 2, &out);
     relay.stream_heartbeat("n1".into(), 3, &out);
     for sequence in [2, 3] {
@@ -95,6 +105,7 @@ async fn stream_gets_only_timely_acknowledgements_even_if_it_is_full() {
         let expected = HeartbeatAck { sequence, term: 2, valid_ms: 30_000, interval_ms: 1000 };
         assert_eq!(message.message, Some(Message::HeartbeatAck(expected)));
     }
+
     relay.stream_heartbeat("n1".into(), 4, &out);
     drop(out);
     assert!(sent.recv().await.is_none(), "a heartbeat in flight must not keep the stream open");

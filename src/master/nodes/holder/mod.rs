@@ -104,6 +104,7 @@ impl Holder {
     pub async fn claim(&self, reports: &Reports) -> Result<(), Status> {
         let view = reports.api.store().view();
         let Some(rival) = self.rival(&view) else { return Ok(()) };
+
         let mut pods = view.by_index(POD_NODE, &self.node).filter_map(|pod| objects::decode::<Pod>(pod));
         let reason = if !rival.lost {
             "is alive"
@@ -112,6 +113,7 @@ impl Holder {
         } else {
             return self.take_over(reports, &rival).await;
         };
+
         let error = self.conflict(&rival, reason);
         tracing::warn!(reason = error.message(), "two hosts use one node name");
         let regarding = json!({ "apiVersion": "v1", "kind": "Node", "name": self.node, "uid": self.node });
@@ -121,6 +123,7 @@ impl Holder {
             reason: "DuplicateNodeName".to_owned(),
             message: error.message().to_owned(),
         });
+
         Err(error)
     }
 
@@ -129,6 +132,7 @@ impl Holder {
         let unavailable = |status: raftsman_apimachinery::status::Status| Status::unavailable(status.message);
         let target = target("", "nodes", "", &self.node).map_err(unavailable)?.with_subresource(Subresource::Status);
         let caller = Caller { skips_admission: true, ..reports.caller.clone() };
+
         let checked_revision = rival.node_revision.to_string();
         let written = reports.api.modify(&caller, &target, |node| {
             (node["metadata"]["resourceVersion"] == *checked_revision).then(|| {
@@ -138,6 +142,7 @@ impl Holder {
             })
         });
         written.await.map_err(unavailable)?;
+
         self.check(&reports.api.store().view())?;
         tracing::info!(from = %rival.address, to = ?self.address, "the node has a new address");
         Ok(())
@@ -160,6 +165,7 @@ impl Holder {
                 route.wait_for_change().await;
             }
         };
+
         tokio::select! {
             () = serve => {}
             status = displaced => drop(out.try_send(Err(status))),

@@ -29,12 +29,14 @@ async fn node_with_pod() -> (Reports, String) {
     let recorder = EventRecorder::new(Arc::new(views), Arc::new(executor), Arc::new(SystemClock::new()));
     let reports = Reports::new(api.clone(), "n1", Arc::new(recorder));
     report(&reports, "True").await;
+
     let object = |kind: &str, name: &str| json!({ "apiVersion": "v1", "kind": kind, "metadata": { "name": name } });
     create(&api, "", "namespaces", "", object("Namespace", "x")).await;
     create(&api, "", "serviceaccounts", "x", object("ServiceAccount", "default")).await;
     let mut pod = object("Pod", "db");
     pod["spec"] = json!({ "nodeName": "n1", "containers": [{ "name": "c", "image": "i" }] });
     let uid = create(&api, "", "pods", "x", pod).await;
+
     (reports, uid)
 }
 
@@ -96,11 +98,13 @@ async fn a_failing_status_webhook_does_not_keep_a_fenced_pod_from_being_admitted
         }],
     });
     create(&reports.api, "admissionregistration.k8s.io", "validatingwebhookconfigurations", "", webhook).await;
+
     let namespace = "x".to_owned();
     let name = "db".to_owned();
     let status = r#"{"phase": "Running"}"#.into();
     let response = reports.pod(PodReport { namespace, name, uid: uid.clone(), status, sequence: 1 }).await;
     assert!(response.error.contains("down.example.org"), "{response:?}");
+
     assert_eq!(admit(&reports, &uid).await, "");
     let view = reports.api.store().view();
     let pod = view.by_index(POD_NODE, "n1").next().unwrap();
@@ -112,6 +116,7 @@ async fn a_downgraded_agent_and_one_whose_certificate_lacks_its_address_stop_bei
     let (reports, _) = node_with_pod().await;
     let node = target("", "nodes", "", "n1").unwrap();
     let capable = json!({ WITNESSES_IN_USE_ANNOTATION: "7" });
+
     // The certificate of these reports names no address.
     for (annotations, addresses, expected) in [
         (capable.clone(), json!([]), Some(7)),

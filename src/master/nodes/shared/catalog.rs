@@ -101,6 +101,7 @@ impl Catalog {
         if self.cursor.is_some_and(|cursor| cursor >= view.revision()) {
             return;
         }
+
         for resource in BATCHED.iter() {
             let keys: BTreeSet<Key> = match self.cursor.map(|cursor| view.changes_after(resource, cursor)) {
                 Some(Ok(changes)) => changes.map(|change| change.key().clone()).collect(),
@@ -115,6 +116,7 @@ impl Catalog {
                 self.set(key, object);
             }
         }
+
         if self.cursor.is_none() {
             // No stream has an earlier snapshot.
             self.unlogged.clear();
@@ -126,6 +128,7 @@ impl Catalog {
     fn set(&mut self, key: Key, object: Option<&Object>) {
         let number = bucket_of(key.resource.as_str(), key.namespace(), key.name());
         let bucket = self.buckets.entry(number).or_default();
+
         match object {
             Some(object) => {
                 let json = project(key.resource.as_str(), &object.json());
@@ -145,6 +148,7 @@ impl Catalog {
                 }
             }
         }
+
         bucket.digest = None;
         bucket.snapshot = None;
         self.unlogged.entry(number).or_default().insert(key);
@@ -154,6 +158,7 @@ impl Catalog {
     pub fn advance(&mut self, view: &View) {
         self.refresh(view);
         let revision = self.cursor.unwrap_or_default();
+
         let mut writer = BatchWriter::default();
         for (number, keys) in &self.unlogged {
             let bucket = self.buckets.entry(*number).or_default();
@@ -170,12 +175,14 @@ impl Catalog {
             writer.add_bucket(*number, digest, updates);
         }
         let batches = writer.finish();
+
         // Trimmed first, so that the newest changes are kept whatever their size.
         while !batches.is_empty() && !self.log.is_empty() && self.log_bytes > MAX_LOG_BYTES {
             self.drop_oldest_batch();
         }
         self.log_bytes += batches.iter().map(memory_size).sum::<usize>();
         self.log.extend(batches);
+
         self.unlogged.clear();
         self.logged_revision = revision;
     }
@@ -232,6 +239,7 @@ impl Catalog {
     /// [`Self::log_end`], which may repeat some of this.
     pub fn snapshot(&mut self, view: &View, digests: &[u64]) -> Vec<MasterMessage> {
         self.refresh(view);
+
         let mut messages = Vec::new();
         let mut unchanged = Vec::new();
         for (number, bucket) in self.buckets.iter_mut().filter(|(_, bucket)| !bucket.entries.is_empty()) {
@@ -241,11 +249,13 @@ impl Catalog {
                 messages.extend(bucket.snapshot(*number).iter().map(to_message));
             }
         }
+
         if !unchanged.is_empty() {
             let resources = BATCHED.iter().map(ToString::to_string).collect();
             let unchanged = Message::UnchangedBuckets(UnchangedBuckets { resources, buckets: unchanged });
             messages.insert(0, MasterMessage { message: Some(unchanged) });
         }
+
         messages
     }
 }

@@ -72,10 +72,12 @@ impl SharedObjects {
             let is_idle = self.subscribers.lock().wakeups.is_empty();
             let log_end = if is_idle { published } else { self.advance(&view) };
             drop(view);
+
             if std::mem::replace(&mut published, log_end) != log_end {
                 let wakeups: Vec<Arc<Notify>> = self.subscribers.lock().wakeups.values().cloned().collect();
                 wake(&wakeups).await;
             }
+
             self.store_changed.notified().await;
         }
     }

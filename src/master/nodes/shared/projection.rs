@@ -84,6 +84,7 @@ fn write(keep: &Keep, json: &str, out: &mut Vec<u8>) -> serde_json::Result<()> {
         Fields(fields) => {
             let all: BTreeMap<String, &RawValue> = serde_json::from_str(json)?;
             let present = fields.iter().filter_map(|(name, keep)| Some((name, keep, all.get(*name)?)));
+
             out.push(b'{');
             for (index, (name, keep, value)) in present.enumerate() {
                 out.extend((index > 0).then_some(b','));
@@ -95,6 +96,7 @@ fn write(keep: &Keep, json: &str, out: &mut Vec<u8>) -> serde_json::Result<()> {
         }
         Items(keep) => {
             let items: Vec<&RawValue> = serde_json::from_str(json)?;
+
             out.push(b'[');
             for (index, item) in items.into_iter().enumerate() {
                 out.extend((index > 0).then_some(b','));
@@ -110,5 +112,6 @@ fn write(keep: &Keep, json: &str, out: &mut Vec<u8>) -> serde_json::Result<()> {
             serde_json::to_writer(&mut *out, &ready)?;
         }
     }
+
     Ok(())
 }

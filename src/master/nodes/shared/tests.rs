@@ -45,6 +45,7 @@ struct Node {
 impl Node {
     fn receive(&mut self, message: Message) {
         self.digests.observe(&message);
+
         match message {
             Message::Welcome(_) => self.unconfirmed = self.objects.keys().cloned().collect(),
             Message::UnchangedBuckets(unchanged) => {
@@ -96,11 +97,13 @@ fn node_matches_its_master_after_any_changes_and_interruptions() {
     let candidates = (0..).map(|number| format!("s{number}"));
     let pool: Vec<String> = candidates.filter(|name| bucket_of("services", "x", name) < 3).take(12).collect();
     let values = [String::new(), "a".to_owned(), "b".repeat(40_000)];
+
     for mut seed in 0..8_u64 {
         let mut below = |end: usize| {
             seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
             usize::try_from(seed >> 33).unwrap() % end
         };
+
         let mut masters: [(State, SharedObjects); 2] = Default::default();
         let mut node = Node::default();
         for _ in 0..25 {
@@ -110,9 +113,11 @@ fn node_matches_its_master_after_any_changes_and_interruptions() {
                 node.connect(&mut subscription, &state.view(), below(4));
                 continue;
             }
+
             node.connect(&mut subscription, &state.view(), usize::MAX);
             node.finish_sync();
             assert!(node.objects == expected(&state.view()), "after a first sync");
+
             for _ in 0..below(3) {
                 for _ in 0..below(6) {
                     let json = values.get(below(4)).map(|value| json!({ "spec": value }));
@@ -122,6 +127,7 @@ fn node_matches_its_master_after_any_changes_and_interruptions() {
                     let compact = Op::Compact { resource: SERVICES.clone(), floor: state.revision() };
                     state.apply(1, &Txn { ops: vec![compact], ..Txn::default() });
                 }
+
                 shared.advance(&state.view());
                 let mut messages = subscription.read().unwrap();
                 if below(4) == 0 {
@@ -159,15 +165,18 @@ fn changes_are_coalesced_filtered_and_encoded_once() {
     for subscription in &mut subscriptions {
         assert!(subscription.snapshot(&state.view(), &[]).is_empty());
     }
+
     (0..10).for_each(|spec| put(&mut state, "s", spec));
     shared.advance(&state.view());
     let sent = subscriptions.each_mut().map(|subscription| subscription.read().unwrap());
     assert_eq!(names(&sent[0]), ["s"]);
+
     let [first, second] = sent.each_ref().map(|messages| match &messages[0].message {
         Some(Message::Batch(batch)) => batch.lz4.as_ptr(),
         other => panic!("{other:?}"),
     });
     assert_eq!(first, second);
+
     state.apply(1, &service_txn("s", Some(json!({ "spec": 9, "unread": true }))));
     shared.advance(&state.view());
     assert!(subscriptions[0].read().unwrap().is_empty());
@@ -181,16 +190,19 @@ fn batch_is_kept_until_every_stream_has_read_it_or_closed() {
     for subscription in [&mut fast, &mut slow, &mut closing] {
         subscription.snapshot(&state.view(), &[]);
     }
+
     let is_kept = |position: u64| shared.catalog.lock().read(position).is_ok();
     put(&mut state, "a", 1);
     shared.advance(&state.view());
     assert_eq!(names(&fast.read().unwrap()), ["a"]);
     assert_eq!(names(&closing.read().unwrap()), ["a"]);
+
     put(&mut state, "b", 1);
     shared.advance(&state.view());
     assert_eq!(names(&fast.read().unwrap()), ["b"]);
     assert_eq!(names(&slow.read().unwrap()), ["a", "b"]);
     assert_eq!([is_kept(0), is_kept(1)], [false, true]);
+
     drop(closing);
     assert!(!is_kept(1));
 }
@@ -202,6 +214,7 @@ fn stalled_stream_does_not_keep_the_log_above_its_limit() {
     let [mut following, mut stalled] = [(); 2].map(|()| shared.subscribe());
     following.snapshot(&state.view(), &[]);
     stalled.snapshot(&state.view(), &[]);
+
     // Each round writes 2 MiB that LZ4 hardly compresses.
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
     for round in 0..4_u64 {
@@ -211,6 +224,7 @@ fn stalled_stream_does_not_keep_the_log_above_its_limit() {
         assert_eq!(names(&following.read().unwrap()), ["s"]);
     }
     assert_eq!(stalled.read(), Err(Lagged));
+
     drop(stalled);
     put(&mut state, "s", 1);
     shared.advance(&state.view());
@@ -237,10 +251,12 @@ async fn streams_are_woken_in_groups() {
     let mut subscriptions: Vec<_> = (0..=WAKE_GROUP_SIZE).map(|_| shared.subscribe()).collect();
     subscriptions[0].snapshot(&store.view(), &[]);
     store.propose(service_txn("s", Some(json!({})))).await.unwrap();
+
     let count_woken = || subscriptions.iter().filter_map(|subscription| subscription.changed().now_or_never()).count();
     let mut publish = std::pin::pin!(shared.publish(&store));
     assert!(futures::poll!(&mut publish).is_pending());
     assert_eq!(count_woken(), WAKE_GROUP_SIZE);
+
     tokio::time::sleep(WAKE_GROUP_INTERVAL * 2).await;
     assert!(futures::poll!(&mut publish).is_pending());
     assert_eq!(count_woken(), 1);
@@ -251,12 +267,14 @@ async fn only_a_pass_of_several_groups_is_followed_by_a_pause() {
     // One step for each group, and as many for the pause.
     for (streams, expected) in [(WAKE_GROUP_SIZE, 0), (3 * WAKE_GROUP_SIZE, 6)] {
         let wakeups: Vec<Arc<Notify>> = (0..streams).map(|_| Arc::default()).collect();
+
         let mut pass = Box::pin(wake(&wakeups));
         let mut steps = 0;
         while futures::poll!(&mut pass).is_pending() {
             tokio::time::sleep(WAKE_GROUP_INTERVAL + Duration::from_millis(2)).await;
             steps += 1;
         }
+
         assert_eq!(steps, expected);
         assert!(wakeups.iter().all(|wakeup| wakeup.notified().now_or_never().is_some()));
     }
@@ -267,6 +285,7 @@ fn projection_keeps_only_what_agents_read() {
     let projected = |resource: &str, object: &Value| {
         serde_json::from_slice::<Value>(&project(resource, object.to_string().as_bytes())).unwrap()
     };
+
     let kept = json!({
         "metadata": {
             "name": "n1",
@@ -288,6 +307,7 @@ fn projection_keeps_only_what_agents_read() {
         { "type": "DiskPressure", "status": "False" },
         { "type": "Ready", "status": "True", "lastHeartbeatTime": "2026-01-01T00:00:00Z" },
     ]);
+
     assert_eq!(projected("nodes", &node), kept);
     assert!(serde_json::from_value::<k8s_openapi::api::core::v1::Node>(kept).is_ok());
 
@@ -302,6 +322,7 @@ fn projection_keeps_only_what_agents_read() {
     let ranges = json!({ "service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/24" });
     let service = json!({ "metadata": { "annotations": ranges }, "spec": { "clusterIP": "None" } });
     assert_eq!(projected("services", &service), service);
+
     let unexpected = json!({ "status": 1, "other": 2 });
     assert_eq!(projected("nodes", &unexpected), unexpected);
 }

@@ -78,8 +78,10 @@ fn node_gets_only_the_namespaces_of_its_pods() {
     put(&mut state, "namespaces", "y", json!({}));
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
+
     put(&mut state, "pods", "a", pod("n1", "absent"));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put namespaces x", "put pods a", "synced"]);
+
     delete(&mut state, "pods", "a");
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),
@@ -95,10 +97,12 @@ fn node_always_gets_the_dns_config_map() {
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
     assert_eq!(feed.take_watch_changes().0, std::slice::from_ref(&map), "changes to it must wake the feed");
+
     let body = Body::plain(Bytes::from("{}"));
     let put = Op::Put { key: map.clone(), meta: Arc::new(Meta::default()), body };
     state.apply(1, &Txn { compares: vec![], ops: vec![put], origin: None });
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put configmaps cluster-dns", "synced"]);
+
     state.apply(1, &Txn { compares: vec![], ops: vec![Op::Delete { key: map }], origin: None });
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete configmaps cluster-dns", "synced"]);
 }
@@ -109,11 +113,14 @@ fn secret_is_sent_before_its_pod_and_deleted_after_it() {
     put(&mut state, "secrets", "mine", json!({}));
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
+
     put(&mut state, "pods", "a", pod("n1", "mine"));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "put pods a", "synced"]);
+
     put(&mut state, "secrets", "mine", json!({"data": {}}));
     put(&mut state, "secrets", "foreign", json!({"data": {}}));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
+
     delete(&mut state, "pods", "a");
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),
@@ -129,8 +136,10 @@ fn a_secret_stays_while_one_of_two_pods_names_it() {
     put(&mut state, "pods", "b", pod("n1", "mine"));
     let mut feed = Feed::new("n1");
     feed.full(&state.view());
+
     delete(&mut state, "pods", "a");
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete pods a", "synced"]);
+
     // The last pod moves off this node.
     put(&mut state, "pods", "b", pod("n2", "mine"));
     assert_eq!(
@@ -146,12 +155,14 @@ fn recreated_object_is_deleted_and_then_put() {
     put(&mut state, "pods", "a", pod("n1", "mine"));
     let mut feed = Feed::new("n1");
     feed.full(&state.view());
+
     delete(&mut state, "secrets", "mine");
     delete(&mut state, "pods", "a");
     put(&mut state, "secrets", "mine", json!({"metadata": {"uid": "second"}}));
     let mut second = pod("n1", "mine");
     second["metadata"]["uid"] = json!("third");
     put(&mut state, "pods", "a", second);
+
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),
         ["delete secrets mine", "put secrets mine", "delete pods a", "put pods a", "synced"]
@@ -170,20 +181,25 @@ fn node_gets_claimed_and_local_volumes_and_their_deletions() {
             {"name": "d", "persistentVolumeClaim": {"claimName": "data"}},
         ]}}),
     );
+
     put(&mut state, "persistentvolumes", "shared", json!({"spec": {"claimRef": {"uid": "data"}}}));
     let local =
         |node: &str| json!({"spec": {"csi": {"driver": "d", "volumeHandle": "h", "volumeAttributes": {"node": node}}}});
     put(&mut state, "persistentvolumes", "here", local("n1"));
     put(&mut state, "persistentvolumes", "there", local("n2"));
+
     let mut feed = Feed::new("n1");
     let first = texts(feed.full(&state.view()));
     assert_eq!(first, ["put pods a", "put persistentvolumeclaims data", "put persistentvolumes here", "synced"]);
+
     put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": "shared"}}));
     let bound = texts(feed.step(&state.view()).unwrap());
     assert_eq!(bound, ["put persistentvolumeclaims data", "put persistentvolumes shared", "synced"]);
+
     delete(&mut state, "persistentvolumes", "here");
     delete(&mut state, "persistentvolumes", "there");
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["delete persistentvolumes here", "synced"]);
+
     delete(&mut state, "pods", "a");
     let gone = texts(feed.step(&state.view()).unwrap());
     assert_eq!(
@@ -206,6 +222,7 @@ fn older_agent_gets_pods_without_tokens() {
     let mut with_token = pod("n1", "mine");
     with_token["spec"]["volumes"] = json!([{ "name": "kube-api-access-x", "projected": { "sources": sources } }]);
     put(&mut state, "pods", "a", with_token);
+
     let sources = |mut feed: Feed| {
         let messages = feed.full(&state.view()).into_iter();
         let pod = messages.filter_map(|message| match message.message {
@@ -214,6 +231,7 @@ fn older_agent_gets_pods_without_tokens() {
         });
         pod.map(|pod| pod["spec"]["volumes"][0]["projected"]["sources"].as_array().map_or(0, Vec::len)).sum::<usize>()
     };
+
     assert_eq!((sources(Feed::new("n1")), sources(Feed::new("n1").without_tokens())), (2, 1));
 }
 
@@ -227,9 +245,11 @@ fn policy_is_sent_before_its_pod_and_deleted_after_it() {
         name: "few".to_owned(),
         json: Bytes::from(json),
     };
+
     let mut feed = Feed::new("n1").with_policies();
     feed.set_policy_updates(PolicyUpdates { puts: vec![policy("{}")], deletes: Vec::new() });
     assert_eq!(texts(feed.full(&state.view())), ["put raftsman.io/policies few", "put pods a", "synced"]);
+
     delete(&mut state, "pods", "a");
     feed.set_policy_updates(PolicyUpdates { puts: Vec::new(), deletes: vec![policy("")] });
     let gone = texts(feed.step(&state.view()).unwrap());
@@ -248,8 +268,10 @@ fn a_node_gets_the_device_claims_of_its_own_pods() {
     let entries = json!([{"name": "a", "resourceClaimName": "named"}, {"name": "b", "resourceClaimTemplateName": "t"}]);
     let mut pod = json!({"metadata": {}, "spec": {"nodeName": "n1", "containers": [], "resourceClaims": entries}});
     put(&mut state, "pods", "p", pod.clone());
+
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put pods p", &format!("put {CLAIMS} named"), "synced"]);
+
     pod["status"] = json!({"resourceClaimStatuses": [{"name": "b", "resourceClaimName": "made"}]});
     put(&mut state, "pods", "p", pod);
     put(&mut state, CLAIMS, "other", json!({"spec": {}}));
@@ -264,17 +286,20 @@ fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets()
         let csi = json!({"driver": "d", "volumeHandle": "h", "nodePublishSecretRef": secret});
         json!({"spec": {"claimRef": {"namespace": "x", "name": "data", "uid": claim}, "csi": csi}})
     };
+
     put(&mut state, "secrets", "storage-key", json!({}));
     put(&mut state, "persistentvolumes", "pv", volume("another-claim"));
     put(&mut state, "persistentvolumeclaims", "data", json!({"spec": {"volumeName": "pv"}}));
     let volumes = json!([{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]);
     put(&mut state, "pods", "a", json!({"spec": {"nodeName": "n1", "containers": [], "volumes": volumes}}));
+
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put persistentvolumeclaims data", "synced"]);
     assert!(
         feed.take_watch_changes().0.contains(&key("persistentvolumes", "pv")),
         "binding the volume must wake the feed"
     );
+
     put(&mut state, "persistentvolumes", "pv", volume("data"));
     let bound = texts(feed.step(&state.view()).unwrap());
     assert_eq!(bound, ["put persistentvolumes pv", "put secrets storage-key", "synced"]);
@@ -301,12 +326,14 @@ fn step_sends_a_pods_latest_version_once_with_its_current_references() {
     put(&mut state, "pods", "a", pod("n1", "first"));
     let mut feed = Feed::new("n1");
     feed.full(&state.view());
+
     for phase in ["Pending", "Running"] {
         let mut changed = pod("n1", "first");
         changed["status"] = json!({ "phase": phase });
         put(&mut state, "pods", "a", changed);
     }
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put pods a", "synced"]);
+
     put(&mut state, "pods", "a", pod("n1", "second"));
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),
@@ -322,11 +349,13 @@ fn status_change_does_not_compare_references() {
     let mut feed = Feed::new("n1");
     feed.full(&state.view());
     let compared = state.revision();
+
     let mut running = pod("n1", "mine");
     running["status"] = json!({ "phase": "Running" });
     put(&mut state, "pods", "a", running);
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put pods a", "synced"]);
     assert_eq!(feed.references_revision, compared);
+
     put(&mut state, "secrets", "mine", json!({"data": {}}));
     feed.skip_to(state.revision());
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put secrets mine", "synced"]);
@@ -336,6 +365,7 @@ fn status_change_does_not_compare_references() {
 fn reconnect(state: &State, node: &str, held: &mut HeldObjects<Put>) -> Vec<String> {
     let messages = Feed::new(node).with_held_objects(held.offer()).full(&state.view());
     held.observe(&Message::Welcome(Welcome::default()), Put::clone);
+
     let mut applied = Vec::new();
     let mut sent = Vec::new();
     for message in messages.into_iter().filter_map(|message| message.message) {
@@ -349,12 +379,14 @@ fn reconnect(state: &State, node: &str, held: &mut HeldObjects<Put>) -> Vec<Stri
             _ => {}
         }
     }
+
     let mut expected = Feed::new(node).full(&state.view());
     expected.pop();
     assert_eq!((applied.len(), held.offer().len()), (expected.len(), expected.len()));
     for put in applied {
         assert!(expected.contains(&MasterMessage { message: Some(Message::Put(put)) }));
     }
+
     sent
 }
 

@@ -62,12 +62,14 @@ async fn reregistration_keeps_only_permitted_fields() {
     let reports = registered().await;
     let target = Target::named("", "v1", "nodes", "", "n1").unwrap();
     reports.api.delete(&admin(), &target, &DeleteOptions::default()).await.unwrap();
+
     let labels = json!({ "disk": "ssd", "node-role.kubernetes.io/edge": "", "node-restriction.kubernetes.io/x": "y" });
     let node = json!({
         "metadata": { "name": "n2", "labels": labels, "annotations": { "raftsman.io/a": "1" }, "finalizers": ["a.io/b"] },
         "spec": { "podCIDR": "10.244.7.0/24", "taints": [{ "key": "gpu", "effect": "NoSchedule" }] },
         "status": { "capacity": { "cpu": "4" } },
     });
+
     // Once to register, once to update.
     for _ in 0..2 {
         report_node(&reports, node.clone()).await;
@@ -77,6 +79,7 @@ async fn reregistration_keeps_only_permitted_fields() {
         assert_eq!((node.list("spec.taints").len(), node.text("status.capacity.cpu")), (1, "4"));
         assert!(!node.has("spec.podCIDR") && !node.has("metadata.finalizers"), "{node}");
     }
+
     assert_eq!(stored(&reports, "nodes", "", "n2"), None);
 }
 
@@ -88,6 +91,7 @@ async fn a_mirror_pod_references_no_api_object() {
         let name = "m".to_owned();
         reports.mirror(PodMirror { namespace, name, json: pod.to_string().into(), sequence: 1 }).await.error
     };
+
     for source in [
         json!({ "name": "v", "secret": { "secretName": "s" } }),
         json!({ "name": "v", "configMap": { "name": "s" } }),
@@ -98,6 +102,7 @@ async fn a_mirror_pod_references_no_api_object() {
         let error = mirror(mirror_pod("spec.volumes", json!([source]))).await;
         assert!(error.contains("can not create pods that reference"), "{source}: {error}");
     }
+
     assert_eq!(mirror(mirror_pod("spec.imagePullSecrets", json!([{ "name": "s" }]))).await, "");
     assert!(!stored(&reports, "pods", "default", "m").unwrap().has("spec.imagePullSecrets"));
 }
@@ -154,11 +159,13 @@ async fn a_node_resizes_only_claims_of_its_own_pods() {
     let spec = json!({ "accessModes": modes, "resources": { "requests": size }, "volumeName": "v" });
     let claim = json!({ "metadata": { "name": "c" }, "spec": spec });
     let claim = create(&reports, "persistentvolumeclaims", "default", claim).await;
+
     let volume = json!({ "metadata": { "name": "v" }, "spec": {
         "accessModes": modes, "capacity": size, "csi": { "driver": "a.io", "volumeHandle": "h" },
         "claimRef": { "namespace": "default", "name": "c", "uid": claim },
     } });
     let uid = create(&reports, "persistentvolumes", "", volume).await;
+
     let resize = async || {
         let name = "v".to_owned();
         let capacity = "2Gi".to_owned();
@@ -166,6 +173,7 @@ async fn a_node_resizes_only_claims_of_its_own_pods() {
         stored(&reports, "persistentvolumeclaims", "default", "c").unwrap().text("status.capacity.storage").to_owned()
     };
     assert_eq!(resize().await, "");
+
     let mut user = pod("p");
     set(&mut user, "spec.volumes", json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]));
     create(&reports, "pods", "default", user).await;
@@ -180,6 +188,7 @@ async fn only_a_clients_event_has_managed_fields() {
     let reason = "Started".to_owned();
     let message = "m".to_owned();
     let report = EventReport { regarding: regarding.to_string().into(), r#type, reason, message };
+
     let mut revisions = reports.api.store().revisions();
     let mut name = String::new();
     for count in 1..=2 {
@@ -192,6 +201,7 @@ async fn only_a_clients_event_has_managed_fields() {
         assert_eq!((event.int("count"), event.text("involvedObject.uid")), (Some(count), "u"));
         assert!(!event.has("metadata.managedFields"));
     }
+
     let mut event = stored(&reports, "events", "default", &name).unwrap();
     event["metadata"] = json!({ "name": "other" });
     let target = Target::named("", "v1", "events", "default", "").unwrap();

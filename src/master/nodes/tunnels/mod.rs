@@ -75,9 +75,11 @@ impl NodeTunnels for TunnelBroker {
         let members = self.members.borrow().clone();
         let own = members.get(self.member_id).ok_or("this master is not a member of the cluster")?;
         let mut pending = self.pending.insert(node).ok_or("too many tunnels are being opened")?;
+
         let dial_back = Some(DialBack { master: own.address.clone(), id: pending.id });
         let request = TunnelRequest { node: node.to_owned(), dial_back, wait_for_stream };
         let requests: Vec<_> = members.all.iter().map(|member| self.send_request(member.id, request.clone())).collect();
+
         let failure = async {
             let results = join_all(requests).await;
             if results.iter().all(Result::is_err) {
@@ -86,6 +88,7 @@ impl NodeTunnels for TunnelBroker {
             sleep(DIAL_BACK_TIMEOUT).await;
             format!("the node did not connect back; check that it can reach master {} at {}", own.name, own.address)
         };
+
         tokio::select! {
             biased;
             Ok(tunnel) = &mut pending.arrival => Ok(tunnel),
@@ -97,6 +100,7 @@ impl NodeTunnels for TunnelBroker {
 /// Why no master passed the request on. `results` has one entry per member.
 fn explain(members: &[MemberInfo], results: &[Result<(), Status>]) -> String {
     let mut reason = "no master that responded is connected to the node".to_owned();
+
     for (member, result) in members.iter().zip(results) {
         let Err(status) = result else { continue };
         match status.code() {
@@ -108,6 +112,7 @@ fn explain(members: &[MemberInfo], results: &[Result<(), Status>]) -> String {
             _ => reason += &format!("; master {} could not be asked: {}", member.name, status.message()),
         }
     }
+
     reason
 }
 

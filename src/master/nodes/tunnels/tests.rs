@@ -30,6 +30,7 @@ impl Fixture {
     async fn start() -> Self {
         let ca = CertificateAuthority::generate("test").unwrap();
         let mut fixture = Self { ca, store: Arc::default(), members: Vec::new(), brokers: Vec::new() };
+
         let mut listeners = Vec::new();
         for id in 1..=2 {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -37,6 +38,7 @@ impl Fixture {
             fixture.members.push(MemberInfo { id, name: format!("m{id}"), address, voter: true });
             listeners.push(listener);
         }
+
         let (_, members) = watch::channel(Arc::new(Members { all: fixture.members.clone() }));
         let router = Arc::new(Router::default());
         for (member, listener) in fixture.members.clone().into_iter().zip(listeners) {
@@ -44,15 +46,18 @@ impl Fixture {
             let tls = ServerTlsConfig::new()
                 .identity(Identity::from_pem(&pems.certificate, &pems.key))
                 .client_ca_root(Certificate::from_pem(&pems.ca));
+
             let store = fixture.store.clone();
             let router = router.clone();
             let credentials = HostCredentials::from(pems);
             let broker = Arc::new(TunnelBroker::new(member.id, &credentials, members.clone(), store, router));
+
             let service = TunnelsServer::new(TunnelService(broker.clone()));
             let server = Server::builder().tls_config(tls).unwrap().add_service(service);
             tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
             fixture.brokers.push(broker);
         }
+
         let store = fixture.store.clone();
         tokio::spawn(async move { router.follow(&*store).await });
         fixture
@@ -163,11 +168,13 @@ async fn a_failure_names_its_cause() {
     let fixture = Fixture::start().await;
     let error = fixture.request_tunnel(false).await.unwrap().err().unwrap();
     assert!(error.starts_with("no master that responded is connected to the node"), "{error}");
+
     let replaced = fixture.connect_node(true);
     let _old_agent = fixture.connect_node(false);
     drop(replaced);
     let error = fixture.request_tunnel(true).await.unwrap().err().unwrap();
     assert!(error.contains("agent is too old"), "{error}");
+
     let old_master = [Err(Status::not_found("")), Err(Status::unimplemented(""))];
     assert!(
         explain(&fixture.members, &old_master).ends_with("; master m2 is too old for tunnels and needs an upgrade")

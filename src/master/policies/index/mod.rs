@@ -91,6 +91,7 @@ impl Index {
             self.remove_if_empty(&name);
             return;
         };
+
         for (scope, group) in &mut self.scopes {
             let Some(selector) = &group.selector else { continue };
             if labels.as_ref().is_some_and(|labels| selector.matches(|key| label(labels, key))) {
@@ -101,9 +102,11 @@ impl Index {
                 ns.scopes.remove(scope);
             }
         }
+
         ns.labels = labels;
         let pods: Vec<Name> = ns.pods.keys().cloned().collect();
         pods.iter().for_each(|pod| self.update_pod_sets(&name, pod));
+
         self.remove_if_empty(&name);
     }
 
@@ -115,11 +118,13 @@ impl Index {
             // Most pod changes are status updates that do not affect policies.
             return self.remove_if_empty(&namespace);
         }
+
         let old = ns.pods.remove(name);
         let before = old.as_ref().map(|old| old.facts.clone());
         let endpoints = |pod: &PodFacts| (pod.addresses.clone(), pod.ports.clone());
         let same_endpoints =
             before.as_deref().zip(pod.as_ref()).is_some_and(|(old, new)| endpoints(old) == endpoints(new));
+
         let mut sets = old.map(|old| old.sets).unwrap_or_default();
         let name: Name = name.into();
         if let Some(before) = before.as_ref().filter(|_| !same_endpoints) {
@@ -127,16 +132,19 @@ impl Index {
                 self.update_membership(&set, (&namespace, &name), before, false);
             }
         }
+
         let nodes = [before.as_ref().map(|pod| &pod.node), pod.as_ref().map(|pod| &pod.node)].map(|node| node.cloned());
         if let (Some(pod), Some(ns)) = (pod, self.namespaces.get_mut(&namespace)) {
             ns.pods.insert(name.clone(), PodEntry { facts: Arc::new(pod), sets });
             self.update_pod_sets(&namespace, &name);
         }
+
         let [old_node, new_node] = nodes;
         if old_node != new_node {
             self.update_pod_count(&namespace, new_node, true);
             self.update_pod_count(&namespace, old_node, false);
         }
+
         self.remove_if_empty(&namespace);
     }
 
@@ -144,20 +152,24 @@ impl Index {
     pub fn set_policy(&mut self, namespace: &str, name: &str, policy: Option<TranslatedPolicy>) {
         let namespace: Name = self.intern_namespace(namespace);
         let name: Name = name.into();
+
         let entry = policy.map(|TranslatedPolicy { policy, selections, .. }| {
             let json = serde_json::to_vec(&policy).unwrap_or_default().into();
             let sets = selections.keys().cloned().collect();
             selections.into_iter().for_each(|(set, selection)| self.acquire_set(&namespace, &set, selection));
             PolicyEntry { json, sets }
         });
+
         let Some(ns) = self.namespaces.get_mut(&namespace) else { return };
         let old = match entry {
             Some(entry) => ns.policies.insert(name.clone(), entry),
             None => ns.policies.remove(&name),
         };
+
         for set in old.into_iter().flat_map(|old| old.sets) {
             self.release_set(&namespace, &set);
         }
+
         self.mark_changed(&namespace, &[Item::Policy { namespace: namespace.clone(), name }]);
         self.remove_if_empty(&namespace);
     }

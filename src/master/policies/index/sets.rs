@@ -21,6 +21,7 @@ impl Index {
         let Some(entry) = ns.pods.get(name) else { return };
         let facts = entry.facts.clone();
         let before = entry.sets.clone();
+
         let groups = ns.scopes.iter().filter_map(|scope| self.scopes.get(scope));
         let candidates = groups.flat_map(|group| group.sets.candidates(&facts.labels));
         let selects = |set: &&Name| {
@@ -28,12 +29,14 @@ impl Index {
             set.is_some_and(|set| set.selection.pods.matches(|key| label(&facts.labels, key)))
         };
         let now: BTreeSet<Name> = candidates.filter(selects).cloned().collect();
+
         for set in before.difference(&now) {
             self.update_membership(set, (namespace, name), &facts, false);
         }
         for set in now.difference(&before) {
             self.update_membership(set, (namespace, name), &facts, true);
         }
+
         if let Some(entry) = self.namespaces.get_mut(namespace).and_then(|ns| ns.pods.get_mut(name)) {
             entry.sets = now;
         }
@@ -42,11 +45,13 @@ impl Index {
     /// Adds a pod's addresses to a set, or removes them.
     pub(super) fn update_membership(&mut self, name: &Name, pod: (&Name, &Name), facts: &PodFacts, add: bool) {
         let Some(set) = self.sets.get_mut(name) else { return };
+
         let pod = (pod.0.clone(), pod.1.clone());
         match add {
             true => set.pods.insert(pod),
             false => set.pods.remove(&pod),
         };
+
         let mut changed = Vec::new();
         for member in members(&set.selection, facts) {
             let change = if add { set.addresses.add(member) } else { set.addresses.remove(member) };
@@ -60,6 +65,7 @@ impl Index {
                 }
             }
         }
+
         let users: Vec<Name> = set.users.keys().filter(|_| !changed.is_empty()).cloned().collect();
         users.iter().for_each(|namespace| self.mark_changed(namespace, &changed));
     }
@@ -83,22 +89,26 @@ impl Index {
         if !self.scopes.contains_key(&scope) {
             self.create_scope(&scope, &selection.scope);
         }
+
         let Some(group) = self.scopes.get_mut(&scope) else { return };
         group.sets.add(&selection.pods, name);
         let namespaces = group.namespaces.clone();
+
         let (addresses, pods, users) = Default::default();
         let selector = selection.pods.clone();
         self.sets.insert(name.clone(), SetEntry { selection, scope, addresses, pods, users });
+
         for namespace in namespaces {
             let Some(ns) = self.namespaces.get_mut(&namespace) else { continue };
-            let mut found = Vec::new();
+            let mut selected_pods = Vec::new();
             for (pod, entry) in &mut ns.pods {
                 if selector.matches(|key| label(&entry.facts.labels, key)) {
                     entry.sets.insert(name.clone());
-                    found.push((pod.clone(), entry.facts.clone()));
+                    selected_pods.push((pod.clone(), entry.facts.clone()));
                 }
             }
-            found.iter().for_each(|(pod, facts)| self.update_membership(name, (&namespace, pod), facts, true));
+
+            selected_pods.iter().for_each(|(pod, facts)| self.update_membership(name, (&namespace, pod), facts, true));
         }
     }
 
@@ -113,16 +123,18 @@ impl Index {
                     let labels = ns.labels.as_ref();
                     labels.is_some_and(|labels| selector.matches(|key| label(labels, key)))
                 };
-                let found = self.namespaces.iter().filter(|(_, ns)| matches(ns));
-                group.namespaces.extend(found.map(|(namespace, _)| namespace.clone()));
+                let selected = self.namespaces.iter().filter(|(_, ns)| matches(ns));
+                group.namespaces.extend(selected.map(|(namespace, _)| namespace.clone()));
                 group.selector = Some(selector.clone());
             }
         }
+
         for namespace in &group.namespaces {
             if let Some(ns) = self.namespaces.get_mut(namespace) {
                 ns.scopes.insert(name.clone());
             }
         }
+
         self.scopes.insert(name.clone(), group);
     }
 
@@ -134,16 +146,19 @@ impl Index {
         if *policies > 0 {
             return;
         }
+
         set.users.remove(namespace);
         let items = set.items(name);
         let unused = set.users.is_empty();
         self.mark_changed(namespace, &items);
+
         let Some(set) = unused.then(|| self.sets.remove(name)).flatten() else { return };
         for (namespace, pod) in &set.pods {
             if let Some(entry) = self.namespaces.get_mut(namespace).and_then(|ns| ns.pods.get_mut(pod)) {
                 entry.sets.remove(name);
             }
         }
+
         let Some(group) = self.scopes.get_mut(&set.scope) else { return };
         group.sets.remove(&set.selection.pods, name);
         if group.sets.is_empty() {

@@ -48,6 +48,7 @@ impl Index {
     pub fn take_updates(&mut self, id: u64) -> PolicyUpdates {
         let mut updates = PolicyUpdates::default();
         let Some(mut stream) = self.streams.remove(&id) else { return updates };
+
         for item in std::mem::take(&mut stream.changed) {
             match self.json(&item, &stream.node) {
                 Some(json) => {
@@ -58,6 +59,7 @@ impl Index {
                 None => {}
             }
         }
+
         updates.deletes.reverse();
         self.streams.insert(id, stream);
         updates
@@ -72,9 +74,9 @@ impl Index {
                 Some(ns.policies.get(name)?.json.clone())
             }
             Item::Addresses { set, chunks, chunk } => {
-                let found = self.sets.get_mut(set).filter(|set| set.addresses.chunk_count() == *chunks)?;
-                found.users.keys().find(|namespace| self.namespaces.get(*namespace).is_some_and(has_pods_on_node))?;
-                found.addresses.encode_chunk(set, *chunk)
+                let entry = self.sets.get_mut(set).filter(|set| set.addresses.chunk_count() == *chunks)?;
+                entry.users.keys().find(|namespace| self.namespaces.get(*namespace).is_some_and(has_pods_on_node))?;
+                entry.addresses.encode_chunk(set, *chunk)
             }
         }
     }
@@ -104,6 +106,7 @@ impl Index {
     /// Increments or decrements the number of a namespace's pods on a node.
     pub(super) fn update_pod_count(&mut self, namespace: &Name, node: Option<String>, add: bool) {
         let (Some(node), Some(ns)) = (node, self.namespaces.get_mut(namespace)) else { return };
+
         let pods = ns.nodes.entry(node.clone()).or_default();
         let before = *pods;
         *pods = if add { before.saturating_add(1) } else { before.saturating_sub(1) };
@@ -112,9 +115,11 @@ impl Index {
         if last {
             ns.nodes.remove(&node);
         }
+
         if !first && !last {
             return;
         }
+
         let all = self.namespace_items(namespace);
         for id in self.nodes.get(&node).into_iter().flatten().filter(|_| !all.is_empty()) {
             if let Some(stream) = self.streams.get_mut(id) {

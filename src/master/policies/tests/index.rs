@@ -66,12 +66,14 @@ impl Objects {
                 continue;
             }
             isolated = true;
+
             let matches_rule = |peers: &Option<Vec<NetworkPolicyPeer>>, ports: &Option<Vec<NetworkPolicyPort>>| {
                 let peers = peers.as_deref().unwrap_or_default();
                 let ports = ports.as_deref().unwrap_or_default();
                 (peers.is_empty() || peers.iter().any(|peer| self.is_peer(namespace, peer, other)))
                     && (ports.is_empty() || ports.iter().any(|wanted| is_port(wanted, to, port)))
             };
+
             let ingress_fits = || spec.ingress.iter().flatten().any(|rule| matches_rule(&rule.from, &rule.ports));
             let egress_fits = || spec.egress.iter().flatten().any(|rule| matches_rule(&rule.to, &rule.ports));
             let allowed = if ingress { ingress_fits() } else { egress_fits() };
@@ -79,6 +81,7 @@ impl Objects {
                 return true;
             }
         }
+
         !isolated
     }
 
@@ -150,6 +153,7 @@ fn passes(
         Peer::Pods(set) => sets[set].pods.contains(&other),
         Peer::Block { cidr, except } => cidr.contains(&other) && !except.iter().any(|hole| hole.contains(&other)),
     };
+
     let ports = |ports: &Ports| {
         match ports {
         Ports::All => true,
@@ -159,6 +163,7 @@ fn passes(
         Ports::Endpoints(set) => sets[set].endpoints.contains(&(to, protocol, port)),
     }
     };
+
     let matches_rule =
         |allows: &AllowRule| (allows.peers.is_empty() || allows.peers.iter().any(peer)) && ports(&allows.ports);
     allowed.as_ref().is_none_or(|allowed| allowed.iter().any(matches_rule))
@@ -184,6 +189,7 @@ pub(super) fn policy(rng: &mut TestRng) -> NetworkPolicy {
                 3 => json!({ "ipBlock": { "cidr": "10.244.0.0/16", "except": ["10.244.1.0/30"] } }),
                 _ => json!({ "ipBlock": { "cidr": rng.choose(&["192.0.2.0/24", "10.244.1.0/24"]) } }),
             };
+
             let port = |rng: &mut TestRng| {
                 rng.choose(&[
                     json!({ "port": 80 }),
@@ -194,12 +200,14 @@ pub(super) fn policy(rng: &mut TestRng) -> NetworkPolicy {
                     json!({ "port": 7, "protocol": "SCTP" }),
                 ])
             };
+
             let peers: Vec<Value> = (0..rng.below(3)).map(|_| peer(rng)).collect();
             let ports: Vec<Value> = (0..rng.below(3)).map(|_| port(rng)).collect();
             json!({ side: peers, "ports": ports })
         };
         (0..rng.below(3)).map(|_| rule(rng)).collect::<Vec<Value>>()
     };
+
     let types = rng.choose(&[json!(["Ingress"]), json!(["Egress"]), json!(["Ingress", "Egress"])]);
     let spec = json!({
         "podSelector": selector(rng), "policyTypes": types, "ingress": rules(rng, "from"), "egress": rules(rng, "to"),
@@ -223,6 +231,7 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
         0 => {
             let labels = random_labels(rng);
             index.set_namespace(&namespace, Some(sorted(&labels)));
+
             let text = format!("namespace {namespace}: {labels:?}");
             objects.namespaces.insert(namespace, labels);
             text
@@ -233,6 +242,7 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
             let translated = policy.as_ref().map(|policy| translate(&key.0.as_str().into(), policy));
             assert!(translated.iter().all(|translated| translated.problems.is_empty()));
             index.set_policy(&key.0, &key.1, translated);
+
             let text = format!("policy {key:?}: {policy:?}");
             match policy {
                 Some(policy) => drop(objects.policies.insert(key, policy)),
@@ -246,6 +256,7 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
             // The address follows from the pod's name, so a pod in another namespace may share it for a while.
             let ip = IpAddr::from([10, 244, 1, u8::try_from(number * 3 + rng.below(2)).unwrap()]);
             let port = rng.choose(&[80, 8080]);
+
             let pod = (rng.below(5) > 0).then(|| PodFacts {
                 node: rng.choose(&NODES).to_owned(),
                 labels: sorted(&random_labels(rng)),
@@ -253,6 +264,7 @@ fn change(rng: &mut TestRng, objects: &mut Objects, index: &mut Index) -> String
                 ports: vec![("http".to_owned(), Protocol::Tcp, port)],
             });
             index.set_pod(&key.0, &key.1, pod.clone());
+
             let text = format!("pod {key:?}: {pod:?}");
             match pod {
                 Some(pod) => drop(objects.pods.insert(key, pod)),
@@ -268,6 +280,7 @@ fn compare(objects: &Objects, nodes: &[Node; 2], seed: u64, steps: &[String]) {
     let sets = nodes.each_ref().map(Node::sets);
     let outside: IpAddr = "192.0.2.1".parse().unwrap();
     let ends: BTreeSet<IpAddr> = objects.pods.values().flat_map(|pod| pod.addresses.clone()).chain([outside]).collect();
+
     for (key, pod) in &objects.pods {
         let at = usize::from(pod.node == NODES[1]);
         let isolation = nodes[at].isolation(&key.0, pod);
@@ -276,6 +289,7 @@ fn compare(objects: &Objects, nodes: &[Node; 2], seed: u64, steps: &[String]) {
                 let actual = passes(&isolation.ingress, &sets[at], (other, *own), port);
                 let expected = objects.allows(true, key, other, Some(pod), port);
                 assert_eq!(actual, expected, "seed {seed}: {other} to {key:?} {port:?} after {steps:#?}");
+
                 // Skip shared addresses: both pods would have to agree on their named ports.
                 let all: Vec<&PodFacts> = objects.pods.values().filter(|pod| pod.addresses.contains(&other)).collect();
                 if all.len() < 2 {
@@ -295,10 +309,12 @@ fn node_rules_match_objects_after_every_change() {
         let mut objects = Objects::default();
         let mut index = Index::default();
         let mut nodes: [Node; 2] = Default::default();
+
         for namespace in NAMESPACES {
             index.set_namespace(namespace, Some(Vec::new()));
             objects.namespaces.insert(namespace.to_owned(), BTreeMap::new());
         }
+
         index.join(0, NODES[0]);
         let mut steps = Vec::new();
         for step in 0..25 {
@@ -313,6 +329,7 @@ fn node_rules_match_objects_after_every_change() {
                 compare(&objects, &nodes, seed, &steps);
             }
         }
+
         // Deleted objects leave nothing in the index.
         for namespace in NAMESPACES {
             index.set_namespace(namespace, None);
@@ -321,6 +338,7 @@ fn node_rules_match_objects_after_every_change() {
         }
         (0..).zip(&mut nodes).for_each(|(id, node)| node.apply(index.take_updates(id)));
         assert!(nodes.iter().all(|node| node.0.is_empty()), "seed {seed}: after {steps:#?}");
+
         (0..2).for_each(|id| index.leave(id));
         index.take_woken();
         assert_eq!(format!("{index:?}"), format!("{:?}", Index::default()), "seed {seed}");
@@ -337,10 +355,12 @@ fn one_pod_change_sends_small_chunks_to_affected_nodes() {
         ports: Vec::new(),
     };
     let ns = |n: u32| format!("s{}", n % 10);
+
     for n in 0..5000 {
         index.set_namespace(&ns(n), Some(Vec::new()));
         index.set_pod(&ns(n), &format!("p{n}"), Some(pod(n)));
     }
+
     for n in 0..1000 {
         let peers = match n % 20 {
             0 => json!([{ "namespaceSelector": {} }]),
@@ -350,20 +370,24 @@ fn one_pod_change_sends_small_chunks_to_affected_nodes() {
         let policy = serde_json::from_value(json!({ "metadata": {}, "spec": spec })).unwrap();
         index.set_policy(&ns(n), &format!("np{n}"), Some(translate(&ns(n).as_str().into(), &policy)));
     }
+
     for node in 0..50 {
         index.join(node, &format!("n{node}"));
         index.take_updates(node);
     }
     index.take_woken();
+
     // A status-only change.
     index.set_pod(&ns(7), "p7", Some(pod(7)));
     assert!(index.take_woken().is_empty());
+
     // A new address is sent to nodes with pods in its namespace, and to all nodes with policies that select all pods.
     index.set_pod(&ns(7), "p7", Some(PodFacts { addresses: vec!["10.245.0.1".parse().unwrap()], ..pod(7) }));
     let woken = index.take_woken();
     let puts: Vec<PolicyUpdate> = woken.iter().flat_map(|id| index.take_updates(*id).puts).collect();
     assert!(!woken.is_empty() && puts.len() <= 4 * woken.len(), "{} for {}", puts.len(), woken.len());
     assert!(puts.iter().all(|puts| puts.json.len() < 6000));
+
     let mut fastest = Duration::MAX;
     for last in 2..30 {
         let addresses = vec![IpAddr::from([10, 245, 0, last])];
@@ -374,8 +398,10 @@ fn one_pod_change_sends_small_chunks_to_affected_nodes() {
     }
     println!("one address change among 5,000 pods and 1,000 policies, sent to {} nodes: {fastest:?}", woken.len());
     assert!(fastest < Duration::from_millis(50), "{fastest:?}: the cost is not proportional to the change");
+
     index.set_pod(&ns(7), "p7", Some(PodFacts { addresses: vec!["10.245.0.1".parse().unwrap()], ..pod(7) }));
     index.take_woken();
+
     // Add a label that no policy selects on.
     let mut labelled = PodFacts { addresses: vec!["10.245.0.1".parse().unwrap()], ..pod(7) };
     labelled.labels.push(("z".into(), "1".into()));

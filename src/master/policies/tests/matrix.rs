@@ -61,6 +61,7 @@ mod reference {
             let within = |net: &Value| net.as_str().unwrap().parse::<IpNet>().unwrap().contains(&ip);
             return within(&block["cidr"]) && !block["except"].as_array().into_iter().flatten().any(within);
         }
+
         let namespace = pod["metadata"]["namespace"].as_str().unwrap();
         let ns = match peer.get("namespaceSelector") {
             Some(selector) => {
@@ -69,6 +70,7 @@ mod reference {
             }
             None => own == namespace,
         };
+
         ns && peer.get("podSelector").is_none_or(|selector| selects(selector, &pod["metadata"]["labels"]))
     }
 
@@ -101,6 +103,7 @@ mod reference {
     ) -> bool {
         let (own, other) = if ingress { (to, from) } else { (from, to) };
         let (kind, rules, peers) = if ingress { ("Ingress", "ingress", "from") } else { ("Egress", "egress", "to") };
+
         let namespace = own["metadata"]["namespace"].as_str().unwrap();
         let in_namespace =
             objects.iter().filter(|((resource, value, _), _)| *resource == POLICIES && value == namespace);
@@ -109,6 +112,7 @@ mod reference {
                 && spec["policyTypes"].as_array().unwrap().iter().any(|value| value == kind)
         });
         let isolating: Vec<&Value> = isolating.collect();
+
         let any = |list: &Value, matches_rule: &dyn Fn(&Value) -> bool| {
             list.as_array().is_none_or(|list| list.is_empty() || list.iter().any(matches_rule))
         };
@@ -116,6 +120,7 @@ mod reference {
             any(&rule[peers], &|peer| is_peer(objects, namespace, peer, other))
                 && any(&rule["ports"], &|wanted| is_port(wanted, to, protocol, port))
         };
+
         isolating.is_empty()
             || isolating.iter().any(|spec| spec[rules].as_array().into_iter().flatten().any(matches_rule))
     }
@@ -159,6 +164,7 @@ impl Node {
             }
         };
         updates.puts.into_iter().for_each(apply_put);
+
         let own = |pod: &&Value| pod["spec"]["nodeName"] == node;
         let (resource, namespace, name) = changed;
         if *resource == "pods" {
@@ -168,17 +174,21 @@ impl Node {
                 None => drop(self.cache.write().delete("pods", &name)),
             }
         }
+
         for PolicyUpdate { resource, namespace, name, .. } in updates.deletes {
             self.cache.write().delete(resource, &(namespace, name));
         }
+
         let update = self.tracker.update(&self.cache);
         if !update.is_empty() {
             self.rules.update(&update).unwrap();
             self.tracker.is_synced = true;
         }
+
         let pods = objects.iter().filter(|((resource, ..), _)| *resource == "pods").map(|(_, pod)| pod).filter(own);
         let now: BTreeMap<String, IpAddr> =
             pods.map(|pod| (text(&pod["metadata"]["uid"]), text(&pod["status"]["podIP"]).parse().unwrap())).collect();
+
         for uid in self.attached.keys().filter(|uid| !now.contains_key(*uid)) {
             self.rules.detach(uid).unwrap();
         }
@@ -223,10 +233,12 @@ impl Cluster {
             None => Op::Delete { key },
         };
         self.state.apply(1, &Txn { compares: Vec::new(), ops: vec![op], origin: None });
+
         match object {
             Some(object) => drop(self.objects.insert(at.clone(), object)),
             None => drop(self.objects.remove(&at)),
         }
+
         let view = self.state.view();
         for ((id, name), node) in (0..).zip(NODES).zip(&mut self.nodes) {
             node.apply(name, self.policies.take_updates(id, &view), &self.objects, &at);
@@ -249,6 +261,7 @@ impl Cluster {
                 let name = format!("p{}", rng.below(3));
                 let at = ("pods", namespace, name);
                 let entry = self.objects.get(&at).cloned();
+
                 let object = match (entry, rng.below(4)) {
                     (Some(_), 0) => None,
                     // Change the pod's labels.
@@ -261,6 +274,7 @@ impl Cluster {
                 (at, object)
             }
         };
+
         let step = format!("{at:?}: {}", object.as_ref().map(Value::to_string).unwrap_or_default());
         self.set(at, object);
         step
@@ -282,6 +296,7 @@ impl Cluster {
     fn find_mismatch(&self) -> Option<String> {
         let pods = || self.objects.iter().filter(|((resource, ..), _)| *resource == "pods").map(|(_, pod)| pod);
         let rules = |pod: &Value| &self.nodes[usize::from(pod["spec"]["nodeName"] == NODES[1])].rules;
+
         for (from, to) in pods().flat_map(|from| pods().map(move |to| (from, to))) {
             let ip = |pod: &Value| text(&pod["status"]["podIP"]).parse().unwrap();
             for (protocol, name, port) in PORTS {
@@ -294,6 +309,7 @@ impl Cluster {
                 }
             }
         }
+
         None
     }
 }
@@ -305,17 +321,21 @@ fn connectivity_matches_policies_after_every_change() {
         let mut rng = TestRng(seed);
         let mut cluster = Cluster::new();
         let mut steps = Vec::new();
+
         for namespace in NAMESPACES {
             let object = json!({ "metadata": { "name": namespace } });
             cluster.set(("namespaces", String::new(), namespace.to_owned()), Some(object));
         }
+
         for _ in 0..30 {
             steps.push(cluster.change(&mut rng));
             let mismatch = cluster.find_mismatch();
             assert_eq!(mismatch, None, "seed {seed}, after {steps:#?}");
         }
+
         with_policies += usize::from(cluster.objects.keys().any(|(resource, ..)| *resource == POLICIES));
     }
+
     assert!(with_policies > 6, "most clusters must have had policies: {with_policies}");
 }
 
@@ -326,6 +346,7 @@ fn matrix_detects_stale_rules() {
         let object = json!({ "metadata": { "name": namespace } });
         cluster.set(("namespaces", String::new(), namespace.to_owned()), Some(object));
     }
+
     let mut rng = TestRng(1);
     for name in ["p0", "p1", "p2"] {
         let at = ("pods", "x".to_owned(), name.to_owned());
@@ -333,12 +354,14 @@ fn matrix_detects_stale_rules() {
         pod["metadata"]["labels"] = json!({ "app": name });
         cluster.set(at, Some(pod));
     }
+
     let from = json!([{ "from": [{ "podSelector": { "matchLabels": { "app": "p1" } } }], "ports": [{ "port": 80 }] }]);
     let spec =
         json!({ "podSelector": { "matchLabels": { "app": "p0" } }, "policyTypes": ["Ingress"], "ingress": from });
     let at = (POLICIES, "x".to_owned(), "np".to_owned());
     cluster.set(at.clone(), Some(json!({ "metadata": {}, "spec": spec })));
     assert_eq!(cluster.find_mismatch(), None);
+
     // Change the policy without updating the nodes: its port, its directions, its peer, the pods that it selects.
     let policy = cluster.objects[&at].clone();
     for (pointer, value) in [
@@ -352,6 +375,7 @@ fn matrix_detects_stale_rules() {
         cluster.objects.insert(at.clone(), other);
         assert!(cluster.find_mismatch().is_some(), "{pointer}");
     }
+
     cluster.objects.insert(at, policy);
     assert_eq!(cluster.find_mismatch(), None);
 }

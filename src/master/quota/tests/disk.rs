@@ -19,6 +19,7 @@ fn small_disk(test: &str) -> Option<PathBuf> {
     if let Some(mount) = std::env::var_os(MOUNT) {
         return Some(mount.into());
     }
+
     let mount = tempfile::tempdir().unwrap();
     let run = format!("exec \"$0\" --exact quota::tests::disk::{test} --nocapture");
     let output = std::process::Command::new("unshare")
@@ -28,6 +29,7 @@ fn small_disk(test: &str) -> Option<PathBuf> {
         .env(MOUNT, mount.path())
         .output()
         .unwrap();
+
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && out.contains("1 passed"), "{out}\n{err}");
@@ -56,14 +58,17 @@ impl Master {
         };
         let host = ca.issue_host(&profile).unwrap();
         let tls = raftsman_pki::Pems { ca: ca.certificate().to_owned(), certificate: host.certificate, key: host.key };
+
         let member = MemberAddress { id: 1, name: profile.name, address: "127.0.0.1:1".parse().unwrap() };
         let directory = mount.join("store");
         let mut config = StoreConfig::new("c", 1, vec![member], &directory, tls);
         let limits = Limits::detect(&directory, None);
         limits.apply(&mut config);
         Reserve::new(&directory, limits).release_if_needed();
+
         let store = RaftStore::open(config).await.unwrap();
         store.health().wait_for(|health| health.ready).await.unwrap();
+
         let quota = Arc::new(QuotaStore::new(store.clone(), limits.quota));
         let monitor = Monitor { store: store.clone(), quota: quota.clone(), member: 1, limits, directory };
         Self { store, quota, monitor: tokio::spawn(async move { match monitor.run().await {} }) }

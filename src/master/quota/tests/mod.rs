@@ -78,11 +78,13 @@ async fn growth_stops_at_the_smallest_voters_quota_and_resumes_after_a_delete() 
     for name in ["a", "b", "c"] {
         f.create(&core("configmaps", name), data("x", 300_000)).await.unwrap();
     }
+
     let error = f.create(&core("configmaps", "d"), data("x", 300_000)).await.unwrap_err();
     assert_eq!((error.code, error.reason), (507, "InsufficientStorage"));
     assert!(error.message.contains("configmaps default/d") && error.message.contains("storeQuota"), "{error}");
     assert_eq!(f.patch(&core("configmaps", "a"), data("x", 600_000)).await.unwrap_err().code, 507);
     assert!(f.store.metrics().contains("\nraftsman_store_quota_bytes 1048576\n"));
+
     f.delete(&core("configmaps", "a")).await;
     f.create(&core("configmaps", "d"), data("x", 300_000)).await.unwrap();
 }
@@ -149,12 +151,15 @@ async fn low_disks_refuse_writes_only_when_they_endanger_the_majority() {
     let fine = (16 * MIB, false);
     let low = (16 * MIB, true);
     let map = core("configmaps", "a");
+
     f.masters(&[fine, low, fine]).await;
     assert_eq!(f.store.usage().low_disks, ["m2"]);
     f.create(&map, data("x", 100_000)).await.unwrap();
+
     f.masters(&[fine, low, low]).await;
     let error = f.patch(&map, data("y", 100_000)).await.unwrap_err();
     assert!(error.code == 507 && error.message.contains("nearly full on m2, m3"), "{error}");
+
     f.masters(&[fine, fine, fine]).await;
     f.patch(&map, data("y", 100_000)).await.unwrap();
 }

@@ -61,6 +61,7 @@ fn encrypted_path(context: &BackendContext<'_>, peer: &PeerNode, port: u16) -> R
     let family = context.families.first().map_or(IpFamily::V4, |config| config.family);
     let node = peer.ip(family).ok_or_else(|| format!("it has no address in the primary family, {family}"))?;
     let key = peer.reach.key.ok_or("it has not published its public key")?;
+
     let hops_for = |config: &FamilyConfig| {
         let pods = peer.pod_cidr(config.family).map(|pods| PeerRoute::new(config, pods, None));
         pods.into_iter()
@@ -68,6 +69,7 @@ fn encrypted_path(context: &BackendContext<'_>, peer: &PeerNode, port: u16) -> R
             .collect::<Vec<_>>()
     };
     let routes: Vec<PeerRoute> = context.families.iter().flat_map(hops_for).collect();
+
     // Allowed IPs: the peer's pods and the peer itself, both as sources and as destinations.
     let allowed_ips = routes.iter().map(|hop| hop.destination).collect();
     let encrypted_peer = Some(EncryptedPeer { key, endpoint: SocketAddr::new(node, port), allowed_ips });
@@ -85,6 +87,7 @@ mod tests {
         let own = family_configs(1);
         let context = context(&own);
         assert!(Tunnel.path_to(&context, &peer(2)).unwrap_err().contains("key"));
+
         let peer =
             PeerNode { reach: Reachability { key: Some(PublicKey([7; 32])), ..Reachability::default() }, ..peer(2) };
         for (backend, port) in [(&Wireguard as &dyn Backend, 51820), (&Tunnel, 51821)] {
@@ -94,6 +97,7 @@ mod tests {
             assert_eq!(ranges, ["10.244.2.0/24", "10.89.0.2/32", "fd00:244:2::/64", "fd00:89::2/128"]);
             assert_eq!(backend.device(&context).unwrap().mtu, 1440);
         }
+
         let v6_only = [own[1]];
         assert_eq!(Tunnel.device(&BackendContext { families: &v6_only, ..context }).unwrap().mtu, 1420);
     }

@@ -41,6 +41,7 @@ pub fn plan(
     let first = active.get(&desired);
     let others = active.iter().filter(|name| **name != desired);
     let mut usable: Vec<BackendName> = first.into_iter().chain(others).copied().collect();
+
     let is_own = |peer: &&PeerNode| {
         context
             .families
@@ -48,12 +49,14 @@ pub fn plan(
             .any(|config| peer.ips.contains(&config.node_ip) || peer.pod_cidr(config.family) == Some(config.pod_cidr))
     };
     let others: Vec<&PeerNode> = peers.iter().filter(|peer| !is_own(peer)).collect();
+
     // Nodes that predate backends support only host-gw. It needs no interface, and is no less secure than VXLAN, which
     // does not encrypt either.
     let is_older = |peer: &&PeerNode| peer.reach == Reachability::host_gw_only();
     if desired == BackendName::Vxlan && !usable.contains(&BackendName::HostGw) && others.iter().any(is_older) {
         usable.push(BackendName::HostGw);
     }
+
     for peer in &others {
         match choose_path(context, &usable, peer) {
             Ok((name, path)) => {
@@ -66,15 +69,18 @@ pub fn plan(
             Err(reason) => plan.problems.push(format!("pods of node {} cannot be reached: {reason}", peer.name)),
         }
     }
+
     let is_used = |name: &BackendName| plan.sends.contains(name) || others.iter().any(|p| p.reach.sends.contains(name));
     plan.accepts = usable.iter().copied().filter(|name| usable.first() == Some(name) || is_used(name)).collect();
     plan.devices = plan.accepts.iter().filter_map(|name| by_name(*name)?.device(context)).collect();
+
     for backend in plan.devices.iter().filter_map(|device| by_name(device.backend)) {
         let accepting = others.iter().filter(|peer| peer.reach.accepts.contains(&backend.name()));
         let encrypted_peers =
             accepting.filter_map(|peer| backend.path_to(context, peer).ok()?.encrypted_peer).collect();
         plan.encrypted_peers.insert(backend.name(), encrypted_peers);
     }
+
     plan.mtu = plan.devices.iter().map(|device| device.mtu).min().unwrap_or(context.mtu).min(context.mtu);
     plan
 }
@@ -93,9 +99,11 @@ fn choose_path(
             None => {}
         }
     }
+
     if !reasons.is_empty() {
         return Err(reasons.join("; "));
     }
+
     let local = names_text(usable);
     let remote = names_text(&peer.reach.accepts);
     let problem = peer.reach.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
@@ -127,6 +135,7 @@ pub(super) mod tests {
             cluster_cidr: cluster.parse().unwrap(),
             service_cidr: services.parse().unwrap(),
         });
+
         let node = NodeNetwork {
             families: families.to_vec(),
             dns_ip: "10.96.0.10".parse().unwrap(),
@@ -189,18 +198,22 @@ pub(super) mod tests {
         let step = |active: &[BackendName], peers: &[PeerNode]| {
             plan(&context(&own), Vxlan, &active.iter().copied().collect(), peers)
         };
+
         // The peers have not switched yet.
         let first = step(&[HostGw, Vxlan], &[peer(2), peer(3)]);
         assert_eq!(paths(&first), [("n2", HostGw), ("n3", HostGw)]);
         assert_eq!((first.accepts, first.mtu), ([HostGw, Vxlan].into(), 1450));
+
         // One peer accepts the new backend but still sends with the old one.
         let second = step(&[HostGw, Vxlan], &[peer_with(2, &[HostGw, Vxlan], &[HostGw]), peer(3)]);
         assert_eq!(paths(&second), [("n2", Vxlan), ("n3", HostGw)]);
+
         // All peers accept it, but one has not noticed that this node does.
         let third =
             step(&[HostGw, Vxlan], &[peer_with(2, &[Vxlan], &[Vxlan]), peer_with(3, &[HostGw, Vxlan], &[HostGw])]);
         assert_eq!(paths(&third), [("n2", Vxlan), ("n3", Vxlan)]);
         assert_eq!(third.accepts, [HostGw, Vxlan].into());
+
         let last = step(&[HostGw, Vxlan], &[peer_with(2, &[Vxlan], &[Vxlan]), peer_with(3, &[Vxlan], &[Vxlan])]);
         assert_eq!(last.accepts, [Vxlan].into());
     }

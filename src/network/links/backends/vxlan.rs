@@ -37,8 +37,10 @@ impl Backend for Vxlan {
         let family = context.families.first().map_or(IpFamily::V4, |config| config.family);
         let node = peer.ip(family).ok_or_else(|| format!("it has no address in the primary family, {family}"))?;
         let first = peer.pod_cidrs.first().ok_or("it has no pod CIDR")?;
+
         let mac = overlay_mac(first.trunc());
         let gateways = IpFamily::BOTH.map(|family| peer.pod_cidr(family).map(|pods| overlay_gateway(pods, mac)));
+
         let mut routes = Vec::new();
         for config in context.families {
             let Some(pods) = peer.pod_cidr(config.family) else { continue };
@@ -46,6 +48,7 @@ impl Backend for Vxlan {
             routes.push(PeerRoute::new(config, pods, via));
             routes.extend(peer.ip(config.family).map(|node| PeerRoute::to_node(config, node, via)));
         }
+
         let neighbour = Some(Neighbour { gateways, mac, node });
         Ok(PeerPath { routes, neighbour, ..PeerPath::default() })
     }
@@ -91,11 +94,13 @@ mod tests {
     fn node_is_gateway_to_its_pods() {
         let own = family_configs(1);
         let other = family_configs(2);
+
         let path = Vxlan.path_to(&context(&own), &peer(2)).unwrap();
         let neighbour = path.neighbour.unwrap();
         assert_eq!(neighbour.node, "10.89.0.2".parse::<IpAddr>().unwrap());
         let [v4, v6] = neighbour.gateways.map(Option::unwrap);
         assert_eq!((v4.to_string().as_str(), v6.to_string().starts_with("fe80::")), ("10.244.2.0", true), "{v6}");
+
         let hops: Vec<String> = path.routes.iter().map(|hop| hop.to_string()).collect();
         assert_eq!(
             hops,
@@ -106,6 +111,7 @@ mod tests {
                 format!("fd00:89::2/128 by {v6} from fd00:89::1 for pods"),
             ]
         );
+
         // The peer derives the same MAC address for itself.
         let mac = match Vxlan.device(&context(&other)).unwrap().kind {
             DeviceKind::Vxlan { mac, .. } => mac,

@@ -36,6 +36,7 @@ fn peers_and_ports_are_looked_up_in_sets() {
     ]);
     let peers =
         vec![pods("s1"), block("10.0.0.0/30", &["10.0.0.1/32"]), block("10.0.0.4/30", &[]), block("fd00::/8", &[])];
+
     let blocks = Some(Lookup::Blocks(vec![(0x0a00_0000, 0x0a00_0000), (0x0a00_0002, 0x0a00_0007)]));
     let s1 = Some(Lookup::Pods("s1".to_owned()));
     let tcp = (Some(Protocol::Tcp), Some(Lookup::Ports(vec![(80, 90), (443, 450)])));
@@ -47,6 +48,7 @@ fn peers_and_ports_are_looked_up_in_sets() {
     };
     let mut expected = vec![pass(&s1, &tcp), pass(&s1, &udp), pass(&blocks, &tcp), pass(&blocks, &udp)];
     expected.sort();
+
     assert_eq!(ingress(vec![AllowRule { peers, ports }]), expected);
 }
 

@@ -80,14 +80,18 @@ fn one_address_is_one_element() {
     let mut state = PolicyState::new(IpFamily::V4);
     state.update(&addresses(vec![("s-0", slice("s", &[1, 2])), ("s-1", slice("s", &[3]))]));
     assert_eq!(state.attach("a", &[ip(9)]), StagedChanges::default(), "the pod is not isolated yet");
+
     let step = state.update(&pods(vec![("a", allow_from(&["s"])), ("b", allow_from(&["s"]))]));
     assert_eq!((step.prepare.len(), step.switch.len(), step.cleanup.len()), (3, 1, 0), "{step:?}");
+
     // Isolation known before the attach applies with it, and reuses the existing chain.
     let step = state.attach("b", &[ip(8), "fd00::8".parse().unwrap()]);
     assert_eq!((&step.prepare[..], step.switch.len()), (&[Change::AddSelf(ip(8))][..], 1));
+
     let step = state.update(&addresses(vec![("s-1", slice("s", &[3, 4]))]));
     assert_eq!(step.prepare, [Change::AddKey(1, SetMember { ip: ip(4), port: None })]);
     assert!(step.switch.is_empty() && step.cleanup.is_empty());
+
     // The same members in different slices change nothing.
     let step = state.update(&addresses(vec![("s-0", None), ("s-1", None), ("all", slice("s", &[1, 2, 3, 4]))]));
     assert_eq!(step, StagedChanges::default());
@@ -139,6 +143,7 @@ proptest! {
         let mut state = PolicyState::new(IpFamily::V4);
         let mut kernel = FakeKernel::default();
         let names = ["s0", "s1", "s2", "s3"];
+
         for event in events {
             let step = match event {
                 Event::Slice(name, entries) => {
@@ -159,6 +164,7 @@ proptest! {
                 Event::Detach(pod) => state.detach(&format!("u{pod}")),
             };
             kernel.apply(&step);
+
             let mut rebuilt = FakeKernel::default();
             rebuilt.apply(&state.snapshot());
             prop_assert_eq!(&kernel, &rebuilt);

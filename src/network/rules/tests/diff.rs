@@ -164,11 +164,13 @@ proptest! {
         let mut service_map = ServiceMap::new(IpFamily::V4, Some(Ipv4Addr::new(10, 96, 0, 10).into()));
         let mut kernel = FakeKernel::default();
         let mut before: Vec<Arc<ServiceEntry>> = Vec::new();
+
         for (services, incremental) in states {
             let update = if incremental { incremental_update(&before, &services) } else { ServiceUpdate::All(services.clone()) };
             let change_set = service_map.update(update);
             let transactions = diff(&change_set.old, &change_set.new, &kernel.chains);
             prop_assert!(transactions.len() <= 3);
+
             for transaction in transactions {
                 let mut next = kernel.clone();
                 transaction.iter().for_each(|change| next.apply(change));
@@ -178,6 +180,7 @@ proptest! {
                 next.assert_affinity_consistent();
                 kernel = next;
             }
+
             prop_assert_eq!(&kernel.rules, &service_map.snapshot());
             // Every frontend is present, whichever Service owns a contested one.
             let frontends: BTreeSet<_> = services.iter()

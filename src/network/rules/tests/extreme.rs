@@ -37,6 +37,7 @@ prop_compose! {
     ) -> ServiceEntry {
         let protocols = [Protocol::Tcp, Protocol::Udp, Protocol::Sctp];
         let ips = [IpAddr::from([10, 96, 0, last]), IpAddr::from([0xfd00, 0x96, 0, 0, 0, 0, 0, u16::from(last)])];
+
         ServiceEntry {
             namespace: "extreme".to_owned(),
             name: name.clone(),
@@ -93,11 +94,14 @@ proptest! {
         for family in IpFamily::BOTH {
             let mut service_map = ServiceMap::new(family, None);
             service_map.update(ServiceUpdate::All(all.iter().cloned().map(Arc::new).collect()));
+
             let step = service_map.update(ServiceUpdate::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
             let balancers = step.new.balancers().len();
             prop_assert!(count_changes(&step, family) <= 2 * (size(&step.old) + size(&step.new)) + balancers);
+
             let same = service_map.update(ServiceUpdate::Changed(vec![(new.key(), Some(Arc::new(new.clone())))]));
             prop_assert_eq!(same, RulesetChange::default(), "nothing changed, so nothing is done");
+
             service_map.update(ServiceUpdate::All(Vec::new()));
             prop_assert_eq!(service_map.snapshot(), Ruleset::default());
         }

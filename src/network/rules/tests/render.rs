@@ -70,6 +70,7 @@ fn every_frontend_gets_its_chain() {
     let cluster = tcp_frontend(Some("10.96.1.1"), 80);
     let external = tcp_frontend(Some("10.99.0.1"), 80);
     let node = tcp_frontend(None, 30001);
+
     let plain = service(vec![endpoint(1, true), endpoint(2, false), endpoint(3, false)]);
     let mut inner = plain.clone();
     inner.internal_local = true;
@@ -77,12 +78,14 @@ fn every_frontend_gets_its_chain() {
     outer.external_local = true;
     let mut sticky = plain.clone();
     sticky.affinity = Affinity::ClientIp(60);
+
     let remote = service(vec![endpoint(2, false)]);
     let mut internal_remote = remote.clone();
     internal_remote.internal_local = true;
     let mut external_remote = remote.clone();
     external_remote.external_local = true;
     let empty = service(Vec::new());
+
     for (what, service, frontend, side, expected) in [
         ("plain cluster", &plain, cluster, Side::Inside, "lb-3"),
         ("plain cluster outside", &plain, cluster, Side::Outside, "none"),
@@ -141,12 +144,14 @@ fn falls_back_to_terminating_endpoints() {
     let starting = |last| Endpoint { ready: false, serving: false, ..endpoint(last, true) };
     let cluster = tcp_frontend(Some("10.96.1.1"), 80);
     let node = tcp_frontend(None, 30001);
+
     let backends = |endpoints: Vec<Endpoint>, frontend: Frontend, base: u32| -> Vec<u8> {
         let entry = ServiceEntry { external_local: true, ..service(endpoints) };
         let rules = render(&entry);
         let slots = rules.slots.range(Slot { frontend, index: base }..Slot { frontend, index: base + 9 });
         slots.map(|(_, to)| octets(to.ip())[3]).collect()
     };
+
     for (endpoints, all, local) in [
         (vec![endpoint(1, true), terminating(2, true, true)], vec![1], vec![1]),
         (
@@ -182,6 +187,7 @@ fn source_ranges_restrict_only_load_balancer_ips() {
     let lb_frontend = tcp_frontend(Some("192.0.2.200"), 80);
     assert_eq!(chain(&balanced, lb_frontend, Side::Inside), "lb-ext-1");
     assert!(render(&balanced).source_ranges.is_empty());
+
     balanced.sources = vec!["198.51.100.7/24".parse().unwrap(), "fd00::/8".parse().unwrap()];
     let rules = render(&balanced);
     assert!(rules.members.contains(&AddressEntry::Served("192.0.2.200".parse().unwrap())));

@@ -19,18 +19,22 @@ async fn pod_runs_only_with_known_runtime_handler() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let put = |name: &str, handler: &str| {
         master.put("node.k8s.io/runtimeclasses", "", name, json!({"metadata": {"name": name}, "handler": handler}));
         let mut pod = pod(name, json!({}));
         pod["spec"]["runtimeClassName"] = json!(name);
         master.put("pods", "default", name, pod);
     };
+
     put("boxed", "runsc");
     let message = event(&mut bench, "FailedCreatePodSandBox").await;
     assert!(message.contains("no runtime for \"runsc\"") && message.ends_with("crun, plain, runc, youki"), "{message}");
+
     put("named", "plain");
     bench.wait_for_phase("named", "Running").await;
     assert!(!bench.pods.pods.lock().contains_key("boxed"));
+
     agent.stop().await;
 }
 
@@ -40,9 +44,11 @@ async fn localhost_app_armor_profile_requires_app_armor() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let put = |name: &str, profile| {
         master.put("pods", "default", name, pod(name, json!({"securityContext": {"appArmorProfile": profile}})));
     };
+
     put("own", json!({"type": "Localhost", "localhostProfile": "web"}));
     if raftsman_runtime::has_app_armor() {
         bench.wait_for_phase("own", "Running").await;
@@ -53,6 +59,7 @@ async fn localhost_app_armor_profile_requires_app_armor() {
         put("usual", json!({"type": "RuntimeDefault"}));
         assert!(event(&mut bench, "AppArmorNotEnforced").await.contains("RuntimeDefault"));
     }
+
     agent.stop().await;
 }
 
@@ -63,6 +70,7 @@ async fn unsafe_sysctls_must_be_allowed_by_node() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     for (uid, sysctl, phase) in [
         ("safe", "kernel/shm_rmid_forced", "Running"),
         ("listed", "net.core.somaxconn", "Running"),
@@ -73,5 +81,6 @@ async fn unsafe_sysctls_must_be_allowed_by_node() {
         master.put("pods", "default", uid, pod);
         assert_eq!(bench.wait_for_phase(uid, phase).await["reason"] == "SysctlForbidden", phase == "Failed");
     }
+
     agent.stop().await;
 }

@@ -23,6 +23,7 @@ async fn directory_outlives_its_volume_until_deletion_is_ordered() {
     let mut fixture = Fixture::new();
     let directory = fixture.dir.path().join("node/local-path/pv");
     std::fs::create_dir_all(&directory).unwrap();
+
     let master = fixture.start_master().await;
     put_nodes(&master);
     let mut volume = json!({"metadata": {"name": "pv", "uid": "v"}, "status": {"phase": "Bound"}, "spec": {
@@ -30,16 +31,20 @@ async fn directory_outlives_its_volume_until_deletion_is_ordered() {
         "csi": {"driver": LOCAL_PATH, "volumeHandle": "pv", "volumeAttributes": {"node": "n1"}},
     }});
     master.put("persistentvolumes", "", "pv", volume.clone());
+
     let agent = fixture.start_agent(&[&master]);
     wait_for_orphans(&mut fixture, 0).await;
+
     master.delete("persistentvolumes", "", "pv", true);
     wait_for_orphans(&mut fixture, 1).await;
     assert!(directory.exists());
+
     volume["status"]["phase"] = json!("Released");
     volume["metadata"]["annotations"] = json!({DELETE_ORDER: "1/c"});
     master.put("persistentvolumes", "", "pv", volume);
     wait_for_orphans(&mut fixture, 0).await;
     assert!(!directory.exists());
+
     agent.stop().await;
 }
 

@@ -53,6 +53,7 @@ async fn heartbeats_renew_the_lease_and_calls_take_over_when_the_stream_stalls()
 #[tokio::test(flavor = "multi_thread")]
 async fn witness_extends_lease_without_masters_across_agent_restart() {
     let mut fixture = Fixture::new();
+
     let (ca, certificate, key) = fixture.pki.host("system:nodes");
     let tls =
         ServerTlsConfig::new().identity(Identity::from_pem(certificate, key)).client_ca_root(Certificate::from_pem(ca));
@@ -62,6 +63,7 @@ async fn witness_extends_lease_without_masters_across_agent_restart() {
     let ledger = witness.ledger();
     let server = Server::builder().tls_config(tls).unwrap().add_service(FencingServer::new(witness));
     tokio::spawn(server.serve_with_incoming(tokio_stream::wrappers::TcpListenerStream::new(listener)));
+
     let master = fixture.start_master().await;
     node_with_witnesses(&master, json!([{ "name": "n2", "address": address }]));
     *fixture.cluster.lease_duration.lock() = Some(TEST_TIMEOUT);
@@ -72,9 +74,11 @@ async fn witness_extends_lease_without_masters_across_agent_restart() {
             _ => None,
         })
         .await;
+
     *fixture.cluster.lease_duration.lock() = None;
     master.kill();
     agent.stop().await;
+
     let before = fixture.pods.lease();
     let restarted = boottime();
     let agent = fixture.start_agent(&[&master]);
@@ -82,6 +86,7 @@ async fn witness_extends_lease_without_masters_across_agent_restart() {
     assert_eq!(fixture.pods.lease().epoch, before.epoch);
     let now = boottime();
     assert!(ledger.lock().silent_for("n1", now) <= now - restarted, "the witness has recorded its vouch");
+
     agent.stop().await;
 }
 
@@ -90,30 +95,37 @@ async fn a_node_reports_its_frozen_pods_and_thaws_them_on_request() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
+
     let mut db = pod("db", json!({}));
     db["metadata"]["annotations"] = json!({ "raftsman.io/fencing": "freeze" });
     db["status"] = json!({ "phase": "Pending", "conditions": [{ "type": CONDITION, "status": "True" }] });
     master.put("pods", "default", "db", db);
+
     *fixture.cluster.lease_duration.lock() = Some(TEST_TIMEOUT);
     let agent = fixture.start_agent(&[&master]);
     fixture.wait_for_phase("db", "Running").await;
+
     *fixture.cluster.lease_duration.lock() = None;
     master.kill();
     agent.stop().await;
     fixture.pods.set_lease(FencingLease { epoch: fixture.pods.lease().epoch + 1, until: Duration::ZERO });
+
     let request = thaw_request_path(fixture.dir.path());
     std::fs::write(&request, "").unwrap();
     let agent = fixture.start_agent(&[&master]);
     let report = || -> Option<FrozenReport> {
         serde_json::from_slice(&std::fs::read(FrozenReport::path(fixture.dir.path())).ok()?).ok()
     };
+
     until("the agent reports", || report().is_some()).await;
     let frozen = FrozenReport { pods: vec!["default/db".to_owned()], thawed: false };
     assert_eq!(report(), Some(frozen), "a request from before the agent's start is ignored");
+
     std::fs::write(&request, "").unwrap();
     until("the pod is thawed", || report() == Some(FrozenReport { pods: Vec::new(), thawed: true })).await;
     assert!(!fixture.pods.pods.lock()["db"].fence.unwrap().frozen);
     assert_eq!(fixture.pods.start_count(), 1);
+
     agent.stop().await;
 }
 
@@ -122,17 +134,20 @@ async fn fenced_pod_waits_for_a_grant_and_thaws_with_a_new_one() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
+
     let fenced = |uid: &str| {
         let mut pod = pod(uid, json!({}));
         pod["metadata"]["annotations"] = json!({ "raftsman.io/fencing": "freeze" });
         pod
     };
+
     let agent = fixture.start_agent(&[&master]);
     master.put("pods", "default", "p1", fenced("p1"));
     master.put("pods", "default", "p2", fenced("p2"));
     master.put("pods", "default", "free", pod("free", json!({})));
     fixture.wait_for_phase("free", "Running").await;
     assert_eq!(fixture.pods.start_count(), 1, "a fenced pod runs although no leader responds");
+
     *fixture.cluster.lease_duration.lock() = Some(TEST_TIMEOUT);
     let admission_request = |uid: &'static str| {
         move |received: &Received| matches!(received, Received::Admission(pod_uid) if pod_uid == uid).then_some(())
@@ -141,6 +156,7 @@ async fn fenced_pod_waits_for_a_grant_and_thaws_with_a_new_one() {
     while fixture.pods.start_count() < 3 {
         tokio::task::yield_now().await;
     }
+
     // The lease expires. While no master responds, one pod is reassigned.
     *fixture.cluster.lease_duration.lock() = None;
     let lease = raftsman_runtime::interface::Pods::lease(&*fixture.pods);
@@ -149,12 +165,14 @@ async fn fenced_pod_waits_for_a_grant_and_thaws_with_a_new_one() {
         raftsman_runtime::interface::FencingLease { epoch: lease.epoch + 1, until: Duration::ZERO },
     );
     assert!(fixture.pods.pods.lock()["p1"].fence.unwrap().frozen);
+
     agent.stop().await;
     while fixture.received.try_recv().is_ok() {}
     fixture.cluster.denied_grants.lock().push("p2".to_owned());
     *fixture.cluster.lease_duration.lock() = Some(TEST_TIMEOUT);
     let agent = fixture.start_agent(&[&master]);
     fixture.wait_for(admission_request("p1")).await;
+
     let thawed = async {
         loop {
             let (p1, p2) = {
@@ -169,6 +187,7 @@ async fn fenced_pod_waits_for_a_grant_and_thaws_with_a_new_one() {
     };
     tokio::time::timeout(TEST_TIMEOUT, thawed).await.expect("one pod is thawed and the other is removed");
     assert_eq!(fixture.pods.start_count(), 3, "a container was restarted");
+
     agent.stop().await;
 }
 
@@ -177,17 +196,20 @@ async fn reports_fencing_policy_as_master_count_changes() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
+
     let reports_policy = |expected: &'static str| {
         move |received: &Received| match received {
             Received::Node(node) => (node["metadata"]["annotations"]["raftsman.io/fencing"] == expected).then_some(()),
             _ => None,
         }
     };
+
     let agent = fixture.start_agent(&[&master]);
     for (masters, expected) in [(1, "kubernetes"), (3, "freeze"), (1, "kubernetes")] {
         master.set_master_count(masters);
         fixture.wait_for(reports_policy(expected)).await;
     }
+
     agent.stop().await;
 }
 

@@ -18,15 +18,18 @@ async fn both_ports_serve_the_api_while_another_port_is_in_use() {
     fixture.kubelet.enable_system_log_handler = Some(false);
     fixture.kubelet.proxy_healthz_port = Some(health_port);
     fixture.kubelet.proxy_metrics_bind_address = Some(taken.local_addr().unwrap());
+
     let master = fixture.start_master().await;
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
+
     let is_listen_failure = |message: &Received| match message {
         Received::Event(reason, message) if reason == "ListenFailed" => Some(message.clone()),
         _ => None,
     };
     let event = fixture.wait_for(is_listen_failure).await;
     assert!(event.contains("kubelet.proxyMetricsBindAddress"), "{event}");
+
     master.put("pods", "default", "a", pod("a", json!({})));
     fixture.wait_for_phase("a", "Running").await;
 
@@ -38,6 +41,7 @@ async fn both_ports_serve_the_api_while_another_port_is_in_use() {
         assert_eq!(serde_json::from_str::<Value>(&pods).unwrap()["items"][0]["metadata"]["name"], "a");
         let (_, config) = request(pki, address, admin, "GET /configz").await.unwrap();
         assert_eq!(serde_json::from_str::<Value>(&config).unwrap()["kubeletconfig"]["port"], api_port);
+
         for (line, code) in [("GET /healthz", 200), ("GET /logs/", 405), ("GET /exec/default/a/c", 404)] {
             assert_eq!(request(pki, address, admin, line).await.unwrap().0, code, "{line}");
         }
@@ -48,5 +52,6 @@ async fn both_ports_serve_the_api_while_another_port_is_in_use() {
     let mut response = String::new();
     stream.read_to_string(&mut response).await.unwrap();
     assert!(response.contains("200 OK") && response.contains("lastUpdated"), "{response}");
+
     agent.stop().await;
 }

@@ -27,6 +27,7 @@ async fn restarted_agent_adopts_pods_without_masters() {
     let master = fixture.start_master().await;
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
+
     master.put("pods", "default", "p1", pod("p1", json!({})));
     master.put("pods", "default", "p2", pod("p2", json!({})));
     let mut running = std::collections::BTreeSet::new();
@@ -39,8 +40,10 @@ async fn restarted_agent_adopts_pods_without_masters() {
             _ => None,
         })
         .await;
+
     agent.stop().await;
     master.kill();
+
     // Restart with no reachable master: the exited container is restarted, and the other is left alone.
     let agent = fixture.start_agent(&[]);
     let ended = async {
@@ -52,6 +55,7 @@ async fn restarted_agent_adopts_pods_without_masters() {
     tokio::time::timeout(TEST_TIMEOUT, ended).await.unwrap();
     assert_eq!(fixture.pods.started.lock()[2], ("p1".to_owned(), "c".to_owned(), 1));
     agent.stop().await;
+
     // p2 was deleted while the agent was down; the sync reveals that.
     let master = fixture.start_master().await;
     master.delete("pods", "default", "p2", false);
@@ -64,6 +68,7 @@ async fn restarted_agent_adopts_pods_without_masters() {
     tokio::time::timeout(TEST_TIMEOUT, gone).await.unwrap();
     assert!(fixture.pods.pods.lock().contains_key("p1"));
     assert_eq!(fixture.pods.start_count(), 3);
+
     agent.stop().await;
 }
 
@@ -117,6 +122,7 @@ async fn node_is_not_reported_unready_during_agent_restart() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
+
     let ready = |received: &Received| match received {
         Received::Node(node) => {
             let conditions = node["status"]["conditions"].as_array().unwrap();
@@ -124,10 +130,12 @@ async fn node_is_not_reported_unready_during_agent_restart() {
         }
         _ => None,
     };
+
     let agent = fixture.start_agent(&[&master]);
     fixture.wait_for(|received| ready(received).filter(|ready| *ready)).await;
     agent.stop().await;
     while fixture.received.try_recv().is_ok() {}
+
     let network = Arc::clone(&fixture.network);
     let busy = network.busy.lock().await;
     let agent = fixture.start_agent(&[&master]);
@@ -135,8 +143,10 @@ async fn node_is_not_reported_unready_during_agent_restart() {
     // Long enough for a premature report to arrive.
     let early = tokio::time::timeout(Duration::from_millis(300), fixture.wait_for(ready)).await;
     assert!(early.is_err(), "the node was reported before its network was configured");
+
     drop(busy);
     assert!(fixture.wait_for(ready).await);
+
     agent.stop().await;
 }
 
@@ -145,14 +155,17 @@ async fn fails_over_when_a_master_dies_or_stops_responding() {
     let mut fixture = Fixture::new();
     let masters = [fixture.start_master().await, fixture.start_master().await];
     let agent = fixture.start_agent(&[&masters[0], &masters[1]]);
+
     let first = fixture
         .wait_for(|received| if let Received::Hello(hello) = received { Some(hello.clone()) } else { None })
         .await;
     assert_eq!((first.cluster_id.as_str(), first.node.as_str()), ("id", "n1"));
+
     // The agent may be connected to either, so mute both and then kill one.
     *masters[0].muted.lock() = true;
     *masters[1].muted.lock() = true;
     fixture.wait_for(|received| matches!(received, Received::Hello(_)).then_some(())).await;
+
     *masters[0].muted.lock() = false;
     *masters[1].muted.lock() = false;
     masters[0].kill();
@@ -162,6 +175,7 @@ async fn fails_over_when_a_master_dies_or_stops_responding() {
             matches!(received, Received::Event(reason, _) if reason == "NetworkNotReady").then_some(())
         })
         .await;
+
     agent.stop().await;
 }
 
@@ -182,10 +196,12 @@ async fn only_masters_may_use_the_nodes_service() {
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::{LogsRequest, PodRef};
     use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
+
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     let agent = fixture.start_agent(&[&master]);
     fixture.wait_for(|received| matches!(received, Received::Hello(_)).then_some(())).await;
+
     for (organization, allowed) in [("raftsman:masters", true), ("system:nodes", false), ("system:masters", false)] {
         let (ca, certificate, key) = fixture.pki.host(organization);
         let tls = ClientTlsConfig::new()
@@ -193,6 +209,7 @@ async fn only_masters_may_use_the_nodes_service() {
             .identity(Identity::from_pem(certificate, key));
         let endpoint = Endpoint::new(format!("https://127.0.0.1:{}", agent.port)).unwrap().tls_config(tls).unwrap();
         let mut client = AgentClient::new(endpoint.connect().await.unwrap());
+
         let pod = Some(PodRef { namespace: "default".to_owned(), name: "p".to_owned(), uid: "p".to_owned() });
         let response = client.logs(LogsRequest { pod, container: "c".to_owned(), ..LogsRequest::default() }).await;
         match allowed {
@@ -203,5 +220,6 @@ async fn only_masters_may_use_the_nodes_service() {
             false => assert_eq!(response.unwrap_err().code(), tonic::Code::PermissionDenied, "{organization}"),
         }
     }
+
     agent.stop().await;
 }

@@ -73,6 +73,7 @@ impl Fixture {
         let (sender, received) = mpsc::unbounded_channel();
         let pods = Arc::new(FakePods::new());
         let network = Arc::default();
+
         // The tests share this machine's ports.
         let kubelet = KubeletConfig {
             port: Some(0),
@@ -80,6 +81,7 @@ impl Fixture {
             proxy_metrics_bind_address: Some(([127, 0, 0, 1], 0).into()),
             ..KubeletConfig::default()
         };
+
         Self { dir, pki, pods, network, cluster: Arc::default(), kubelet, is_shutting_down: || false, received, sender }
     }
 
@@ -96,6 +98,7 @@ impl Fixture {
             std::fs::read(&position_path).ok().and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or(json!({}));
         position["masters"] = masters.iter().map(|master| master.address.to_string()).collect();
         std::fs::write(&position_path, position.to_string()).unwrap();
+
         let loopback = "127.0.0.1".parse().unwrap();
         HostConfig {
             cluster: "test".to_owned(),
@@ -153,6 +156,7 @@ impl Fixture {
             addresses: self.network.clone(),
             is_shutting_down: self.is_shutting_down,
         };
+
         let stop = CancellationToken::new();
         let logs = raftsman_logs::host::HostLogs::open(&config).unwrap();
         let task = tokio::spawn(Agent::run_with(config, deps, logs, stop.clone(), Arc::new(drop)));
@@ -160,15 +164,15 @@ impl Fixture {
     }
 
     async fn wait_for<T>(&mut self, mut matcher: impl FnMut(&Received) -> Option<T>) -> T {
-        let found = async {
+        let first_match = async {
             loop {
                 let message = self.received.recv().await.unwrap();
-                if let Some(found) = matcher(&message) {
-                    return found;
+                if let Some(matched) = matcher(&message) {
+                    return matched;
                 }
             }
         };
-        tokio::time::timeout(TEST_TIMEOUT, found).await.expect("timed out waiting for a message from the node")
+        tokio::time::timeout(TEST_TIMEOUT, first_match).await.expect("timed out waiting for a message from the node")
     }
 
     async fn wait_for_phase(&mut self, uid: &str, phase: &str) -> Value {

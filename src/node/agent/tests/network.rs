@@ -33,17 +33,19 @@ async fn the_node_condition_follows_the_firewall_without_a_repair() {
     let master = fixture.start_master().await;
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
+
     for (blocked, expected) in [(Some("firewalld"), "True"), (None, "False")] {
         *fixture.network.blocked.lock() = blocked.map(str::to_owned);
         fixture.network.firewall_change.notify_one();
         let reported = fixture.wait_for(|received| match received {
-            Received::Node(node) => {
-                condition(&node["status"], "NetworkUnavailable").filter(|found| found["status"] == expected).map(drop)
-            }
+            Received::Node(node) => condition(&node["status"], "NetworkUnavailable")
+                .filter(|unavailable| unavailable["status"] == expected)
+                .map(drop),
             _ => None,
         });
         reported.await;
     }
+
     assert_eq!(*fixture.network.verify_calls.lock(), 0);
     agent.stop().await;
 }

@@ -16,15 +16,15 @@ fn from_set() -> Option<Arc<Isolation>> {
 }
 
 async fn wait_for_update<T>(fixture: &Fixture, find: impl Fn(&[(PolicyUpdate, Vec<String>)]) -> Option<T>) -> T {
-    let found = async {
+    let first_match = async {
         loop {
-            if let Some(found) = find(&fixture.network.policies.lock()) {
-                return found;
+            if let Some(update) = find(&fixture.network.policies.lock()) {
+                return update;
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(TEST_TIMEOUT, found).await.expect("timed out waiting for a policy update")
+    tokio::time::timeout(TEST_TIMEOUT, first_match).await.expect("timed out waiting for a policy update")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,12 +32,15 @@ async fn a_pod_is_isolated_before_it_is_attached() {
     let mut fixture = Fixture::new();
     let master = fixture.start_master().await;
     put_nodes(&master);
+
     let policy = json!({"pods": {}, "ingress": [{"peers": [{"pods": "s"}]}]});
     master.put(ADDRESSES, "", "s-1-0", json!({"set": "s", "pods": ["10.244.2.9"]}));
     master.put(POLICIES, "default", "few", policy);
+
     let agent = fixture.start_agent(&[&master]);
     master.put("pods", "default", "p1", pod("p1", json!({})));
     fixture.wait_for_phase("p1", "Running").await;
+
     let is_p1 = |(uid, isolation): &(String, Option<Arc<Isolation>>)| uid == "p1" && *isolation == from_set();
     let first = |all: &[(PolicyUpdate, Vec<String>)]| {
         all.iter().find(|(update, _)| update.pods.iter().any(is_p1)).map(|(_, attached)| attached.clone())
@@ -47,12 +50,14 @@ async fn a_pod_is_isolated_before_it_is_attached() {
         Vec::<String>::new(),
         "the pod was attached before it was isolated"
     );
+
     let member = SetMember { ip: "10.244.2.9".parse().unwrap(), port: None };
     let slice = AddressSet { set: "s".to_owned(), members: vec![member] };
     wait_for_update(&fixture, |all| {
         all[0].0.addresses.contains(&("s-1-0".to_owned(), Some(Arc::new(slice.clone())))).then_some(())
     })
     .await;
+
     // Removing one address sends only that slice.
     fixture.network.policies.lock().clear();
     master.put(ADDRESSES, "", "s-1-0", json!({"set": "s"}));
@@ -60,9 +65,11 @@ async fn a_pod_is_isolated_before_it_is_attached() {
     let none = AddressSet { set: "s".to_owned(), members: Vec::new() };
     let addresses = vec![("s-1-0".to_owned(), Some(Arc::new(none)))];
     assert_eq!(update, PolicyUpdate { is_full: false, addresses, pods: Vec::new() });
+
     master.delete(POLICIES, "default", "few", true);
     let open = ("p1".to_owned(), Some(Arc::default()));
     wait_for_update(&fixture, |all| all.iter().any(|(update, _)| update.pods.contains(&open)).then_some(())).await;
+
     agent.stop().await;
 }
 
@@ -73,9 +80,11 @@ async fn policies_persist_under_masters_without_policy_support() {
     put_nodes(&master);
     master.put(POLICIES, "default", "few", json!({"pods": {}, "ingress": [{"peers": [{"pods": "s"}]}]}));
     master.put("pods", "default", "p1", pod("p1", json!({})));
+
     let agent = fixture.start_agent(&[&master]);
     fixture.wait_for_phase("p1", "Running").await;
     agent.stop().await;
+
     // An older version leads now: it sends pods, but no policies.
     *fixture.cluster.legacy.lock() = true;
     master.delete(POLICIES, "default", "few", false);
@@ -83,6 +92,7 @@ async fn policies_persist_under_masters_without_policy_support() {
     let agent = fixture.start_agent(&[&master]);
     master.put("pods", "default", "p2", pod("p2", json!({})));
     fixture.wait_for_phase("p2", "Running").await;
+
     let isolated_pod = |uid: &str| (uid.to_owned(), from_set());
     let both = |all: &[(PolicyUpdate, Vec<String>)]| {
         let known = |uid| all.iter().any(|(update, _)| update.pods.contains(&isolated_pod(uid)));
@@ -90,12 +100,14 @@ async fn policies_persist_under_masters_without_policy_support() {
     };
     wait_for_update(&fixture, both).await;
     agent.stop().await;
+
     // A newer version leads again: policies that it does not send are removed.
     *fixture.cluster.legacy.lock() = false;
     fixture.network.policies.lock().clear();
     let agent = fixture.start_agent(&[&master]);
     let open = ("p2".to_owned(), Some(Arc::default()));
     wait_for_update(&fixture, |all| all.iter().any(|(update, _)| update.pods.contains(&open)).then_some(())).await;
+
     agent.stop().await;
 }
 
@@ -106,6 +118,7 @@ async fn pod_does_not_start_if_its_policies_cannot_be_applied() {
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
     wait_for_update(&fixture, |all| (!all.is_empty()).then_some(())).await;
+
     *fixture.network.rejects_policies.lock() = true;
     master.put("pods", "default", "p1", pod("p1", json!({})));
     let message = fixture
@@ -118,7 +131,9 @@ async fn pod_does_not_start_if_its_policies_cannot_be_applied() {
         .await;
     assert!(message.contains("no such rules here"), "{message}");
     assert!(fixture.network.attached.lock().is_empty());
+
     *fixture.network.rejects_policies.lock() = false;
     fixture.wait_for_phase("p1", "Running").await;
+
     agent.stop().await;
 }

@@ -12,10 +12,12 @@ async fn pod_runs_and_is_deleted() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let report =
         bench.wait_for(|received| if let Received::Node(node) = received { Some(node.clone()) } else { None }).await;
     assert_eq!(report["metadata"]["labels"]["kubernetes.io/hostname"], "n1");
     assert_eq!(report["status"]["daemonEndpoints"]["kubeletEndpoint"]["Port"], agent.port);
+
     let ready = |node: &Value| {
         node["status"]["conditions"].as_array().unwrap().iter().any(|c| c["type"] == "Ready" && c["status"] == "True")
     };
@@ -24,6 +26,7 @@ async fn pod_runs_and_is_deleted() {
             .wait_for(|received| if let Received::Node(node) = received { ready(node).then_some(()) } else { None })
             .await;
     }
+
     master.put(
         "configmaps",
         "default",
@@ -35,6 +38,7 @@ async fn pod_runs_and_is_deleted() {
         json!({"env": [{"name": "HI", "value": "$(COLOR)!"}], "envFrom": [{"configMapRef": {"name": "settings"}}]}),
     );
     master.put("pods", "default", "p1", desired.clone());
+
     let status = bench.wait_for_phase("p1", "Running").await;
     assert_eq!(status["podIP"], "10.244.1.2");
     assert_eq!(status["hostIP"], "127.0.0.1");
@@ -43,10 +47,12 @@ async fn pod_runs_and_is_deleted() {
     let env = bench.pods.specs.lock()[0].env.clone();
     assert_eq!(env, [("COLOR".to_owned(), "blue".to_owned()), ("HI".to_owned(), "blue!".to_owned())]);
     assert_eq!(bench.network.peers.lock()[0].name, "n2");
+
     master.put("pods", "default", "p1", deleting(desired));
     bench.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "p1").then_some(())).await;
     assert!(bench.pods.pods.lock().is_empty());
     assert!(bench.network.attached.lock().is_empty());
+
     agent.stop().await;
 }
 
@@ -56,15 +62,19 @@ async fn adopted_container_restarts_without_backoff() {
     let master = fixture.start_master().await;
     put_nodes(&master);
     let agent = fixture.start_agent(&[&master]);
+
     master.put("pods", "default", "p1", pod("p1", json!({})));
     fixture.wait_for_phase("p1", "Running").await;
     agent.stop().await;
+
     fixture.pods.pods.lock().get_mut("p1").unwrap().containers[0].attempt = 9;
     let agent = fixture.start_agent(&[&master]);
     let has_restarts = |received: &Received, count: u32| matches!(received, Received::Pod(_, status) if status["containerStatuses"][0]["restartCount"] == count);
     fixture.wait_for(|received| has_restarts(received, 9).then_some(())).await;
+
     fixture.pods.exit("p1", "c", 1);
     fixture.wait_for(|received| has_restarts(received, 10).then_some(())).await;
+
     agent.stop().await;
 }
 
@@ -74,6 +84,7 @@ async fn missing_image_reports_pull_error_and_backoff() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     master.put("pods", "default", "p1", pod("p1", json!({"image": "absent:1"})));
     let reason = |status: &Value| status["containerStatuses"][0]["state"]["waiting"]["reason"].clone();
     for expected in ["ErrImagePull", "ImagePullBackOff"] {
@@ -83,11 +94,13 @@ async fn missing_image_reports_pull_error_and_backoff() {
             })
             .await;
     }
+
     let event = bench.wait_for(|received| match received {
         Received::Event(reason, message) if reason == "BackOff" => Some(message.clone()),
         _ => None,
     });
     assert_eq!(event.await, "Back-off pulling image \"absent:1\"");
+
     agent.stop().await;
 }
 
@@ -97,9 +110,11 @@ async fn private_image_is_pulled_as_soon_as_pull_secret_exists() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let mut desired = pod("p1", json!({"image": "private:1"}));
     desired["spec"]["imagePullSecrets"] = json!([{"name": "regcred"}]);
     master.put("pods", "default", "p1", desired);
+
     let reason = |status: &Value| status["containerStatuses"][0]["state"]["waiting"]["reason"].clone();
     let missing = bench.wait_for(|received| match received {
         Received::Event(reason, message) if reason == "FailedToRetrieveImagePullSecret" => Some(message.clone()),
@@ -113,6 +128,7 @@ async fn private_image_is_pulled_as_soon_as_pull_secret_exists() {
             })
             .await;
     }
+
     // The next regular retry would be ten seconds later.
     let start = std::time::Instant::now();
     let secret = json!({"metadata": {"name": "regcred"}, "type": "kubernetes.io/dockerconfigjson",
@@ -120,6 +136,7 @@ async fn private_image_is_pulled_as_soon_as_pull_secret_exists() {
     master.put("secrets", "default", "regcred", secret);
     bench.wait_for_phase("p1", "Running").await;
     assert!(start.elapsed() < Duration::from_secs(5));
+
     agent.stop().await;
 }
 
@@ -131,15 +148,16 @@ async fn image_removed_before_start_is_resolved_again() {
     bench.pods.image_gone.store(true, std::sync::atomic::Ordering::SeqCst);
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "p1", pod("p1", json!({"image": "a:1"})));
+
     // A `Pulled` event is emitted each time the image is found.
-    let mut found = 0;
+    let mut pulled_events = 0;
     let mut started = false;
     while !started {
         bench
             .wait_for(|received| match received {
                 Received::Event(reason, message) => {
                     assert_ne!(reason, "Failed", "{message}");
-                    found += u32::from(reason == "Pulled");
+                    pulled_events += u32::from(reason == "Pulled");
                     started = reason == "Started";
                     Some(())
                 }
@@ -147,7 +165,8 @@ async fn image_removed_before_start_is_resolved_again() {
             })
             .await;
     }
-    assert_eq!((found, bench.pods.start_count()), (2, 1));
+
+    assert_eq!((pulled_events, bench.pods.start_count()), (2, 1));
     agent.stop().await;
 }
 
@@ -158,15 +177,18 @@ async fn readiness_follows_the_probe() {
     put_nodes(&master);
     *bench.pods.exec_code.lock() = 1;
     let agent = bench.start_agent(&[&master]);
+
     let probe = json!({"readinessProbe": {"exec": {"command": ["check"]}, "periodSeconds": 1}});
     master.put("pods", "default", "p1", pod("p1", probe));
     let status = bench.wait_for_phase("p1", "Running").await;
     assert_eq!(status["containerStatuses"][0]["ready"], false);
+
     let failed = |received: &Received| match received {
         Received::Event(reason, message) if reason == "Unhealthy" => Some(message.clone()),
         _ => None,
     };
     assert_eq!(bench.wait_for(failed).await, "Readiness probe failed: check");
+
     *bench.pods.exec_code.lock() = 0;
     bench
         .wait_for(|received| {
@@ -174,6 +196,7 @@ async fn readiness_follows_the_probe() {
                 .then_some(())
         })
         .await;
+
     agent.stop().await;
 }
 
@@ -183,10 +206,12 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;
     put_nodes(&master);
+
     let listen = async || tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let plain = listen().await;
     let web = listen().await;
     let port = |listener: &tokio::net::TcpListener| listener.local_addr().unwrap().port();
+
     let probe = |handler: Value| {
         let mut probe = json!({"periodSeconds": 1, "failureThreshold": 1});
         probe.as_object_mut().unwrap().extend(handler.as_object().unwrap().clone());
@@ -194,6 +219,7 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
     };
     let tcp = probe(json!({"tcpSocket": {"host": "127.0.0.1", "port": port(&plain)}}));
     let http = probe(json!({"httpGet": {"host": "127.0.0.1", "port": port(&web), "path": "/ready"}}));
+
     let healthy = Arc::new(std::sync::atomic::AtomicBool::new(true));
     let server_healthy = Arc::clone(&healthy);
     let server = tokio::spawn(async move {
@@ -206,9 +232,11 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
             let _ = stream.write_all(head.as_bytes()).await;
         }
     });
+
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "tcp", pod("tcp", tcp));
     master.put("pods", "default", "http", pod("http", http));
+
     let mut pending = std::collections::BTreeSet::from(["tcp", "http"]);
     let has_readiness = |received: &Received, uid: &str, ready: &str| match received {
         Received::Pod(pod_uid, status) if pod_uid == uid => status["conditions"].as_array().is_some_and(|conditions| {
@@ -222,6 +250,7 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
             pending.is_empty().then_some(())
         })
         .await;
+
     drop(plain);
     healthy.store(false, std::sync::atomic::Ordering::SeqCst);
     let mut pending = std::collections::BTreeSet::from(["tcp", "http"]);
@@ -237,14 +266,18 @@ async fn pod_becomes_unready_when_tcp_or_http_probe_fails() {
             (pending.is_empty() && messages.len() >= 2).then_some(())
         })
         .await;
+
     messages.sort();
     let output = messages.join("\n");
     assert!(output.contains("Readiness probe failed: HTTP probe failed with statuscode: 503"), "{output}");
     assert!(output.contains("Readiness probe failed: dial tcp 127.0.0.1:"), "{output}");
+
     // A failed readiness probe does not restart the container.
     assert_eq!(bench.pods.start_count(), 2);
+
     healthy.store(true, std::sync::atomic::Ordering::SeqCst);
     bench.wait_for(|received| has_readiness(received, "http", "True").then_some(())).await;
+
     agent.stop().await;
     server.abort();
 }
@@ -254,16 +287,20 @@ async fn evicts_pod_when_empty_dir_exceeds_size_limit() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;
     put_nodes(&master);
+
     let mut desired = pod("p1", json!({"volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}]}));
     desired["spec"]["volumes"] = json!([{"name": "scratch", "emptyDir": {"sizeLimit": "16Ki"}}]);
     let dir = raftsman_runtime::interface::Pods::pod_dir(&*bench.pods, "p1").join("volumes/scratch");
     std::fs::create_dir_all(&dir).unwrap();
+
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "p1", desired);
+
     // Write only once the pod runs: if evicted earlier, it would have no terminated container.
     bench.wait_for_phase("p1", "Running").await;
     std::fs::write(dir.join("file"), vec![1; 64 << 10]).unwrap();
     let text = "Usage of EmptyDir volume \"scratch\" exceeds the limit \"16Ki\". ";
+
     // The event and the status can arrive in either order.
     let mut event = None;
     let mut failed = None;
@@ -275,9 +312,11 @@ async fn evicts_pod_when_empty_dir_exceeds_size_limit() {
         }
         event.clone().zip(failed.clone())
     });
+
     let (evicted, status) = evicted.await;
     assert_eq!(evicted, text);
     assert_eq!((&status["reason"], &status["message"]), (&json!("Evicted"), &json!(text)));
+
     let terminated = |received: &Received| match received {
         Received::Pod(_, status) => status["containerStatuses"][0]["state"]["terminated"].is_object().then_some(()),
         _ => None,
@@ -286,6 +325,7 @@ async fn evicts_pod_when_empty_dir_exceeds_size_limit() {
         bench.wait_for(terminated).await;
     }
     assert_eq!(bench.pods.start_count(), 1, "the container must not restart");
+
     agent.stop().await;
 }
 
@@ -294,15 +334,18 @@ async fn host_ports_are_mapped_while_pod_runs() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;
     put_nodes(&master);
+
     let desired = |uid: &str| {
         let ports = json!([{"containerPort": 80, "hostPort": 8080}, {"containerPort": 81, "hostPort": 81, "hostIP": "127.0.0.1"}]);
         let mut desired = pod(uid, json!({ "ports": ports }));
         desired["spec"]["restartPolicy"] = json!("Never");
         desired
     };
+
     let ports = |network: &crate::testing::FakeNetwork| -> Vec<(String, u16)> {
         network.host_ports.lock().iter().map(|port| (port.uid.clone(), port.port)).collect()
     };
+
     let wait_for = async |network: &crate::testing::FakeNetwork, expected: &[(&str, u16)]| {
         let expected: Vec<(String, u16)> = expected.iter().map(|(uid, port)| ((*uid).to_owned(), *port)).collect();
         let reached = async {
@@ -314,22 +357,27 @@ async fn host_ports_are_mapped_while_pod_runs() {
             .await
             .unwrap_or_else(|_| panic!("got {:?}, expected {expected:?}", ports(network)));
     };
+
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "p1", desired("p1"));
     bench.wait_for_phase("p1", "Running").await;
     wait_for(&bench.network, &[("p1", 8080), ("p1", 81)]).await;
     assert_eq!(bench.network.host_ports.lock()[0].to, "10.244.1.2:80".parse().unwrap());
     agent.stop().await;
+
     // A restarted agent programs host ports before Services, from local state that needs no master.
     bench.network.host_ports.lock().clear();
     let agent = bench.start_agent(&[&master]);
     wait_for(&bench.network, &[("p1", 8080), ("p1", 81)]).await;
+
     bench.pods.exit("p1", "c", 0);
     wait_for(&bench.network, &[]).await;
+
     master.put("pods", "default", "p2", desired("p2"));
     wait_for(&bench.network, &[("p2", 8080), ("p2", 81)]).await;
     master.put("pods", "default", "p2", deleting(desired("p2")));
     wait_for(&bench.network, &[]).await;
+
     agent.stop().await;
 }
 
@@ -339,9 +387,11 @@ async fn readiness_probe_continues_during_termination() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let probe = json!({"readinessProbe": {"exec": {"command": ["check"]}, "periodSeconds": 1, "failureThreshold": 1}});
     let desired = pod("p1", probe);
     master.put("pods", "default", "p1", desired.clone());
+
     let ready = |received: &Received, ready: bool| match received {
         Received::Pod(_, status) => (status["containerStatuses"][0]["ready"] == ready
             && status["containerStatuses"][0]["state"]["running"].is_object())
@@ -349,16 +399,20 @@ async fn readiness_probe_continues_during_termination() {
         _ => None,
     };
     bench.wait_for(|received| ready(received, true)).await;
+
     let pods = Arc::clone(&bench.pods);
     let stubborn = pods.stop_gate.lock().await;
     master.put("pods", "default", "p1", deleting(desired));
     bench
         .wait_for(|received| matches!(received, Received::Event(reason, _) if reason == "Killing").then_some(()))
         .await;
+
     *pods.exec_code.lock() = 1;
     bench.wait_for(|received| ready(received, false)).await;
+
     drop(stubborn);
     bench.wait_for(|received| matches!(received, Received::Gone(_)).then_some(())).await;
+
     agent.stop().await;
 }
 
@@ -390,14 +444,17 @@ async fn finished_pod_releases_ip_and_keeps_status() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let mut desired = pod("p1", json!({}));
     desired["spec"]["restartPolicy"] = json!("Never");
     master.put("pods", "default", "p1", desired.clone());
     bench.wait_for_phase("p1", "Running").await;
+
     bench.pods.exit("p1", "c", 0);
     let status = bench.wait_for_phase("p1", "Succeeded").await;
     desired["status"] = status;
     master.put("pods", "default", "p1", desired);
+
     let has_sandbox = |status: &Value| {
         let conditions = status["conditions"].as_array().unwrap();
         conditions
@@ -408,11 +465,13 @@ async fn finished_pod_releases_ip_and_keeps_status() {
         Received::Pod(_, status) if !has_sandbox(status) => Some(status.clone()),
         _ => None,
     });
+
     let last = last.await;
     assert_eq!((&last["podIP"], &last["phase"]), (&json!("10.244.1.2"), &json!("Succeeded")));
     assert_eq!(last["containerStatuses"][0]["state"]["terminated"]["exitCode"], 0);
     assert!(bench.network.attached.lock().is_empty());
     assert!(bench.pods.pods.lock()["p1"].released);
+
     agent.stop().await;
 }
 
@@ -422,18 +481,22 @@ async fn changed_image_is_pulled_at_once_and_replaces_container() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     let put = |image: &str| {
         let mut desired = pod("p1", json!({ "image": image }));
         desired["spec"]["restartPolicy"] = json!("Never");
         master.put("pods", "default", "p1", desired);
     };
+
     put("absent:1");
     bench
         .wait_for(|received| matches!(received, Received::Event(reason, _) if reason == "BackOff").then_some(()))
         .await;
+
     // The previous image's backoff must not apply.
     put("app:1");
     bench.wait_for_phase("p1", "Running").await;
+
     put("app:2");
     let image = |status: &Value| status["containerStatuses"][0]["image"] == "app:2";
     let restarted = bench.wait_for(|received| match received {
@@ -442,6 +505,7 @@ async fn changed_image_is_pulled_at_once_and_replaces_container() {
         }
         _ => None,
     });
+
     let restarted = restarted.await;
     assert!(
         restarted["containerStatuses"][0]["state"]["running"].is_object() && restarted["phase"] == "Running",
@@ -449,5 +513,6 @@ async fn changed_image_is_pulled_at_once_and_replaces_container() {
     );
     let images: Vec<String> = bench.pods.specs.lock().iter().map(|spec| spec.image.clone()).collect();
     assert_eq!(images, ["app:1", "app:2"]);
+
     agent.stop().await;
 }

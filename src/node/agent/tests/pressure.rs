@@ -12,15 +12,18 @@ async fn evicts_container_over_ephemeral_storage_limit() {
     let mut bench = Fixture::new();
     let master = bench.start_master().await;
     put_nodes(&master);
+
     let written = raftsman_runtime::interface::Pods::pod_dir(&*bench.pods, "p1").join("written/c");
     std::fs::create_dir_all(&written).unwrap();
     std::fs::write(written.join("file"), vec![1; 64 << 10]).unwrap();
+
     let agent = bench.start_agent(&[&master]);
     master.put("pods", "default", "p1", pod("p1", json!({"resources": {"limits": {"ephemeral-storage": "16Ki"}}})));
     let status = bench.wait_for_phase("p1", "Failed").await;
     assert_eq!(status["reason"], "Evicted");
     assert_eq!(status["message"], "Container c exceeded its local ephemeral storage limit \"16Ki\". ");
     assert!(condition(&status, "DisruptionTarget").is_none(), "exceeding its own limit is not a disruption: {status}");
+
     agent.stop().await;
 }
 

@@ -20,8 +20,10 @@ async fn a_configured_grace_period_fails_pods_like_the_kubelet() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     master.put("pods", "default", "p1", pod("p1", json!({})));
     bench.wait_for_phase("p1", "Running").await;
+
     let stopped = tokio::spawn(agent.stop());
     let mut shutting_down = false;
     let mut failed = None;
@@ -36,10 +38,12 @@ async fn a_configured_grace_period_fails_pods_like_the_kubelet() {
         }
         failed.clone().filter(|_| shutting_down)
     });
+
     let status = status.await;
     assert_eq!(status["reason"], "Terminated");
     assert_eq!(status["message"], "Pod was terminated in response to imminent node shutdown.");
     assert_eq!(condition(&status, "DisruptionTarget").unwrap()["reason"], "TerminationByKubelet");
+
     stopped.await.unwrap();
 }
 
@@ -50,20 +54,24 @@ async fn by_default_all_pods_stop_and_those_that_always_restart_run_again() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     for (uid, policy) in [("server", "Always"), ("job", "Never")] {
         let mut pod = pod(uid, json!({}));
         pod["spec"]["restartPolicy"] = json!(policy);
         master.put("pods", "default", uid, pod);
         bench.wait_for_phase(uid, "Running").await;
     }
+
     agent.stop().await;
     assert!(!is_running(&bench, "server").await && !is_running(&bench, "job").await);
+
     let mut last = BTreeMap::new();
     while let Ok(received) = bench.received.try_recv() {
         if let Received::Pod(uid, status) = received {
             last.insert(uid, status);
         }
     }
+
     let server = &last["server"];
     let job = &last["job"];
     assert_eq!((&job["phase"], &job["reason"]), (&json!("Failed"), &json!("Terminated")));
@@ -80,6 +88,7 @@ async fn by_default_all_pods_stop_and_those_that_always_restart_run_again() {
         _ => None,
     });
     restarted.await;
+
     agent.stop().await;
     assert!(is_running(&bench, "server").await, "stopping only the agent leaves pods running");
 }
@@ -91,17 +100,21 @@ async fn the_removal_of_a_deleted_pod_is_reported_before_the_agent_exits() {
     let master = bench.start_master().await;
     put_nodes(&master);
     let agent = bench.start_agent(&[&master]);
+
     master.put("pods", "default", "p1", pod("p1", json!({})));
     let mut deleted = pod("p1", json!({}));
     deleted["status"] = bench.wait_for_phase("p1", "Running").await;
     deleted["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
+
     let stopped = tokio::spawn(agent.stop());
     bench
         .wait_for(|received| matches!(received, Received::Event(reason, _) if reason == "Killing").then_some(()))
         .await;
+
     master.put("pods", "default", "p1", deleted.clone());
     deleted["status"] = bench.wait_for_phase("p1", "Failed").await;
     master.put("pods", "default", "p1", deleted);
+
     stopped.await.unwrap();
     bench.wait_for(|received| matches!(received, Received::Gone(uid) if uid == "p1").then_some(())).await;
 }

@@ -53,6 +53,7 @@ impl Injection {
         let named = response.cdi_devices.into_iter().map(|device| device.name);
         let mounts = response.mounts.into_iter();
         let nodes = response.devices.into_iter();
+
         Self {
             env: response.envs.into_iter().collect(),
             mounts: mounts
@@ -101,6 +102,7 @@ impl Candidates {
             let holder = if allocation.pod == pod && allocation.is_init { &mut of_own_init } else { &mut in_use };
             holder.extend(allocation.devices.keys().cloned());
         }
+
         let (mut reused, free): (Vec<String>, Vec<String>) =
             healthy.keys().filter(|id| !in_use.contains(*id)).cloned().partition(|id| of_own_init.contains(id));
         reused.truncate(count);

@@ -34,6 +34,7 @@ impl Checkpoint {
                 return Err(DeviceError::io(&path, format!("cannot read which devices are in use: {error}; {fix}")));
             }
         };
+
         if !boot.is_empty() && !checkpoint.boot.is_empty() && checkpoint.boot != boot {
             checkpoint.allocations.clear();
         }

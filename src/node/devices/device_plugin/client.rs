@@ -27,6 +27,7 @@ impl PluginClient {
     pub async fn connect(socket: &Path) -> Result<Self, DeviceError> {
         let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()));
         let endpoint = endpoint.map_err(|error| DeviceError::io(socket, error))?.connect_timeout(CONNECT_TIMEOUT);
+
         let deadline = Instant::now() + CONNECT_TIMEOUT;
         let channel = loop {
             match endpoint.connect().await {
@@ -35,6 +36,7 @@ impl PluginClient {
                 Err(error) => return Err(DeviceError::io(socket, format!("cannot connect to the plugin: {error}"))),
             }
         };
+
         let mut client = DevicePluginClient::new(channel.clone());
         let options = call_with_timeout("GetDevicePluginOptions", client.get_device_plugin_options(Empty {})).await?;
         Ok(Self { channel, options })
@@ -60,9 +62,11 @@ impl PluginClient {
         if !self.options.get_preferred_allocation_available {
             return Ok(Vec::new());
         }
+
         let allocation_size = i32::try_from(count).unwrap_or(i32::MAX);
         let container =
             ContainerPreferredAllocationRequest { available_device_ids, must_include_device_ids, allocation_size };
+
         let mut client = self.client();
         let request = PreferredAllocationRequest { container_requests: vec![container] };
         let response = call_with_timeout("GetPreferredAllocation", client.get_preferred_allocation(request)).await?;

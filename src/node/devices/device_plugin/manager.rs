@@ -64,6 +64,7 @@ impl DevicePluginManager {
         let loaded = checkpoint.as_ref().map(|_| ()).map_err(DeviceError::clone);
         let Checkpoint { resources, allocations, .. } = checkpoint.unwrap_or_default();
         let resources = resources.into_iter().map(|name| (name, Resource::default())).collect();
+
         Self {
             kubelet: KubeletDir::new(Some(kubelet.to_owned())),
             dir,
@@ -128,6 +129,7 @@ impl DevicePluginManager {
             if !self.state.lock().resources.contains_key(&resource) {
                 continue;
             }
+
             let request = Allocation {
                 pod: uid.to_owned(),
                 container: container.name.clone(),
@@ -138,6 +140,7 @@ impl DevicePluginManager {
             let prepared = self.prepare_resource(request, count).await;
             injections.push(prepared.map_err(|error| DeviceError(format!("device plugin for {resource}: {error}")))?);
         }
+
         Ok(injections)
     }
 
@@ -165,12 +168,14 @@ impl DevicePluginManager {
     async fn allocate(&self, mut allocation: Allocation, count: usize) -> Result<Allocation, DeviceError> {
         let _resource = self.resource_locks.lock(&allocation.resource).await;
         let client = self.client(&allocation.resource)?;
+
         let (candidates, mut healthy) = {
             let state = self.state.lock();
             let name = &allocation.resource;
             let healthy = state.resources.get(name).map(|resource| resource.healthy.clone()).unwrap_or_default();
             (Candidates::new(&state.allocations, &healthy, &allocation.pod, name, count), healthy)
         };
+
         let available = candidates.all();
         if available.len() < count {
             let available = available.len();
@@ -178,20 +183,24 @@ impl DevicePluginManager {
                 "too few healthy devices are free: requested {count}, available {available}"
             )));
         }
+
         let preferred = match candidates.reused.len() < count {
             true => client.preferred(available, candidates.reused.clone(), count).await?,
             false => Vec::new(),
         };
         let selected = candidates.select(&preferred, count);
         allocation.devices = selected.iter().filter_map(|id| healthy.remove_entry(id)).collect();
+
         let response = client.allocate(selected).await?;
         allocation.injection = Injection::new(response, |path| self.kubelet.remap(path));
         allocation.needs_pre_start = client.options.pre_start_required;
+
         self.state.lock().allocations.push(allocation.clone());
         if let Err(error) = self.write_checkpoint().await {
             self.state.lock().allocations.retain(|held| !held.has_same_holder(&allocation));
             return Err(error);
         }
+
         Ok(allocation)
     }
 

@@ -99,9 +99,11 @@ impl DevicePluginManager {
         registration_socket: Option<PathBuf>,
     ) -> Result<(), DeviceError> {
         let client = PluginClient::connect(endpoint).await?;
+
         // The resource is checkpointed before it is advertised, so that no pod starts without devices after a restart.
         self.state.lock().resources.entry(name.to_owned()).or_default();
         self.write_checkpoint().await?;
+
         let ended = CancellationToken::new();
         {
             let mut state = self.state.lock();
@@ -114,6 +116,7 @@ impl DevicePluginManager {
         }
         self.changes.send_replace(());
         tracing::info!(resource = name, "device plugin registered");
+
         let manager = Arc::clone(self);
         let name = name.to_owned();
         task::spawn(async move {
@@ -123,6 +126,7 @@ impl DevicePluginManager {
                 manager.update(&name, &ended, |resource| resource.disconnect(Instant::now()));
             }
         });
+
         Ok(())
     }
 

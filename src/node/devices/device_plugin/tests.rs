@@ -59,10 +59,12 @@ impl DevicePlugin for FakePlugin {
         if ids == "broken" {
             return Err(Status::internal("too hot"));
         }
+
         self.calls.lock().push(format!("allocate {ids}"));
         let host_path = "/var/lib/kubelet/shared".to_owned();
         let container_path = "/shared".to_owned();
         let annotations = [("cdi.k8s.io/x", "x.io/gpu=1,x.io/gpu=2"), ("other", "x.io/gpu=3")];
+
         let response = ContainerAllocateResponse {
             envs: [("GPUS".to_owned(), ids)].into(),
             mounts: vec![Mount { host_path, container_path, read_only: true }],
@@ -263,14 +265,17 @@ async fn plugin_in_the_registry_directory_replaces_another_and_ends_with_its_soc
     let fixture = Fixture::new();
     let old = fixture.start("old.sock", &["a"], false).await;
     let _new = fixture.listen("new.sock", &["a", "b"], false);
+
     let supported_versions = vec!["v1beta1".to_owned()];
     let info = PluginInfo { name: RESOURCE.to_owned(), supported_versions, ..PluginInfo::default() };
     let socket = fixture.manager.dir.join("new.sock");
     fixture.manager.register(&socket, &info, &socket).await.unwrap();
     drop(old);
     fixture.wait_for("2 of 2").await;
+
     fixture.manager.deregister(Path::new("another.sock"));
     assert_eq!(fixture.prepare("p", 2).await.unwrap(), "a,b");
+
     fixture.manager.deregister(&socket);
     assert_eq!(fixture.advertised(), "0 of 2");
 }
@@ -280,6 +285,7 @@ async fn invalid_registration_is_rejected() {
     let fixture = Fixture::new();
     let _plugin = fixture.listen("gpu.sock", &["a"], false);
     let absolute = fixture.manager.dir.join("gpu.sock");
+
     for (version, endpoint, resource, expected) in [
         ("v1alpha", "gpu.sock", RESOURCE, "this node needs v1beta1"),
         ("v1beta1", "gpu.sock", "cpu", "is not DOMAIN/NAME"),
@@ -292,5 +298,6 @@ async fn invalid_registration_is_rejected() {
         let error = fixture.register(version, endpoint, resource).await.unwrap_err();
         assert!(error.contains(expected), "{error}");
     }
+
     assert!(fixture.manager.state.lock().resources.is_empty());
 }

@@ -116,6 +116,7 @@ impl Simulation {
             revision: 1,
             deleted: false,
         };
+
         simulation.elect();
         simulation.after(0, Step::Send);
         simulation.after(10_000, Step::Elect);
@@ -229,6 +230,7 @@ impl Simulation {
                 let now = if self.bug == Bug::NoNewEpoch { sent } else { self.boottime() };
                 let before = self.tracker.lease();
                 let lease = self.tracker.renewed(at(sent), POLICY.deadline, at(now));
+
                 if lease != before {
                     // The agent may be paused between reading the clock and writing the lease.
                     let delay = if self.random.random_bool(0.05) { self.delay() } else { 0 };
@@ -239,6 +241,7 @@ impl Simulation {
                 if epoch < self.shared_lease.epoch {
                     return Ok(());
                 }
+
                 self.shared_lease = FencingLease {
                     epoch,
                     until: at(until).max(if epoch == self.shared_lease.epoch {
@@ -247,6 +250,7 @@ impl Simulation {
                         Duration::ZERO
                     }),
                 };
+
                 // The agent passes the grant again, in case the supervisor froze the pod first.
                 self.admit(self.granted_epoch)?;
                 if self.requested_epoch != epoch && !self.lost() {
@@ -294,6 +298,7 @@ impl Simulation {
                 let fresh = self.bug == Bug::NoFirstWait && self.leaders[leader].last_seen == 0;
                 let wait =
                     if self.bug == Bug::ReassignsEarly { POLICY.deadline - at(2_000) } else { POLICY.release_delay() };
+
                 let mut next = 500;
                 if fresh || leader_clock - self.leaders[leader].last_seen >= millis(wait) {
                     // A busy leader polls again only after the deletion has been executed.
@@ -317,10 +322,12 @@ impl Simulation {
                 if !self.partitioned {
                     std::mem::take(&mut self.delayed).into_iter().for_each(|sent| self.send_renewal(sent));
                 }
+
                 let next = self.partition_duration();
                 self.after(next, Step::Partition(!partitioned));
             }
         }
+
         Ok(())
     }
 
@@ -359,9 +366,9 @@ fn detects_each_injected_bug() {
         Bug::UnwrittenGrant,
         Bug::NoFirstWait,
     ] {
-        let found =
+        let detection =
             (0..1_500).find_map(|seed| Simulation::new(seed, bug).run().err().map(|violation| (seed, violation)));
-        let (seed, violation) = found.unwrap_or_else(|| panic!("{bug:?} was not detected"));
+        let (seed, violation) = detection.unwrap_or_else(|| panic!("{bug:?} was not detected"));
         println!("{bug:?}: seed {seed}: {violation}");
     }
 }

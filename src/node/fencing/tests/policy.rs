@@ -72,13 +72,16 @@ fn policy_follows_actual_master_count() {
 fn declares_fencing_only_after_unfenced_pods_are_known_started() {
     let fixture = Fixture::new(1);
     assert_eq!(fixture.declare(), ("kubernetes", true));
+
     // This pod is created unfenced, but a leader would assume that it is waiting for its grant.
     assert!(!fixture.fencing.fences(&fixture.pod("old", waiting())));
     fixture.masters.send_replace(3);
     assert_eq!(fixture.declare(), ("kubernetes", false));
     assert!(fixture.fencing.fences(&fixture.pod("new", started())), "new pods are already fenced");
+
     fixture.pod("old", started());
     assert_eq!(fixture.declare(), ("freeze", true));
+
     // From now on, a pod that has not started is waiting for its grant.
     fixture.pod("later", waiting());
     assert_eq!(fixture.declare(), ("freeze", true));
@@ -89,12 +92,14 @@ fn keeps_fencing_until_undeclared_and_no_grant_in_flight() {
     let fixture = Fixture::new(3);
     assert_eq!(fixture.declare(), ("freeze", true));
     assert!(fixture.fencing.fences(&fixture.pod("old", waiting())));
+
     fixture.masters.send_replace(1);
     let new = fixture.pod("new", started());
     assert!(fixture.fencing.fences(&new), "the Node still declares fencing");
     assert_eq!(fixture.declare(), ("kubernetes", false));
     assert_eq!(fixture.declare(), ("kubernetes", false), "a grant for the old pod may be in flight");
     assert!(fixture.fencing.fences(&new));
+
     let granted = json!({ "phase": "Pending", "conditions": [{ "type": "raftsman.io/Fenced", "status": "True" }] });
     let old = fixture.pod("old", granted);
     assert_eq!(fixture.declare(), ("kubernetes", true));
@@ -121,6 +126,7 @@ fn local_volume_pod_is_not_fenced_once_node_has_witnesses() {
         let key = (namespace.to_owned(), name.to_owned());
         fixture.cache.write().put(resource, &key, json.to_string().as_bytes()).unwrap();
     };
+
     let volumes = json!([{ "name": "v", "persistentVolumeClaim": { "claimName": "c" } }]);
     let pod = json!({ "metadata": { "namespace": "x" }, "spec": { "containers": [], "volumes": volumes } });
     let pod: Pod = serde_json::from_value(pod).unwrap();
@@ -128,11 +134,14 @@ fn local_volume_pod_is_not_fenced_once_node_has_witnesses() {
         let term = json!({ "matchExpressions": [{ "key": key, "operator": "In", "values": ["n1"] }] });
         json!({ "spec": { "nodeAffinity": { "required": { "nodeSelectorTerms": [term] } } } })
     };
+
     put("persistentvolumeclaims", "x", "c", json!({ "spec": { "volumeName": "v" } }));
     put("persistentvolumes", "", "v", volume("kubernetes.io/hostname"));
     assert!(fixture.fencing.fences(&pod));
+
     put("nodes", "", "n1", json!({ "metadata": { "annotations": { "raftsman.io/fencing-witnesses": "[]" } } }));
     assert!(!fixture.fencing.fences(&pod));
+
     put("persistentvolumes", "", "v", volume("topology.kubernetes.io/zone"));
     assert!(fixture.fencing.fences(&pod));
 }

@@ -180,6 +180,7 @@ impl Simulation {
             written_grant: 0,
             last_reassigned: 0,
         };
+
         simulation.elect();
         simulation.change_nodes(0);
         simulation.after(0, Event::Tick);
@@ -358,6 +359,7 @@ impl Simulation {
     fn leader_tick(&mut self) {
         let now = self.clock(MASTERS);
         let Some(Leader { term, last_seen, confirmed }) = self.leader else { return };
+
         for witness in 1..MASTERS {
             if self.is_linked_to_masters(witness) && (self.is_heartbeat_due(witness) || self.is_call_due(witness)) {
                 let sent = self.clock(witness);
@@ -366,6 +368,7 @@ impl Simulation {
             }
         }
         self.assign_witnesses();
+
         let due = last_seen + self.policy.release_delay();
         if now < due {
             return;
@@ -373,6 +376,7 @@ impl Simulation {
         if self.listed.is_empty() || self.bug == Bug::LeaderIgnoresWitnesses || confirmed.is_some_and(|at| at >= due) {
             return self.delete(term);
         }
+
         let skipped = if self.bug == Bug::OnlyTheNewestSetIsAsked { self.listed.len() - 1 } else { 0 };
         let sets = self.listed[skipped..].to_vec();
         let check = self.checks.len();
@@ -395,11 +399,13 @@ impl Simulation {
         if !confirms_silence(silent_for, now - check.requested_at, release_delay) {
             return;
         }
+
         check.confirming.insert(witness);
         let confirmed =
             check.sets.iter().all(|set| set.is_confirmed(|member| check.confirming.contains(&host(member))));
         let term = check.term;
         let requested_at = check.requested_at;
+
         if let Some(leader) = self.leading(term).filter(|_| confirmed || bug == Bug::OneConfirmationIsEnough) {
             leader.confirmed = Some(requested_at);
             if requested_at >= leader.last_seen + release_delay {
@@ -432,6 +438,7 @@ impl Simulation {
                     now if now == MASTERS_DOWN + 20_000 => (0..MASTERS).for_each(|host| self.restart_agent(host)),
                     _ => {}
                 }
+
                 self.leader_tick();
                 self.node_tick();
                 self.after(TICK, Event::Tick);
@@ -497,6 +504,7 @@ impl Simulation {
             }
             Event::RequestGrant { .. } | Event::Grant { .. } | Event::Listed { .. } | Event::InUse(_) => {}
         }
+
         if self.tracker.lease().admits(self.granted_epoch, self.clock(NODE))
             && self.running_in.replace(self.granted_epoch).is_none()
         {
@@ -509,6 +517,7 @@ impl Simulation {
         while let Some(((at, _), event)) = self.events.pop_first().filter(|((at, _), _)| *at <= end) {
             self.now = at;
             self.handle(event);
+
             if self.running_in.is_some() && self.own_pod != self.pod {
                 return Err(format!("at {at} ms the pod runs although it was reassigned"));
             }
@@ -519,6 +528,7 @@ impl Simulation {
                 return Err(format!("at {at} ms the node calls Renew although its heartbeats are acknowledged"));
             }
         }
+
         if self.last_reassigned < CUT_OFF {
             Err("the pod of a lost node was not reassigned in time".to_owned())
         } else {
@@ -552,9 +562,9 @@ fn the_simulation_finds_each_injected_bug() {
         (Bug::NoFallback, "frozen although"),
         (Bug::HeartbeatsRenewNothing, "calls Renew although"),
     ] {
-        let found = (0..SEEDS)
+        let failing_seed = (0..SEEDS)
             .find(|seed| Simulation::new(*seed, SMALL_CLUSTER, bug).run().is_err_and(|error| error.contains(expected)));
-        println!("{bug:?}: seed {}", found.unwrap_or_else(|| panic!("{bug:?} is not found")));
+        println!("{bug:?}: seed {}", failing_seed.unwrap_or_else(|| panic!("{bug:?} is not found")));
     }
 }
 

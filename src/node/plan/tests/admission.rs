@@ -30,6 +30,7 @@ fn admit_last(specs: &[Value]) -> String {
 fn rejects_pod_exceeding_allocatable() {
     let cpu = |cpu: &str| with_requests(json!({ "cpu": cpu }));
     let limit = i64::MAX.to_string();
+
     assert_eq!(admit_last(&[cpu("1500m"), cpu("500m")]), "taken");
     assert_eq!(
         admit_last(&[cpu("1500m"), cpu("501m")]),
@@ -41,12 +42,14 @@ fn rejects_pod_exceeding_allocatable() {
             "OutOfmemory: Node didn't have enough resource: memory, requested: {limit}, used: 0, capacity: 1073741824"
         )
     );
+
     assert_eq!(admit_last(&[cpu("3"), cpu("0")]), "taken", "a zero request always fits");
     assert_eq!(
         admit_last(&[with_requests(json!({"example.com/card": "1"}))]),
         "taken",
         "resources that the node does not list are not checked"
     );
+
     let idle = || with_requests(json!({}));
     assert_eq!(admit_last(&[idle(), idle(), idle()]), "taken");
     assert!(admit_last(&[idle(), idle(), idle(), idle()]).starts_with("OutOfpods: "));
@@ -57,6 +60,7 @@ fn rejects_conflicting_host_port() {
     let web = || with_port(json!({"containerPort": 80, "hostPort": 8080}));
     let conflict = "NodePorts: Predicate NodePorts failed: node(s) didn't have free ports for the requested pod ports";
     assert_eq!(admit_last(&[web(), web()]), conflict);
+
     for (port, expected) in [
         (json!({"containerPort": 80, "hostPort": 8081}), "taken"),
         (json!({"containerPort": 80, "hostPort": 8080, "protocol": "UDP"}), "taken"),
@@ -65,8 +69,10 @@ fn rejects_conflicting_host_port() {
     ] {
         assert_eq!(admit_last(&[web(), with_port(port.clone())]), expected, "{port}");
     }
+
     let at = |ip: &str| with_port(json!({"containerPort": 80, "hostPort": 8080, "hostIP": ip}));
     assert_eq!(admit_last(&[at("10.0.0.1"), at("10.0.0.2")]), "taken");
+
     let mut host = with_port(json!({"containerPort": 8080}));
     host["hostNetwork"] = json!(true);
     assert_eq!(admit_last(&[web(), host]), conflict);
@@ -98,6 +104,7 @@ fn a_no_execute_taint_rejects_api_pods_that_do_not_tolerate_it() {
         let result = admit(&pod, &PodFootprint::from_pod(&pod), &[], &serde_json::from_value(node).unwrap());
         result.err().map(|rejection| rejection.reason)
     };
+
     for (toleration, admitted) in [
         (json!({"operator": "Exists"}), true),
         (json!({"key": "k", "value": "v"}), true),
@@ -109,6 +116,7 @@ fn a_no_execute_taint_rejects_api_pods_that_do_not_tolerate_it() {
         let expected = (!admitted).then(|| "TaintToleration".to_owned());
         assert_eq!(reason("NoExecute", toleration.clone(), "api"), expected, "{toleration}");
     }
+
     assert_eq!(reason("NoSchedule", json!({"key": "other"}), "api"), None);
     assert_eq!(reason("NoExecute", json!({"key": "other"}), "http"), None, "static pods are exempt");
 }

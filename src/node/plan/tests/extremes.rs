@@ -71,6 +71,7 @@ impl Generator {
     fn container(&mut self, name: &str) -> Value {
         let divisor = self.quantity();
         let amount = json!({"resourceFieldRef": {"resource": "limits.memory", "divisor": divisor}});
+
         json!({
             "name": name, "image": "a", "resources": self.resources(),
             "livenessProbe": self.probe(), "readinessProbe": self.probe(), "startupProbe": self.probe(),
@@ -90,6 +91,7 @@ impl Generator {
         if self.0.random() {
             init["restartPolicy"] = json!("Always");
         }
+
         let medium = self.pick(&["", "Memory"]);
         let mut json = json!({
             "metadata": {"name": "p", "namespace": "ns", "uid": "u"},
@@ -102,6 +104,7 @@ impl Generator {
                 "volumes": [{"name": "v", "emptyDir": {"medium": medium, "sizeLimit": self.quantity()}}],
             },
         });
+
         if self.0.random() {
             json["metadata"]["deletionTimestamp"] = json!("2026-01-01T00:00:00Z");
             json["metadata"]["deletionGracePeriodSeconds"] = json!(self.int64());
@@ -112,6 +115,7 @@ impl Generator {
                 "containerStatuses": [{"name": "c", "image": "a", "imageID": "", "ready": true, "restartCount": restarts,
                     "containerID": "raftsman://x"}]});
         }
+
         serde_json::from_value(json).unwrap()
     }
 
@@ -120,6 +124,7 @@ impl Generator {
         let grace = self.int64();
         let mut state = prepared(&["i", "c", "d"]);
         let failed = Retry { failures: u32::MAX, ..Retry::next(None, now, "x", String::new()) };
+
         for name in ["i", "c", "d"] {
             let container_state = state.container_mut(name);
             container_state.crash_streak = self.pick(&[0, 1, u32::MAX]);
@@ -131,6 +136,7 @@ impl Generator {
                 state.images.insert(name.to_owned(), ImageState::Failed(failed.clone()));
             }
         }
+
         state.volumes = self.pick(&[
             VolumeState::Absent,
             VolumeState::Ready,
@@ -140,6 +146,7 @@ impl Generator {
         state.sandbox_error = self.pick(&[None, Some(failed.clone())]);
         state.removal_error = self.pick(&[None, Some(failed)]);
         state.terminating_since = self.pick(&[None, Some(jiff::Timestamp::MIN), Some(jiff::Timestamp::MAX)]);
+
         state
     }
 }
@@ -149,6 +156,7 @@ fn exercise(generator: &mut Generator) {
     let state = generator.worker_state();
     let attempt = generator.pick(&[0, 1, u32::MAX - 1, u32::MAX]);
     let end = generator.pick(&[1, 1000, 1 << 40]);
+
     let runs = match generator.0.random_range(0..4) {
         0 => None,
         1 => Some(vec![]),
@@ -156,10 +164,12 @@ fn exercise(generator: &mut Generator) {
         _ => Some(vec![running("i", attempt, 0)]),
     };
     let observed = runs.map(sandbox);
+
     let orphan = generator.0.random();
     let now = generator.pick(&[at(0), at(1 << 30), jiff::Timestamp::MIN, jiff::Timestamp::MAX]);
     let observed = observed.as_ref();
     let state = &state;
+
     let input = PlanInput {
         pod: &pod,
         orphan,
@@ -172,8 +182,10 @@ fn exercise(generator: &mut Generator) {
         host_ips: IP.into(),
         now,
     };
+
     assert!(plan(&input).actions.len() < 100);
     status(&input);
+
     let facts =
         DownwardInfo { host_ips: IP.into(), pod_ips: Vec::new(), memory: 1 << 30, allocatable: Default::default() };
     let resolver = DnsSettings { cluster: IP, domain: "cluster.local".to_owned(), host: String::new() };
@@ -181,16 +193,19 @@ fn exercise(generator: &mut Generator) {
     resources::pod_limits(&pod);
     host_ports(&pod, &[IP]);
     volumes::empty_dir_limits(&pod);
+
     let node =
         json!({"status": {"allocatable": {"cpu": generator.quantity(), "memory": generator.quantity(), "pods": "3"}}});
     let claim = PodFootprint::from_pod(&pod);
     let _ = admit(&pod, &claim, &[&claim, &claim], &serde_json::from_value(node).unwrap());
+
     for (_, container) in Containers::iter(&pod) {
         resources::limits(&pod, container, 1 << 30);
         let image = ResolvedImage { id: String::new(), digest: String::new(), config: Default::default() };
         // The environment is too large for any process, and is rejected before it is built.
         assert!(environment(&pod, container, &ObjectCache::default(), &Default::default(), &facts).is_err());
         let _ = container_spec(&pod, container, attempt, &image, &Default::default(), Default::default(), &facts);
+
         let field = container.env.as_ref().unwrap().last().unwrap().value_from.as_ref().unwrap();
         let _ = resource_field(&pod, Some(container), field.resource_field_ref.as_ref().unwrap(), &facts);
         for probe in [&container.liveness_probe, &container.readiness_probe, &container.startup_probe] {

@@ -38,6 +38,7 @@ pub(super) fn summarize(plan: &Plan) -> Vec<String> {
             PodAction::MarkTerminal { reason, .. } => format!("end {reason}"),
         })
         .collect();
+
     lines.extend(plan.wake_at.map(|wake| format!("wake {}", wake.duration_since(at(0)).as_secs())));
     lines
 }
@@ -51,11 +52,14 @@ fn new_pod_is_set_up_step_by_step() {
     let pod = simple_pod("Always");
     let mut state = PodWorkerState::new(at(0));
     assert_eq!(plan_summary(&pod, None, &state, 0), ["volumes"]);
+
     state.volumes = VolumeState::Ready;
     assert_eq!(plan_summary(&pod, None, &state, 0), ["root"]);
+
     let mut bare = sandbox(vec![]);
     bare.addresses.clear();
     assert_eq!(plan_summary(&pod, Some(&bare), &state, 0), ["network", "image c"]);
+
     state.images.insert("c".to_owned(), ImageState::InProgress);
     state.attached = true;
     assert_eq!(plan_with(vec![], &state, &pod, 0), [""; 0]);
@@ -99,6 +103,7 @@ fn crash_backoff_grows() {
         let mut state = prepared(&["c"]);
         state.container_mut("c").crash_streak = streak;
         let runs = || vec![exited("c", 7, 0, 5, 1)];
+
         if wait > 0 {
             assert_eq!(plan_with(runs(), &state, &pod, 5), ["say BackOff".to_owned(), format!("wake {}", 5 + wait)]);
             state.emitted_events.insert(("c".to_owned(), "BackOff".to_owned(), 7));
@@ -130,12 +135,15 @@ fn new_image_or_resources_reset_backoff() {
         pod(json!({"containers": [{"name": "c", "image": image, "resources": {"limits": {"memory": memory}}}]}))
     };
     let container = |pod: &Pod| pod.spec.as_ref().unwrap().containers[0].clone();
+
     let crashing = with("app:1", "10Mi");
     let mut state = prepared(&["c"]);
     state.container_mut("c").crash_streak = 9;
     state.container_mut("c").backoff_key = Some(BackoffKey::of(&container(&crashing)));
+
     let observed = sandbox(vec![exited("c", 7, 0, 5, 1)]);
     assert_eq!(plan_summary(&crashing, Some(&observed), &state, 5), ["say BackOff", "wake 261"]);
+
     let newest = instances(Some(&observed), &state, "c").remove(0);
     for changed in [with("app:2", "10Mi"), with("app:1", "20Mi")] {
         assert_eq!(plan_summary(&changed, Some(&observed), &state, 5), ["start c 8"]);
@@ -173,6 +181,7 @@ fn init_containers_run_in_order_and_sidecars_keep_running() {
     }));
     let state = prepared(&["i1", "side", "i2", "c", "d"]);
     let mut runs = vec![];
+
     let mut step = |more: Option<ContainerStatus>, expected: &[&str]| {
         if let Some(more) = more {
             runs.retain(|run: &ContainerStatus| run.name != more.name);
@@ -180,6 +189,7 @@ fn init_containers_run_in_order_and_sidecars_keep_running() {
         }
         assert_eq!(plan_with(runs.clone(), &state, &pod, 9), expected);
     };
+
     step(None, &["start i1 0"]);
     step(Some(running("i1", 0, 0)), &[]);
     step(Some(exited("i1", 0, 0, 1, 0)), &["start side 0"]);
@@ -187,6 +197,7 @@ fn init_containers_run_in_order_and_sidecars_keep_running() {
     step(Some(exited("i2", 0, 1, 2, 0)), &["start c 0", "start d 0"]);
     step(Some(running("c", 0, 2)), &["start d 0"]);
     step(Some(running("d", 0, 2)), &[]);
+
     // A sidecar that exits is restarted; it is stopped once the main containers finish.
     step(Some(exited("side", 0, 1, 3, 1)), &["start side 1"]);
     step(Some(running("side", 1, 3)), &[]);
@@ -201,17 +212,22 @@ fn container_waits_for_previous_post_start_hook() {
         "initContainers": [{"name": "side", "image": "a", "restartPolicy": "Always", "lifecycle": hook}],
         "containers": [{"name": "c", "image": "a", "lifecycle": hook}, {"name": "d", "image": "a"}, {"name": "e", "image": "a"}],
     }));
+
     let mut state = prepared(&["side", "c", "d", "e"]);
     state.container_mut("side").pending_post_start = Some(0);
     let mut runs = vec![running("side", 0, 0)];
     assert_eq!(plan_with(runs.clone(), &state, &pod, 1), [""; 0]);
+
     state.container_mut("side").pending_post_start = None;
     assert_eq!(plan_with(runs.clone(), &state, &pod, 2), ["start c 0"]);
+
     runs.push(running("c", 0, 2));
     state.container_mut("c").pending_post_start = Some(0);
     assert_eq!(plan_with(runs.clone(), &state, &pod, 3), [""; 0]);
+
     state.container_mut("c").pending_post_start = None;
     assert_eq!(plan_with(runs.clone(), &state, &pod, 4), ["start d 0", "start e 0"]);
+
     let mut early = prepared(&["d", "e"]);
     early.images.insert("c".to_owned(), ImageState::InProgress);
     assert_eq!(
@@ -219,16 +235,19 @@ fn container_waits_for_previous_post_start_hook() {
         [""; 0],
         "they wait while the first container's image is pulled"
     );
+
     early.pull_errors.insert("c".to_owned(), Retry::next(None, at(0), "ErrImagePull", String::new()));
     assert_eq!(
         plan_with(vec![running("side", 0, 0)], &early, &pod, 2),
         ["start d 0", "start e 0"],
         "they do not wait once its pull has failed"
     );
+
     // A failed hook blocks later containers until its instance has exited.
     state.container_mut("c").pending_post_start = Some(0);
     state.container_mut("c").unhealthy = Some((0, "FailedPostStartHook".to_owned(), None));
     assert_eq!(plan_with(runs.clone(), &state, &pod, 4), ["stop c 30"]);
+
     runs.retain(|run| run.name != "c");
     runs.push(exited("c", 0, 2, 5, 137));
     assert_eq!(plan_with(runs, &state, &pod, 6), ["start c 1"], "the container with a hook starts first again");
@@ -240,18 +259,22 @@ fn ephemeral_container_runs_once_without_affecting_pod() {
     let mut pod = pod(json!({"containers": [{"name": "c", "image": "a", "resources": {"limits": limits}}]}));
     let class = |pod: &Pod| crate::plan::status(&input(pod, None, &prepared(&[]), 0)).qos_class;
     let before = class(&pod);
+
     let ephemeral = json!([{"name": "look", "image": "a", "targetContainerName": "c"}]);
     pod.spec.as_mut().unwrap().ephemeral_containers = Some(serde_json::from_value(ephemeral).unwrap());
     crate::plan::normalize_pod(&mut pod);
+
     let state = prepared(&["c", "look"]);
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 1), ["start look 0"]);
     let finished = || vec![running("c", 0, 0), exited("look", 0, 1, 2, 3)];
     assert_eq!(plan_with(finished(), &state, &pod, 3), [""; 0], "it must not restart");
+
     let reported = crate::plan::status(&input(&pod, Some(&sandbox(finished())), &state, 3));
     assert_eq!((reported.phase.as_deref(), class(&pod)), (Some("Running"), before));
     let ready = reported.conditions.unwrap().into_iter().find(|condition| condition.type_ == "Ready").unwrap();
     assert_eq!(ready.status, "True");
     assert_eq!(reported.container_statuses.unwrap().len(), 1);
+
     let ephemeral_status = &reported.ephemeral_container_statuses.unwrap()[0];
     assert_eq!(ephemeral_status.state.as_ref().unwrap().terminated.as_ref().unwrap().exit_code, 3);
 }
@@ -292,17 +315,20 @@ fn failed_pull_backs_off() {
 fn repeated_pull_failure_shows_error_then_backoff() {
     let pod = simple_pod("Always");
     let mut state = prepared(&[]);
+
     let fail = |last: Option<&Retry>, now| {
         Retry::next_with_delay(last, at(now), "ErrImagePull", String::new(), crate::plan::pull_delay)
     };
     let mut last = fail(None, 0);
     let mut now = 0;
+
     let shown = |state: &PodWorkerState, now: u64| {
         let observed = sandbox(vec![]);
         let status = crate::plan::status(&input(&pod, Some(&observed), state, now));
         let container_state = status.container_statuses.unwrap()[0].state.clone().unwrap();
         container_state.waiting.unwrap().reason.unwrap()
     };
+
     // Seconds in `ErrImagePull`, and seconds of the whole backoff.
     for (error, wait) in [(1, 10), (10, 20), (10, 40), (10, 80), (10, 160), (10, 300), (10, 300)] {
         state.images.insert("c".to_owned(), ImageState::Failed(last.clone()));
@@ -311,6 +337,7 @@ fn repeated_pull_failure_shows_error_then_backoff() {
         assert_eq!(plan_with(vec![], &state, &pod, now + error)[0], "say BackOff");
         assert_ne!(plan_with(vec![], &state, &pod, now + wait - 1), ["image c"]);
         assert_eq!(plan_with(vec![], &state, &pod, now + wait), ["image c"]);
+
         now += wait;
         last = fail(Some(&last), now);
     }
@@ -369,6 +396,7 @@ fn fenced_pod_runs_only_with_grant() {
         granted_epoch: granted,
         ..prepared(&["c"])
     };
+
     for (case, fence, admitted, runs, requested, granted, expected) in [
         ("no valid lease", fence(None, 0), 0, vec![], None, None, vec![]),
         ("not yet synced", fence(Some(2), 1), 0, vec![], None, None, vec![]),
@@ -385,6 +413,7 @@ fn fenced_pod_runs_only_with_grant() {
         observed.fence = status(admitted);
         let pod = simple_pod("Always");
         let state = state(requested, granted);
+
         let input = PlanInput { fence, ..input(&pod, Some(&observed), &state, 0) };
         assert_eq!(summarize(&plan(&input)), expected, "{case}");
     }
@@ -411,18 +440,22 @@ fn init_containers_rerun_in_new_sandbox() {
             {"name": "i", "image": "a"}, {"name": "s", "image": "a", "restartPolicy": "Always"}],
             "containers": [{"name": "c", "image": "a"}]}))
     };
+
     let before = || vec![exited("i", 0, 0, 1, 0), exited("s", 0, 1, 50, 137), exited("c", 0, 2, 50, 137)];
     let rebuilt = |containers| PodStatus { sandbox_created_at: Some(system_time(49)), ..sandbox(containers) };
     let state = prepared(&["i", "s", "c"]);
     let plan =
         |policy: &str, runs: Vec<ContainerStatus>| plan_summary(&build(policy), Some(&rebuilt(runs)), &state, 60);
+
     for policy in ["Always", "OnFailure"] {
         assert_eq!(plan(policy, before()), ["start i 1"], "{policy}");
     }
     assert_eq!(plan("Never", before()), [""; 0], "the main container will not run again");
+
     let mut runs = before();
     runs.push(running("i", 1, 60));
     assert_eq!(plan("Always", runs.clone()), [""; 0]);
+
     runs.pop();
     runs.push(exited("i", 1, 60, 61, 0));
     assert_eq!(
@@ -430,8 +463,10 @@ fn init_containers_rerun_in_new_sandbox() {
         ["start s 1"],
         "in order, as the first time"
     );
+
     runs.push(running("s", 1, 62));
     assert_eq!(plan_summary(&build("Always"), Some(&rebuilt(runs)), &state, 62), ["start c 1"]);
+
     // In the same sandbox, init containers do not run again.
     assert_eq!(plan_summary(&build("Always"), Some(&sandbox(before())), &state, 60), ["start s 1", "start c 1"]);
 }
@@ -442,6 +477,7 @@ fn changed_image_replaces_instance() {
         run.image = image.to_owned();
         run
     };
+
     for policy in ["Always", "OnFailure", "Never"] {
         let pod = simple_pod(policy);
         let mut state = prepared(&["c"]);
@@ -451,6 +487,7 @@ fn changed_image_replaces_instance() {
             [""; 0],
             "instances from earlier versions record no image"
         );
+
         let input = sandbox(vec![with_image("app:0", running("c", 0, 0))]);
         let plan = plan(&crate::plan::fixture::input(&pod, Some(&input), &state, 5));
         let [PodAction::Stop { grace, message, cause, .. }] = plan.actions.as_slice() else {
@@ -460,6 +497,7 @@ fn changed_image_replaces_instance() {
             (grace.as_secs(), message.as_str(), *cause),
             (30, "Container c definition changed, will be restarted", crate::plan::StopCause::Replaced)
         );
+
         state.container_mut("c").replaced = Some(0);
         state.container_mut("c").crash_streak = 9;
         let stopped = || vec![with_image("app:0", exited("c", 0, 0, 5, 143))];

@@ -54,12 +54,14 @@ fn limits_change_without_restart() {
     let observed = started(&old);
     let mut state = prepared(&[]);
     assert_eq!(plan(&input(&old, Some(&observed), &state, 1)).actions, []);
+
     state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
     let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
     let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
     let limits = &resize.containers["c"];
     assert_eq!((limits.cpu_quota, limits.memory, actions.len()), (Some(150_000), Some(32 << 20), 1));
     assert_eq!((resize.pod.cpu_quota, resize.pod.memory), (Some(150_000), Some(32 << 20)));
+
     let reported = |observed: &ObservedPod, state: &crate::plan::PodWorkerState| {
         let status = serde_json::to_value(status(&input(&new, Some(observed), state, 2))).unwrap();
         let container = &status["containerStatuses"][0];
@@ -68,9 +70,11 @@ fn limits_change_without_restart() {
     };
     let text = str::to_owned;
     assert_eq!(reported(&observed, &state), (vec![text("PodResizeInProgress -")], text("1500m"), text("1")));
+
     state.resize_error = Some(Retry::next(None, at(2), "Error", "it uses more".to_owned()));
     assert_eq!(resizes(&plan(&input(&new, Some(&observed), &state, 2)).actions).len(), 0, "the retry is not due yet");
     assert_eq!(reported(&observed, &state).0, ["PodResizeInProgress Error"]);
+
     state.resize_error = None;
     assert_eq!(reported(&started(&new), &state), (vec![], text("1500m"), text("1500m")));
 }
@@ -84,6 +88,7 @@ fn an_init_container_is_resized_while_it_runs() {
         spec.containers[0].name = "later".to_owned();
         pod
     };
+
     let observed = started(&as_init("32Mi"));
     let memory = prepared(&[]);
     let actions = plan(&input(&as_init("64Mi"), Some(&observed), &memory, 1)).actions;
@@ -97,6 +102,7 @@ fn container_restarts_if_resize_policy_requires() {
     let new = sized("1", "32Mi", "RestartContainer");
     let observed = started(&old);
     let state = prepared(&[]);
+
     let actions = plan(&input(&new, Some(&observed), &state, 1)).actions;
     let stop = |action: &PodAction| match action {
         PodAction::Stop { message, cause: StopCause::Replaced, .. } => Some(message.clone()),
@@ -104,6 +110,7 @@ fn container_restarts_if_resize_policy_requires() {
     };
     assert_eq!(actions.iter().filter_map(stop).collect::<Vec<_>>(), ["Container c resize requires restart"]);
     assert!(resizes(&actions).is_empty(), "the pod must not shrink before the restart: {actions:?}");
+
     let more = sized("2", "128Mi", "RestartContainer");
     let actions = plan(&input(&more, Some(&observed), &state, 1)).actions;
     assert_eq!(resizes(&actions)[0].pod.memory, Some(128 << 20), "the pod must grow for the next instance");
@@ -123,10 +130,12 @@ fn allocation_is_recovered_from_status() {
     let new = sized("2", "64Mi", "NotRequired");
     let mut stored = new.clone();
     stored.status = Some(status(&input(&old, Some(&started(&old)), &prepared(&[]), 1)));
+
     assert!(
         Allocation::from_status(&stored) == Allocation::from_spec(&old)
             && Allocation::from_status(&new) == Allocation::from_spec(&new)
     );
+
     let stored = Arc::new(stored);
     let allocated = Allocation::from_spec(&old).apply_to(&stored);
     assert_eq!(allocated.spec, old.spec);
@@ -144,11 +153,13 @@ fn resize_is_limited_by_node_allocatable() {
         admit_resize(&claim("1"), &claim(cpu), &[&claim("2")], &node)
             .map_err(|(reason, message)| format!("{}: {message}", reason.as_str()))
     };
+
     assert_eq!(resize_to("2"), Ok(()));
     let deferred = "Deferred: Node didn't have enough resource: cpu, requested: 3000, used: 2000, capacity: 4000";
     assert_eq!(resize_to("3"), Err(deferred.to_owned()));
     let infeasible = "Infeasible: Node didn't have enough capacity: cpu, requested: 5000, capacity: 4000";
     assert_eq!(resize_to("5"), Err(infeasible.to_owned()));
+
     let full = admit_resize(&claim("3"), &claim("2"), &[&claim("4")], &node);
     assert_eq!(full, Ok(()), "shrinking is always admitted");
 }
@@ -161,6 +172,7 @@ fn pending_resize_sets_condition_and_emits_event() {
     let pending =
         PendingResize { reason: ResizeReason::Deferred, message: "no room".to_owned(), requested: "{}".to_owned() };
     state.resizing = ResizeState { pending: Some(pending), allocated: None };
+
     let input = input(&pod, Some(&observed), &state, 1);
     assert_eq!(conditions(&serde_json::to_value(status(&input)).unwrap()), ["PodResizePending Deferred"]);
     let actions = plan(&input).actions;
@@ -184,9 +196,11 @@ fn pod_level_resize_reaches_containers_without_limits_and_the_status() {
     let observed = started(&old);
     let mut state = prepared(&[]);
     state.status = Some(status(&input(&old, Some(&observed), &state, 1)));
+
     let actions = plan(&input(&new, Some(&observed), &state, 2)).actions;
     let [resize] = resizes(&actions)[..] else { panic!("{actions:?}") };
     assert_eq!((resize.pod.memory, resize.containers["c"].memory), (Some(32 << 20), Some(32 << 20)));
+
     let reported = |observed: &ObservedPod| json!(status(&input(&new, Some(observed), &state, 2)));
     let during = reported(&observed);
     let after = reported(&started(&new));

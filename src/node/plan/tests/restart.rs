@@ -82,25 +82,30 @@ fn restart_all_pod() -> Pod {
 fn restart_all_kills_containers_and_restarts_them_in_order() {
     let pod = restart_all_pod();
     let state = prepared(&ALL);
+
     let restart_status = |runs: &[ContainerStatus]| {
         let status = serde_json::to_value(status(&input(&pod, Some(&sandbox(runs.to_vec())), &state, 1000))).unwrap();
         let conditions = status["conditions"].as_array().unwrap();
         let restarting = conditions.iter().find(|condition| condition["type"] == "AllContainersRestarting").unwrap();
         (restarting["status"] == "True", status["containerStatuses"][1]["state"]["waiting"]["reason"].clone())
     };
+
     let mut runs = vec![exited("init", 0, 0, 1, 0), running("side", 0, 2), running("a", 0, 3), running("b", 0, 3)];
     assert_eq!((outcome(&pod, &runs, &state).as_str(), restart_status(&runs).0), ("Running", false));
+
     runs[2] = exited("a", 0, 3, 10, 42);
     assert_eq!(
         (outcome(&pod, &runs, &state).as_str(), restart_status(&runs).0),
         ("Running, stop side 0, stop b 0", true)
     );
+
     runs[1] = exited("side", 0, 2, 11, 137);
     runs[3] = exited("b", 0, 3, 11, 137);
     assert_eq!(outcome(&pod, &runs, &state), "Running, start init 1");
     runs.push(running("init", 1, 12));
     assert_eq!(outcome(&pod, &runs, &state), "Running");
     assert_eq!(restart_status(&runs), (false, json!("RestartingAllContainers")));
+
     runs[4] = exited("init", 1, 12, 13, 0);
     assert_eq!(outcome(&pod, &runs, &state), "Running, start side 1");
     runs.push(running("side", 1, 14));

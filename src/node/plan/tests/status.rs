@@ -13,10 +13,10 @@ fn status_json(pod: &Pod, runs: Vec<ContainerStatus>, worker_state: &PodWorkerSt
 
 fn condition(status: &Value, kind: &str) -> String {
     let all = status["conditions"].as_array().unwrap();
-    let found = all.iter().find(|condition| condition["type"] == kind).unwrap();
-    match found["reason"].as_str() {
-        Some(reason) => format!("{} {reason}", found["status"].as_str().unwrap()),
-        None => found["status"].as_str().unwrap().to_owned(),
+    let matching = all.iter().find(|condition| condition["type"] == kind).unwrap();
+    match matching["reason"].as_str() {
+        Some(reason) => format!("{} {reason}", matching["status"].as_str().unwrap()),
+        None => matching["status"].as_str().unwrap().to_owned(),
     }
 }
 
@@ -80,6 +80,7 @@ fn fenced_pod_gets_start_time_with_first_grant() {
         let fence = FenceState { fenced: true, lease_epoch: Some(2), synced_epoch: 2 };
         status(&PlanInput { fence, ..input(pod, Some(&observed), &worker_state, 0) }).start_time.is_some()
     };
+
     assert_eq!((has_start_time(&pod, 0), has_start_time(&pod, 2)), (false, true));
     let mut started = pod.clone();
     started.status = Some(serde_json::from_value(json!({"startTime": "1970-01-12T13:46:40Z"})).unwrap());
@@ -122,22 +123,26 @@ fn waiting_state_has_reason() {
         state(&status_json(&pod, vec![], &worker_state, 0)),
         &json!({"waiting": {"reason": "ContainerCreating"}})
     );
+
     let retry = Retry::next_with_delay(None, at(0), "ErrImagePull", "not found".to_owned(), crate::plan::pull_delay);
     worker_state.images.insert("c".to_owned(), ImageState::Failed(retry));
     assert_eq!(
         state(&status_json(&pod, vec![], &worker_state, 0)),
         &json!({"waiting": {"reason": "ErrImagePull", "message": "not found"}})
     );
+
     let text = "Back-off pulling image \"app:1\": ErrImagePull: not found";
     assert_eq!(
         state(&status_json(&pod, vec![], &worker_state, 2)),
         &json!({"waiting": {"reason": "ImagePullBackOff", "message": text}})
     );
+
     worker_state.images.clear();
     let retry = Retry::next(None, at(0), "CreateContainerConfigError", "secret \"s\" not found".to_owned());
     worker_state.container_mut("c").create_error = Some(retry);
     let expected = json!({"waiting": {"reason": "CreateContainerConfigError", "message": "secret \"s\" not found"}});
     assert_eq!(state(&status_json(&pod, vec![], &worker_state, 0)), &expected);
+
     let reported = status_json(&pod, vec![], &worker_state, 0);
     assert_eq!(condition(&reported, "Ready"), "False ContainersNotReady");
     let ready = reported["conditions"].as_array().unwrap().iter().find(|c| c["type"] == "Ready").unwrap();
@@ -177,6 +182,7 @@ fn a_rejected_pod_shows_its_own_reason() {
     let mut worker_state = PodWorkerState::new(at(0));
     worker_state.status = Some(compute(&worker_state));
     worker_state.terminal = Some(("SysctlForbidden".to_owned(), "why".to_owned()));
+
     // The result is the same when the status is recomputed.
     for _ in 0..2 {
         let now = compute(&worker_state);
@@ -194,12 +200,15 @@ fn containers_wait_for_their_init_containers() {
     let initializing = json!({"waiting": {"reason": "PodInitializing"}});
     let reported = status_json(&pod, vec![], &prepared(&[]), 1);
     assert_eq!((&reported["initContainerStatuses"][0]["state"], state(&reported)), (&initializing, &initializing));
+
     let reported = status_json(&pod, vec![running("i", 0, 0)], &prepared(&[]), 1);
     assert_eq!(reported["phase"], "Pending");
     assert_eq!(state(&reported), &initializing);
     assert_eq!(condition(&reported, "Initialized"), "False ContainersNotInitialized");
+
     let reported = status_json(&pod, vec![exited("i", 0, 0, 1, 0)], &prepared(&[]), 2);
     assert_eq!(state(&reported), &initializing, "even after all init containers have completed");
+
     let reported = status_json(&pod, vec![exited("i", 0, 0, 1, 0), running("c", 0, 1)], &prepared(&[]), 2);
     assert_eq!((reported["phase"].as_str(), condition(&reported, "Ready")), (Some("Running"), "True".to_owned()));
     assert_eq!(reported["initContainerStatuses"][0]["ready"], true);
@@ -223,12 +232,14 @@ fn container_is_not_started_until_post_start_finishes() {
     let pod = pod(json!({"containers": [{"name": "c", "image": "a", "lifecycle": hook}]}));
     let mut worker_state = prepared(&[]);
     worker_state.container_mut("c").pending_post_start = Some(0);
+
     let reported = status_json(&pod, vec![running("c", 0, 0)], &worker_state, 1);
     assert_eq!(
         (&reported["phase"], state(&reported)),
         (&json!("Pending"), &json!({"waiting": {"reason": "ContainerCreating"}}))
     );
     assert_eq!(reported["containerStatuses"][0]["ready"], false);
+
     worker_state.container_mut("c").pending_post_start = None;
     let reported = status_json(&pod, vec![running("c", 0, 0)], &worker_state, 1);
     assert_eq!((&reported["phase"], condition(&reported, "Ready")), (&json!("Running"), "True".to_owned()));
@@ -262,8 +273,10 @@ fn transition_times_stay_while_nothing_changes() {
     let mut worker_state = prepared(&[]);
     let observed = sandbox(vec![running("c", 0, 0)]);
     worker_state.status = Some(status(&input(&pod, Some(&observed), &worker_state, 10)));
+
     let later = status(&input(&pod, Some(&observed), &worker_state, 99));
     assert_eq!(Some(&later), worker_state.status.as_ref());
+
     let ended = sandbox(vec![exited("c", 0, 0, 100, 1)]);
     let after = serde_json::to_value(status(&input(&pod, Some(&ended), &worker_state, 100))).unwrap();
     let since = |kind: &str| {
@@ -296,6 +309,7 @@ fn no_final_phase_is_reported_while_a_container_runs() {
         (Some("Running"), "False PodFailed".to_owned())
     );
     assert_eq!(status_json(&simple_pod("Always"), vec![exited("c", 0, 0, 6, 143)], &evicted, 6)["phase"], "Failed");
+
     let job = pod(json!({"restartPolicy": "Never", "containers": [{"name": "c", "image": "a"}],
         "initContainers": [{"name": "s", "image": "a", "restartPolicy": "Always"}]}));
     for (sidecar, phase) in [(running("s", 0, 0), "Running"), (exited("s", 0, 0, 6, 143), "Succeeded")] {
@@ -337,6 +351,7 @@ fn container_without_a_process_is_ready_only_while_it_is_replaced() {
         observed.ready = has_supervisor;
         status(&input(&pod, Some(&observed), &state, 5)).container_statuses.unwrap()[0].ready
     };
+
     assert!(ready(0, Some(0), true));
     assert!(!ready(0, None, true), "the container exited on its own");
     assert!(!ready(1, Some(0), true), "an earlier instance was replaced");

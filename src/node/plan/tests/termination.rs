@@ -12,16 +12,20 @@ fn deletion_stops_removes_and_reports() {
     pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(10)));
     pod.metadata.deletion_grace_period_seconds = Some(7);
     let mut state = prepared(&["c"]);
+
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 10), ["stop c 7"]);
     state.container_mut("c").stop = Some(PendingStop { attempt: 0, kill_at: at(17) });
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 11), [""; 0]);
+
     // A shorter grace later on is honoured.
     pod.metadata.deletion_grace_period_seconds = Some(0);
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 11), ["stop c 0"]);
+
     assert_eq!(plan_with(vec![exited("c", 0, 0, 12, 143)], &state, &pod, 12), ["remove"]);
     assert_eq!(plan_summary(&pod, None, &state, 12), ["remove"]);
     state.emitted_events.insert(sandbox_removed_key());
     assert_eq!(plan_summary(&pod, None, &state, 12), ["gone"]);
+
     state.terminating_since = Some(at(12));
     assert_eq!(
         plan_summary(&pod, None, &state, 12),
@@ -29,6 +33,7 @@ fn deletion_stops_removes_and_reports() {
         "the pod stays visible briefly for the client that deleted it"
     );
     assert_eq!(plan_summary(&pod, None, &state, 13), ["gone"]);
+
     state.removal_error = Some(Retry::next(None, at(12), "x", String::new()));
     assert_eq!(plan_summary(&pod, None, &state, 13), ["remove"]);
 }
@@ -80,12 +85,15 @@ fn finished_pod_is_released_after_terminal_phase_is_stored() {
     let runs = running("c", 0, 0);
     let mut state = prepared(&[]);
     assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), [""; 0], "the terminal phase is not stored yet");
+
     pod.status = Some(serde_json::from_value(json!({"phase": "Succeeded"})).unwrap());
     assert_eq!(plan_with(vec![runs], &state, &pod, 9), ["stop c 30"]);
     assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), ["release"]);
+
     state.release_error = Some(Retry::next(None, at(9), "x", String::new()));
     assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 9), ["wake 9"]);
     assert_eq!(plan_with(vec![ended.clone()], &state, &pod, 10), ["release"]);
+
     let released = PodStatus { released: true, ready: false, ..sandbox(vec![ended]) };
     assert_eq!(
         plan_summary(&pod, Some(&released), &PodWorkerState::new(at(0)), 11),
@@ -93,6 +101,7 @@ fn finished_pod_is_released_after_terminal_phase_is_stored() {
         "released only once, even by a new agent"
     );
     assert_eq!(plan_summary(&pod, Some(&released), &state, 11), ["release"], "a failed unmount is retried");
+
     let fence = FenceState { fenced: true, lease_epoch: Some(2), synced_epoch: 2 };
     let fenced = PlanInput { fence, ..input(&pod, Some(&released), &state, 11) };
     assert_eq!(summarize(&plan(&fenced)), ["release"], "a released pod needs no grant");
@@ -107,19 +116,23 @@ fn sidecars_get_remaining_grace_period() {
     let mut state = prepared(&[]);
     let side = || vec![running("s1", 0, 0), running("s2", 0, 0)];
     let all = || [side(), vec![running("c", 0, 0)]].concat();
+
     assert_eq!(plan_with(all(), &state, &pod, 0), ["stop c 20"]);
     state.terminating_since = Some(at(0));
     assert_eq!(plan_with(side(), &state, &pod, 15), ["stop s2 5"]);
+
     let deadline = at(20).checked_add(jiff::SignedDuration::from_millis(3)).unwrap();
     state.container_mut("s2").stop = Some(PendingStop { attempt: 0, kill_at: deadline });
     assert_eq!(plan_with(side(), &state, &pod, 15), [""; 0], "the stop is in progress");
     assert_eq!(plan_with(side(), &state, &pod, 19), [""; 0]);
+
     state.container_mut("s2").stop = None;
     assert_eq!(
         plan_with(vec![running("s1", 0, 0)], &state, &pod, 20),
         ["stop s1 2"],
         "the minimum grace period applies"
     );
+
     pod.metadata.deletion_grace_period_seconds = Some(0);
     assert_eq!(
         plan_with(vec![running("s1", 0, 0)], &state, &pod, 20),

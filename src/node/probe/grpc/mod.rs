@@ -38,11 +38,13 @@ async fn call_health(address: SocketAddr, service: &str) -> Result<u64, String> 
     let connect_error = |error: tonic::transport::Error| {
         format!("error: failed to connect service at \"{address}\": {}", error_chain(&error))
     };
+
     let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(connect_error)?;
     let channel =
         endpoint.user_agent("kube-probe/1.36").map_err(connect_error)?.connect().await.map_err(connect_error)?;
     let mut client = Grpc::new(channel);
     client.ready().await.map_err(connect_error)?;
+
     let method = http::uri::PathAndQuery::from_static(METHOD);
     match client.unary(Request::new(service.to_owned()), method, HealthCodec).await {
         Ok(status) => Ok(status.into_inner()),
@@ -122,12 +124,14 @@ fn get_varint(from: &mut impl Buf) -> Option<u64> {
         if !from.has_remaining() {
             return None;
         }
+
         let byte = from.get_u8();
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Some(value);
         }
     }
+
     None
 }
 
@@ -149,11 +153,13 @@ fn decode_status(mut from: impl Buf) -> Option<u64> {
             5 => 4,
             _ => return None,
         };
+
         if from.remaining() < skip {
             return None;
         }
         from.advance(skip);
     }
+
     Some(status)
 }
 

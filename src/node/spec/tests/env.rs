@@ -23,8 +23,10 @@ fn object_cache() -> ObjectCache {
         json["metadata"] = json!({"name": name, "namespace": namespace});
         cache.put(resource, &(namespace.to_owned(), name.to_owned()), &serde_json::to_vec(&json).unwrap()).unwrap();
     };
+
     put("configmaps", "ns", "map", json!({"data": {"A": "1", "B": "2", "no=name": "x"}}));
     put("secrets", "ns", "safe", json!({"data": {"PASS": "aHVzaA=="}}));
+
     put(
         "services",
         "ns",
@@ -40,6 +42,7 @@ fn object_cache() -> ObjectCache {
         "kubernetes",
         json!({"spec": {"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]}}),
     );
+
     cache
 }
 
@@ -74,6 +77,7 @@ fn sources_come_first_and_variables_override() {
         json!({}),
     )
     .unwrap();
+
     for (name, value) in [
         ("P_A", "1"),
         ("P_B", "over 1"),
@@ -86,6 +90,7 @@ fn sources_come_first_and_variables_override() {
     ] {
         assert_eq!(env.get(name), Some(value), "{name}");
     }
+
     assert_eq!(env.get("OPTIONAL"), None);
     assert_eq!(env.get("MY_SQL_SERVICE_HOST"), None);
     assert_eq!(env.skipped, [("ConfigMap ns/map".to_owned(), vec!["P_no=name".to_owned()])]);
@@ -97,6 +102,7 @@ fn services_of_the_namespace_are_linked() {
         {"name": "URL", "value": "jdbc://$(MY_SQL_SERVICE_HOST):$(MY_SQL_SERVICE_PORT)"},
         {"name": "MY_SQL_PORT", "value": "mine"}]});
     let env = build_env(container, json!({"enableServiceLinks": true})).unwrap();
+
     for (name, value) in [
         ("URL", "jdbc://10.96.0.7:3306"),
         ("MY_SQL_SERVICE_HOST", "10.96.0.7"),
@@ -113,6 +119,7 @@ fn services_of_the_namespace_are_linked() {
     ] {
         assert_eq!(env.get(name), Some(value), "{name}");
     }
+
     assert!(env.variables.iter().all(|(name, _)| !name.starts_with("HEADLESS") && !name.starts_with("FAR")));
 }
 
@@ -148,6 +155,7 @@ fn formats_downward_fields_and_resources() {
     let container =
         json!({"name": "c", "resources": {"limits": {"cpu": "1500m", "memory": "100Mi"}, "requests": {"cpu": "250m"}}});
     let pod = pod(container, json!({}));
+
     for (path, expected) in [
         ("metadata.name", "p"),
         ("metadata.namespace", "ns"),
@@ -163,6 +171,7 @@ fn formats_downward_fields_and_resources() {
     ] {
         assert_eq!(field(&pod, path, &downward_info()).unwrap(), expected, "{path}");
     }
+
     for (resource, divisor, expected) in [
         ("limits.cpu", "0", "2"),
         ("limits.cpu", "1m", "1500"),
@@ -175,6 +184,7 @@ fn formats_downward_fields_and_resources() {
             serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
         assert_eq!(resource_field(&pod, None, &selector, &downward_info()).unwrap(), expected, "{resource} {divisor}");
     }
+
     let unlimited = serde_json::from_value(json!({"name": "free"})).unwrap();
     let selector = serde_json::from_value(json!({"resource": "limits.memory", "divisor": "1Gi"})).unwrap();
     assert_eq!(
@@ -191,6 +201,7 @@ fn variables_come_from_files_unless_optional_and_absent() {
         let env = json!([{"name": "X", "valueFrom": {"fileKeyRef": selector}}, {"name": "Y", "value": "<$(X)>"}]);
         build_env(json!({"name": "c", "env": env}), json!({})).map(|env| env.get("Y").unwrap().to_owned())
     };
+
     assert_eq!(value("env", "A", false).unwrap(), "<1>");
     for (path, key, reason) in [
         ("other", "A", "not found"),

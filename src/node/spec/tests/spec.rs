@@ -20,6 +20,7 @@ fn resolv_conf_follows_dns_policy() {
     let containers = json!([{"name": "c"}]);
     let cluster = "search ns.svc.cluster.local svc.cluster.local cluster.local corp.example\nnameserver 10.96.0.10\noptions ndots:5\n";
     let host = "search corp.example\nnameserver 9.9.9.9\noptions edns0\n";
+
     for (spec, expected) in [
         (json!({"containers": containers}), cluster),
         (json!({"containers": containers, "dnsPolicy": "Default"}), host),
@@ -69,12 +70,15 @@ fn limits_are_in_the_kernels_units() {
         json!({"limits": {"cpu": "500m", "memory": "128Mi"}, "requests": {"cpu": "250m", "memory": "64Mi"}});
     let pod = pod(json!({"containers": [{"name": "c", "resources": resources}, {"name": "d"}]}));
     let containers = &pod.spec.as_ref().unwrap().containers;
+
     let limits = resources::limits(&pod, &containers[0], 1 << 30);
     assert_eq!((limits.cpu_shares, limits.cpu_quota, limits.memory), (Some(256), Some(50_000), Some(128 << 20)));
     assert_eq!(limits.oom_score_adj, Some(938));
+
     let none = resources::limits(&pod, &containers[1], 1 << 30);
     assert_eq!((none.cpu_shares, none.cpu_quota, none.memory, none.oom_score_adj), (Some(2), None, None, Some(999)));
     assert_eq!(resources::pod_limits(&pod), (Some(256), None, None));
+
     for (class, request, expected) in [
         (QosClass::Guaranteed, 1, -997),
         (QosClass::BestEffort, 0, 1000),
@@ -94,7 +98,9 @@ fn applies_pod_level_resources() {
             {"name": "d"},
         ],
     }));
+
     assert_eq!(resources::pod_limits(&shared), (Some(1024), Some(200_000), Some(512 << 20)));
+
     let containers = &shared.spec.as_ref().unwrap().containers;
     let [own, none] = [0, 1].map(|at| resources::limits(&shared, &containers[at], 1 << 30));
     assert_eq!((own.cpu_shares, own.cpu_quota, own.memory), (Some(256), Some(200_000), Some(128 << 20)));
@@ -102,6 +108,7 @@ fn applies_pod_level_resources() {
     // One container requests 64 of the 256 MiB; the rest is split between both.
     assert_eq!((own.oom_score_adj, none.oom_score_adj), (Some(844), Some(907)));
     assert_eq!(resources::qos(&shared), QosClass::Burstable);
+
     let whole = json!({"cpu": "1", "memory": "1Gi"});
     let whole = json!({"resources": {"limits": whole, "requests": whole}, "containers": [{"name": "c"}]});
     assert_eq!(resources::qos(&pod(whole)), QosClass::Guaranteed);
@@ -141,9 +148,9 @@ fn strict_policy_omits_image_groups() {
     let strict = |policy: Value| {
         let context = json!({"supplementalGroups": [7], "fsGroup": 8, "supplementalGroupsPolicy": policy});
         let pod = pod(json!({"securityContext": context, "containers": [{"name": "c"}]}));
-        let found = security(&pod, &pod.spec.as_ref().unwrap().containers[0]).unwrap();
-        assert_eq!(found.supplemental_groups, [7, 8]);
-        found.strict_groups
+        let settings = security(&pod, &pod.spec.as_ref().unwrap().containers[0]).unwrap();
+        assert_eq!(settings.supplemental_groups, [7, 8]);
+        settings.strict_groups
     };
     assert_eq!([strict(json!("Strict")), strict(json!("Merge")), strict(Value::Null)], [true, false, false]);
 }
@@ -155,6 +162,7 @@ fn only_namespaced_sysctls_are_allowed() {
         spec[host_flag] = json!(true);
         pod_spec(&pod(spec), "n1", None, &resolver(), false).map(|spec| spec.sysctls).map_err(|error| error.0)
     };
+
     for (name, host_flag, allowed) in [
         ("net.core.somaxconn", "hostIPC", true),
         ("net/ipv4/ip_unprivileged_port_start", "hostIPC", true),
@@ -182,6 +190,7 @@ fn only_namespaced_sysctls_are_allowed() {
 fn sysctl_names_keep_dot_in_interface_name() {
     let with_sysctl =
         |name: &str| pod(json!({"containers": [], "securityContext": {"sysctls": [{"name": name, "value": "1"}]}}));
+
     for (name, normalized) in [
         ("net/ipv4/conf/eth0.100/forwarding", "net.ipv4.conf.eth0/100.forwarding"),
         ("net.ipv4.conf.eth0/100.forwarding", "net.ipv4.conf.eth0/100.forwarding"),
@@ -193,6 +202,7 @@ fn sysctl_names_keep_dot_in_interface_name() {
         let spec = pod_spec(&with_sysctl(name), "n1", None, &resolver(), false).unwrap();
         assert_eq!(spec.sysctls, [(normalized.to_owned(), "1".to_owned())], "{name}");
     }
+
     let allowed_unsafe_sysctls = Some(vec!["net/ipv4/conf/eth0.100/*".to_owned()]);
     let config = raftsman_config::KubeletConfig { allowed_unsafe_sysctls, ..Default::default() };
     assert!(crate::spec::unlisted_sysctl(&with_sysctl("net.ipv4.conf.eth0/100.forwarding"), &config).is_none());
@@ -219,15 +229,19 @@ fn hostnames_are_truncated_and_overridden() {
     long.metadata.name = Some(format!("{}-x", "a".repeat(62)));
     assert_eq!(hostname(&long), "a".repeat(62));
     assert_eq!(hostname(&pod(json!({"hostname": "h", "containers": []}))), "h");
+
     let spec =
         pod_spec(&pod(json!({"hostNetwork": true, "containers": []})), "n1", Some(9), &resolver(), false).unwrap();
     assert_eq!((spec.hostname.as_str(), spec.fqdn, spec.pids), ("n1", None, Some(9)));
+
     let sub = pod(json!({"hostname": "h", "subdomain": "s", "containers": []}));
     let spec = pod_spec(&sub, "n1", None, &resolver(), false).unwrap();
     assert_eq!((spec.hostname.as_str(), spec.fqdn.as_deref()), ("h", Some("h.s.ns.svc.cluster.local")));
+
     let named = json!({"hostname": "h", "subdomain": "s", "hostnameOverride": "a.b.example", "containers": []});
     let spec = pod_spec(&pod(named), "n1", None, &resolver(), false).unwrap();
     assert_eq!((spec.hostname.as_str(), spec.fqdn), ("a.b.example", None));
+
     let bad = pod(json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}], "containers": []}));
     assert_eq!(
         pod_spec(&bad, "n1", None, &resolver(), false).unwrap_err().0,

@@ -45,6 +45,7 @@ fn pods(objects: &RwLock<ObjectCache>) -> Vec<String> {
 async fn state_survives_restart_and_secrets_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, ..) = open(dir.path());
+
     desired.connected(&welcome(3), 1);
     desired.put(put("pods", "a", 5));
     desired.put(put("pods", "b", 6));
@@ -57,11 +58,14 @@ async fn state_survives_restart_and_secrets_are_private() {
         revision: 9,
     });
     desired.synced(&Synced { revision: 10 });
+
     let masters = vec!["10.0.0.1:6444".to_owned(), "10.0.0.4:6444".to_owned()];
     desired.update_masters(&MasterList { masters, voters: 1 });
     desired.flush().await;
+
     let mode = std::fs::metadata(dir.path().join("secrets/ns/s")).unwrap().permissions().mode() & 0o777;
     assert_eq!(mode, 0o600);
+
     std::fs::write(dir.path().join("pods/ns/broken"), "{").unwrap();
     let (desired, objects, _events) = open(dir.path());
     assert_eq!(pods(&objects), ["a"]);
@@ -75,23 +79,28 @@ async fn state_survives_restart_and_secrets_are_private() {
 async fn only_a_complete_sync_removes_absent_objects() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, objects, mut events) = open(dir.path());
+
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "a", 1));
     desired.put(put("pods", "b", 2));
     assert!(events.try_recv().is_err(), "changes were published before the sync completed");
+
     desired.synced(&Synced { revision: 2 });
     assert_eq!(events.try_recv().unwrap(), SyncEvent::Changed(vec![Change::Pod(name("a")), Change::Pod(name("b"))]));
     assert_eq!(events.try_recv().unwrap(), SyncEvent::Synced(1));
+
     // An interrupted sync removes nothing.
     desired.disconnected();
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "b", 2));
     desired.disconnected();
     assert_eq!(pods(&objects), ["a", "b"]);
+
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "b", 2));
     desired.synced(&Synced { revision: 4 });
     assert_eq!(pods(&objects), ["b"]);
+
     // A later `Synced` does not remove other objects.
     desired.put(put("pods", "c", 5));
     desired.synced(&Synced { revision: 5 });
@@ -102,11 +111,13 @@ async fn only_a_complete_sync_removes_absent_objects() {
 async fn unknown_pods_survive_restore_until_deleted() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, objects, mut events) = open(dir.path());
+
     desired.connected(&welcome(1), 1);
     desired.put(put("pods", "a", 50));
     desired.put(put("services", "s", 51));
     desired.synced(&Synced { revision: 51 });
     desired.disconnected();
+
     for _ in 0..2 {
         desired.connected(&welcome(2), 1);
         desired.synced(&Synced { revision: 7 });
@@ -114,9 +125,11 @@ async fn unknown_pods_survive_restore_until_deleted() {
     }
     assert_eq!(pods(&objects), ["a"]);
     assert_eq!(objects.read().services().count(), 0);
+
     while events.try_recv().is_ok() {}
     desired.gone("a".to_owned());
     assert!(events.try_recv().is_err(), "an orphaned pod was reported as gone");
+
     desired.connected(&welcome(2), 1);
     desired.delete(Delete {
         resource: "pods".to_owned(),
@@ -162,10 +175,12 @@ async fn a_first_restore_and_a_rollback_keep_unknown_pods() {
 async fn an_interrupted_sync_hides_no_restore_even_across_a_restart() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, ..) = with_pod(dir.path(), 3);
+
     desired.connected(&welcome(7), 1);
     desired.put(put("services", "web", 1000));
     desired.disconnected();
     desired.flush().await;
+
     let (mut desired, objects, mut events) = open(dir.path());
     desired.connected(&welcome(7), 1);
     // The response to a status report may overtake the sync.
@@ -179,6 +194,7 @@ async fn an_interrupted_sync_hides_no_restore_even_across_a_restart() {
 async fn an_orphaned_pod_ends_only_when_its_node_object_names_its_uid() {
     let dir = tempfile::tempdir().unwrap();
     let (mut desired, objects, _events) = with_pod(dir.path(), 0);
+
     desired.connected(&welcome(7), 1);
     desired.synced(&Synced { revision: 1000 });
     desired.delete(Delete {
@@ -187,10 +203,12 @@ async fn an_orphaned_pod_ends_only_when_its_node_object_names_its_uid() {
         name: "a".to_owned(),
         revision: 1001,
     });
+
     for (order, kept) in [("other", true), ("other,a", false)] {
         let annotations = json!({raftsman_api::orphans::REMOVE_PODS_ANNOTATION: order});
         desired.put(object("nodes", "", "n1", json!({"metadata": {"annotations": annotations}})));
         desired.synced(&Synced { revision: 1002 });
+
         let objects = objects.read();
         let left = [objects.pod(&name("a")).is_some(), objects.secret("ns", "s").is_some()];
         assert_eq!((left, objects.freshness.orphaned_pods.len()), ([kept; 2], usize::from(kept)), "{order}");
@@ -205,13 +223,16 @@ async fn volumes_are_current_only_on_the_stream_that_sent_them() {
         let objects = objects.read();
         (objects.freshness.epoch, objects.current_volumes().count())
     };
+
     desired.connected(&welcome(7), 1);
     desired.put(object("persistentvolumes", "", "pv", json!({})));
     assert_eq!(current().0, None);
     desired.synced(&Synced { revision: 1 });
     assert_eq!(current(), (Some(7), 1));
+
     desired.put(object("persistentvolumes", "", "pv", json!({"spec": 3})));
     assert_eq!(current(), (Some(7), 0), "the earlier version of an unreadable volume is stale");
+
     desired.put(object("persistentvolumes", "", "pv", json!({})));
     desired.disconnected();
     assert_eq!(current(), (None, 0));
@@ -228,6 +249,7 @@ async fn a_delete_order_that_returns_with_a_rollback_is_void_also_after_a_restar
         });
         Put { revision, ..object("persistentvolumes", "", "pv", json) }
     };
+
     // The node has seen the volume at revision 40, and the cluster at 50.
     for (ordered_at, revision, void) in [(45, 46, true), (10, 60, true), (55, 60, false)] {
         let dir = tempfile::tempdir().unwrap();
@@ -246,6 +268,7 @@ async fn a_delete_order_that_returns_with_a_rollback_is_void_also_after_a_restar
 #[tokio::test]
 async fn a_recycle_order_counts_only_when_synced_in_its_epoch_and_not_rolled_back() {
     use raftsman_api::volumes::{RECYCLE_EPOCH, SCRUBBED_BY};
+
     let volume = |phase: &str| {
         let json = json!({
             "metadata": {"uid": "v", "annotations": {SCRUBBED_BY: "n1", RECYCLE_EPOCH: "3"}},
@@ -254,20 +277,24 @@ async fn a_recycle_order_counts_only_when_synced_in_its_epoch_and_not_rolled_bac
         });
         object("persistentvolumes", "", "pv", json)
     };
+
     // The node has seen revision 50 of epoch 3.
     for (epoch, revision, current, void) in [(3, 60, true, false), (7, 1000, false, false), (3, 20, true, true)] {
         let dir = tempfile::tempdir().unwrap();
         let (mut desired, objects, _events) = with_pod(dir.path(), 3);
         let is_void = || objects.read().freshness.void_orders.contains("v");
+
         desired.connected(&welcome(epoch), 1);
         desired.put(volume("Released"));
         assert!(!objects.read().has_current_recycle_order("pv"), "the sync is incomplete");
+
         // The full sync, then an unrelated change.
         for revision in [revision, revision + 1] {
             desired.synced(&Synced { revision });
             let is_current = objects.read().has_current_recycle_order("pv");
             assert_eq!((is_current, is_void()), (current, void), "epoch {epoch}, revision {revision}");
         }
+
         desired.put(volume("Failed"));
         desired.synced(&Synced { revision: revision + 2 });
         assert!(!is_void(), "the volume's next order is valid");

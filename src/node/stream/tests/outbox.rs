@@ -24,6 +24,7 @@ fn due(outbox: &Outbox, now: Instant) -> Vec<(String, u64)> {
         });
         true
     });
+
     sent
 }
 
@@ -49,16 +50,19 @@ fn the_newest_report_of_a_pod_is_sent_once_until_it_is_due_again() {
 fn responses_settle_matching_reports() {
     let outbox = Outbox::default();
     let now = Instant::now();
+
     outbox.report(report("a", "1"));
     let (_, old) = due(&outbox, now)[0].clone();
     outbox.report(report("a", "2"));
     // Stale: the report was superseded.
     assert_eq!(outbox.acknowledge(old, "", false, now), None);
+
     let (_, new) = due(&outbox, now)[0].clone();
     let failed = ReportResult { uid: "a".to_owned(), gone: false, grant: None, error: Some("busy".to_owned()) };
     assert_eq!(outbox.acknowledge(new, "busy", false, now), Some(failed));
     assert!(due(&outbox, now).is_empty());
     assert_eq!(summaries(due(&outbox, now + Duration::from_secs(1))), ["a 2"]);
+
     outbox.gone(PodGone { uid: "a".to_owned(), ..PodGone::default() });
     assert_eq!(summaries(due(&outbox, now + Duration::from_secs(1))), ["a gone"]);
     let gone = ReportResult { uid: "a".to_owned(), gone: true, grant: None, error: None };
@@ -74,6 +78,7 @@ fn a_full_stream_loses_nothing() {
     outbox.node("{}".into());
     outbox.report(report("a", "1"));
     outbox.event(EventReport { reason: "E".to_owned(), ..EventReport::default() });
+
     for capacity in 0..3 {
         let mut left = capacity;
         outbox.reconnected();
@@ -83,8 +88,10 @@ fn a_full_stream_loses_nothing() {
             sent
         });
     }
+
     outbox.reconnected();
     assert_eq!(summaries(due(&outbox, now)), ["node", "a 1", "E"]);
+
     outbox.node("{}".into());
     assert!(due(&outbox, now).is_empty());
     outbox.resend_node();

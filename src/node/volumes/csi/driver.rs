@@ -95,11 +95,13 @@ impl Driver {
     pub async fn connect(name: &str, socket: &Path) -> Result<Self, VolumeError> {
         let channel = channel(socket)?;
         let mut client = NodeClient::new(channel.clone());
+
         let info = with_timeout(INFO_TIMEOUT, client.node_get_info(NodeGetInfoRequest {})).await?;
         let info = info.map_err(|status| rpc_error(&status))?;
         if info.node_id.is_empty() {
             return Err(VolumeError(format!("driver {name} returned an empty node ID")));
         }
+
         let response = with_timeout(INFO_TIMEOUT, client.node_get_capabilities(NodeGetCapabilitiesRequest {})).await?;
         let mut capabilities = NodeCapabilities::default();
         for capability in response.map_err(|status| rpc_error(&status))?.capabilities {
@@ -113,6 +115,7 @@ impl Driver {
                 _ => {}
             }
         }
+
         let topology = info.accessible_topology.map(|topology| topology.segments.into_iter().collect());
         Ok(Self {
             name: name.to_owned(),

@@ -128,6 +128,7 @@ impl CsiDrivers {
                 topology_keys: Some(keys).filter(|keys| !keys.is_empty()),
             }
         });
+
         CSINode { spec: CSINodeSpec { drivers: drivers.collect() }, ..CSINode::default() }
     }
 

@@ -36,10 +36,12 @@ impl FakeDriver {
     /// Serves and registers until its task ends.
     pub fn start(kubelet: &KubeletDir) -> (Self, tokio::task::JoinHandle<()>) {
         let driver = Self { kubelet: kubelet.clone(), log: Arc::default() };
+
         let socket = kubelet.remap(Path::new("/var/lib/kubelet/plugins_registry/fake-reg.sock"));
         fs::create_dir_all(socket.parent().unwrap()).unwrap();
         let _ = fs::remove_file(&socket);
         let incoming = UnixListenerStream::new(UnixListener::bind(&socket).unwrap());
+
         let server = tonic::transport::Server::builder()
             .add_service(NodeServer::new(driver.clone()))
             .add_service(RegistrationServer::new(driver.clone()));
@@ -51,9 +53,11 @@ impl FakeDriver {
                     let _ = fs::remove_file(&self.0);
                 }
             }
+
             let _guard = SocketGuard(socket);
             server.serve_with_incoming(incoming).await.unwrap();
         });
+
         (driver, task)
     }
 

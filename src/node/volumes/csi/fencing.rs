@@ -112,6 +112,7 @@ impl CsiDrivers {
         // Read the serial first: the report then includes every change made before it was issued.
         let serial = self.serials.current.load(SeqCst);
         let mut report = VolumeFencingReport { serial, ..VolumeFencingReport::default() };
+
         for (_, record) in self.records.all() {
             let name = CsiVolume::unique_name(&record.driver_name, &record.volume_handle);
             match record.fencing {
@@ -125,6 +126,7 @@ impl CsiDrivers {
                 _ => {}
             }
         }
+
         let initial = VolumeFencingReport { serial: self.serials.first, ..VolumeFencingReport::default() };
         (report != initial).then_some(report)
     }
@@ -190,6 +192,7 @@ impl CsiDrivers {
         let own = self.record(uid, &record.volume);
         let own = own.map_or_else(|| FencingState::initial(volume, fencing.is_fenced), |own| own.fencing);
         let all: Vec<FencingState> = users.iter().filter_map(|(_, user)| user.fencing.clone()).collect();
+
         match plan_mount(own, fencing.is_fenced, &all, &self.lease(fencing.pods.as_ref())) {
             MountPlan::Blocked => Err(shut_down_error()),
             MountPlan::Keep(state) => self.set_state(uid, record, Some(state)),
@@ -233,6 +236,7 @@ impl CsiDrivers {
         for record in self.records.for_pod(uid).into_iter().filter(|record| record.fencing.is_some()) {
             let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
             let Some(record) = self.record(uid, &record.volume) else { continue };
+
             let outcome = match &record.fencing {
                 Some(FencingState::Excluded(reason)) => FencingOutcome::Unfenced(reason.clone()),
                 Some(state) if state.is_shut_down(&self.lease(fencing.pods.as_ref())) => FencingOutcome::ShutDown,
@@ -244,6 +248,7 @@ impl CsiDrivers {
             };
             outcomes.push((record.volume, outcome));
         }
+
         Ok(outcomes)
     }
 
@@ -256,8 +261,9 @@ impl CsiDrivers {
         let users = self.users(record);
         let target = self.kubelet.remap(&record.target_path);
         let inspected_users = users.clone();
-        let found = access(target, move |target| file_system::inspect(target, &inspected_users)).await?;
-        let reason = match found {
+        let inspected = access(target, move |target| file_system::inspect(target, &inspected_users)).await?;
+
+        let reason = match inspected {
             FileSystem::ShutDown => return Ok(FencingOutcome::ShutDown),
             FileSystem::Unsuitable(reason) => reason,
             FileSystem::Exclusive(_) if !fencing.is_fenced => POD_NOT_FENCED.to_owned(),
@@ -282,6 +288,7 @@ impl CsiDrivers {
                 }
             }
         };
+
         self.exclude(&users, &reason, fencing.pods.as_ref()).await?;
         Ok(FencingOutcome::Unfenced(reason))
     }
@@ -296,8 +303,10 @@ impl CsiDrivers {
         for record in self.records.for_pod(uid).into_iter().filter(is_fencing) {
             let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
             let Some(record) = self.record(uid, &record.volume).filter(is_fencing) else { continue };
+
             self.withdraw(uid, &record)?;
             self.store_report().await?;
+
             // No lease has epoch 0, so this state keeps other pods off the file system until it is unmounted.
             let shut_down = Some(FencingState::Registered(Epoch { boot_id: self.boot_id.clone(), number: 0 }));
             if self.unregister(uid, &record, pods).await? {
@@ -307,6 +316,7 @@ impl CsiDrivers {
                 self.set_state(uid, &record, shut_down)?;
             }
         }
+
         Ok(())
     }
 
@@ -356,6 +366,7 @@ impl CsiDrivers {
                 self.exclude(&self.users(&other), &reason, pods).await?;
             }
         }
+
         Ok(())
     }
 
@@ -365,6 +376,7 @@ impl CsiDrivers {
         if fencing.is_empty() {
             return Ok(());
         }
+
         for (uid, record) in &fencing {
             self.withdraw(uid, record)?;
         }
@@ -375,12 +387,14 @@ impl CsiDrivers {
             }
             return Err(error);
         }
+
         for (uid, record) in fencing {
             if !self.unregister(uid, record, pods).await? {
                 return Err(shut_down_error());
             }
             self.set_state(uid, record, Some(FencingState::Excluded(reason.to_owned())))?;
         }
+
         Ok(())
     }
 

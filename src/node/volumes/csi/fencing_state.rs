@@ -121,6 +121,7 @@ mod tests {
         let volume = CsiVolume { fencing_enabled: true, ..CsiVolume::default() };
         assert_eq!(FencingState::initial(&volume, true), Some(FencingState::Pending));
         assert_eq!(FencingState::initial(&CsiVolume::default(), true), None);
+
         let mut unattached = volume.clone();
         unattached.driver_spec.attach_required = Some(false);
         for (volume, pod_is_fenced, expected) in [

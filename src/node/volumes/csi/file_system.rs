@@ -37,9 +37,11 @@ pub(super) fn inspect(target: &Path, users: &[(String, Record)]) -> io::Result<F
         Ok(mount) => mount,
         Err(reason) => return Ok(FileSystem::Unsuitable(reason)),
     };
+
     if raftsman_sys::is_shut_down(&mount_point) {
         return Ok(FileSystem::ShutDown);
     }
+
     let device_number = fs::metadata(&mount_point)?.dev();
     Ok(match device_node(&mount.device, device_number) {
         Some(device) => FileSystem::Exclusive(FencedVolume { mount_point, device, device_number }),
@@ -66,9 +68,11 @@ fn exclusive_mount<'a>(
     let Some(mount) = mount.filter(|mount| mount.root == Path::new("/")) else {
         return Err("it is a directory, not a whole file system".to_owned());
     };
+
     if !SUPPORTED_TYPES.contains(&mount.fs_type.as_str()) {
         return Err(format!("its file system is {}, not ext4 or XFS", mount.fs_type));
     }
+
     match table.iter().find(|other| other.device == mount.device && !belongs_to_volume(&other.point, users)) {
         Some(other) => Err(format!("its file system is also mounted at {}", other.point.display())),
         None => Ok(mount),
@@ -122,6 +126,7 @@ mod tests {
         let staged = format!("/k/plugins/kubernetes.io/csi/d/{}/globalmount/h", sha256_hex(&["h"]));
         let own = || mount("8:16", "/", TARGET, "ext4");
         let other_volume = "/k/pods/a/volumes/kubernetes.io~csi/other/mount";
+
         for (mounts, expected) in [
             (vec![mount("8:16", "/", &staged, "ext4"), own()], None),
             (vec![own(), mount("8:16", "/sub", "/node/pods/a/subpaths/c/0", "ext4")], None),

@@ -23,22 +23,26 @@ pub async fn maintain_volumes(
 ) -> (Vec<VolumeReport>, bool) {
     let mut reports = Vec::new();
     let mut requeue = false;
+
     let volumes = claim::csi_volumes(pod, &cache.read());
     for volume in volumes {
         let result = match &volume.expansion {
             Some(_) => expand(drivers, pods, &volume, pod).await.map(|report| reports.push(report)),
             None => Ok(()),
         };
+
         let needs_republish = volume.driver_spec.requires_republish == Some(true);
         requeue |= needs_republish || result.is_err();
         let result = match result {
             Ok(()) if needs_republish => republish(drivers, pods, &volume, pod, group, tokens).await,
             result => result,
         };
+
         if let Err(error) = result {
             tracing::warn!(volume = volume.name, %error, "failed to expand or republish CSI volume; will retry");
         }
     }
+
     (reports, requeue)
 }
 
@@ -54,6 +58,7 @@ async fn republish(
     let uid = pod.metadata.uid.as_deref().unwrap_or_default();
     let paths = CsiPaths::new(volume, &driver, uid);
     let parameters = volume.context(pod, tokens)?;
+
     let _guard = drivers.lock_volume(&volume.driver, &volume.handle).await;
     drivers.check_mounted(uid, &volume.name, pods)?;
     drivers.publish(&driver, volume, &paths, group, parameters).await.map(drop)
@@ -68,6 +73,7 @@ async fn expand(
 ) -> Result<VolumeReport, VolumeError> {
     let expansion = volume.expansion.clone().ok_or_else(|| VolumeError("no expansion is pending".to_owned()))?;
     let driver = drivers.find(&volume.driver).await?;
+
     if driver.capabilities.expand_volume {
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
         let paths = CsiPaths::new(volume, &driver, uid);
@@ -75,6 +81,7 @@ async fn expand(
         drivers.check_mounted(uid, &volume.name, pods)?;
         driver.expand(volume, &expansion, (paths.staged.as_deref(), &paths.target)).await?;
     }
+
     Ok(VolumeReport {
         name: volume.name.clone(),
         uid: expansion.uid,

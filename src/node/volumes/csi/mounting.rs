@@ -47,7 +47,7 @@ fn create_dir(dir: &Path) -> Result<(), VolumeError> {
 /// Removes the empty directory or file that a driver may leave behind.
 fn remove_mount_point(path: &Path) -> Result<(), VolumeError> {
     let removed = match fs::symlink_metadata(path) {
-        Ok(found) if found.is_dir() => fs::remove_dir(path),
+        Ok(metadata) if metadata.is_dir() => fs::remove_dir(path),
         Ok(_) => fs::remove_file(path),
         Err(error) => Err(error),
     };
@@ -56,6 +56,7 @@ fn remove_mount_point(path: &Path) -> Result<(), VolumeError> {
     {
         return Err(VolumeError::io(path, error));
     }
+
     // The parent was created for this volume; removing it fails harmlessly if it holds anything else.
     let _ = path.parent().map(fs::remove_dir);
     Ok(())
@@ -84,6 +85,7 @@ impl CsiDrivers {
         let uid = context.pod.metadata.uid.as_deref().unwrap_or_default();
         let parameters = volume.context(&context.pod, &context.tokens)?;
         let paths = CsiPaths::new(volume, &driver, uid);
+
         let guard = self.lock_volume(&volume.driver, &volume.handle).await;
         let record = Record {
             driver_name: volume.driver.clone(),
@@ -97,6 +99,7 @@ impl CsiDrivers {
         self.prepare_mount(volume, (uid, &record), fencing).await?;
         let target = self.publish(&driver, volume, &paths, context.fs_group, parameters).await?;
         drop(guard);
+
         self.exclude_aliases(&record, fencing.pods.as_ref()).await?;
         Ok(target)
     }
@@ -115,6 +118,7 @@ impl CsiDrivers {
             create_dir(&self.kubelet.remap(staged))?;
             driver.stage(volume, capability.clone(), staged).await?;
         }
+
         let target = self.kubelet.remap(&paths.target);
         target.parent().map_or(Ok(()), create_dir)?;
         driver.publish(volume, capability, (paths.staged.as_deref(), &paths.target), parameters).await?;
@@ -142,6 +146,7 @@ impl CsiDrivers {
         let _guard = self.lock_volume(&record.driver_name, &record.volume_handle).await;
         driver.unpublish(&record.volume_handle, &record.target_path).await?;
         remove_mount_point(&self.kubelet.remap(&record.target_path))?;
+
         if let Some(staged) = &record.staging_path {
             let shares_staging =
                 |(owner, other): &(String, Record)| owner != uid && other.staging_path.as_ref() == Some(staged);
@@ -150,6 +155,7 @@ impl CsiDrivers {
                 remove_mount_point(&self.kubelet.remap(staged))?;
             }
         }
+
         self.records.remove(uid, &record.volume)?;
         self.notify();
         Ok(())
@@ -161,6 +167,7 @@ impl CsiDrivers {
             if !self.cleanups.lock().insert(uid.clone()) {
                 continue;
             }
+
             let drivers = Arc::clone(self);
             task::spawn(async move {
                 tracing::info!(uid, "tearing down CSI volumes of a deleted pod");

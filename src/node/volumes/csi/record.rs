@@ -59,6 +59,7 @@ impl Records {
         if fs::read(dir.join(RECORD_FILE)).is_ok_and(|existing| existing == json) {
             return Ok(());
         }
+
         fs::create_dir_all(&dir).map_err(failed)?;
         let path = dir.join(RECORD_FILE);
         let temp_path = dir.join(".vol_data.new");
@@ -92,6 +93,7 @@ impl Records {
             )
             .ok()
         };
+
         let mut all: Vec<Record> = entries.filter_map(|entry| read(entry.path().join(RECORD_FILE))).collect();
         all.sort_by(|a, b| a.volume.cmp(&b.volume));
         all

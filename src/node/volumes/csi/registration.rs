@@ -45,8 +45,8 @@ enum SocketState {
 fn sockets(dir: &Path) -> Vec<Socket> {
     let entries = fs::read_dir(dir).into_iter().flatten().flatten();
     let socket = |entry: fs::DirEntry| {
-        let found = entry.metadata().ok().filter(|found| found.file_type().is_socket())?;
-        Some((entry.path(), found.ino(), found.ctime_nsec()))
+        let stat = entry.metadata().ok().filter(|stat| stat.file_type().is_socket())?;
+        Some((entry.path(), stat.ino(), stat.ctime_nsec()))
     };
     entries.filter_map(socket).collect()
 }
@@ -63,12 +63,15 @@ impl CsiDrivers {
         for present in [dir.clone(), self.kubelet.root().join("plugins"), self.kubelet.root().join("pods")] {
             fs::create_dir_all(&present).map_err(|error| VolumeError::io(&present, error))?;
         }
+
         let watch = DirectoryWatch::new(&dir).map_err(|error| VolumeError::io(&dir, error))?;
         let mut states = BTreeMap::<Socket, SocketState>::new();
         let mut registrations = JoinSet::new();
+
         loop {
             let present = sockets(&dir);
             let now = Instant::now();
+
             let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
             for socket in gone {
                 self.devices.plugins.deregister(&socket.0);
@@ -83,12 +86,14 @@ impl CsiDrivers {
                     on_change(&driver);
                 }
             }
+
             for socket in present {
                 let failures = match states.get(&socket) {
                     None => 0,
                     Some(SocketState::Failed(failures, retry_at)) if *retry_at <= now => *failures,
                     Some(_) => continue,
                 };
+
                 states.insert(socket.clone(), SocketState::Registering);
                 let drivers = Arc::clone(self);
                 registrations.spawn_boxed(async move {
@@ -99,9 +104,11 @@ impl CsiDrivers {
                     (socket, failures, result)
                 });
             }
+
             if registrations.is_empty() {
                 self.scanned.send_replace(true);
             }
+
             let retry_at = states.values().filter_map(|states| match states {
                 SocketState::Failed(_, retry_at) => Some(*retry_at),
                 _ => None,
@@ -114,6 +121,7 @@ impl CsiDrivers {
                     if !states.contains_key(&socket) {
                         continue;
                     }
+
                     let state = match result {
                         Ok(Plugin::Devices(name)) => {
                             on_change(&name);
@@ -146,6 +154,7 @@ impl CsiDrivers {
         let rpc_error = |status: tonic::Status| VolumeError(status.message().to_owned());
         let info = timeout(REGISTRATION_TIMEOUT, registrar.get_info(InfoRequest {})).await.map_err(timed_out)?;
         let info = info.map_err(rpc_error)?.into_inner();
+
         let is_supported =
             info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
         let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
@@ -166,13 +175,16 @@ impl CsiDrivers {
         } else {
             Driver::connect(&info.name, &self.kubelet.remap(&endpoint)).await.map(Plugin::Csi)
         };
+
         let error = driver.as_ref().err().map(ToString::to_string).unwrap_or_default();
         if !error.is_empty() && is_first_attempt {
             tracing::warn!(plugin = info.name, error, "failed to register plugin");
         }
+
         let status = RegistrationStatus { plugin_registered: error.is_empty(), error };
         // The registration stands even if this notification fails.
         let _ = timeout(REGISTRATION_TIMEOUT, registrar.notify_registration_status(status)).await;
+
         driver
     }
 }

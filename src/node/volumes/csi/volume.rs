@@ -67,12 +67,12 @@ fn map_or_default(all: Option<&StringMap>) -> StringMap {
 }
 
 fn secret(cache: &ObjectCache, namespace: &str, name: &str) -> Result<StringMap, VolumeError> {
-    let found = cache.secret(namespace, name);
-    let found = found.ok_or_else(|| VolumeError(format!("secret \"{namespace}/{name}\" of the volume not found")))?;
+    let stored = cache.secret(namespace, name);
+    let stored = stored.ok_or_else(|| VolumeError(format!("secret \"{namespace}/{name}\" of the volume not found")))?;
     let text = |(key, value): (&String, &k8s_openapi::ByteString)| {
         (key.clone(), String::from_utf8_lossy(&value.0).into_owned())
     };
-    Ok(found.data.iter().flatten().map(text).collect())
+    Ok(stored.data.iter().flatten().map(text).collect())
 }
 
 fn driver_spec(cache: &ObjectCache, driver: &str) -> CSIDriverSpec {
@@ -85,12 +85,14 @@ fn pending_expansion(volume: &PersistentVolume, claim: &PersistentVolumeClaim) -
     let pending = |condition: &k8s_openapi::api::core::v1::PersistentVolumeClaimCondition| {
         condition.type_ == "FileSystemResizePending" && condition.status == "True"
     };
+
     let state = status.allocated_resource_statuses.as_ref().and_then(|all| all.get("storage")).map(String::as_str);
     if !status.conditions.iter().flatten().any(pending)
         && !matches!(state, Some("NodeResizePending" | "NodeResizeInProgress"))
     {
         return None;
     }
+
     let capacity = volume.spec.as_ref()?.capacity.as_ref()?.get("storage")?.0.clone();
     let bytes = capacity.parse::<Quantity>().ok()?.value();
     Some(Expansion { uid: volume.metadata.uid.clone()?, capacity, bytes })
@@ -112,6 +114,7 @@ impl CsiVolume {
         let source = spec.csi.unwrap_or_default();
         let name = volume.metadata.name.clone().unwrap_or_default();
         let driver_spec = driver_spec(cache, &source.driver);
+
         let publish_context = match cache.attachment(&name).and_then(|attachment| attachment.status.as_ref()) {
             Some(status) if status.attached => map_or_default(status.attachment_metadata.as_ref()),
             _ if driver_spec.attach_required == Some(false) => StringMap::new(),
@@ -122,6 +125,7 @@ impl CsiVolume {
             }
             None => return Err(VolumeError(format!("volume {name:?} is not attached to this node yet"))),
         };
+
         let secrets = |reference: &Option<k8s_openapi::api::core::v1::SecretReference>| match reference {
             Some(secret_ref) => {
                 let text = |field: &Option<String>| field.clone().unwrap_or_default();
@@ -129,6 +133,7 @@ impl CsiVolume {
             }
             None => Ok(StringMap::new()),
         };
+
         Ok(Self {
             handle: source.volume_handle,
             name,
@@ -164,12 +169,14 @@ impl CsiVolume {
                 "volume mode \"Ephemeral\" not supported by driver {driver} (only supports {modes:?}): see its CSIDriver object"
             )));
         }
+
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let publish_secrets = match &source.node_publish_secret_ref {
             Some(reference) => secret(cache, namespace, &reference.name)?,
             None => StringMap::new(),
         };
         let uid = pod.metadata.uid.as_deref().unwrap_or_default();
+
         Ok(Self {
             driver: source.driver.clone(),
             handle: format!("csi-{}", sha256_hex(&[uid, name])),
@@ -213,6 +220,7 @@ impl CsiVolume {
                 volume_mount_group: group,
             })
         };
+
         VolumeCapability {
             access_type: Some(access),
             access_mode: Some(AccessMode { mode: self.access_mode(capabilities) as i32 }),
@@ -249,6 +257,7 @@ impl CsiVolume {
     pub fn context(&self, pod: &Pod, tokens: &IssuedCredentials) -> Result<(StringMap, StringMap), VolumeError> {
         let mut context = self.attributes.clone();
         let mut secrets = self.publish_secrets.clone();
+
         let mut set = |name: &str, value: Option<&str>| {
             context.insert(format!("csi.storage.k8s.io/{name}"), value.unwrap_or_default().to_owned());
         };
@@ -260,6 +269,7 @@ impl CsiVolume {
             set("serviceAccount.name", account);
             set("ephemeral", Some(if self.ephemeral { "true" } else { "false" }));
         }
+
         let mut issued = serde_json::Map::new();
         for token_request in Self::token_requests(&self.driver_spec) {
             let token = match tokens.tokens.get(&token_request) {
@@ -272,12 +282,14 @@ impl CsiVolume {
             let expires_at = raftsman_apimachinery::time::format_seconds(token.expires_at);
             issued.insert(token_request.audience, json!({ "token": token.text, "expirationTimestamp": expires_at }));
         }
+
         if !issued.is_empty() {
             let in_secrets = self.driver_spec.service_account_token_in_secrets == Some(true);
             let all = if in_secrets { &mut secrets } else { &mut context };
             let text = serde_json::Value::Object(issued).to_string();
             all.insert("csi.storage.k8s.io/serviceAccount.tokens".to_owned(), text);
         }
+
         Ok((context, secrets))
     }
 }

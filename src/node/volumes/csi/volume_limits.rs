@@ -18,6 +18,7 @@ impl CsiDrivers {
     pub async fn refresh_volume_limits(&self, cache: &RwLock<ObjectCache>) -> Option<Duration> {
         let drivers: Vec<Arc<Driver>> = self.all();
         let mut next: Option<Duration> = None;
+
         for driver in drivers {
             let Some(period) = period(&driver, cache) else { continue };
             let remaining = period.saturating_sub(driver.refreshed_at.elapsed());
@@ -26,9 +27,11 @@ impl CsiDrivers {
                 let max_volumes = driver.fetch_max_volumes().await.unwrap_or(driver.max_volumes);
                 self.set_max_volumes(&driver, max_volumes);
             }
+
             let remaining = if remaining.is_zero() { period } else { remaining };
             next = Some(next.map_or(remaining, |next| next.min(remaining)));
         }
+
         next
     }
 }

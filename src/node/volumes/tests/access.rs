@@ -52,6 +52,7 @@ fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
     let dir = tempfile::tempdir().unwrap();
     let elsewhere =
         json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "host", "operator": "In", "values": ["n2"]}]}]});
+
     for (path, value, expected) in [
         ("claim.status.phase", json!("Pending"), "is not bound"),
         ("volume.spec.claimRef.uid", json!("another"), "is not bound to claim"),
@@ -65,6 +66,7 @@ fn mounts_only_volumes_bound_to_the_claim_and_on_this_node() {
         let error = mount(dir.path(), &wrong, named_claim(), "a").unwrap_err();
         assert!(error.contains(expected), "{path}: {error}");
     }
+
     assert_eq!(mount(dir.path(), &binding(), named_claim(), "a"), Ok(()));
 }
 
@@ -101,6 +103,7 @@ fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
     let mut pod = pod(json!([{"name": "v", "emptyDir": {"medium": "Memory"}}]));
     let group = serde_json::from_value(json!({"fsGroup": 123})).unwrap();
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().security_context = Some(group);
+
     let paths = set_up(
         &pod,
         &downward_info(),
@@ -112,10 +115,12 @@ fn a_new_sub_path_in_memory_has_the_mode_and_group_that_the_kubelet_gives() {
     )
     .unwrap();
     let _volume = Mounted(paths["v"].clone());
+
     let container = json!({"name": "c", "volumeMounts": [{"name": "v", "mountPath": "/v", "subPath": "new"}]});
     let mounts =
         resolve_mounts(&pod, &serde_json::from_value(container).unwrap(), &paths, dir.path(), |_| None).unwrap();
     let _sub_path = Mounted(mounts[0].source.clone());
+
     let metadata = std::fs::metadata(&mounts[0].source).unwrap();
     assert_eq!((metadata.gid(), metadata.mode() & 0o7777), (123, 0o3777));
 }
@@ -128,10 +133,12 @@ fn a_local_volume_is_mounted_with_its_options() {
     std::fs::create_dir_all(disk.join("data")).unwrap();
     set(&mut binding, "volume.spec.local", json!({"path": disk}));
     set(&mut binding, "volume.spec.mountOptions", json!(["ro,noexec", "nosuid", "discard"]));
+
     let mount_point = Mounted(dir.path().join("pods/a/remote/d"));
     for _ in 0..2 {
         assert_eq!(mount(dir.path(), &binding, named_claim(), "a"), Ok(()));
     }
+
     assert!(mount_point.0.join("data").exists());
     let expected = FsFlags::ST_RDONLY | FsFlags::ST_NOEXEC | FsFlags::ST_NOSUID;
     assert!(statvfs(&mount_point.0).unwrap().flags().contains(expected));
@@ -142,18 +149,21 @@ fn a_local_volume_is_mounted_with_its_options() {
 fn pods_share_the_file_system_of_a_local_block_device() {
     let dir = tempfile::tempdir().unwrap();
     let mut binding = binding();
+
     let image = dir.path().join("image");
     std::fs::File::create(&image).unwrap().set_len(8 << 20).unwrap();
     let losetup = || std::process::Command::new("losetup");
     let attached = losetup().args(["--find", "--show"]).arg(&image).output().unwrap();
     assert!(attached.status.success(), "{attached:?}");
     let device = String::from_utf8(attached.stdout).unwrap().trim().to_owned();
+
     set(&mut binding, "volume.spec.local", json!({"path": device}));
     set(&mut binding, "volume.spec.mountOptions", json!(["noexec,nofail", "errors=remount-ro"]));
     let [first, second] = ["a", "b"].map(|uid| Mounted(dir.path().join("pods").join(uid).join("remote/d")));
     let results = ["a", "a", "b"].map(|uid| mount(dir.path(), &binding, named_claim(), uid));
     // A mounted device is detached after its last unmount.
     assert!(losetup().args(["--detach", &device]).status().unwrap().success());
+
     assert_eq!(results, [Ok(()), Ok(()), Ok(())]);
     std::fs::write(first.0.join("file"), "shared").unwrap();
     assert_eq!(std::fs::read_to_string(second.0.join("file")).unwrap(), "shared");

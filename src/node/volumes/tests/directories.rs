@@ -96,6 +96,7 @@ fn only_a_current_order_for_this_node_deletes() {
         fixture.delete();
         fixture.assert_kept(path);
     }
+
     let syncing = Fixture::new(&[ordered_volume()]);
     let cached = Fixture::new(&[ordered_volume()]);
     syncing.cache.write().freshness.epoch = None;
@@ -128,6 +129,7 @@ fn a_directory_that_is_mounted_in_another_mount_namespace_is_kept_until_that_end
     let fixture = Fixture::new(&[ordered_volume()]);
     let point = fixture.root.path().join("container");
     fs::create_dir(&point).unwrap();
+
     let mut container = Command::new("unshare")
         .args(["--mount", "sh", "-c", r#"mount --bind "$0" "$1" && echo mounted && read -r _"#])
         .args([fixture.directory().join("sub"), point])
@@ -136,12 +138,15 @@ fn a_directory_that_is_mounted_in_another_mount_namespace_is_kept_until_that_end
         .spawn()
         .unwrap();
     let started = BufReader::new(container.stdout.take().unwrap()).lines().next();
+
     let outcomes = fixture.delete();
     // Closes its stdin, which makes it exit.
     container.wait().unwrap();
+
     assert_eq!(started.unwrap().unwrap(), "mounted");
     assert!(outcomes[0].as_ref().unwrap_err().contains("still mounted"));
     fixture.assert_kept("mounted");
+
     assert_eq!(fixture.delete(), [Ok(Deletion::Deleted)]);
 }
 
@@ -166,11 +171,14 @@ fn a_removed_orphan_is_reported_until_it_has_terminated() {
     fixture.cache.write().freshness.orphaned_pods.insert(("ns".to_owned(), "p".to_owned()));
     let directories = &fixture.host.directories;
     directories.pods_with_worker.lock().insert("u".to_owned());
+
     let running = fixture.host.find_orphans(&fixture.cache);
     directories.orphans.lock().clone_from(&running);
     assert_eq!(fixture.host.find_orphans(&fixture.cache), running, "listed once");
+
     let without_pod = Fixture::new(&[]);
     assert_eq!(fixture.host.find_orphans(&without_pod.cache), running);
+
     directories.pods_with_worker.lock().clear();
     let orphans = fixture.host.find_orphans(&without_pod.cache).unwrap();
     assert_eq!((orphans.pods.len(), orphans.directories[0].used_by.as_deref()), (0, None));

@@ -63,6 +63,7 @@ fn read(path: &Path) -> String {
 fn projects_deduplicated_anchors_of_selected_bundles() {
     let dir = tempfile::tempdir().unwrap();
     let cache = RwLock::<ObjectCache>::default();
+
     let block = |text: &str| format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n");
     let bundle = |name: &str, signer: &str, stage: &str, anchors: String| {
         let json =
@@ -71,16 +72,19 @@ fn projects_deduplicated_anchors_of_selected_bundles() {
         let name = (String::new(), name.to_owned());
         cache.write().put(resource, &name, json.to_string().as_bytes()).unwrap();
     };
+
     bundle("a", "x.io/a", "live", format!("Ours:\n{}{}", block("BBBB"), block("AAAA")));
     bundle("b", "x.io/a", "live", block("BBBB"));
     bundle("c", "x.io/a", "next", block("CCCC"));
     bundle("d", "x.io/b", "live", block("DDDD"));
+
     let sources = json!([
         {"clusterTrustBundle": {"signerName": "x.io/a", "labelSelector": {"matchLabels": {"stage": "live"}}, "path": "live"}},
         {"clusterTrustBundle": {"name": "d", "path": "named"}},
         {"clusterTrustBundle": {"signerName": "x.io/a", "optional": true, "path": "unselected"}},
     ]);
     let pod = pod(json!([{"name": "v", "projected": {"sources": sources}}]));
+
     let paths = set_up(
         &pod,
         &downward_info(),
@@ -92,6 +96,7 @@ fn projects_deduplicated_anchors_of_selected_bundles() {
     )
     .unwrap();
     let _volume = Mounted(paths["v"].clone());
+
     let files = ["live", "named", "unselected"].map(|file| read(&paths["v"].join(file)));
     assert_eq!(files, [block("AAAA") + &block("BBBB"), block("DDDD"), String::new()]);
 }
@@ -102,6 +107,7 @@ fn config_map_volume_updates_atomically() {
     let cache = RwLock::default();
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
     let pod = pod(json!([{"name": "v", "configMap": {"name": "map", "defaultMode": 0o600}}]));
+
     let paths = set_up(
         &pod,
         &downward_info(),
@@ -112,13 +118,16 @@ fn config_map_volume_updates_atomically() {
         &unfenced(),
     )
     .unwrap();
+
     let path = &paths["v"];
     assert_eq!((read(&path.join("a")), read(&path.join("b"))), ("1".to_owned(), "2".to_owned()));
     assert_eq!(fs::metadata(path.join("a")).unwrap().permissions().mode() & 0o777, 0o600);
     let version = fs::read_link(path.join("..data")).unwrap();
+
     // Unchanged content keeps the version; changed content replaces it entirely.
     refresh(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
     assert_eq!(fs::read_link(path.join("..data")).unwrap(), version);
+
     put_config_map(&cache, json!({"a": "new", "c": "3"}));
     refresh(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default()).unwrap();
     assert_eq!((read(&path.join("a")), read(&path.join("c"))), ("new".to_owned(), "3".to_owned()));
@@ -131,6 +140,7 @@ fn items_choose_keys_and_paths() {
     let dir = tempfile::tempdir().unwrap();
     let cache = RwLock::default();
     put_config_map(&cache, json!({"a": "1", "b": "2"}));
+
     let items = json!([{"key": "a", "path": "deep/er/file", "mode": 0o400}]);
     let good = pod(json!([{"name": "v", "configMap": {"name": "map", "items": items}}]));
     let paths = set_up(
@@ -143,8 +153,10 @@ fn items_choose_keys_and_paths() {
         &unfenced(),
     )
     .unwrap();
+
     assert_eq!(read(&paths["v"].join("deep/er/file")), "1");
     assert!(!paths["v"].join("b").exists());
+
     for (items, expected) in [
         (json!([{"key": "none", "path": "x"}]), "non-existent config key: none"),
         (json!([{"key": "a", "path": "../x"}]), "invalid path"),
@@ -173,6 +185,7 @@ fn items_choose_keys_and_paths() {
 fn errors_name_missing_or_unsupported_source() {
     let dir = tempfile::tempdir().unwrap();
     let cache = RwLock::default();
+
     for (volume, expected) in [
         (json!({"name": "v", "configMap": {"name": "none"}}), "configmap \"none\" not found"),
         (json!({"name": "v", "secret": {"secretName": "none"}}), "secret \"none\" not found"),
@@ -199,6 +212,7 @@ fn errors_name_missing_or_unsupported_source() {
         .0;
         assert!(error.ends_with(expected) || error.contains(expected), "{error}");
     }
+
     let optional = pod(json!([{"name": "v", "configMap": {"name": "none", "optional": true}}]));
     assert!(
         set_up(
@@ -220,6 +234,7 @@ fn empty_dir_survives_repeated_setup() {
     let cache = RwLock::default();
     let pod = pod(json!([{"name": "v", "emptyDir": {}}, {"name": "d", "downwardAPI": {"items": [
         {"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}]));
+
     let paths = set_up(
         &pod,
         &downward_info(),
@@ -230,12 +245,14 @@ fn empty_dir_survives_repeated_setup() {
         &unfenced(),
     )
     .unwrap();
+
     fs::write(paths["v"].join("kept"), "x").unwrap();
     set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default(), &unfenced())
         .unwrap();
     assert_eq!(read(&paths["v"].join("kept")), "x");
     assert_eq!(read(&paths["d"].join("labels")), "tier=\"web\"");
     assert_eq!(fs::metadata(&paths["v"]).unwrap().permissions().mode() & 0o777, 0o777);
+
     fs::set_permissions(&paths["v"], fs::Permissions::from_mode(0o700)).unwrap();
     set_up(&pod, &downward_info(), dir.path(), &host(dir.path()), &cache, &IssuedCredentials::default(), &unfenced())
         .unwrap();
@@ -262,6 +279,7 @@ fn sub_paths_stay_inside() {
     fs::create_dir(&path).unwrap();
     fs::set_permissions(&path, fs::Permissions::from_mode(0o777)).unwrap();
     symlink("/etc", path.join("out")).unwrap();
+
     let paths = [("v".to_owned(), path.clone())].into();
     let mounted = Mounted(dir.path().join("subpaths/c/0"));
     let mount = |expr: &str| {
@@ -269,6 +287,7 @@ fn sub_paths_stay_inside() {
         let container = serde_json::from_value(container).unwrap();
         resolve_mounts(&Pod::default(), &container, &paths, dir.path(), |name| (name == "N").then(|| "sub".to_owned()))
     };
+
     let good = mount("$(N)/deep").unwrap();
     assert_eq!(good[0].source, mounted.0);
     assert!(good[0].read_only && good[0].source.is_dir());
@@ -277,11 +296,13 @@ fn sub_paths_stay_inside() {
         0o777,
         "inherits the volume's mode"
     );
+
     // The mount is unaffected if the path is later replaced with a symlink.
     fs::write(path.join("sub/deep/file"), "x").unwrap();
     fs::rename(path.join("sub"), path.join("other")).unwrap();
     symlink("/etc", path.join("sub")).unwrap();
     assert_eq!(read(&good[0].source.join("file")), "x");
+
     for bad in ["../x", "out", "out/x", "$(N)/deep"] {
         let error = mount(bad).unwrap_err().0;
         assert!(error.starts_with("failed to prepare subPath"), "{bad}: {error}");
@@ -305,6 +326,7 @@ fn files_of_api_objects_are_never_writable() {
         let pod = pod(json!([volume]));
         let container = &pod.spec.as_ref().unwrap().containers[0];
         let paths = [("v".to_owned(), path.clone())].into();
+
         let mounts = resolve_mounts(&pod, container, &paths, Path::new("/pod"), |_| None).unwrap();
         assert_eq!(mounts[0].read_only, read_only, "{source}");
     }
@@ -319,10 +341,12 @@ fn never_removes_target_of_tampered_data_link() {
         |text: &str| -> Content { [("a".to_owned(), File { data: text.into(), mode: 0o644, user: None })].into() };
     fs::create_dir_all(other.path().join("deep")).unwrap();
     fs::create_dir_all(dir.path().join("kept")).unwrap();
+
     for (number, link) in [other.path().to_str().unwrap(), "../kept", "..", "v/../../kept"].into_iter().enumerate() {
         atomic_writer::write(&path, &content("first"), None).unwrap();
         fs::remove_file(path.join("..data")).unwrap();
         symlink(link, path.join("..data")).unwrap();
+
         let text = number.to_string();
         assert!(atomic_writer::write(&path, &content(&text), None).unwrap());
         assert_eq!(read(&path.join("a")), text);
@@ -367,28 +391,35 @@ fn claim_resolves_to_its_volume() {
             .map(|paths| paths["d"].clone())
             .map_err(|error| error.0)
     };
+
     let cache = RwLock::default();
     assert!(resolve(&cache).unwrap_err().contains("persistentvolumeclaim \"data\" not found"));
+
     let ours = json!({"csi": {"driver": raftsman_api::volumes::LOCAL_PATH, "volumeHandle": "pvc-1"}});
     volume_and_claim(&cache, ours.clone(), false);
     assert!(resolve(&cache).unwrap_err().contains("is not bound"));
+
     volume_and_claim(&cache, ours, true);
     let created = resolve(&cache).unwrap();
     assert_eq!(created, local.join("pvc-1"));
     fs::write(created.join("kept"), "x").unwrap();
     assert_eq!(read(&resolve(&cache).unwrap().join("kept")), "x", "created only once");
+
     let container = json!({"name": "c", "volumeMounts": [{"name": "d", "mountPath": "/d"}]});
     let paths = std::collections::BTreeMap::from([("d".to_owned(), created)]);
     let mounts =
         resolve_mounts(&pod, &serde_json::from_value(container).unwrap(), &paths, dir.path(), |_| None).unwrap();
     assert!(mounts[0].read_only);
+
     let disk = dir.path().join("static");
     for source in [json!({"hostPath": {"path": disk, "type": ""}}), json!({"local": {"path": disk}})] {
         volume_and_claim(&cache, source, true);
         assert_eq!(resolve(&cache).unwrap(), disk);
     }
+
     volume_and_claim(&cache, json!({"rbd": {"monitors": ["m"], "image": "i"}}), true);
     assert!(resolve(&cache).unwrap_err().contains("volume type rbd is not supported"));
+
     let outside = json!({"csi": {"driver": raftsman_api::volumes::LOCAL_PATH, "volumeHandle": "../etc"}});
     volume_and_claim(&cache, outside, true);
     assert!(resolve(&cache).unwrap_err().contains("volumeHandle"));
@@ -412,14 +443,17 @@ fn usage_counts_blocks_once_and_stays_inside() {
     fs::write(other.path().join("large"), vec![1; 1 << 20]).unwrap();
     fs::create_dir_all(dir.path().join("a/b")).unwrap();
     let empty = all(dir.path());
+
     fs::write(dir.path().join("a/b/file"), vec![1; 256 << 10]).unwrap();
     fs::hard_link(dir.path().join("a/b/file"), dir.path().join("again")).unwrap();
     symlink(other.path(), dir.path().join("out")).unwrap();
     // Holes of sparse files do not count.
     fs::File::create(dir.path().join("sparse")).unwrap().set_len(1 << 30).unwrap();
+
     let full = all(dir.path());
     let grown = full.bytes - empty.bytes;
     assert!(full.complete && ((256 << 10)..(300 << 10)).contains(&grown), "{grown}");
+
     let Usage { bytes, .. } = usage(dir.path(), 1000, 1000).unwrap();
     assert!(bytes > 1000, "stops only after exceeding the limit");
     assert!(!usage(dir.path(), u64::MAX, 3).unwrap().complete, "stops at the entry limit");
@@ -434,13 +468,15 @@ fn applies_fs_group_to_claimed_volume() {
     let deep = disk.join("deep");
     let file = disk.join("deep/file");
     let root = disk.clone();
+
     fs::create_dir_all(&deep).unwrap();
     fs::write(&file, "x").unwrap();
     fs::write(other.path().join("far"), "x").unwrap();
     symlink(other.path().join("far"), deep.join("link")).unwrap();
+
     let ownership = |path: &Path| {
-        let found = fs::symlink_metadata(path).unwrap();
-        (found.gid(), found.mode() & 0o7777)
+        let stat = fs::symlink_metadata(path).unwrap();
+        (stat.gid(), stat.mode() & 0o7777)
     };
     let reset = || {
         for (path, mode) in [(&root, 0o755), (&deep, 0o700), (&file, 0o600)] {
@@ -448,6 +484,7 @@ fn applies_fs_group_to_claimed_volume() {
             fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
         }
     };
+
     let cache = RwLock::default();
     volume_and_claim(&cache, json!({"local": {"path": disk}}), true);
     let set_up = |uid: &str, read_only: bool, policy: &str| {
@@ -468,24 +505,31 @@ fn applies_fs_group_to_claimed_volume() {
         )
         .unwrap();
     };
+
     let before = [(0, 0o755), (0, 0o700), (0, 0o600)];
     let applied = [(2000, 0o2775), (2000, 0o2770), (2000, 0o660)];
     let all = || [ownership(&root), ownership(&deep), ownership(&file)];
+
     reset();
     set_up("reader", true, "Always");
     assert_eq!(all(), before, "a read-only mount changes nothing");
+
     set_up("a", false, "Always");
     assert_eq!(all(), applied);
     assert_eq!(ownership(&deep.join("link")).0, 2000);
     assert_eq!(ownership(&other.path().join("far")), (0, 0o644), "a link was followed");
+
     reset();
     set_up("a", false, "Always");
     assert_eq!(all(), before, "applied once per pod, which may have changed the files since");
+
     set_up("b", false, "OnRootMismatch");
     assert_eq!(all(), applied);
+
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
     set_up("c", false, "OnRootMismatch");
     assert_eq!(ownership(&file).1, 0o600, "the root already matches");
+
     let user = json!({"metadata": {"name": "user", "namespace": "ns", "uid": "user"}, "status": {"phase": "Running"},
         "spec": {"containers": [], "volumes": [{"name": "d", "persistentVolumeClaim": {"claimName": "data"}}]}});
     let name = ("ns".to_owned(), "user".to_owned());
@@ -503,6 +547,7 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         tokens: [(TokenRequest { audience: "vault".to_owned(), expiration_seconds: 600 }, token)].into(),
         ..IssuedCredentials::default()
     };
+
     let project = |uid: &str, context: Value, tokens: &IssuedCredentials| {
         let mut pod = pod(json!([{"name": "v", "projected": {"defaultMode": 0o444, "sources": source}}]));
         let mutable = Arc::make_mut(&mut pod);
@@ -511,12 +556,14 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         let cache = RwLock::default();
         let paths =
             set_up(&pod, &downward_info(), &dir, &host(&dir), &cache, tokens, &unfenced()).map_err(|error| error.0)?;
+
         let file = paths["v"].join("deep/token");
-        let found = fs::metadata(&file).unwrap();
+        let stat = fs::metadata(&file).unwrap();
         let text = read(&file);
         let _mounted = Mounted(paths["v"].clone());
-        Ok::<_, String>((text, found.uid(), found.gid(), found.mode() & 0o777))
+        Ok::<_, String>((text, stat.uid(), stat.gid(), stat.mode() & 0o777))
     };
+
     let token =
         || Ok(Token { text: "secret".to_owned(), issued_at: Default::default(), expires_at: Default::default() });
     for (uid, context, owner) in [
@@ -528,6 +575,7 @@ fn token_file_is_restricted_to_pod_user_and_group() {
         let (text, user, group, mode) = project(uid, context, &tokens(token())).unwrap();
         assert_eq!((text.as_str(), (user, group, mode)), ("secret", owner), "{uid}");
     }
+
     let error = project("e", json!({}), &tokens(Err("no master answers".to_owned()))).unwrap_err();
     assert!(error.ends_with("failed to fetch token: no master answers"), "{error}");
 }

@@ -102,7 +102,7 @@ impl Kind for MutatingAdmissionPolicyBinding {
         let mut causes = subdomain("spec.policyName", text_of(&spec.policy_name));
         causes.extend(validate_binding(&spec.param_ref, &spec.match_resources));
         let resources = spec.match_resources.iter();
-        causes.extend(resources.flat_map(|found| rules::forbid_delete(found, "spec.matchResources")));
+        causes.extend(resources.flat_map(|resources| rules::forbid_delete(resources, "spec.matchResources")));
         causes
     }
 
@@ -121,7 +121,9 @@ impl Kind for MutatingAdmissionPolicyBinding {
 
 fn validate_binding(param: &Option<admission::ParamRef>, resources: &Option<admission::MatchResources>) -> Vec<Cause> {
     let mut causes: Vec<Cause> = param.iter().flat_map(|param| validate_param_ref(param, "spec.paramRef")).collect();
-    causes.extend(resources.iter().flat_map(|found| rules::validate_match_resources(found, "spec.matchResources")));
+    causes.extend(
+        resources.iter().flat_map(|resources| rules::validate_match_resources(resources, "spec.matchResources")),
+    );
     causes
 }
 
@@ -138,8 +140,10 @@ fn validate_param_ref(param: &admission::ParamRef, path: &str) -> Vec<Cause> {
     } else if name.is_empty() {
         causes.push(Cause::required(path, "one of name or selector must be specified"));
     }
+
     let at = format!("{path}.parameterNotFoundAction");
     causes.extend(one_of(&at, &param.parameter_not_found_action, &["Allow", "Deny"]));
+
     causes
 }
 
@@ -148,6 +152,7 @@ fn validate_actions(actions: &[String]) -> Vec<Cause> {
     if actions.is_empty() {
         return vec![Cause::required(path, "at least one validation action is required")];
     }
+
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, action) in actions.iter().enumerate() {
@@ -159,9 +164,11 @@ fn validate_actions(actions: &[String]) -> Vec<Cause> {
             causes.push(Cause::duplicate(at, action.as_str()));
         }
     }
+
     if seen.contains("Deny") && seen.contains("Warn") {
         let detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API response and headers serves no purpose)";
         causes.push(Cause::invalid(path, json!(actions), detail));
     }
+
     causes
 }

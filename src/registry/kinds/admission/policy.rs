@@ -146,7 +146,8 @@ impl Kind for MutatingAdmissionPolicy {
         let mut causes = supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES);
         causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
         let constraints = spec.match_constraints.iter();
-        causes.extend(constraints.flat_map(|found| rules::forbid_delete(found, "spec.matchConstraints")));
+        causes.extend(constraints.flat_map(|constraints| rules::forbid_delete(constraints, "spec.matchConstraints")));
+
         let has_params = spec.param_kind.is_some();
         causes.extend(rules::validate_match_conditions(
             spec.match_conditions.as_deref(),
@@ -163,9 +164,10 @@ impl Kind for MutatingAdmissionPolicy {
         if mutations.is_empty() {
             causes.push(Cause::required("spec.mutations", "mutations must contain at least one item"));
         }
-        for (index, found) in mutations.iter().enumerate() {
-            causes.extend(validate_mutation(found, &format!("spec.mutations[{index}]"), &environment));
+        for (index, mutation) in mutations.iter().enumerate() {
+            causes.extend(validate_mutation(mutation, &format!("spec.mutations[{index}]"), &environment));
         }
+
         causes.extend(one_of("spec.reinvocationPolicy", &spec.reinvocation_policy, REINVOCATION_POLICIES));
         causes
     }
@@ -190,20 +192,24 @@ fn validate_params_and_constraints(
     resources: &Option<admission::MatchResources>,
 ) -> Vec<Cause> {
     let mut causes: Vec<Cause> = kind.iter().flat_map(|kind| validate_param_kind(kind, "spec.paramKind")).collect();
+
     let path = "spec.matchConstraints";
     let Some(resources) = resources else {
         causes.push(Cause::required(path, ""));
         return causes;
     };
+
     causes.extend(rules::validate_match_resources(resources, path));
     if resources.resource_rules.as_ref().is_none_or(Vec::is_empty) {
         causes.push(Cause::required(format!("{path}.resourceRules"), ""));
     }
+
     causes
 }
 
 fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let api_version = text_of(&kind.api_version);
     let at = format!("{path}.apiVersion");
     let (group, version_name) = api_version.split_once('/').unwrap_or(("", api_version));
@@ -216,6 +222,7 @@ fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
         if !errors.is_empty() {
             causes.push(Cause::invalid(&at, group, errors.join(",")));
         }
+
         let errors = format::dns_1035_label(version_name);
         if version_name.is_empty() {
             causes.push(Cause::invalid(&at, api_version, "version must be specified"));
@@ -223,6 +230,7 @@ fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
             causes.push(Cause::invalid(&at, version_name, errors.join(",")));
         }
     }
+
     let name = text_of(&kind.kind);
     let at = format!("{path}.kind");
     let errors = format::dns_1035_label(&name.to_lowercase());
@@ -232,6 +240,7 @@ fn validate_param_kind(kind: &admission::ParamKind, path: &str) -> Vec<Cause> {
         let detail = format!("may have mixed case, but should otherwise match: {}", errors.join(","));
         causes.push(Cause::invalid(at, name, detail));
     }
+
     causes
 }
 
@@ -253,6 +262,7 @@ fn define_variables(environment: &mut Environment<'_>, variables: Option<&[admis
             let detail = "must be a valid CEL identifier";
             causes.push(Cause::invalid(at("name"), variable.name.as_str(), detail));
         }
+
         if variable.expression.trim().is_empty() {
             causes.push(Cause::required(at("expression"), "expression is not specified"));
         } else if let Err(error) = environment.define(&variable.name, &variable.expression) {
@@ -261,6 +271,7 @@ fn define_variables(environment: &mut Environment<'_>, variables: Option<&[admis
             let _ = environment.define(&variable.name, "dyn(0)");
         }
     }
+
     causes
 }
 
@@ -274,6 +285,7 @@ fn validate_validations(
         let detail = "validations or auditAnnotations must contain at least one item";
         return ["spec.validations", "spec.auditAnnotations"].map(|path| Cause::required(path, detail)).to_vec();
     }
+
     let mut causes = Vec::new();
     for (index, validation) in validations.iter().enumerate() {
         let at = |field: &str| format!("spec.validations[{index}].{field}");
@@ -282,6 +294,7 @@ fn validate_validations(
         } else {
             causes.extend(expressions::check(environment, &validation.expression, &["bool"], &at("expression")));
         }
+
         for (field, value) in [("messageExpression", &validation.message_expression), ("message", &validation.message)]
         {
             let value = text_of(value);
@@ -293,8 +306,10 @@ fn validate_validations(
                 causes.extend(expressions::check(message_environment, value, &["string"], &at(field)));
             }
         }
+
         causes.extend(supported(&at("reason"), &validation.reason, REASONS));
     }
+
     causes
 }
 
@@ -309,6 +324,7 @@ fn validate_audit_annotations(
         let detail = format!("must not have more than {MAX_AUDIT_ANNOTATIONS} auditAnnotations");
         causes.push(Cause::invalid("spec.auditAnnotations", json!(annotations), detail));
     }
+
     let mut keys = HashSet::new();
     for (index, annotation) in annotations.iter().enumerate() {
         let at = |field: &str| format!("spec.auditAnnotations[{index}].{field}");
@@ -319,6 +335,7 @@ fn validate_audit_annotations(
             let key = format!("{name}/{}", annotation.key);
             causes.extend(invalid_each(&at("key"), &key, format::qualified_name(&key)));
         }
+
         let expression = annotation.value_expression.trim();
         if expression.is_empty() {
             causes.push(Cause::required(at("valueExpression"), "valueExpression is not specified"));
@@ -329,10 +346,12 @@ fn validate_audit_annotations(
             let result_types = ["string", "null_type"];
             causes.extend(expressions::check(environment, expression, &result_types, &at("valueExpression")));
         }
+
         if !keys.insert(&annotation.key) {
             causes.push(Cause::duplicate(at("key"), annotation.key.as_str()));
         }
     }
+
     causes
 }
 
@@ -356,6 +375,7 @@ fn validate_mutation(mutation: &admission::Mutation, path: &str, environment: &E
     let configuration = mutation.apply_configuration.as_ref().map(|configuration| &configuration.expression);
     let patch = ("jsonPatch", patch, "list(JSONPatch)");
     let configuration = ("applyConfiguration", configuration, "Object");
+
     let kind = mutation.patch_type.as_str();
     let (selected, other) = match kind {
         "" => return vec![Cause::required(format!("{path}.patchType"), "")],
@@ -366,6 +386,7 @@ fn validate_mutation(mutation: &admission::Mutation, path: &str, environment: &E
             return vec![Cause::not_supported(format!("{path}.patchType"), kind, &supported_values)];
         }
     };
+
     let mut causes = Vec::new();
     let at = format!("{path}.{}", selected.0);
     match selected.1 {
@@ -378,9 +399,11 @@ fn validate_mutation(mutation: &admission::Mutation, path: &str, environment: &E
             causes.extend(expressions::check(environment, text, &[selected.2], &format!("{at}.expression")));
         }
     }
+
     if other.1.is_some() {
         let detail = format!("must not be specified when patchType is {kind}");
         causes.push(Cause::invalid(format!("{path}.{}", other.0), format!("{{{}}}", other.0), detail));
     }
+
     causes
 }

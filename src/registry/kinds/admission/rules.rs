@@ -43,6 +43,7 @@ pub fn default_resources(object: &mut Value, path: &str) {
 /// Validates `matchConstraints` or `matchResources`.
 pub fn validate_match_resources(resources: &MatchResources, path: &str) -> Vec<Cause> {
     let mut causes = one_of(&format!("{path}.matchPolicy"), &resources.match_policy, MATCH_POLICIES);
+
     for (field, selector) in
         [("namespaceSelector", &resources.namespace_selector), ("objectSelector", &resources.object_selector)]
     {
@@ -52,6 +53,7 @@ pub fn validate_match_resources(resources: &MatchResources, path: &str) -> Vec<C
             Some(selector) => causes.extend(label_selector(selector, &at)),
         }
     }
+
     for (field, rules) in
         [("resourceRules", &resources.resource_rules), ("excludeResourceRules", &resources.exclude_resource_rules)]
     {
@@ -59,6 +61,7 @@ pub fn validate_match_resources(resources: &MatchResources, path: &str) -> Vec<C
             causes.extend(validate_named_rule(named, &format!("{path}.{field}[{index}]")));
         }
     }
+
     causes
 }
 
@@ -83,6 +86,7 @@ fn validate_named_rule(named: &NamedRuleWithOperations, path: &str) -> Vec<Cause
             causes.push(Cause::duplicate(at, name.as_str()));
         }
     }
+
     let rule = RuleWithOperations {
         api_groups: named.api_groups.clone(),
         api_versions: named.api_versions.clone(),
@@ -91,6 +95,7 @@ fn validate_named_rule(named: &NamedRuleWithOperations, path: &str) -> Vec<Cause
         scope: named.scope.clone(),
     };
     causes.extend(self::validate_rule(&rule, path));
+
     causes
 }
 
@@ -114,6 +119,7 @@ pub fn validate_rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
         if values.is_empty() {
             causes.push(Cause::required(&at, ""));
         }
+
         causes.extend(validate_wildcard(values, &at, others));
         for (index, value) in values.iter().enumerate() {
             let at = format!("{at}[{index}]");
@@ -126,6 +132,7 @@ pub fn validate_rule(rule: &RuleWithOperations, path: &str) -> Vec<Cause> {
             }
         }
     }
+
     causes.extend(validate_resources(rule.resources.as_deref().unwrap_or_default(), &format!("{path}.resources")));
     causes.extend(supported(&format!("{path}.scope"), &rule.scope, SCOPES));
     causes
@@ -137,6 +144,7 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
     if resources.is_empty() {
         causes.push(Cause::required(path, ""));
     }
+
     let mut all_subresources = HashSet::new();
     let mut all_resources = HashSet::new();
     for (index, name) in resources.iter().enumerate() {
@@ -145,9 +153,11 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
             causes.push(Cause::required(at, ""));
             continue;
         }
+
         let Some((resource, subresource)) = name.split_once('/') else {
             continue;
         };
+
         for (covered, wildcard) in [
             (all_subresources.contains(resource), format!("{resource}/*")),
             (all_resources.contains(subresource), format!("*/{subresource}")),
@@ -157,6 +167,7 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
                 causes.push(Cause::invalid(&at, name.as_str(), detail));
             }
         }
+
         if subresource == "*" {
             all_subresources.insert(resource);
         }
@@ -164,16 +175,19 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
             all_resources.insert(subresource);
         }
     }
+
     let has = |text: &str| resources.iter().any(|name| name == text);
     if resources.len() > 1 && has("*/*") {
         causes.push(Cause::invalid(path, json!(resources), "if '*/*' is present, must not specify other resources"));
     }
+
     // Upstream checks only the last entry, and so accepts `*` after other resources.
     let last = resources.iter().rfind(|name| !name.is_empty() && !name.contains('/'));
     if has("*") && last.is_some_and(|name| name != "*") {
         let detail = "if '*' is present, must not specify other resources without subresources";
         causes.push(Cause::invalid(path, json!(resources), detail));
     }
+
     causes
 }
 
@@ -181,10 +195,12 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
 pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &str, has_params: bool) -> Vec<Cause> {
     let environment = Environment::for_admission(has_params, true);
     let conditions = conditions.unwrap_or_default();
+
     let mut causes = Vec::new();
     if conditions.len() > MAX_MATCH_CONDITIONS {
         causes.push(Cause::too_many(path, conditions.len(), MAX_MATCH_CONDITIONS));
     }
+
     let mut names = HashSet::new();
     for (index, condition) in conditions.iter().enumerate() {
         let at = format!("{path}[{index}]");
@@ -195,16 +211,19 @@ pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &s
         } else {
             causes.extend(expressions::check(&environment, text, &["bool"], &expression_path));
         }
+
         let name = condition.name.as_str();
         let at = format!("{at}.name");
         if name.is_empty() {
             causes.push(Cause::required(at, ""));
             continue;
         }
+
         causes.extend(invalid_each(&at, name, format::qualified_name(name)));
         if !names.insert(name) {
             causes.push(Cause::duplicate(at, name));
         }
     }
+
     causes
 }

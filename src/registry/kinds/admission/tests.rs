@@ -40,6 +40,7 @@ fn webhooks_get_upstream_defaults_and_bump_generation() {
             "timeoutSeconds": 10, "reinvocationPolicy": "Never",
         })
     );
+
     let mut changed = created.clone();
     changed["webhooks"][0]["timeoutSeconds"] = 5.into();
     assert_eq!(update(&changed, &created, None).unwrap().int("metadata.generation"), Some(2));
@@ -94,6 +95,7 @@ webhooks:
 #[test]
 fn policy_gets_upstream_defaults() {
     let created = create(&yaml(POLICY)).unwrap();
+
     assert_eq!(
         created["spec"],
         json!({
@@ -123,10 +125,12 @@ fn invalid_policies_get_upstream_errors() {
             "spec.auditAnnotations: Required value: validations or auditAnnotations must contain at least one item",
         ],
     );
+
     let mut policy = yaml(POLICY);
     set(&mut policy, "spec.variables", json!([{ "name": "in", "expression": "1" }]));
     set(&mut policy, "spec.validations", json!([{ "expression": "", "message": "a\nb", "reason": "Why" }]));
     set(&mut policy, "spec.auditAnnotations", json!([{ "key": "a b", "valueExpression": "'x'" }]));
+
     let causes = create(&policy).unwrap_err();
     let fields: Vec<&str> = causes.iter().map(|cause| cause.field.as_str()).collect();
     assert_eq!(
@@ -139,6 +143,7 @@ fn invalid_policies_get_upstream_errors() {
             "spec.auditAnnotations[0].key",
         ]
     );
+
     assert_rejected(
         "
 apiVersion: admissionregistration.k8s.io/v1
@@ -156,6 +161,7 @@ spec:
             "spec.reinvocationPolicy: Required value",
         ],
     );
+
     assert_rejected(
         "{apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicyBinding, metadata: {name: b}, spec: {policyName: p, validationActions: [Deny, Warn], paramRef: {name: x, selector: {}}}}",
         &[

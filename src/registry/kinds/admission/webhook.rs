@@ -148,10 +148,12 @@ fn validate_webhooks<'a>(hooks: impl Iterator<Item = &'a admission::ValidatingWe
             &hook.admission_review_versions,
             &format!("{at}.admissionReviewVersions"),
         ));
+
         if !hook.name.is_empty() && !names.insert(&hook.name) {
             causes.push(Cause::duplicate(format!("{at}.name"), hook.name.as_str()));
         }
     }
+
     causes
 }
 
@@ -161,6 +163,7 @@ fn validate_webhook(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Caus
     for (index, rule) in hook.rules.iter().flatten().enumerate() {
         causes.extend(rules::validate_rule(rule, &format!("{path}.rules[{index}]")));
     }
+
     causes.extend(supported(&at("failurePolicy"), &hook.failure_policy, FAILURE_POLICIES));
     causes.extend(supported(&at("matchPolicy"), &hook.match_policy, MATCH_POLICIES));
     match hook.side_effects.as_str() {
@@ -168,17 +171,21 @@ fn validate_webhook(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Caus
         "None" | "NoneOnDryRun" => {}
         other => causes.push(Cause::not_supported(at("sideEffects"), other, &["None", "NoneOnDryRun"])),
     }
+
     if let Some(seconds) = hook.timeout_seconds.filter(|seconds| !(1..=30).contains(seconds)) {
         let detail = "the timeout value must be between 1 and 30 seconds";
         causes.push(Cause::invalid(at("timeoutSeconds"), seconds, detail));
     }
+
     for (field, selector) in
         [("namespaceSelector", &hook.namespace_selector), ("objectSelector", &hook.object_selector)]
     {
         causes.extend(selector.iter().flat_map(|selector| label_selector(selector, &at(field))));
     }
+
     causes.extend(validate_client_config(&hook.client_config, &at("clientConfig")));
     causes.extend(rules::validate_match_conditions(hook.match_conditions.as_deref(), &at("matchConditions"), false));
+
     causes
 }
 
@@ -187,14 +194,17 @@ fn validate_fully_qualified_name(name: &str, path: &str) -> Vec<Cause> {
     if name.is_empty() {
         return vec![Cause::required(path, "")];
     }
+
     let errors = format::dns_subdomain(name);
     if !errors.is_empty() {
         return vec![Cause::invalid(path, name, errors.join(","))];
     }
+
     if name.split('.').count() < 3 {
         let detail = "should be a domain with at least three segments separated by dots";
         return vec![Cause::invalid(path, name, detail)];
     }
+
     Vec::new()
 }
 
@@ -202,6 +212,7 @@ fn validate_review_versions(versions: &[String], path: &str) -> Vec<Cause> {
     if versions.is_empty() {
         return vec![Cause::required(path, &format!("must specify one of {REVIEW_VERSIONS}"))];
     }
+
     let mut causes = Vec::new();
     let mut seen = HashSet::new();
     for (index, version) in versions.iter().enumerate() {
@@ -212,10 +223,12 @@ fn validate_review_versions(versions: &[String], path: &str) -> Vec<Cause> {
         }
         causes.extend(invalid_each(&at, version, format::dns_1035_label(version)));
     }
+
     if !seen.contains("v1") && !seen.contains("v1beta1") {
         let detail = format!("must include at least one of {REVIEW_VERSIONS}");
         causes.push(Cause::invalid(path, json!(versions), detail));
     }
+
     causes
 }
 
@@ -279,11 +292,13 @@ fn validate_url_path(text: &str, path: &str) -> Vec<Cause> {
     if matches!(text, "" | "/") {
         return Vec::new();
     }
+
     let mut causes = Vec::new();
     let rest = text.strip_prefix('/').unwrap_or_else(|| {
         causes.push(Cause::invalid(path, text, "must start with a '/'"));
         text.get(1..).unwrap_or("")
     });
+
     for (index, segment) in rest.strip_suffix('/').unwrap_or(rest).split('/').enumerate() {
         if segment.is_empty() {
             causes.push(Cause::invalid(path, text, format!("segment[{index}] may not be empty")));
@@ -292,5 +307,6 @@ fn validate_url_path(text: &str, path: &str) -> Vec<Cause> {
         let errors = format::dns_subdomain(segment).into_iter();
         causes.extend(errors.map(|detail| Cause::invalid(path, text, format!("segment[{index}]: {detail}"))));
     }
+
     causes
 }

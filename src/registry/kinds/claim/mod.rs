@@ -46,24 +46,29 @@ pub fn validate_spec(spec: Option<&core::PersistentVolumeClaimSpec>, path: &str)
             Cause::required(format!("{path}.resources[storage]"), ""),
         ];
     };
+
     let mut causes = volume::check_access_modes(spec.access_modes.as_deref(), &format!("{path}.accessModes"));
     if let Some(selector) = &spec.selector {
         causes.extend(label_selector(selector, &format!("{path}.selector")));
     }
+
     let at = format!("{path}.resources");
     match spec.resources.as_ref().and_then(|resources| resources.requests.as_ref()?.get("storage")) {
         None => causes.push(Cause::required(format!("{at}[storage]"), "")),
         Some(amount) => causes.extend(volume::validate_positive(&amount.0, &format!("{at}[storage]"))),
     }
+
     if let Some(class) = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.storageClassName"), class, format::dns_subdomain(class)));
     }
+
     causes.extend(volume::validate_volume_mode(&spec.volume_mode, &format!("{path}.volumeMode")));
     causes.extend(data_source::validate(spec, path));
     if let Some(class) = spec.volume_attributes_class_name.as_deref().filter(|class| !class.is_empty()) {
         let at = format!("{path}.volumeAttributesClassName");
         causes.extend(invalid_each(&at, class, format::dns_subdomain(class)));
     }
+
     causes
 }
 
@@ -186,6 +191,7 @@ impl Kind for PersistentVolumeClaim {
         let phase = if object.has("metadata.deletionTimestamp") { "Terminating" } else { object.text("status.phase") };
         let modes = if bound { volume::short_modes(object.list("status.accessModes")) } else { String::new() };
         let capacity = if bound { object.text("status.capacity.storage") } else { "" };
+
         vec![
             columns::name(object),
             phase.into(),

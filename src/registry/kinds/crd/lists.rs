@@ -10,11 +10,14 @@ pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
     let at = |field: &str| format!("{path}.{field}");
     let kind = schema.at(LIST_TYPE).as_str();
     let items = schema.at("items");
+
     if kind != Some("map") && !schema.list(LIST_MAP_KEYS).is_empty() {
         causes.push(Cause::required(at(LIST_TYPE), &format!("must be map if {LIST_MAP_KEYS} is non-empty")));
     }
+
     let Some(kind) = kind else { return };
     causes.extend(require_type(schema, path, "array", &format!("if {LIST_TYPE} is specified")));
+
     match kind {
         "atomic" => return,
         "set" if schema.text("type") != "array" => {}
@@ -32,6 +35,7 @@ pub fn validate(schema: &Value, path: &str, causes: &mut Vec<Cause>) {
         "map" => validate_map_keys(schema, path, causes),
         other => return causes.push(Cause::not_supported(at(LIST_TYPE), other, &["atomic", "map", "set"])),
     }
+
     if items.flag("nullable") {
         causes.push(Cause::forbidden(at("items.nullable"), format!("cannot be nullable when {LIST_TYPE} is {kind}")));
     }

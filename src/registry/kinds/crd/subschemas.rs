@@ -19,32 +19,33 @@ pub(super) const CHILDREN: &[&str] = &["properties", "additionalProperties", "it
 
 pub(super) fn subschemas<'a>(parent: &'a Value, path: &str, keywords: &[&'static str]) -> Vec<Subschema<'a>> {
     let path = truncated(path);
-    let mut found = Vec::new();
+    let mut nested = Vec::new();
 
     for &keyword in keywords {
         match parent.at(keyword) {
-            Value::Object(fields) if keyword == "properties" => found.extend(fields.iter().map(|(name, schema)| {
+            Value::Object(fields) if keyword == "properties" => nested.extend(fields.iter().map(|(name, schema)| {
                 Subschema { keyword, name, path: format!("{path}.{keyword}[{}]", truncated(name)), schema }
             })),
-            Value::Array(schemas) => found.extend(schemas.iter().enumerate().map(|(index, schema)| Subschema {
+            Value::Array(schemas) => nested.extend(schemas.iter().enumerate().map(|(index, schema)| Subschema {
                 keyword,
                 name: "",
                 path: format!("{path}.{keyword}[{index}]"),
                 schema,
             })),
             schema @ Value::Object(_) => {
-                found.push(Subschema { keyword, name: "", path: format!("{path}.{keyword}"), schema });
+                nested.push(Subschema { keyword, name: "", path: format!("{path}.{keyword}"), schema });
             }
             _ => {}
         }
     }
-    found
+
+    nested
 }
 
 /// The schemas of the junctors and of the parts of a value.
 pub(super) fn all_subschemas<'a>(parent: &'a Value, path: &str) -> Vec<Subschema<'a>> {
-    let mut found = subschemas(parent, path, CHILDREN);
-    found.extend(subschemas(parent, path, JUNCTORS));
+    let mut nested = subschemas(parent, path, CHILDREN);
+    nested.extend(subschemas(parent, path, JUNCTORS));
 
-    found
+    nested
 }

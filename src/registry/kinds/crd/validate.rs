@@ -26,10 +26,12 @@ const MAX_WARNING_BYTES: usize = 256;
 pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
     let spec = &object.spec;
     let mut causes = Vec::new();
+
     let name = object.metadata.name.as_deref().unwrap_or("");
     if name != format!("{}.{}", spec.names.plural, spec.group) {
         causes.push(Cause::invalid("metadata.name", name, "must be spec.names.plural+\".\"+spec.group"));
     }
+
     if spec.group.is_empty() {
         causes.push(Cause::required("spec.group", ""));
     } else {
@@ -38,12 +40,15 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
             causes.push(Cause::invalid("spec.group", spec.group.as_str(), "should be a domain with at least one dot"));
         }
     }
+
     causes.extend(validate_approval(object));
+
     match spec.scope.as_str() {
         "" => causes.push(Cause::required("spec.scope", "")),
         "Cluster" | "Namespaced" => {}
         other => causes.push(Cause::not_supported("spec.scope", other, &["Cluster", "Namespaced"])),
     }
+
     if spec.preserve_unknown_fields == Some(true) {
         let detail =
             "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
@@ -54,6 +59,7 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
             causes.push(Cause::invalid("spec.conversion.strategy", conversion.strategy.as_str(), detail));
         }
     }
+
     let mut seen = HashSet::new();
     for (at, version) in spec.versions.iter().enumerate() {
         let path = format!("spec.versions[{at}]");
@@ -64,17 +70,21 @@ pub fn validate_crd(object: &CustomResourceDefinition) -> Vec<Cause> {
         let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
         causes.push(Cause::invalid("spec.versions", names, "must contain unique version names"));
     }
+
     if spec.versions.iter().filter(|version| version.storage).count() != 1 {
         let names: Vec<&str> = spec.versions.iter().map(|version| version.name.as_str()).collect();
         causes.push(Cause::invalid("spec.versions", names, "must have exactly one version marked as storage version"));
     }
+
     causes.extend(require_names(&spec.names));
     causes.extend(validate_names(&spec.names, "spec.names"));
     if let Some(accepted) = object.status.as_ref().and_then(|status| status.accepted_names.as_ref()) {
         causes.extend(validate_names(accepted, "status.acceptedNames"));
     }
+
     causes.extend(spec.conversion.as_ref().map(validate_conversion).unwrap_or_default());
     causes.extend(validate_stored_versions(object));
+
     causes
 }
 
@@ -109,6 +119,7 @@ fn validate_stored_versions(crd: &CustomResourceDefinition) -> Vec<Cause> {
 
 fn validate_version(version: &CustomResourceDefinitionVersion, path: &str) -> Vec<Cause> {
     let mut causes = invalid_each(&format!("{path}.name"), &version.name, format::dns_1035_label(&version.name));
+
     let schema_path = format!("{path}.schema.openAPIV3Schema");
     let schema = json!(version.schema.as_ref().and_then(|schema| schema.open_api_v3_schema.as_ref()));
     if schema.is_null() {
@@ -117,16 +128,19 @@ fn validate_version(version: &CustomResourceDefinitionVersion, path: &str) -> Ve
         let has_status = version.subresources.as_ref().is_some_and(|subresources| subresources.status.is_some());
         causes.extend(schema::validate_root(&schema, &schema_path, has_status));
     }
+
     if let Some(warning) = &version.deprecation_warning
         && let Some(detail) = deprecation_warning_error(warning, version)
     {
         causes.push(Cause::invalid(format!("{path}.deprecationWarning"), warning.as_str(), detail));
     }
+
     for (at, column) in version.additional_printer_columns.iter().flatten().enumerate() {
         let path = format!("{path}.additionalPrinterColumns[{at}]");
         if column.name.is_empty() {
             causes.push(Cause::required(format!("{path}.name"), ""));
         }
+
         match column.type_.as_str() {
             "" => causes
                 .push(Cause::required(format!("{path}.type"), "must be one of boolean,date,integer,number,string")),
@@ -136,20 +150,24 @@ fn validate_version(version: &CustomResourceDefinitionVersion, path: &str) -> Ve
                 causes.push(Cause::invalid(format!("{path}.type"), other, detail));
             }
         }
+
         if let Some(format) =
             column.format.as_deref().filter(|format| !format.is_empty() && !COLUMN_FORMATS.contains(format))
         {
             let detail = format!("must be one of {}", COLUMN_FORMATS.join(","));
             causes.push(Cause::invalid(format!("{path}.format"), format, detail));
         }
+
         causes.extend(validate_json_path(&column.json_path, &format!("{path}.jsonPath")));
     }
+
     if let Some(fields) = &version.selectable_fields {
         causes.extend(validate_selectable_fields(fields, &schema, &format!("{path}.selectableFields")));
     }
     if let Some(scale) = version.subresources.as_ref().and_then(|subresources| subresources.scale.as_ref()) {
         causes.extend(validate_scale(scale, &format!("{path}.subresources.scale")));
     }
+
     causes
 }
 
@@ -212,7 +230,7 @@ fn validate_selectable_fields(fields: &[SelectableField], schema: &Value, path: 
         let invalid = |detail: &str| Some(Cause::invalid(&field, json_path, detail));
 
         causes.extend(validate_json_path(json_path, &field).or_else(|| {
-            match field_path::resolve(schema, json_path, Notation::Dots).map(|found| found.text("type")) {
+            match field_path::resolve(schema, json_path, Notation::Dots).map(|property| property.text("type")) {
                 None => invalid("is an invalid path: does not refer to a valid field"),
                 _ if !seen.insert(json_path) => Some(Cause::duplicate(&field, json_path)),
                 _ if json_path.starts_with(".metadata.") => invalid("must not point to fields in metadata"),
@@ -225,6 +243,7 @@ fn validate_selectable_fields(fields: &[SelectableField], schema: &Value, path: 
     if seen.len() > MAX_SELECTABLE_FIELDS {
         causes.push(Cause::too_many(path, seen.len(), MAX_SELECTABLE_FIELDS));
     }
+
     causes
 }
 
@@ -234,6 +253,7 @@ fn validate_approval(object: &CustomResourceDefinition) -> Option<Cause> {
     if !group.ends_with(".k8s.io") && !group.ends_with(".kubernetes.io") {
         return None;
     }
+
     let field = format!("metadata.annotations[{APPROVAL_ANNOTATION}]");
     let detail = format!("protected groups must have approval annotation {APPROVAL_ANNOTATION:?}");
     match object.metadata.annotations.as_ref().and_then(|all| all.get(APPROVAL_ANNOTATION)) {

@@ -57,17 +57,21 @@ impl Kind for VolumeAttachment {
         let mut causes = validate_driver_name(&spec.attacher, "spec.attacher");
         causes.extend(validate_source(&spec.source, "spec.source"));
         causes.extend(invalid_each("spec.nodeName", &spec.node_name, format::dns_subdomain(&spec.node_name)));
+
         let Some(status) = &object.status else {
             return causes;
         };
+
         let size: usize = status.attachment_metadata.iter().flatten().map(|(key, value)| key.len() + value.len()).sum();
         if size > MAX_METADATA_SIZE {
             causes.push(Cause::too_long("status.attachmentMetadata", MAX_METADATA_SIZE));
         }
+
         for (field, error) in [("attachError", &status.attach_error), ("detachError", &status.detach_error)] {
             let Some(error) = error else {
                 continue;
             };
+
             if error.message.as_ref().is_some_and(|message| message.len() > MAX_MESSAGE_LEN) {
                 causes.push(Cause::too_long(format!("status.{field}.message"), MAX_MESSAGE_LEN));
             }
@@ -76,6 +80,7 @@ impl Kind for VolumeAttachment {
                 causes.push(Cause::invalid(format!("status.{field}.errorCode"), code, detail));
             }
         }
+
         causes
     }
 

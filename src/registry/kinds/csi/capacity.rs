@@ -35,13 +35,16 @@ impl Kind for CsiStorageCapacity {
 
     fn validate(object: &storage::CSIStorageCapacity) -> Vec<Cause> {
         let topology = object.node_topology.iter();
-        let mut causes: Vec<Cause> = topology.flat_map(|found| label_selector(found, "nodeTopology")).collect();
+        let mut causes: Vec<Cause> = topology.flat_map(|selector| label_selector(selector, "nodeTopology")).collect();
+
         let class = &object.storage_class_name;
         causes.extend(invalid_each("storageClassName", class, format::dns_subdomain(class)));
-        if let Some(found) = object.capacity.as_ref().filter(|found| parse_quantity(found).is_negative()) {
+
+        if let Some(capacity) = object.capacity.as_ref().filter(|capacity| parse_quantity(capacity).is_negative()) {
             let detail = "must be greater than or equal to 0";
-            causes.push(Cause::invalid("capacity", found.0.as_str(), detail));
+            causes.push(Cause::invalid("capacity", capacity.0.as_str(), detail));
         }
+
         causes
     }
 

@@ -80,23 +80,27 @@ impl Kind for CsiDriver {
         let spec = &object.spec;
         let mut causes = supported("spec.fsGroupPolicy", &spec.fs_group_policy, FS_GROUP_POLICIES);
         causes.extend(validate_token_requests(spec.token_requests.as_deref().unwrap_or_default()));
+
         for mode in
             spec.volume_lifecycle_modes.iter().flatten().filter(|mode| !LIFECYCLE_MODES.contains(&mode.as_str()))
         {
             causes.push(Cause::not_supported("spec.volumeLifecycleModes", mode, LIFECYCLE_MODES));
         }
+
         if let Some(period) =
             spec.node_allocatable_update_period_seconds.filter(|period| *period < MIN_UPDATE_PERIOD_SECONDS)
         {
             let detail = format!("must be greater than or equal to {MIN_UPDATE_PERIOD_SECONDS} seconds");
             causes.push(Cause::invalid("spec.nodeAllocatableUpdatePeriodSeconds", period, detail));
         }
+
         if let Some(in_secrets) = spec.service_account_token_in_secrets
             && spec.token_requests.as_ref().is_none_or(Vec::is_empty)
         {
             let detail = "serviceAccountTokenInSecrets is set but no tokenRequests are specified";
             causes.push(Cause::invalid("spec.serviceAccountTokenInSecrets", in_secrets, detail));
         }
+
         causes
     }
 
@@ -128,6 +132,7 @@ impl Kind for CsiDriver {
         let spec = object.at("spec");
         let modes: Vec<&str> = spec.list("volumeLifecycleModes").iter().filter_map(Value::as_str).collect();
         let audiences: Vec<&str> = spec.list("tokenRequests").iter().map(|token| token.text("audience")).collect();
+
         vec![
             columns::name(object),
             spec.at("attachRequired").as_bool().unwrap_or(true).into(),
@@ -150,6 +155,7 @@ fn validate_token_requests(requests: &[storage::TokenRequest]) -> Vec<Cause> {
             causes.push(Cause::duplicate(at("audience"), request.audience.as_str()));
             continue;
         }
+
         let Some(seconds) = request.expiration_seconds else {
             continue;
         };
@@ -161,5 +167,6 @@ fn validate_token_requests(requests: &[storage::TokenRequest]) -> Vec<Cause> {
             causes.push(Cause::invalid(at("expirationSeconds"), seconds, detail));
         }
     }
+
     causes
 }

@@ -33,6 +33,7 @@ impl Kind for CsiNode {
         for (index, driver) in object.spec.drivers.iter().enumerate() {
             let at = format!("spec.drivers[{index}]");
             causes.extend(validate_driver_name(&driver.name, &format!("{at}.name")));
+
             let id = &driver.node_id;
             if id.is_empty() {
                 causes.push(Cause::required(format!("{at}.nodeID"), ""));
@@ -40,13 +41,16 @@ impl Kind for CsiNode {
                 let detail = format!("must be {MAX_NODE_ID_LEN} characters or less");
                 causes.push(Cause::invalid(format!("{at}.nodeID"), id.as_str(), detail));
             }
+
             let count = driver.allocatable.as_ref().and_then(|resources| resources.count);
             causes.extend(nonnegative(&format!("{at}.allocatable.count"), count));
+
             if !names.insert(&driver.name) {
                 causes.push(Cause::duplicate(format!("{at}.name"), driver.name.as_str()));
             }
             causes.extend(validate_topology_keys(driver.topology_keys.as_deref().unwrap_or_default(), &at));
         }
+
         causes
     }
 
@@ -57,12 +61,14 @@ impl Kind for CsiNode {
             topology_keys: driver.topology_keys.clone().filter(|keys| !keys.is_empty()),
             ..driver.clone()
         };
+
         let mut causes = Vec::new();
         for old_driver in &old.spec.drivers {
             for new_driver in new.spec.drivers.iter().filter(|new_driver| new_driver.name == old_driver.name) {
                 causes.extend(immutable("spec.drivers", &immutable_fields(new_driver), &immutable_fields(old_driver)));
             }
         }
+
         causes
     }
 
@@ -83,5 +89,6 @@ fn validate_topology_keys(keys: &[String], path: &str) -> Vec<Cause> {
         }
         causes.extend(invalid_each(path, key, format::qualified_name(key)));
     }
+
     causes
 }

@@ -17,11 +17,14 @@ fn driver_gets_upstream_defaults() {
             "seLinuxMount": false, "fsGroupPolicy": "ReadWriteOnceWithFSType", "volumeLifecycleModes": ["Persistent"],
         })
     );
+
     let mut changed = driver.clone();
     set(&mut changed, "spec.podInfoOnMount", true);
     assert_eq!(update(&changed, &driver, None).unwrap().int("metadata.generation"), Some(1));
+
     set(&mut changed, "spec.attachRequired", false);
     assert_eq!(update(&changed, &driver, None).unwrap_err()[0].field, "spec.attachedRequired");
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSIDriver, metadata: {name: x.io}, spec: {fsGroupPolicy: Some, volumeLifecycleModes: [Short], nodeAllocatableUpdatePeriodSeconds: 9, tokenRequests: [{audience: a, expirationSeconds: 5}, {audience: a}]}}",
         &[
@@ -63,11 +66,14 @@ fn node_drivers_are_immutable_except_allocatable() {
         "{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: n1}, spec: {drivers: [{name: x.io, nodeID: a, allocatable: {count: 3}}]}}",
     ))
     .unwrap();
+
     let mut changed = node.clone();
     changed["spec"]["drivers"][0]["allocatable"]["count"] = 5.into();
     assert!(update(&changed, &node, None).is_ok());
+
     changed["spec"]["drivers"][0]["nodeID"] = "b".into();
     assert_eq!(update(&changed, &node, None).unwrap_err()[0].field, "spec.drivers");
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSINode, metadata: {name: n1}, spec: {drivers: [{name: A_b, nodeID: ''}, {name: A_b, nodeID: x, topologyKeys: [a, a]}]}}",
         &[
@@ -87,16 +93,19 @@ fn attachment_spec_is_immutable_and_names_one_volume() {
     ))
     .unwrap();
     assert_eq!(attachment["status"], json!({ "attached": false }));
+
     let mut changed = attachment.clone();
     set(&mut changed, "status.attached", true);
     set(&mut changed, "spec.nodeName", "n2");
     let attached = update(&changed, &attachment, Some(Subresource::Status)).unwrap();
     assert_eq!((attached.flag("status.attached"), attached.text("spec.nodeName")), (true, "n1"));
     assert_eq!(update(&changed, &attachment, None).unwrap_err()[0].field, "spec");
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a}, spec: {attacher: '', nodeName: n1, source: {}}}",
         &["spec.attacher: Required value", "spec.source: Required value: must specify exactly one of inlineVolumeSpec"],
     );
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttachment, metadata: {name: a}, spec: {attacher: x.io, nodeName: n1, source: {inlineVolumeSpec: {capacity: {storage: 1}, hostPath: {path: /a}, volumeMode: Block}}}}",
         &[
@@ -114,6 +123,7 @@ fn rejects_invalid_classes_and_capacities() {
         "{apiVersion: storage.k8s.io/v1, kind: VolumeAttributesClass, metadata: {name: a}, driverName: x.io}",
         &["parameters: Required value: must contain at least one key/value pair"],
     );
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: CSIStorageCapacity, metadata: {name: a, namespace: d}, storageClassName: A, capacity: -1}",
         &[
@@ -121,6 +131,7 @@ fn rejects_invalid_classes_and_capacities() {
             "capacity: Invalid value: \"-1\": must be greater than or equal to 0",
         ],
     );
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: a}, provisioner: x.io, allowedTopologies: [{matchLabelExpressions: [{key: a, values: [b, b]}]}, {matchLabelExpressions: [{key: a, values: [b]}]}]}",
         &[

@@ -40,9 +40,11 @@ pub fn drop_deallocated_status(object: &mut Value, old: &Value) {
     };
     let allocated_ids =
         |claim: &Value| -> Vec<String> { claim.list("status.allocation.devices.results").iter().map(id).collect() };
+
     let old_ids = allocated_ids(old);
     let new_ids = allocated_ids(object);
     let freed = |device: &Value| old_ids.contains(&id(device)) && !new_ids.contains(&id(device));
+
     let kept: Vec<Value> = object.list("status.devices").iter().filter(|device| !freed(device)).cloned().collect();
     if kept.is_empty() {
         remove(object, "status.devices");
@@ -69,6 +71,7 @@ pub fn validate(
             missing.map(|(field, _)| Cause::required(format!("{at}.{field}"), "")).collect()
         },
     );
+
     if !consumers.is_empty() && status.allocation.is_none() {
         causes.push(Cause::forbidden(path, "may not be specified when `allocated` is not set"));
     }
@@ -80,14 +83,19 @@ pub fn validate(
         causes.extend(validate_allocation(allocation, "status.allocation", request_names));
     }
 
-    let results =
-        status.allocation.iter().flat_map(|found| &found.devices).flat_map(|found| found.results.iter().flatten());
+    let results = status
+        .allocation
+        .iter()
+        .flat_map(|allocation| &allocation.devices)
+        .flat_map(|devices| devices.results.iter().flatten());
     let allocated: Vec<String> =
         results.map(|result| device_id(&result.driver, &result.pool, &result.device, text(&result.share_id))).collect();
+
     let devices = status.devices.as_deref().unwrap_or_default();
     let id_of = |device: &resource::AllocatedDeviceStatus| {
         device_id(&device.driver, &device.pool, &device.device, text(&device.share_id))
     };
+
     causes.extend(validate_set(devices, usize::MAX, "status.devices", id_of, |device, at| {
         let mut causes = self::validate_device_status(device, at);
         let id = id_of(device);
@@ -96,6 +104,7 @@ pub fn validate(
         }
         causes
     }));
+
     causes
 }
 
@@ -107,10 +116,12 @@ pub fn validate_update(
 ) -> Vec<Cause> {
     let new = new.clone().unwrap_or_default();
     let old = old.clone().unwrap_or_default();
+
     let mut causes = Vec::new();
     if new.allocation.is_some() && old.allocation.is_some() {
         causes.extend(immutable("status.allocation", &new.allocation, &old.allocation));
     }
+
     let old_consumers = old.reserved_for.unwrap_or_default();
     if deleting
         && new.allocation.is_some()
@@ -119,6 +130,7 @@ pub fn validate_update(
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         causes.push(Cause::forbidden("status.reservedFor", detail));
     }
+
     causes
 }
 
@@ -128,6 +140,7 @@ fn validate_allocation(
     request_names: &RequestNames<'_>,
 ) -> Vec<Cause> {
     let devices = allocation.devices.clone().unwrap_or_default();
+
     let results = devices.results.as_deref().unwrap_or_default();
     let mut causes = validate_items(results, MAX_REQUESTS, &format!("{path}.devices.results"), |result, at| {
         let mut causes = request_names.check(&result.request, &format!("{at}.request"));
@@ -140,6 +153,7 @@ fn validate_allocation(
         ));
         causes
     });
+
     let configs = devices.config.as_deref().unwrap_or_default();
     // Holds the configs of both the class and the claim.
     causes.extend(validate_items(configs, 2 * MAX_CONFIGS, &format!("{path}.devices.config"), |config, at| {
@@ -149,8 +163,10 @@ fn validate_allocation(
         causes.extend(request::validate_opaque(&config.opaque, at));
         causes
     }));
+
     let selector = allocation.node_selector.iter();
     causes.extend(selector.flat_map(|selector| node_selector(selector, &format!("{path}.nodeSelector"))));
+
     causes
 }
 
@@ -165,6 +181,7 @@ fn validate_device_id(driver: &str, pool: &str, device: &str, share: &Option<Str
 
 fn validate_device_status(device: &resource::AllocatedDeviceStatus, path: &str) -> Vec<Cause> {
     let mut causes = validate_device_id(&device.driver, &device.pool, &device.device, &device.share_id, path);
+
     let reported = device.conditions.as_deref();
     let at = format!("{path}.conditions");
     let count = reported.map_or(0, <[_]>::len);
@@ -172,15 +189,18 @@ fn validate_device_status(device: &resource::AllocatedDeviceStatus, path: &str) 
         causes.push(Cause::too_many(&at, count, MAX_CONDITIONS));
     }
     causes.extend(conditions(&at, reported));
+
     causes.extend(
         device
             .data
             .iter()
             .flat_map(|data| request::validate_raw_extension(&data.0, &format!("{path}.data"), MAX_DATA_SIZE)),
     );
+
     let Some(network) = &device.network_data else {
         return causes;
     };
+
     let path = format!("{path}.networkData");
     for (field, value, limit) in [
         ("interfaceName", &network.interface_name, MAX_INTERFACE_NAME_LEN),
@@ -190,6 +210,7 @@ fn validate_device_status(device: &resource::AllocatedDeviceStatus, path: &str) 
             causes.push(Cause::too_long(format!("{path}.{field}"), limit));
         }
     }
+
     let addresses = network.ips.as_deref().unwrap_or_default();
     causes.extend(validate_set(
         addresses,
@@ -199,11 +220,12 @@ fn validate_device_status(device: &resource::AllocatedDeviceStatus, path: &str) 
         |ip, at| {
             let detail = match ip.parse::<ipnet::IpNet>() {
                 Err(_) => "must be a valid address in CIDR form, (e.g. 10.9.8.7/24 or 2001:db8::1/64)".to_owned(),
-                Ok(device) if device.to_string() != *ip => format!("must be in canonical form (\"{device}\")"),
+                Ok(cidr) if cidr.to_string() != *ip => format!("must be in canonical form (\"{cidr}\")"),
                 Ok(_) => return Vec::new(),
             };
             vec![Cause::invalid(at, ip.as_str(), detail)]
         },
     ));
+
     causes
 }

@@ -16,6 +16,7 @@ pub fn validate(capacity: &resource::DeviceCapacity, path: &str, shared: bool) -
     if !shared {
         return vec![Cause::forbidden(path, "allowMultipleAllocations must be true")];
     }
+
     let values: Vec<Quantity> = policy.valid_values.iter().flatten().map(parse_quantity).collect();
     let total = parse_quantity(&capacity.value);
     let (kind, range) = match (&policy.valid_range, values.is_empty()) {
@@ -27,9 +28,11 @@ pub fn validate(capacity: &resource::DeviceCapacity, path: &str, shared: bool) -
         (None, false) => ("validValues", None),
         (Some(range), true) => ("validRange", Some(range)),
     };
+
     let Some(default) = policy.default.as_ref().map(parse_quantity) else {
         return vec![Cause::required(format!("{path}.default"), &format!("required when {kind} is defined"))];
     };
+
     let at = format!("{path}.{kind}");
     range.map_or_else(
         || validate_values(&values, default, total, &at),
@@ -47,10 +50,12 @@ fn validate_values(values: &[Quantity], default: Quantity, total: Quantity, path
             causes.push(Cause::invalid(format!("{path}[{}]", index + 1), upper.to_string(), detail));
         }
     }
+
     if values.len() > MAX_VALID_VALUES {
         causes.push(Cause::too_many(path, values.len(), MAX_VALID_VALUES));
         return causes;
     }
+
     let mut seen = HashSet::new();
     for (index, value) in values.iter().enumerate() {
         let at = format!("{path}[{index}]");
@@ -62,10 +67,12 @@ fn validate_values(values: &[Quantity], default: Quantity, total: Quantity, path
             causes.push(Cause::duplicate(at, value.value().to_string()));
         }
     }
+
     if !values.contains(&default) {
         let detail = "default value is not valid according to the requestPolicy";
         causes.push(Cause::invalid(path, default.to_string(), detail));
     }
+
     causes
 }
 

@@ -21,14 +21,17 @@ impl Kind for DeviceClass {
         let spec = &object.spec;
         let selectors = spec.selectors.as_deref().unwrap_or_default();
         let mut causes = validate_items(selectors, MAX_SELECTORS, "spec.selectors", request::validate_selector);
+
         let configs = spec.config.as_deref().unwrap_or_default();
         let check =
             |config: &resource::DeviceClassConfiguration, at: &str| request::validate_opaque(&config.opaque, at);
         causes.extend(validate_items(configs, MAX_CONFIGS, "spec.config", check));
+
         if let Some(name) = spec.extended_resource_name.as_ref().filter(|name| !is_extended(name)) {
             let detail = "must be a valid extended resource name";
             causes.push(Cause::invalid("spec.extendedResourceName", name.as_str(), detail));
         }
+
         causes
     }
 

@@ -35,6 +35,7 @@ fn list_len(attribute: &resource::DeviceAttribute) -> Option<usize> {
 /// Validates a device. With `per_device_node_selection` the device, not its slice, selects the nodes.
 pub fn validate(device: &resource::Device, path: &str, per_device_node_selection: bool) -> Vec<Cause> {
     let mut causes = names::label(&device.name, &format!("{path}.name"));
+
     let attributes = device.attributes.iter().flatten();
     let capacities = device.capacity.iter().flatten();
     let count = attributes.clone().count() + capacities.clone().count();
@@ -43,44 +44,56 @@ pub fn validate(device: &resource::Device, path: &str, per_device_node_selection
             format!("the total number of attributes and capacities must not exceed {MAX_ATTRIBUTES_AND_CAPACITIES}");
         causes.push(Cause::invalid(path, count, detail));
     }
+
     let count: usize = attributes.clone().map(|(_, attribute)| list_len(attribute).unwrap_or(0).max(1)).sum();
     if count > MAX_ATTRIBUTE_VALUES {
         let detail = format!("the total number of attribute values must not exceed {MAX_ATTRIBUTE_VALUES}");
         causes.push(Cause::invalid(path, count, detail));
     }
+
     let at = format!("{path}.attributes");
-    for (name, found) in attributes {
+    for (name, attribute) in attributes {
         causes.extend(names::qualified(name, &at));
-        causes.extend(validate_attribute(found, &names::entry_path(&at, name)));
+        causes.extend(validate_attribute(attribute, &names::entry_path(&at, name)));
     }
+
     let at = format!("{path}.capacity");
-    for (name, found) in capacities {
+    for (name, device_capacity) in capacities {
         causes.extend(names::qualified(name, &at));
         let shared = device.allow_multiple_allocations == Some(true);
-        causes.extend(capacity::validate(found, &format!("{}.requestPolicy", names::entry_path(&at, name)), shared));
+        causes.extend(capacity::validate(
+            device_capacity,
+            &format!("{}.requestPolicy", names::entry_path(&at, name)),
+            shared,
+        ));
     }
+
     let taints = device.taints.as_deref().unwrap_or_default();
     causes.extend(validate_items(taints, MAX_TAINTS, &format!("{path}.taints"), request::validate_taint));
+
     let consumed = device.consumes_counters.as_deref().unwrap_or_default();
     let at = format!("{path}.consumesCounters");
     causes.extend(validate_set(
         consumed,
         MAX_COUNTER_CONSUMPTIONS,
         &at,
-        |found| found.counter_set.as_str(),
-        |found, at| {
-            let mut causes = names::label(&found.counter_set, &format!("{at}.counterSet"));
-            causes.extend(validate_counters(found.counters.keys(), &format!("{at}.counters")));
+        |consumption| consumption.counter_set.as_str(),
+        |consumption, at| {
+            let mut causes = names::label(&consumption.counter_set, &format!("{at}.counterSet"));
+            causes.extend(validate_counters(consumption.counters.keys(), &format!("{at}.counters")));
             causes
         },
     ));
+
     causes.extend(validate_node_selection(device, path, per_device_node_selection));
+
     let or_empty = |names: &Option<Vec<String>>| names.clone().unwrap_or_default();
     causes.extend(names::binding_conditions(
         &or_empty(&device.binding_conditions),
         &or_empty(&device.binding_failure_conditions),
         path,
     ));
+
     causes.extend(validate_resource_mappings(device, &format!("{path}.nodeAllocatableResourceMappings")));
     causes
 }
@@ -92,6 +105,7 @@ fn validate_node_selection(device: &resource::Device, path: &str, per_device_nod
         let detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
         return set_fields.then(|| Cause::invalid(path, Value::Null, detail)).into_iter().collect();
     }
+
     let (set_fields, mut causes) = selection.check(path, "must not be empty");
     let detail = "exactly one of `nodeName`, `nodeSelector`, or `allNodes` is required when `perDeviceNodeSelection` is set to true in the ResourceSlice spec";
     match set_fields.len() {
@@ -99,27 +113,32 @@ fn validate_node_selection(device: &resource::Device, path: &str, per_device_nod
         1 => {}
         _ => causes.push(Cause::invalid(path, format!("{{{}}}", set_fields.join(", ")), detail)),
     }
+
     causes
 }
 
 fn validate_attribute(attribute: &resource::DeviceAttribute, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let serialized = json!(attribute);
     let fields = serialized.as_object().into_iter().flatten();
     for (field, _) in fields.clone().filter(|(_, value)| value.as_array().is_some_and(Vec::is_empty)) {
         causes.push(Cause::invalid(format!("{path}.{field}"), json!([]), "must not be empty if specified"));
     }
+
     let list_entries = |field: &str, values: &Option<Vec<String>>| -> Vec<(String, String)> {
         let values = values.iter().flatten().enumerate();
         values.map(|(index, value)| (format!("{path}.{field}[{index}]"), value.clone())).collect()
     };
     let scalar_entry =
         |field: &str, value: &Option<String>| value.clone().map(|value| (format!("{path}.{field}"), value));
+
     for (at, value) in
         scalar_entry("string", &attribute.string).into_iter().chain(list_entries("strings", &attribute.strings))
     {
         causes.extend(too_long(&value, &at));
     }
+
     for (at, value) in
         scalar_entry("version", &attribute.version).into_iter().chain(list_entries("versions", &attribute.versions))
     {
@@ -129,9 +148,11 @@ fn validate_attribute(attribute: &resource::DeviceAttribute, path: &str) -> Vec<
         }
         causes.extend(too_long(&value, &at));
     }
+
     if fields.count() != 1 {
         causes.push(Cause::invalid(path, serialized.clone(), "exactly one value must be specified"));
     }
+
     causes
 }
 
@@ -147,6 +168,7 @@ fn validate_resource_mappings(device: &resource::Device, path: &str) -> Vec<Caus
         if !is_native(name) {
             causes.push(Cause::invalid(&at, name.as_str(), "must be a node allocatable resource name"));
         }
+
         if let Some(multiplier) = &mapping.allocation_multiplier {
             let multiplier = parse_quantity(multiplier);
             if multiplier.is_negative() || multiplier.is_zero() {
@@ -157,6 +179,7 @@ fn validate_resource_mappings(device: &resource::Device, path: &str) -> Vec<Caus
                 ));
             }
         }
+
         let key = text(&mapping.capacity_key);
         let at = format!("{at}.capacityKey");
         if mapping.capacity_key.is_some() && key.is_empty() {
@@ -165,5 +188,6 @@ fn validate_resource_mappings(device: &resource::Device, path: &str) -> Vec<Caus
             causes.push(Cause::not_found(at, key));
         }
     }
+
     causes
 }

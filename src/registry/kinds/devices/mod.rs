@@ -63,6 +63,7 @@ fn validate_set<'a, T, K: Eq + Hash + Clone + Into<Value>>(
     if list.len() > limit {
         return causes;
     }
+
     let mut seen = HashSet::new();
     for (index, item) in list.iter().enumerate() {
         let key = key(item);
@@ -70,5 +71,6 @@ fn validate_set<'a, T, K: Eq + Hash + Clone + Into<Value>>(
             causes.push(Cause::duplicate(format!("{path}[{index}]"), key));
         }
     }
+
     causes
 }

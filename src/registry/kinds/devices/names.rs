@@ -100,15 +100,19 @@ pub fn uid(text: &str, path: &str) -> Vec<Cause> {
 /// Validates `bindingConditions` and `bindingFailureConditions`: both or neither must be set.
 pub fn binding_conditions(conditions: &[String], failures: &[String], path: &str) -> Vec<Cause> {
     const MAX_CONDITIONS: usize = 4;
+
     let conditions_path = format!("{path}.bindingConditions");
     let failures_path = format!("{path}.bindingFailureConditions");
     let check = |name: &String, at: &str| invalid_each(at, name, format::qualified_name(name));
+
     let mut causes = super::validate_set(conditions, MAX_CONDITIONS, &conditions_path, |name| name.as_str(), check);
     causes.extend(super::validate_set(failures, MAX_CONDITIONS, &failures_path, |name| name.as_str(), check));
+
     for (index, name) in failures.iter().enumerate().filter(|(_, name)| conditions.contains(name)) {
         let detail = "bindingFailureConditions must not overlap with bindingConditions";
         causes.push(Cause::invalid(format!("{failures_path}[{index}]"), name.as_str(), detail));
     }
+
     match (conditions.is_empty(), failures.is_empty()) {
         (true, false) => {
             let detail = "bindingConditions are required to use bindingFailureConditions";
@@ -120,5 +124,6 @@ pub fn binding_conditions(conditions: &[String], failures: &[String], path: &str
         }
         _ => {}
     }
+
     causes
 }

@@ -40,6 +40,7 @@ impl<'a> RequestNames<'a> {
             .0
             .get(request)
             .is_some_and(|subrequests| subrequest.is_none_or(|subrequest| subrequests.contains(&subrequest)));
+
         let mut causes = names::label(request, path);
         causes.extend(
             subrequest
@@ -47,11 +48,13 @@ impl<'a> RequestNames<'a> {
                 .iter()
                 .flat_map(|subrequest| names::label(subrequest, path)),
         );
+
         if !exists {
             let detail =
                 "must be the name of a request in the claim or the name of a request and a subrequest separated by '/'";
             causes.push(Cause::invalid(path, name, detail));
         }
+
         causes
     }
 
@@ -94,18 +97,20 @@ pub fn validate(spec: &resource::ResourceClaimSpec, path: &str) -> Vec<Cause> {
     let devices = spec.devices.clone().unwrap_or_default();
     let request_names = RequestNames::from_spec(spec);
     let path = format!("{path}.devices");
+
     let requests = devices.requests.as_deref().unwrap_or_default();
     let mut causes = validate_set(
         requests,
         MAX_REQUESTS,
         &format!("{path}.requests"),
-        |found| found.name.as_str(),
+        |request| request.name.as_str(),
         validate_request,
     );
+
     let constraints = devices.constraints.as_deref().unwrap_or_default();
-    causes.extend(validate_items(constraints, MAX_CONSTRAINTS, &format!("{path}.constraints"), |found, at| {
-        let mut causes = request_names.check_all(&found.requests, &format!("{at}.requests"));
-        causes.extend(match (&found.match_attribute, &found.distinct_attribute) {
+    causes.extend(validate_items(constraints, MAX_CONSTRAINTS, &format!("{path}.constraints"), |constraint, at| {
+        let mut causes = request_names.check_all(&constraint.requests, &format!("{at}.requests"));
+        causes.extend(match (&constraint.match_attribute, &constraint.distinct_attribute) {
             (Some(name), _) => names::fully_qualified(name, &format!("{at}.matchAttribute")),
             (None, Some(name)) => names::fully_qualified(name, &format!("{at}.distinctAttribute")),
             (None, None) => {
@@ -115,17 +120,20 @@ pub fn validate(spec: &resource::ResourceClaimSpec, path: &str) -> Vec<Cause> {
         });
         causes
     }));
+
     let configs = devices.config.as_deref().unwrap_or_default();
-    causes.extend(validate_items(configs, MAX_CONFIGS, &format!("{path}.config"), |found, at| {
-        let mut causes = request_names.check_all(&found.requests, &format!("{at}.requests"));
-        causes.extend(validate_opaque(&found.opaque, at));
+    causes.extend(validate_items(configs, MAX_CONFIGS, &format!("{path}.config"), |config, at| {
+        let mut causes = request_names.check_all(&config.requests, &format!("{at}.requests"));
+        causes.extend(validate_opaque(&config.opaque, at));
         causes
     }));
+
     causes
 }
 
 fn validate_request(request: &resource::DeviceRequest, path: &str) -> Vec<Cause> {
     let mut causes = names::label(&request.name, &format!("{path}.name"));
+
     let subrequests = request.first_available.as_deref().unwrap_or_default();
     match (&request.exactly, subrequests.is_empty()) {
         (None, true) => {
@@ -151,6 +159,7 @@ fn validate_request(request: &resource::DeviceRequest, path: &str) -> Vec<Cause>
             ));
         }
     }
+
     causes
 }
 
@@ -170,8 +179,10 @@ fn to_exact_request(subrequest: &resource::DeviceSubRequest) -> resource::ExactD
 
 fn validate_exact_request(request: &resource::ExactDeviceRequest, path: &str) -> Vec<Cause> {
     let mut causes = subdomain(&format!("{path}.deviceClassName"), &request.device_class_name);
+
     let selectors = request.selectors.as_deref().unwrap_or_default();
     causes.extend(validate_items(selectors, MAX_SELECTORS, &format!("{path}.selectors"), validate_selector));
+
     let count = request.count.unwrap_or(0);
     let at = format!("{path}.count");
     match text(&request.allocation_mode) {
@@ -182,19 +193,23 @@ fn validate_exact_request(request: &resource::ExactDeviceRequest, path: &str) ->
         "All" | "ExactCount" => {}
         other => causes.push(Cause::not_supported(format!("{path}.allocationMode"), other, &["All", "ExactCount"])),
     }
-    for (index, found) in request.tolerations.iter().flatten().enumerate() {
-        causes.extend(validate_toleration(found, &format!("{path}.tolerations[{index}]")));
+
+    for (index, toleration) in request.tolerations.iter().flatten().enumerate() {
+        causes.extend(validate_toleration(toleration, &format!("{path}.tolerations[{index}]")));
     }
+
     causes
 }
 
 fn validate_toleration(toleration: &resource::DeviceToleration, path: &str) -> Vec<Cause> {
     let key = text(&toleration.key);
     let value = text(&toleration.value);
+
     let mut causes = Vec::new();
     if !key.is_empty() {
         causes.extend(invalid_each(&format!("{path}.key"), key, format::qualified_name(key)));
     }
+
     let at = format!("{path}.value");
     match text(&toleration.operator) {
         "Exists" if !value.is_empty() => {
@@ -203,6 +218,7 @@ fn validate_toleration(toleration: &resource::DeviceToleration, path: &str) -> V
         "Equal" => causes.extend(invalid_each(&at, value, format::label_value(value))),
         _ => causes.extend(one_of(&format!("{path}.operator"), &toleration.operator, &["Equal", "Exists"])),
     }
+
     causes.extend(maybe_one_of(&format!("{path}.effect"), &toleration.effect, EFFECTS));
     causes
 }

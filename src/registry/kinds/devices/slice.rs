@@ -79,10 +79,12 @@ impl Kind for ResourceSlice {
             let detail = "must be greater than or equal to zero";
             causes.push(Cause::invalid("spec.pool.generation", spec.pool.generation, detail));
         }
+
         causes.extend(validate_node_selection(spec));
         if spec.shared_counters.is_some() && spec.devices.is_some() {
             causes.push(Cause::invalid("spec", "", "only one of `sharedCounters` or `devices` is allowed"));
         }
+
         let devices = spec.devices.as_deref().unwrap_or_default();
         let limit = if devices.iter().any(device::uses_advanced_features) {
             MAX_DEVICES_WITH_ADVANCED_FEATURES
@@ -90,20 +92,22 @@ impl Kind for ResourceSlice {
             MAX_DEVICES
         };
         let per_device = spec.per_device_node_selection == Some(true);
-        let check = |found: &resource::Device, at: &str| device::validate(found, at, per_device);
-        causes.extend(validate_set(devices, limit, "spec.devices", |found| found.name.as_str(), check));
+        let check = |device: &resource::Device, at: &str| device::validate(device, at, per_device);
+        causes.extend(validate_set(devices, limit, "spec.devices", |device| device.name.as_str(), check));
+
         let counters = spec.shared_counters.as_deref().unwrap_or_default();
         causes.extend(validate_set(
             counters,
             MAX_COUNTER_SETS,
             "spec.sharedCounters",
-            |found| found.name.as_str(),
-            |found, at| {
-                let mut causes = names::label(&found.name, &format!("{at}.name"));
-                causes.extend(self::validate_counters(found.counters.keys(), &format!("{at}.counters")));
+            |counter_set| counter_set.name.as_str(),
+            |counter_set, at| {
+                let mut causes = names::label(&counter_set.name, &format!("{at}.name"));
+                causes.extend(self::validate_counters(counter_set.counters.keys(), &format!("{at}.counters")));
                 causes
             },
         ));
+
         causes
     }
 
@@ -179,6 +183,7 @@ impl NodeSelection<'_> {
     pub fn check(&self, path: &str, empty_detail: &str) -> (Vec<&'static str>, Vec<Cause>) {
         let mut set_fields = Vec::new();
         let mut causes = Vec::new();
+
         match self.name.as_deref() {
             None => {}
             Some("") => causes.push(Cause::invalid(format!("{path}.nodeName"), "", empty_detail)),
@@ -187,10 +192,12 @@ impl NodeSelection<'_> {
                 causes.extend(invalid_each(&format!("{path}.nodeName"), name, format::dns_subdomain(name)));
             }
         }
+
         if let Some(selector) = self.selector {
             set_fields.push("`nodeSelector`");
             causes.extend(node_selector(selector, &format!("{path}.nodeSelector")));
         }
+
         match self.all {
             None => {}
             Some(true) => set_fields.push("`allNodes`"),
@@ -199,6 +206,7 @@ impl NodeSelection<'_> {
                 causes.push(Cause::invalid(format!("{path}.allNodes"), false, detail));
             }
         }
+
         (set_fields, causes)
     }
 }
@@ -206,11 +214,13 @@ impl NodeSelection<'_> {
 fn validate_node_selection(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
     let selection = NodeSelection { name: &spec.node_name, selector: &spec.node_selector, all: spec.all_nodes };
     let (mut set_fields, mut causes) = selection.check("spec", "must be either unset or set to a non-empty string");
+
     if let Some(selector) = spec.node_selector.as_ref().filter(|selector| selector.node_selector_terms.len() != 1) {
         let terms = json!(selector.node_selector_terms);
         let detail = "must have exactly one node selector term";
         causes.push(Cause::invalid("spec.nodeSelector.nodeSelectorTerms", terms, detail));
     }
+
     match spec.per_device_node_selection {
         None => {}
         Some(true) => set_fields.push("`perDeviceNodeSelection`"),
@@ -219,6 +229,7 @@ fn validate_node_selection(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
             causes.push(Cause::invalid("spec.perDeviceNodeSelection", false, detail));
         }
     }
+
     let detail = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
     match set_fields.len() {
         0 => causes.push(Cause::required("spec", detail)),
@@ -228,5 +239,6 @@ fn validate_node_selection(spec: &resource::ResourceSliceSpec) -> Vec<Cause> {
             causes.push(Cause::invalid("spec", set_fields, format!("{detail}, but multiple fields are set")));
         }
     }
+
     causes
 }

@@ -17,9 +17,11 @@ fn claim_gets_upstream_defaults_and_is_immutable() {
             "tolerations": [{ "key": "a", "operator": "Equal" }],
         })
     );
+
     let mut changed = claim.clone();
     changed["spec"]["devices"]["requests"][0]["name"] = "other".into();
     assert_eq!(update(&changed, &claim, None).unwrap_err()[0].field, "spec");
+
     let device = json!({ "driver": "x.io", "pool": "n1", "device": "gpu-0" });
     let mut result = device.clone();
     set(&mut result, "request", "gpu");
@@ -27,11 +29,14 @@ fn claim_gets_upstream_defaults_and_is_immutable() {
     set(&mut status, "status.allocation.devices.results", json!([result]));
     set(&mut status, "status.devices", json!([device]));
     set(&mut status, "status.reservedFor", json!([{ "resource": "pods", "name": "p", "uid": "u" }]));
+
     let subresource = Some(Subresource::Status);
     let allocated = update(&status, &claim, subresource).unwrap();
+
     let mut moved = allocated.clone();
     moved["status"]["allocation"]["devices"]["results"][0]["device"] = "gpu-1".into();
     assert_eq!(update(&moved, &allocated, subresource).unwrap_err()[0].field, "status.allocation");
+
     let mut freed = allocated.clone();
     freed["status"] = json!({ "devices": allocated["status"]["devices"] });
     assert_eq!(
@@ -39,6 +44,7 @@ fn claim_gets_upstream_defaults_and_is_immutable() {
         json!({}),
         "deallocation drops the device status"
     );
+
     let mut invalid = allocated.clone();
     invalid["status"]["devices"][0]["device"] = "gpu-9".into();
     let causes = update(&invalid, &allocated, subresource).unwrap_err();
@@ -88,6 +94,7 @@ fn invalid_slices_get_upstream_errors() {
     ))
     .unwrap();
     assert!(slice.list("spec.devices")[0].list("taints")[0].has("timeAdded"));
+
     assert_rejected(
         "
 apiVersion: resource.k8s.io/v1

@@ -47,12 +47,14 @@ impl Kind for PriorityLevelConfiguration {
     fn default(object: &mut Value) {
         set_default(object, "spec", json!({}));
         set_default(object, "status", json!({}));
+
         for (section, shares) in [("spec.exempt", 0), ("spec.limited", 30)] {
             if object.has(section) {
                 set_default(object, &format!("{section}.nominalConcurrencyShares"), shares);
                 set_default(object, &format!("{section}.lendablePercent"), 0);
             }
         }
+
         let queuing = "spec.limited.limitResponse.queuing";
         if object.has(queuing) {
             for (field, number) in [("handSize", 8), ("queues", 64), ("queueLengthLimit", 50)] {
@@ -83,29 +85,32 @@ impl Kind for PriorityLevelConfiguration {
             let detail = "must be 'Exempt' if and only if `name` is 'exempt'";
             causes.push(Cause::invalid("spec.type", kind, detail));
         }
+
         match (kind, &spec.limited, &spec.exempt) {
-            ("Exempt", limited, found) => {
+            ("Exempt", limited, exempt) => {
                 if limited.is_some() {
                     causes.push(Cause::forbidden("spec.limited", "must be nil if the type is not Limited"));
                 }
-                causes.extend(found.iter().flat_map(|found| {
-                    validate_shares("spec.exempt", found.nominal_concurrency_shares, found.lendable_percent)
+                causes.extend(exempt.iter().flat_map(|exempt| {
+                    validate_shares("spec.exempt", exempt.nominal_concurrency_shares, exempt.lendable_percent)
                 }));
             }
-            ("Limited", found, exempt) => {
+            ("Limited", limited, exempt) => {
                 if exempt.is_some() {
                     causes.push(Cause::forbidden("spec.exempt", "must be nil if the type is Limited"));
                 }
-                match found {
+                match limited {
                     None => causes.push(Cause::required("spec.limited", "must not be empty when type is Limited")),
-                    Some(found) => causes.extend(validate_limited(found)),
+                    Some(limited) => causes.extend(validate_limited(limited)),
                 }
             }
             _ => causes.push(Cause::not_supported("spec.type", kind, &["Exempt", "Limited"])),
         }
+
         causes.extend(validate_mandatory(name, json!(spec)));
         let status = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
         causes.extend(validate_condition_types(status.map(|condition| &condition.type_)));
+
         causes
     }
 
@@ -115,6 +120,7 @@ impl Kind for PriorityLevelConfiguration {
             Value::Null => NONE.into(),
             number => number.clone(),
         };
+
         vec![
             columns::name(object),
             object.text("spec.type").into(),
@@ -130,12 +136,12 @@ impl Kind for PriorityLevelConfiguration {
 /// Checks that a mandatory level has its fixed spec. Only `spec.exempt` of the exempt level may be changed.
 fn validate_mandatory(name: &str, spec: Value) -> Option<Cause> {
     let fixed = flow_control::mandatory_level(name)?;
-    let mut found = spec.clone();
+    let mut actual = spec.clone();
     let exception = if name == EXEMPT { " except the 'spec.exempt' field" } else { "" };
     if name == EXEMPT {
-        remove(&mut found, "exempt");
+        remove(&mut actual, "exempt");
     }
-    (found != fixed)
+    (actual != fixed)
         .then(|| Cause::invalid("spec", spec, format!("spec of '{name}'{exception} must equal the fixed value")))
 }
 
@@ -155,6 +161,7 @@ fn validate_shares(path: &str, shares: Option<i32>, lendable: Option<i32>) -> Ve
 fn validate_limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Cause> {
     let path = "spec.limited";
     let mut causes = validate_shares(path, limited.nominal_concurrency_shares, None);
+
     let response = limited.limit_response.clone().unwrap_or_default();
     let at = format!("{path}.limitResponse");
     match (response.type_.as_str(), &response.queuing) {
@@ -167,14 +174,16 @@ fn validate_limited(limited: &flow::LimitedPriorityLevelConfiguration) -> Vec<Ca
             let detail = "must not be empty if limited.limitResponse.type is Limited";
             causes.push(Cause::required(format!("{at}.queuing"), detail));
         }
-        ("Queue", Some(found)) => causes.extend(validate_queuing(found, &format!("{at}.queuing"))),
+        ("Queue", Some(queuing)) => causes.extend(validate_queuing(queuing, &format!("{at}.queuing"))),
         (other, _) => causes.push(Cause::not_supported(format!("{at}.type"), other, &["Queue", "Reject"])),
     }
+
     causes.extend(validate_shares(path, None, limited.lendable_percent));
     if let Some(percent) = limited.borrowing_limit_percent.filter(|percent| *percent < 0) {
         let at = format!("{path}.borrowingLimitPercent");
         causes.push(Cause::invalid(at, percent, "if specified, must be a non-negative integer"));
     }
+
     causes
 }
 
@@ -183,10 +192,12 @@ fn validate_queuing(queuing: &flow::QueuingConfiguration, path: &str) -> Vec<Cau
     let queues = number(queuing.queues);
     let hand_size = number(queuing.hand_size);
     let length = number(queuing.queue_length_limit);
+
     let mut causes = Vec::new();
     let mut invalid = |field: &str, number: i32, detail: String| {
         causes.push(Cause::invalid(format!("{path}.{field}"), number, detail));
     };
+
     if length <= 0 {
         invalid("queueLengthLimit", length, "must be positive".to_owned());
     }
@@ -205,5 +216,6 @@ fn validate_queuing(queuing: &flow::QueuingConfiguration, path: &str) -> Vec<Cau
         );
         invalid("handSize", hand_size, detail);
     }
+
     causes
 }

@@ -45,5 +45,6 @@ fn validate_condition_types<'a>(types: impl Iterator<Item = &'a Option<String>>)
             causes.push(Cause::required(at, ""));
         }
     }
+
     causes
 }

@@ -16,21 +16,23 @@ pub fn validate(rule: &PolicyRulesWithSubjects, path: &str) -> Vec<Cause> {
     if rule.subjects.is_empty() {
         causes.push(Cause::required(format!("{path}.subjects"), "subjects must contain at least one value"));
     }
-    for (index, found) in rule.subjects.iter().enumerate() {
-        causes.extend(validate_subject(found, &format!("{path}.subjects[{index}]")));
+    for (index, subject) in rule.subjects.iter().enumerate() {
+        causes.extend(validate_subject(subject, &format!("{path}.subjects[{index}]")));
     }
+
     let resources = rule.resource_rules.as_deref().unwrap_or_default();
     let non_resources = rule.non_resource_rules.as_deref().unwrap_or_default();
     if resources.is_empty() && non_resources.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         causes.push(Cause::required(path, detail));
     }
-    for (index, found) in resources.iter().enumerate() {
-        causes.extend(validate_resource_rule(found, &format!("{path}.resourceRules[{index}]")));
+    for (index, resource_rule) in resources.iter().enumerate() {
+        causes.extend(validate_resource_rule(resource_rule, &format!("{path}.resourceRules[{index}]")));
     }
-    for (index, found) in non_resources.iter().enumerate() {
-        causes.extend(validate_non_resource_rule(found, &format!("{path}.nonResourceRules[{index}]")));
+    for (index, non_resource_rule) in non_resources.iter().enumerate() {
+        causes.extend(validate_non_resource_rule(non_resource_rule, &format!("{path}.nonResourceRules[{index}]")));
     }
+
     causes
 }
 
@@ -40,6 +42,7 @@ fn validate_subject(subject: &Subject, path: &str) -> Vec<Cause> {
         let known: Vec<&str> = SUBJECT_KINDS.iter().map(|(known, _)| *known).collect();
         return vec![Cause::not_supported(format!("{path}.kind"), kind, &known)];
     }
+
     let is_set = [subject.group.is_some(), subject.service_account.is_some(), subject.user.is_some()];
     let mut causes = Vec::new();
     for ((known, field), is_set) in SUBJECT_KINDS.iter().zip(is_set) {
@@ -54,6 +57,7 @@ fn validate_subject(subject: &Subject, path: &str) -> Vec<Cause> {
             _ => {}
         }
     }
+
     match (kind, &subject.group, &subject.user, &subject.service_account) {
         ("Group", Some(group), _, _) if group.name.is_empty() => {
             causes.push(Cause::required(format!("{path}.group.name"), ""));
@@ -66,6 +70,7 @@ fn validate_subject(subject: &Subject, path: &str) -> Vec<Cause> {
         }
         _ => {}
     }
+
     causes
 }
 
@@ -75,6 +80,7 @@ fn validate_service_account(account: &ServiceAccountSubject, path: &str) -> Vec<
         "*" => Vec::new(),
         name => invalid_each(&format!("{path}.name"), name, format::dns_subdomain(name)),
     };
+
     let namespace = account.namespace.as_str();
     let at = format!("{path}.namespace");
     if namespace.is_empty() {
@@ -82,6 +88,7 @@ fn validate_service_account(account: &ServiceAccountSubject, path: &str) -> Vec<
     } else {
         causes.extend(invalid_each(&at, namespace, format::dns_label(namespace)));
     }
+
     causes
 }
 
@@ -110,6 +117,7 @@ fn validate_verbs(verbs: &[String], path: &str) -> Vec<Cause> {
 
 fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
     let mut causes = validate_verbs(&rule.verbs, path);
+
     for (field, values, singular, others) in [
         ("apiGroups", &rule.api_groups, "api group", "api groups"),
         ("resources", &rule.resources, "resource", "resources"),
@@ -120,6 +128,7 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
         }
         causes.extend(validate_wildcard(values, &at, others));
     }
+
     let namespaces = rule.namespaces.as_deref().unwrap_or_default();
     let at = format!("{path}.namespaces");
     if namespaces.is_empty() && rule.cluster_scope != Some(true) {
@@ -127,27 +136,32 @@ fn validate_resource_rule(rule: &ResourcePolicyRule, path: &str) -> Vec<Cause> {
         causes.push(Cause::required(&at, detail));
     }
     causes.extend(validate_wildcard(namespaces, &at, "namespaces"));
+
     for (index, name) in namespaces.iter().enumerate().filter(|_| !has_wildcard(namespaces)) {
         let errors = format::dns_label(name).into_iter();
         let errors = errors.map(|detail| format!("each member of this list must be '*' or a DNS-1123 label; {detail}"));
         causes.extend(invalid_each(&format!("{at}[{index}]"), name, errors.collect()));
     }
+
     causes
 }
 
 fn validate_non_resource_rule(rule: &NonResourcePolicyRule, path: &str) -> Vec<Cause> {
     let mut causes = validate_verbs(&rule.verbs, path);
+
     let urls = &rule.non_resource_urls;
     let at = format!("{path}.nonResourceURLs");
     if urls.is_empty() {
         causes.push(Cause::required(&at, "nonResourceURLs must contain at least one value"));
     }
     causes.extend(validate_wildcard(urls, &at, "non-resource URLs"));
+
     for (index, url) in urls.iter().enumerate().filter(|_| !has_wildcard(urls)) {
         if let Some(detail) = url_error(url) {
             causes.push(Cause::invalid(format!("{at}[{index}]"), url.as_str(), detail));
         }
     }
+
     causes
 }
 

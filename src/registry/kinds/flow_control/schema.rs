@@ -52,6 +52,7 @@ impl Kind for FlowSchema {
         let spec = object.spec.clone().unwrap_or_default();
         let name = object.metadata.name.as_deref().unwrap_or("");
         let mut causes = Vec::new();
+
         let precedence = spec.matching_precedence.unwrap_or(0);
         let detail = match precedence {
             ..=0 => "must be a positive value".to_owned(),
@@ -62,12 +63,14 @@ impl Kind for FlowSchema {
         if !detail.is_empty() {
             causes.push(Cause::invalid("spec.matchingPrecedence", precedence, detail));
         }
+
         if let Some(method) = &spec.distinguisher_method {
             let known = ["ByNamespace", "ByUser"];
             if !known.contains(&method.type_.as_str()) {
                 causes.push(Cause::not_supported("spec.distinguisherMethod.type", &method.type_, &known));
             }
         }
+
         let level = &spec.priority_level_configuration.name;
         let path = "spec.priorityLevelConfiguration.name";
         if level.is_empty() {
@@ -75,15 +78,19 @@ impl Kind for FlowSchema {
         } else {
             causes.extend(subdomain(path, level));
         }
+
         for (index, rule) in spec.rules.iter().flatten().enumerate() {
             causes.extend(rules::validate(rule, &format!("spec.rules[{index}]")));
         }
-        let found = json!(spec);
-        if flow_control::mandatory_schema(name).is_some_and(|fixed| fixed != found) {
-            causes.push(Cause::invalid("spec", found, format!("spec of '{name}' must equal the fixed value")));
+
+        let actual = json!(spec);
+        if flow_control::mandatory_schema(name).is_some_and(|fixed| fixed != actual) {
+            causes.push(Cause::invalid("spec", actual, format!("spec of '{name}' must equal the fixed value")));
         }
+
         let status = object.status.iter().flat_map(|status| status.conditions.iter().flatten());
         causes.extend(validate_condition_types(status.map(|condition| &condition.type_)));
+
         causes
     }
 

@@ -16,6 +16,7 @@ fn levels_get_upstream_defaults_and_errors() {
             "limitResponse": { "type": "Queue", "queuing": { "queues": 32, "handSize": 8, "queueLengthLimit": 50 } },
         } })
     );
+
     assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: l}, spec: {type: Limited, limited: {lendablePercent: 101, limitResponse: {type: Queue, queuing: {queues: 1024, handSize: 7}}}}}",
         &[
@@ -23,6 +24,7 @@ fn levels_get_upstream_defaults_and_errors() {
             "spec.limited.lendablePercent: Invalid value: 101: must be between 0 and 100, inclusive",
         ],
     );
+
     assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: exempt}, spec: {type: Limited}}",
         &[
@@ -31,6 +33,7 @@ fn levels_get_upstream_defaults_and_errors() {
             "spec: Invalid value: {\"type\":\"Limited\"}: spec of 'exempt' except the 'spec.exempt' field must equal the fixed value",
         ],
     );
+
     let lends = "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: PriorityLevelConfiguration, metadata: {name: exempt}, spec: {type: Exempt, exempt: {lendablePercent: 5}}}";
     assert!(create(&yaml(lends)).is_ok());
 }
@@ -42,6 +45,7 @@ fn schemas_get_upstream_defaults_and_errors() {
     ))
     .unwrap();
     assert_eq!(schema["spec"]["matchingPrecedence"], 1000);
+
     assert_rejected(
         "
 apiVersion: flowcontrol.apiserver.k8s.io/v1
@@ -73,6 +77,7 @@ spec:
             "spec.rules[1].nonResourceRules[0].nonResourceURLs[2]: Invalid value: \"x\": must start with slash",
         ],
     );
+
     assert_rejected(
         "{apiVersion: flowcontrol.apiserver.k8s.io/v1, kind: FlowSchema, metadata: {name: catch-all}, spec: {priorityLevelConfiguration: {name: a}}}",
         &["spec: Invalid value: {"],

@@ -60,14 +60,17 @@ impl Kind for HorizontalPodAutoscaler {
     fn default(object: &mut Value) {
         annotations::remove_all(object);
         set_default(object, "spec.minReplicas", 1);
+
         if object.list("spec.metrics").is_empty() {
             let target = json!({ "type": "Utilization", "averageUtilization": 80 });
             let cpu = json!({ "type": "Resource", "resource": { "name": "cpu", "target": target } });
             set(object, "spec.metrics", json!([cpu]));
         }
+
         if object.has("spec.behavior") {
             let pods = json!({ "type": "Pods", "value": 4, "periodSeconds": 15 });
             let percent = json!({ "type": "Percent", "value": 100, "periodSeconds": 15 });
+
             set_default(object, "spec.behavior.scaleUp.stabilizationWindowSeconds", 0);
             set_default(object, "spec.behavior.scaleUp.policies", json!([pods, percent]));
             set_default(object, "spec.behavior.scaleDown.policies", json!([percent]));

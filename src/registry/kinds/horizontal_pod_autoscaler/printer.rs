@@ -29,15 +29,18 @@ fn format_target(spec: &Value, status: &Value) -> String {
         "ContainerResource" => ("containerResource", true),
         _ => return "<unknown type>".to_owned(),
     };
+
     let spec = spec.at(source);
     let current = status.at(source).at("current");
     let or_unknown = |text: &str| if text.is_empty() { "<unknown>".to_owned() } else { text.to_owned() };
     let average = spec.text("target.averageValue");
+
     if by_resource {
         let name = spec.text("name");
         if !average.is_empty() {
             return format!("{name}: {}/{average}", or_unknown(current.text("averageValue")));
         }
+
         let percent = |value: Option<i64>, placeholder: &str| {
             value.map_or_else(|| placeholder.to_owned(), |value| format!("{value}%"))
         };
@@ -45,6 +48,7 @@ fn format_target(spec: &Value, status: &Value) -> String {
         let desired = spec.int("target.averageUtilization");
         return format!("{name}: {}/{}", percent(actual, "<unknown>"), percent(desired, "<auto>"));
     }
+
     match (average, source) {
         ("", _) => format!("{}/{}", or_unknown(current.text("value")), spec.text("target.value")),
         (average, "pods") => format!("{}/{average}", or_unknown(current.text("averageValue"))),

@@ -25,6 +25,7 @@ pub(super) fn status(status: &HorizontalPodAutoscalerStatus) -> Vec<Cause> {
 
 pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let min = spec.min_replicas;
     let max = spec.max_replicas;
     if let Some(min) = min.filter(|min| *min < 1) {
@@ -40,8 +41,10 @@ pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     if min.is_some_and(|min| max < min) {
         causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to `minReplicas`"));
     }
+
     let allow_core_group = spec.scale_target_ref.kind == "ReplicationController";
     causes.extend(validate_reference(&spec.scale_target_ref, "spec.scaleTargetRef", allow_core_group));
+
     for (index, metric) in spec.metrics.iter().flatten().enumerate() {
         causes.extend(self::validate_metric(metric, &format!("spec.metrics[{index}]")));
     }
@@ -50,10 +53,12 @@ pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     if min == Some(0) && !has_podless_metric {
         causes.push(Cause::forbidden("spec.metrics", "scaling to zero needs an Object or External metric"));
     }
+
     if let Some(behavior) = &spec.behavior {
         causes.extend(validate_scaling_rules(behavior.scale_up.as_ref(), "spec.behavior.scaleUp"));
         causes.extend(validate_scaling_rules(behavior.scale_down.as_ref(), "spec.behavior.scaleDown"));
     }
+
     causes
 }
 
@@ -68,6 +73,7 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow
             causes.extend(invalid_each(&at, value, format::path_segment(value)));
         }
     }
+
     let version = reference.api_version.as_deref().unwrap_or("");
     let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
     let detail = match version.matches('/').count() {
@@ -75,12 +81,14 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow
         0 | 1 => return causes,
         _ => format!("unexpected GroupVersion string: {version}"),
     };
+
     causes.push(Cause::invalid(format!("{path}.apiVersion"), version, detail));
     causes
 }
 
 fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let kind = metric.type_.as_str();
     if kind.is_empty() {
         causes.push(Cause::required(format!("{path}.type"), "must specify a metric source type"));
@@ -88,6 +96,7 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
     if !SOURCES.contains(&kind) {
         causes.push(Cause::not_supported(format!("{path}.type"), kind, SOURCES));
     }
+
     let sources = [
         ("object", "Object", metric.object.is_some()),
         ("external", "External", metric.external.is_some()),
@@ -95,6 +104,7 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         ("resource", "Resource", metric.resource.is_some()),
         ("containerResource", "ContainerResource", metric.container_resource.is_some()),
     ];
+
     // If several sources are set, only the first is validated.
     match sources.iter().find(|(_, _, is_set)| *is_set).map(|(field, _, _)| *field) {
         Some("object") => causes.extend(metric.object.iter().flat_map(|source| {
@@ -113,22 +123,26 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
             let at = format!("{path}.external");
             let mut causes = validate_identifier(&source.metric, &at);
             causes.extend(validate_target(&source.target, &at));
+
             let detail = "must set either a target value for metric or a per-pod target";
             causes.extend(require_value_or_average(&source.target, &at, detail));
             if source.target.value.is_some() && source.target.average_value.is_some() {
                 let detail = "may not set both a target value for metric and a per-pod target";
                 causes.push(Cause::forbidden(format!("{at}.target.value"), detail));
             }
+
             causes
         })),
         Some("pods") => causes.extend(metric.pods.iter().flat_map(|source| {
             let at = format!("{path}.pods");
             let mut causes = validate_identifier(&source.metric, &at);
             causes.extend(validate_target(&source.target, &at));
+
             if source.target.average_value.is_none() {
                 let detail = "must specify a positive target averageValue";
                 causes.push(Cause::required(format!("{at}.target.averageValue"), detail));
             }
+
             causes
         })),
         Some("resource") => causes.extend(
@@ -140,19 +154,23 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         Some(_) => causes.extend(metric.container_resource.iter().flat_map(|source| {
             let at = format!("{path}.containerResource");
             let mut causes = validate_resource(&source.name, &source.target, &at);
+
             if !source.name.is_empty() {
                 causes.extend(pod::resource_name(&source.name, &format!("{at}.name")));
             }
+
             if source.container.is_empty() {
                 causes.push(Cause::required(format!("{at}.container"), "must specify a container"));
             } else {
                 let errors = format::dns_label(&source.container);
                 causes.extend(invalid_each(&format!("{at}.container"), &source.container, errors));
             }
+
             causes
         })),
         None => {}
     }
+
     let has_one_source = sources.iter().filter(|(_, _, is_set)| *is_set).count() == 1;
     for (field, source_type, is_set) in sources {
         if source_type == kind && !is_set {
@@ -163,6 +181,7 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
             causes.push(Cause::forbidden(format!("{path}.{field}"), detail));
         }
     }
+
     causes
 }
 
@@ -184,6 +203,7 @@ fn validate_resource(name: &str, metric_target: &MetricTarget, path: &str) -> Ve
     if name.is_empty() {
         causes.push(Cause::required(format!("{path}.name"), "must specify a resource name"));
     }
+
     causes.extend(validate_target(metric_target, path));
     match (metric_target.average_utilization, &metric_target.average_value) {
         (None, None) => {
@@ -196,6 +216,7 @@ fn validate_resource(name: &str, metric_target: &MetricTarget, path: &str) -> Ve
         }
         _ => {}
     }
+
     causes
 }
 
@@ -209,6 +230,7 @@ fn validate_target(target: &MetricTarget, path: &str) -> Vec<Cause> {
         let detail = "must be either Utilization, Value, or AverageValue";
         causes.push(Cause::invalid(format!("{path}.target.type"), kind, detail));
     }
+
     for (field, amount) in [("value", &target.value), ("averageValue", &target.average_value)] {
         if let Some(amount) = amount.as_ref().filter(|amount| !is_positive(amount)) {
             causes.push(Cause::invalid(format!("{path}.target.{field}"), amount.0.as_str(), "must be positive"));
@@ -217,6 +239,7 @@ fn validate_target(target: &MetricTarget, path: &str) -> Vec<Cause> {
     if let Some(percent) = target.average_utilization.filter(|percent| *percent < 1) {
         causes.push(Cause::invalid(format!("{path}.target.averageUtilization"), percent, "must be greater than 0"));
     }
+
     causes
 }
 
@@ -233,6 +256,7 @@ fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Ca
     let Some(rules) = rules else {
         return Vec::new();
     };
+
     let mut causes = Vec::new();
     let at = format!("{path}.stabilizationWindowSeconds");
     match rules.stabilization_window_seconds {
@@ -246,11 +270,13 @@ fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Ca
         }
         _ => {}
     }
+
     if let Some(select) = rules.select_policy.as_deref()
         && !matches!(select, "Max" | "Min" | "Disabled")
     {
         causes.push(Cause::not_supported(format!("{path}.selectPolicy"), select, &["Disabled", "Max", "Min"]));
     }
+
     let policies = rules.policies.as_deref().unwrap_or_default();
     if policies.is_empty() {
         causes.push(Cause::required(format!("{path}.policies"), "must specify at least one Policy"));
@@ -263,6 +289,7 @@ fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Ca
         if policy.value <= 0 {
             causes.push(Cause::invalid(format!("{at}.value"), policy.value, "must be greater than zero"));
         }
+
         let period = policy.period_seconds;
         if period <= 0 {
             causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, "must be greater than zero"));
@@ -271,9 +298,11 @@ fn validate_scaling_rules(rules: Option<&HPAScalingRules>, path: &str) -> Vec<Ca
             causes.push(Cause::invalid(format!("{at}.periodSeconds"), period, detail));
         }
     }
+
     if let Some(tolerance) = rules.tolerance.as_ref().filter(|tolerance| amount(tolerance).is_negative()) {
         let detail = "must be greater than or equal to 0";
         causes.push(Cause::invalid(format!("{path}.tolerance"), json!(tolerance), detail));
     }
+
     causes
 }

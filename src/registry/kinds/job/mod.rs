@@ -79,13 +79,16 @@ impl Kind for Job {
             set_default(object, "spec.completions", 1);
         }
         set_default(object, "spec.parallelism", 1);
+
         let limit = if object.has("spec.backoffLimitPerIndex") { i32::MAX } else { 6 };
         set_default(object, "spec.backoffLimit", limit);
         set_default(object, "spec.completionMode", "NonIndexed");
         set_default(object, "spec.suspend", false);
         set_default(object, "spec.manualSelector", false);
+
         let replacement = if object.has("spec.podFailurePolicy") { "Failed" } else { "TerminatingOrFailed" };
         set_default(object, "spec.podReplacementPolicy", replacement);
+
         default_policies(object, "spec");
         default_labels(object);
         default_template(object);
@@ -166,6 +169,7 @@ fn default_labels(object: &mut Value) {
 fn generate_selector(object: &mut Value) {
     let uid = meta::uid(object).to_owned();
     let name = meta::name(object).to_owned();
+
     for (labels, value) in [(UID_LABELS, &uid), (NAME_LABELS, &name)] {
         for label in labels {
             if let Some(all) = raftsman_apimachinery::value::ensure(object, "spec.template.metadata.labels") {
@@ -173,6 +177,7 @@ fn generate_selector(object: &mut Value) {
             }
         }
     }
+
     if let Some(selected) = raftsman_apimachinery::value::ensure(object, "spec.selector.matchLabels") {
         selected.entry(UID_LABELS[0]).or_insert_with(|| uid.as_str().into());
     }

@@ -18,12 +18,14 @@ pub(super) fn validate_failure_policy(spec: &JobSpec) -> Vec<Cause> {
     let Some(policy) = &spec.pod_failure_policy else {
         return Vec::new();
     };
+
     let mut causes = Vec::new();
     let restart = spec.template.spec.as_ref().and_then(|spec| spec.restart_policy.as_deref()).unwrap_or("");
     if restart != "Never" {
         let detail = "only \"Never\" is supported when podFailurePolicy is specified";
         causes.push(Cause::invalid("spec.template.spec.restartPolicy", restart, detail));
     }
+
     let at = "spec.podFailurePolicy.rules";
     if policy.rules.len() > MAX_RULES {
         causes.push(Cause::too_many(at, policy.rules.len(), MAX_RULES));
@@ -31,6 +33,7 @@ pub(super) fn validate_failure_policy(spec: &JobSpec) -> Vec<Cause> {
     for (index, rule) in policy.rules.iter().enumerate() {
         causes.extend(self::validate_rule(spec, rule, &format!("{at}[{index}]")));
     }
+
     causes
 }
 
@@ -45,6 +48,7 @@ fn validate_rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
         known if ACTIONS.contains(&known) => {}
         other => causes.push(Cause::not_supported(action, other, ACTIONS)),
     }
+
     let conditions = rule.on_pod_conditions.as_deref().unwrap_or_default();
     match (&rule.on_exit_codes, conditions.is_empty()) {
         (Some(_), false) => {
@@ -57,9 +61,11 @@ fn validate_rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
         }
         _ => {}
     }
+
     if let Some(codes) = &rule.on_exit_codes {
         causes.extend(validate_exit_codes(spec, codes, &format!("{at}.onExitCodes")));
     }
+
     if conditions.len() > MAX_RULES {
         causes.push(Cause::too_many(format!("{at}.onPodConditions"), conditions.len(), MAX_RULES));
     }
@@ -71,6 +77,7 @@ fn validate_rule(spec: &JobSpec, rule: &Rule, at: &str) -> Vec<Cause> {
             causes.push(Cause::not_supported(format!("{at}.status"), status, &["False", "True", "Unknown"]));
         }
     }
+
     causes
 }
 
@@ -79,6 +86,7 @@ fn validate_exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause
     if !matches!(codes.operator.as_str(), "In" | "NotIn") {
         causes.push(Cause::not_supported(format!("{at}.operator"), &codes.operator, &["In", "NotIn"]));
     }
+
     if let Some(name) = &codes.container_name {
         let pod = spec.template.spec.as_ref();
         let known = pod.is_some_and(|pod| {
@@ -89,6 +97,7 @@ fn validate_exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause
             causes.push(Cause::invalid(format!("{at}.containerName"), name.as_str(), detail));
         }
     }
+
     let values = format!("{at}.values");
     if codes.values.is_empty() {
         causes.push(Cause::invalid(&values, json!(codes.values), "at least one value is required"));
@@ -103,9 +112,11 @@ fn validate_exit_codes(spec: &JobSpec, codes: &ExitCodes, at: &str) -> Vec<Cause
             causes.push(Cause::duplicate(format!("{values}[{index}]"), *value));
         }
     }
+
     if !codes.values.is_sorted() {
         causes.push(Cause::invalid(&values, json!(codes.values), "must be ordered"));
     }
+
     causes
 }
 
@@ -116,6 +127,7 @@ pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
     if !is_indexed(spec) {
         return vec![Cause::invalid("spec.successPolicy", json!(policy), "requires indexed completion mode")];
     }
+
     let at = "spec.successPolicy.rules";
     let mut causes = Vec::new();
     if policy.rules.is_empty() {
@@ -123,12 +135,14 @@ pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
     } else if policy.rules.len() > MAX_RULES {
         causes.push(Cause::too_many(at, policy.rules.len(), MAX_RULES));
     }
+
     let completions = spec.completions.unwrap_or(0);
     for (index, rule) in policy.rules.iter().enumerate() {
         let at = format!("{at}[{index}]");
         if rule.succeeded_count.is_none() && rule.succeeded_indexes.is_none() {
             causes.push(Cause::required(&at, "at least one of succeededCount or succeededIndexes must be specified"));
         }
+
         let mut limit = completions;
         if let Some(text) = &rule.succeeded_indexes {
             match IndexSet::parse(text, u32::try_from(completions).unwrap_or(0)) {
@@ -140,6 +154,7 @@ pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
                 }
             }
         }
+
         match rule.succeeded_count {
             Some(count) if count < 0 => {
                 causes.push(Cause::invalid(
@@ -155,6 +170,7 @@ pub(super) fn validate_success_policy(spec: &JobSpec) -> Vec<Cause> {
             _ => {}
         }
     }
+
     causes
 }
 

@@ -59,18 +59,22 @@ fn validate_counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Ca
             causes.push(Cause::invalid(format!("status.{field}"), count, "must be greater than or equal to 0"));
         }
     }
+
     let count = |number: Option<i32>| number.unwrap_or(0);
     if count(new.failed) < count(old.failed) {
         causes.push(Cause::invalid("status.failed", count(new.failed), "cannot decrease the failed counter"));
     }
+
     // An elastic Indexed Job drops the indexes beyond `completions` when it is scaled down.
     let elastic = is_indexed(spec) && spec.completions == spec.parallelism;
     if count(new.succeeded) < count(old.succeeded) && !elastic {
         causes.push(Cause::invalid("status.succeeded", count(new.succeeded), "cannot decrease the succeeded counter"));
     }
+
     if new.ready > Some(count(new.active)) && (new.ready, new.active) != (old.ready, old.active) {
         causes.push(Cause::invalid("status.ready", count(new.ready), "cannot set more ready pods than active"));
     }
+
     if let Some(uncounted) = &new.uncounted_terminated_pods {
         let mut seen = std::collections::BTreeSet::new();
         for (field, list) in [("succeeded", &uncounted.succeeded), ("failed", &uncounted.failed)] {
@@ -84,6 +88,7 @@ fn validate_counters(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Ca
             }
         }
     }
+
     causes
 }
 
@@ -93,15 +98,18 @@ fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> 
     for kind in TERMINAL.iter().filter(|kind| has_condition(old, kind) && !has_condition(new, kind)) {
         causes.push(invalid_conditions(format!("cannot disable the terminal {kind}=True condition")));
     }
+
     let changed = |kind: &str| has_condition(new, kind) != has_condition(old, kind);
     for (kind, other) in EXCLUSIVE {
         if has_condition(new, kind) && has_condition(new, other) && (changed(kind) || changed(other)) {
             causes.push(invalid_conditions(format!("cannot set {kind}=True and {other}=true conditions")));
         }
     }
+
     if !is_finished(new) {
         return causes;
     }
+
     let just_finished = !is_finished(old);
     for (end, prerequisite) in [("Complete", "SuccessCriteriaMet"), ("Failed", "FailureTarget")] {
         if has_condition(new, end) && changed(end) && !has_condition(new, prerequisite) {
@@ -110,6 +118,7 @@ fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> 
             )));
         }
     }
+
     for (field, count, old_count) in
         [("active", new.active, old.active), ("terminating", new.terminating, old.terminating)]
     {
@@ -118,10 +127,12 @@ fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> 
             causes.push(Cause::invalid(format!("status.{field}"), count, detail));
         }
     }
+
     let never_starts = spec.suspend == Some(true) && spec.completions == Some(0);
     if new.start_time.is_none() && !never_starts && (just_finished || old.start_time.is_some()) {
         causes.push(Cause::required("status.startTime", "startTime is required for finished job"));
     }
+
     let uncounted = new
         .uncounted_terminated_pods
         .as_ref()
@@ -132,6 +143,7 @@ fn validate_terminal_state(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> 
         let detail = "uncountedTerminatedPods needs to be empty for finished job";
         causes.push(Cause::invalid("status.uncountedTerminatedPods", json!(uncounted), detail));
     }
+
     causes
 }
 
@@ -139,6 +151,7 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
     let mut causes = Vec::new();
     let started = &new.start_time;
     let ended = &new.completion_time;
+
     // Resuming a Job resets its start time.
     let is_resumed = has_condition(old, "Suspended") && has_condition_with(new, "Suspended", "False");
     let may_restart = spec.suspend == Some(true) || is_resumed;
@@ -149,9 +162,11 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
         };
         causes.push(Cause::required("status.startTime", detail));
     }
+
     if old.completion_time.is_some() && *ended != old.completion_time {
         causes.push(Cause::invalid("status.completionTime", json!(ended), "completionTime cannot be mutated"));
     }
+
     let complete = has_condition(new, "Complete");
     if complete != has_condition(old, "Complete") || *ended != old.completion_time {
         match ended {
@@ -166,6 +181,7 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
             _ => {}
         }
     }
+
     if let (Some(start), Some(end)) = (started, ended)
         && end < start
         && (*started != old.start_time || *ended != old.completion_time)
@@ -173,22 +189,27 @@ fn validate_times(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause
         let detail = "completionTime cannot be set before startTime";
         causes.push(Cause::invalid("status.completionTime", json!(end), detail));
     }
+
     causes
 }
 
 fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cause> {
     let mut causes = Vec::new();
+
     let text = |indexes: &Option<String>| indexes.clone().unwrap_or_default();
     let completed = text(&new.completed_indexes);
     let failed = text(&new.failed_indexes);
     let completed_changed = completed != text(&old.completed_indexes);
     let failed_changed = new.failed_indexes != old.failed_indexes;
+
     let mut reject = |field: &str, value: &str, detail: String| {
         causes.push(Cause::invalid(format!("status.{field}"), value, detail));
     };
+
     let limit = spec.completions.unwrap_or(i32::MAX);
     let completed_ranges = parse_ranges(&completed, limit);
     let failed_ranges = parse_ranges(&failed, limit);
+
     if completed_changed {
         if !completed.is_empty() && !is_indexed(spec) {
             let detail = "cannot set non-empty completedIndexes when non-indexed completion mode";
@@ -197,6 +218,7 @@ fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cau
             reject("completedIndexes", &completed, format!("error parsing completedIndexes: {error}"));
         }
     }
+
     if failed_changed {
         if new.failed_indexes.is_some() && spec.backoff_limit_per_index.is_none() {
             let detail = "cannot set non-null failedIndexes when backoffLimitPerIndex is null";
@@ -205,12 +227,14 @@ fn validate_indexes(spec: &JobSpec, new: &JobStatus, old: &JobStatus) -> Vec<Cau
             reject("failedIndexes", &failed, format!("error parsing failedIndexes: {error}"));
         }
     }
+
     if let (true, Ok(completed), Ok(failed_list)) =
         (completed_changed || failed_changed, &completed_ranges, &failed_ranges)
         && let Some(index) = first_shared_index(completed, failed_list)
     {
         reject("failedIndexes", &failed, format!("failedIndexes and completedIndexes overlap at index: {index}"));
     }
+
     causes
 }
 
@@ -238,12 +262,14 @@ mod tests {
         let success = ["SuccessCriteriaMet", "Complete"];
         let failure = ["FailureTarget", "Failed"];
         let done = with_conditions(json!({ "startTime": start, "completionTime": end, "succeeded": 1 }), &success);
+
         let indexed =
             json!({ "completionMode": "Indexed", "completions": 5, "parallelism": 2, "backoffLimitPerIndex": 1 });
         let elastic = json!({ "completionMode": "Indexed", "completions": 2, "parallelism": 2 });
         let plain = json!({});
         let suspended = with_conditions(json!({ "startTime": start }), &["Suspended"]);
         let resumed = json!({ "startTime": end, "conditions": [{ "type": "Suspended", "status": "False" }] });
+
         for (spec, old, new, expected) in [
             (&plain, json!({}), done.clone(), ""),
             (&plain, json!({}), with_conditions(json!({ "startTime": start, "failed": 1 }), &failure), ""),
@@ -324,10 +350,11 @@ mod tests {
         ] {
             let causes = validate(&job(spec.clone(), new.clone()), &job(spec.clone(), old));
             let messages: Vec<_> = causes.iter().map(|cause| cause.message.as_str()).collect();
+
             let matched = if expected.is_empty() {
                 messages.is_empty()
             } else {
-                messages.iter().any(|messages| messages.contains(expected))
+                messages.iter().any(|message| message.contains(expected))
             };
             assert!(matched, "{new}: expected {expected:?}, got {messages:?}");
         }

@@ -47,12 +47,14 @@ pub(in crate::kinds) fn spec(spec: &JobSpec) -> Vec<Cause> {
     if let Some(deadline) = spec.active_deadline_seconds.filter(|deadline| *deadline < 0) {
         causes.push(Cause::invalid("spec.activeDeadlineSeconds", deadline, "must be greater than or equal to 0"));
     }
+
     causes.extend(validate_completion_mode(spec));
     causes.extend(new_rules::mark_all(limits::validate(spec)));
     causes.extend(policies::validate_failure_policy(spec));
     causes.extend(policies::validate_success_policy(spec));
     causes.extend(policies::validate_replacement_policy(spec));
     causes.extend(validate_template(spec));
+
     causes
 }
 
@@ -77,10 +79,12 @@ fn validate_selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
             Cause::invalid("spec.template.metadata.labels", json!(labels), detail),
         ];
     };
+
     let mut causes = label_selector(selector, "spec.selector");
     if spec.manual_selector == Some(true) {
         return causes;
     }
+
     let uid = job.metadata.uid.as_deref().unwrap_or("");
     let name = job.metadata.name.as_deref().unwrap_or("");
 
@@ -94,26 +98,29 @@ fn validate_selector(job: &Job, spec: &JobSpec) -> Vec<Cause> {
     for (key, value) in generated {
         if labels.get(key).map(String::as_str) != Some(value) {
             let detail = format!("must be '{value}'");
-            let found = labels.get(key).cloned().unwrap_or_default();
-            let cause = Cause::invalid(format!("spec.template.metadata.labels[{key}]"), found, detail);
+            let actual = labels.get(key).cloned().unwrap_or_default();
+            let cause = Cause::invalid(format!("spec.template.metadata.labels[{key}]"), actual, detail);
 
             // Earlier releases checked only the prefixed labels.
             causes.push(if key.contains('/') { cause } else { new_rules::mark(cause) });
         }
     }
+
     causes
 }
 
 fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
     let mut causes = Vec::new();
-    let found = spec.completion_mode.as_deref().unwrap_or("");
-    if !matches!(found, "NonIndexed" | "Indexed") {
-        causes.push(Cause::not_supported("spec.completionMode", found, &["Indexed", "NonIndexed"]));
+    let mode = spec.completion_mode.as_deref().unwrap_or("");
+    if !matches!(mode, "NonIndexed" | "Indexed") {
+        causes.push(Cause::not_supported("spec.completionMode", mode, &["Indexed", "NonIndexed"]));
     }
+
     if is_indexed(spec) {
         if spec.completions.is_none() {
             causes.push(Cause::required("spec.completions", "when completion mode is Indexed"));
         }
+
         let detail = format!("must be less than or equal to {MAX_INDEXED_PARALLELISM} when completion mode is Indexed");
         if let Some(parallelism) = spec.parallelism.filter(|number| *number > MAX_INDEXED_PARALLELISM) {
             causes.push(Cause::invalid("spec.parallelism", parallelism, &detail));
@@ -121,13 +128,14 @@ fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
         if let Some(max_failed) = spec.max_failed_indexes.filter(|max_failed| *max_failed > MAX_INDEXED_PARALLELISM) {
             causes.push(Cause::invalid("spec.maxFailedIndexes", max_failed, &detail));
         }
+
         if let Some((max_failed, completions)) = spec.max_failed_indexes.zip(spec.completions)
             && max_failed > completions
         {
             let detail = "must be less than or equal to completions";
             causes.push(Cause::invalid("spec.maxFailedIndexes", max_failed, detail));
         }
-    } else if found == "NonIndexed" {
+    } else if mode == "NonIndexed" {
         for (field, value) in
             [("backoffLimitPerIndex", spec.backoff_limit_per_index), ("maxFailedIndexes", spec.max_failed_indexes)]
         {
@@ -136,9 +144,11 @@ fn validate_completion_mode(spec: &JobSpec) -> Vec<Cause> {
             }
         }
     }
+
     if spec.max_failed_indexes.is_some() && spec.backoff_limit_per_index.is_none() {
         causes.push(Cause::required("spec.backoffLimitPerIndex", "when maxFailedIndexes is specified"));
     }
+
     causes
 }
 

@@ -14,6 +14,7 @@ use serde_json::json;
 pub fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &str) -> Vec<Cause> {
     let at = |field| format!("{path}.{field}");
     let mut causes = Vec::new();
+
     match (&source.name, &source.signer_name) {
         (Some(_), Some(_)) => {
             causes.push(Cause::invalid(path, json!(source), "only one of name and signerName may be used"));
@@ -28,10 +29,13 @@ pub fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &str) 
         }
         (None, Some(name)) => {
             causes.extend(validate_signer_name(name, &at("signerName")));
-            causes.extend(source.label_selector.iter().flat_map(|found| label_selector(found, &at("labelSelector"))));
+            causes.extend(
+                source.label_selector.iter().flat_map(|selector| label_selector(selector, &at("labelSelector"))),
+            );
         }
         (None, None) => causes.push(Cause::required(path, "either name or signerName must be specified")),
     }
+
     causes.extend(validate_file_path(&source.path, &at("path")));
     causes
 }
@@ -43,12 +47,14 @@ pub fn validate_pod_certificate(source: &PodCertificateProjection, path: &str) -
     if !KEY_TYPES.contains(&source.key_type.as_str()) {
         causes.push(Cause::not_supported(at("keyType"), &source.key_type, KEY_TYPES));
     }
+
     let allowed = allowed_lifetimes(&source.signer_name);
     if let Some(seconds) = source.max_expiration_seconds.filter(|seconds| !allowed.contains(seconds)) {
         let (sign, bound) = if seconds < *allowed.start() { (">=", allowed.start()) } else { ("<=", allowed.end()) };
         let detail = format!("if provided, maxExpirationSeconds must be {sign} {bound}");
         causes.push(Cause::invalid(at("maxExpirationSeconds"), seconds, detail));
     }
+
     let files = [
         ("credentialBundlePath", &source.credential_bundle_path),
         ("keyPath", &source.key_path),
@@ -58,6 +64,7 @@ pub fn validate_pod_certificate(source: &PodCertificateProjection, path: &str) -
         .into_iter()
         .filter_map(|(field, file)| Some((field, file.as_ref().filter(|file| !file.is_empty())?)))
         .collect();
+
     if files.is_empty() {
         causes.push(Cause::required(
             path,
@@ -65,5 +72,6 @@ pub fn validate_pod_certificate(source: &PodCertificateProjection, path: &str) -
         ));
     }
     causes.extend(files.into_iter().flat_map(|(field, file)| validate_file_path(file, &at(field))));
+
     causes
 }

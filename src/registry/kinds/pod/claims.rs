@@ -124,10 +124,11 @@ mod tests {
             "resourceClaims": [{"name": "a", "resourceClaimName": "a"}, {"name": "b"}, {"name": "a", "resourceClaimTemplateName": "t"}],
         });
         let spec = serde_json::from_value(spec).unwrap();
+
         let causes = super::validate(&super::super::container::all(&spec, "spec"), &spec, None, "spec");
-        let found: Vec<_> = causes.iter().map(|cause| format!("{} {}", cause.field, cause.reason)).collect();
+        let actual: Vec<_> = causes.iter().map(|cause| format!("{} {}", cause.field, cause.reason)).collect();
         assert_eq!(
-            found,
+            actual,
             [
                 "spec.resourceClaims[1] FieldValueInvalid",
                 "spec.resourceClaims[2].name FieldValueDuplicate",

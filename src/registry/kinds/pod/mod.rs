@@ -170,10 +170,12 @@ impl Kind for Pod {
             "" => {}
             node => index.push(("pod-node", node.to_owned())),
         }
+
         // Orphans, which a controller with a matching selector may adopt.
         if raftsman_apimachinery::meta::controller(object).is_none() {
             index.push(("pod-orphan", raftsman_apimachinery::meta::namespace(object).to_owned()));
         }
+
         // Pods by claim, so that a claim in use is not removed.
         for volume in object.list("spec.volumes") {
             let claim = if volume.has("ephemeral") {
@@ -185,6 +187,7 @@ impl Kind for Pod {
             };
             index.push(("pod-claim", format!("{}/{claim}", raftsman_apimachinery::meta::namespace(object))));
         }
+
         index.extend(raftsman_api::devices::index(object));
         index
     }

@@ -95,7 +95,7 @@ pub fn validate_devices(container: &Container, path: &str, volumes: &Volumes<'_>
             causes.push(Cause::invalid(at, name, "must not already exist in volumeMounts"));
         } else if volumes
             .get(name)
-            .is_some_and(|found| found.persistent_volume_claim.is_none() && found.ephemeral.is_none())
+            .is_some_and(|volume| volume.persistent_volume_claim.is_none() && volume.ephemeral.is_none())
         {
             let detail = "can only use volume source type of PersistentVolumeClaim or Ephemeral for block mode";
             causes.push(Cause::invalid(at, name, detail));
@@ -113,5 +113,6 @@ pub fn validate_devices(container: &Container, path: &str, volumes: &Volumes<'_>
             causes.extend(validate_no_backsteps(device_path, &at));
         }
     }
+
     causes
 }

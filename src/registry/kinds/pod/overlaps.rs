@@ -44,6 +44,7 @@ fn collisions(files: &[File]) -> Vec<String> {
 fn projected_files(source: &Value) -> Vec<File> {
     let single_file = |path: &str, name: String| files(&[serde_json::json!({ "path": path })], &name);
     let name = |path: &str| format!("{:?}", source.text(path));
+
     if source.has("configMap") {
         files(source.list("configMap.items"), &format!("ConfigMap {}", name("configMap.name")))
     } else if source.has("secret") {
@@ -73,7 +74,7 @@ pub fn overlap_warnings(volumes: &[Value]) -> Vec<String> {
     let mut warnings = Vec::new();
     for volume in volumes {
         let name = volume.text("name");
-        let (source, found) = if volume.has("configMap") {
+        let (source, volume_files) = if volume.has("configMap") {
             (format!("ConfigMap {:?}", volume.text("configMap.name")), files(volume.list("configMap.items"), ""))
         } else if volume.has("secret") {
             (format!("Secret {:?}", volume.text("secret.secretName")), files(volume.list("secret.items"), ""))
@@ -85,11 +86,12 @@ pub fn overlap_warnings(volumes: &[Value]) -> Vec<String> {
             warnings.extend(empty.map(|_| format!("volume {name:?} (Projected) has no sources provided")));
             ("Projected".to_owned(), sources.iter().flat_map(projected_files).collect())
         };
-        let found_collisions = collisions(&found).into_iter();
-        warnings.extend(
-            found_collisions.map(|collision| format!("volume {name:?} ({source}): overlapping paths: {collision}")),
-        );
+
+        let overlaps = collisions(&volume_files).into_iter();
+        warnings
+            .extend(overlaps.map(|collision| format!("volume {name:?} ({source}): overlapping paths: {collision}")));
     }
+
     warnings
 }
 

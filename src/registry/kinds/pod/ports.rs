@@ -38,6 +38,7 @@ pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut all: Vec<Port<'_>> = Vec::new();
     let mut warnings = Vec::new();
     let mut name_warnings = Vec::new();
+
     for list in ["initContainers", "containers", "ephemeralContainers"] {
         for (index, container) in spec.list(list).iter().enumerate() {
             for (at, value) in container.list("ports").iter().enumerate() {
@@ -53,11 +54,13 @@ pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
                         port.at
                     ));
                 }
+
                 for other in all.iter().filter(|other| port.same_container_port(other)) {
                     if let Some(conflict) = port.conflict_with(other) {
                         warnings.push(format!("{}: {conflict} port definition with {}", port.at, other.at));
                     }
                 }
+
                 let name = value.text("name");
                 let first = all.iter().find(|other| !name.is_empty() && other.value.text("name") == name);
                 if let Some(first) = first.map(|first| &first.at) {
@@ -66,10 +69,12 @@ pub fn port_warnings(spec: &Value, path: &str) -> Vec<String> {
                         port.at
                     ));
                 }
+
                 all.push(port);
             }
         }
     }
+
     warnings.append(&mut name_warnings);
     warnings
 }

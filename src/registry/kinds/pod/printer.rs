@@ -62,8 +62,8 @@ fn termination_reason(terminated: &Value) -> String {
 }
 
 fn is_sidecar(pod: &Value, name: &str) -> bool {
-    let found = pod.list("spec.initContainers").iter().find(|container| container.text("name") == name);
-    found.is_some_and(|container| container.text("restartPolicy") == "Always")
+    let init_container = pod.list("spec.initContainers").iter().find(|container| container.text("name") == name);
+    init_container.is_some_and(|container| container.text("restartPolicy") == "Always")
 }
 
 fn summarize(pod: &Value) -> PodSummary {
@@ -75,17 +75,20 @@ fn summarize(pod: &Value) -> PodSummary {
         total: pod.list("spec.containers").len() + sidecars,
         restarts: Restarts::default(),
     };
+
     if pod.has("status.reason") {
         summary.reason = pod.text("status.reason").to_owned();
     }
-    if meta::condition(pod, "PodScheduled").is_some_and(|found| found.text("reason") == "SchedulingGated") {
+    if meta::condition(pod, "PodScheduled").is_some_and(|condition| condition.text("reason") == "SchedulingGated") {
         summary.reason = "SchedulingGated".to_owned();
     }
+
     let (initializing, sidecar_restarts) = add_init_containers(pod, &mut summary, inits.len());
     if !initializing || meta::condition_is_true(pod, "Initialized") {
         summary.restarts = sidecar_restarts;
         add_containers(pod, &mut summary);
     }
+
     if meta::is_deleting(pod) {
         if pod.text("status.reason") == "NodeLost" {
             summary.reason = "Unknown".to_owned();
@@ -93,6 +96,7 @@ fn summarize(pod: &Value) -> PodSummary {
             summary.reason = "Terminating".to_owned();
         }
     }
+
     summary
 }
 
@@ -104,6 +108,7 @@ fn add_init_containers(pod: &Value, summary: &mut PodSummary, count: usize) -> (
         if sidecar {
             sidecar_restarts.add(container);
         }
+
         let terminated = container.at("state.terminated");
         let waiting = container.text("state.waiting.reason");
         if !terminated.is_null() && terminated.int("exitCode").unwrap_or(0) == 0 {
@@ -113,6 +118,7 @@ fn add_init_containers(pod: &Value, summary: &mut PodSummary, count: usize) -> (
             summary.ready += usize::from(container.flag("ready"));
             continue;
         }
+
         summary.reason = if !terminated.is_null() {
             format!("Init:{}", termination_reason(terminated))
         } else if !waiting.is_empty() && waiting != "PodInitializing" {
@@ -122,6 +128,7 @@ fn add_init_containers(pod: &Value, summary: &mut PodSummary, count: usize) -> (
         };
         return (true, sidecar_restarts);
     }
+
     (false, sidecar_restarts)
 }
 
@@ -129,6 +136,7 @@ fn add_containers(pod: &Value, summary: &mut PodSummary) {
     let mut running = false;
     for container in pod.list("status.containerStatuses").iter().rev() {
         summary.restarts.add(container);
+
         let waiting = container.text("state.waiting.reason");
         let terminated = container.at("state.terminated");
         if !waiting.is_empty() {
@@ -140,6 +148,7 @@ fn add_containers(pod: &Value, summary: &mut PodSummary) {
             summary.ready += 1;
         }
     }
+
     if summary.reason == "Completed" && running {
         summary.reason = if raftsman_api::pod::is_ready(pod) { "Running" } else { "NotReady" }.to_owned();
     }

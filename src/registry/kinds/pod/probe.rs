@@ -19,6 +19,7 @@ pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Ve
         let Some(probe) = probe else { continue };
         let at = format!("{path}.{field}");
         causes.extend(validate(probe, &at));
+
         if field != "readinessProbe" && probe.success_threshold != Some(1) {
             let number = probe.success_threshold.unwrap_or(0);
             causes.push(Cause::invalid(format!("{at}.successThreshold"), number, "must be 1"));
@@ -29,6 +30,7 @@ pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Ve
             causes.push(Cause::invalid(at, number, "must not be set for readinessProbes"));
         }
     }
+
     let hooks = container.lifecycle.as_ref();
     for (field, hook) in [
         ("postStart", hooks.and_then(|hooks| hooks.post_start.as_ref())),
@@ -44,6 +46,7 @@ pub fn validate_all(container: &Container, path: &str, grace: Option<i64>) -> Ve
             causes.push(Cause::invalid(format!("{at}.sleep"), sleep.seconds, detail));
         }
     }
+
     causes
 }
 
@@ -53,6 +56,7 @@ fn validate_handler(handler: &Value, path: &str) -> Vec<Cause> {
     let Some(kind) = kinds.next() else {
         return vec![Cause::required(path, "must specify a handler type")];
     };
+
     let action = handler.at(kind);
     let at = format!("{path}.{kind}");
     let mut causes = match kind {
@@ -61,6 +65,7 @@ fn validate_handler(handler: &Value, path: &str) -> Vec<Cause> {
         "tcpSocket" | "grpc" => validate_port(action.at("port"), &format!("{at}.port")),
         _ => Vec::new(),
     };
+
     let extra =
         kinds.map(|kind| Cause::forbidden(format!("{path}.{kind}"), "may not specify more than 1 handler type"));
     causes.extend(extra);
@@ -78,12 +83,14 @@ fn validate(probe: &Probe, path: &str) -> Vec<Cause> {
     ] {
         causes.extend(nonnegative(&format!("{path}.{field}"), number));
     }
+
     if let Some(seconds) = probe.termination_grace_period_seconds
         && seconds <= 0
     {
         let at = format!("{path}.terminationGracePeriodSeconds");
         causes.push(Cause::invalid(at, seconds, "must be greater than 0"));
     }
+
     causes
 }
 
@@ -93,14 +100,17 @@ fn validate_http_get(http: &Value, path: &str) -> Vec<Cause> {
         causes.push(Cause::required(format!("{path}.path"), ""));
     }
     causes.extend(validate_port(http.at("port"), &format!("{path}.port")));
+
     let scheme = http.text("scheme");
     if !scheme.is_empty() && !["HTTP", "HTTPS"].contains(&scheme) {
         causes.push(Cause::not_supported(format!("{path}.scheme"), scheme, &["HTTP", "HTTPS"]));
     }
+
     for header in http.list("httpHeaders") {
         let name = header.text("name");
         causes.extend(invalid_each(&format!("{path}.httpHeaders"), name, format::header_name(name)));
     }
+
     causes
 }
 

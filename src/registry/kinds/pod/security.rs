@@ -30,6 +30,7 @@ fn validate_seccomp(profile: &SeccompProfile, path: &str) -> Vec<Cause> {
         known if PROFILE_TYPES.contains(&known) => Vec::new(),
         other => vec![Cause::not_supported(format!("{path}.type"), other, PROFILE_TYPES)],
     };
+
     match (profile.type_ == "Localhost", &profile.localhost_profile) {
         (true, None) => causes.push(Cause::required(profile_path, "must be set when seccomp type is Localhost")),
         (true, Some(file)) => causes.extend(validate_local_path(file, &profile_path)),
@@ -38,6 +39,7 @@ fn validate_seccomp(profile: &SeccompProfile, path: &str) -> Vec<Cause> {
         }
         (false, None) => {}
     }
+
     causes
 }
 
@@ -66,20 +68,23 @@ fn validate_app_armor(profile: &AppArmorProfile, path: &str) -> Vec<Cause> {
 pub fn validate(context: &SecurityContext, spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = validate_id(context.run_as_user, format!("{path}.runAsUser"));
     causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
+
     let at = format!("{path}.procMount");
     causes.extend(optional_enum(&at, &context.proc_mount, &["Default", "Unmasked"]));
     if spec.host_users != Some(false) && text(&context.proc_mount) == "Unmasked" {
         causes.push(Cause::invalid(at, "Unmasked", "`hostUsers` must be false to use `Unmasked`"));
     }
+
     causes.extend(
-        context.seccomp_profile.iter().flat_map(|found| validate_seccomp(found, &format!("{path}.seccompProfile"))),
+        context.seccomp_profile.iter().flat_map(|profile| validate_seccomp(profile, &format!("{path}.seccompProfile"))),
     );
     causes.extend(
         context
             .app_armor_profile
             .iter()
-            .flat_map(|found| validate_app_armor(found, &format!("{path}.appArmorProfile"))),
+            .flat_map(|profile| validate_app_armor(profile, &format!("{path}.appArmorProfile"))),
     );
+
     if context.allow_privilege_escalation == Some(false) {
         let mut added = context.capabilities.iter().flat_map(|capabilities| capabilities.add.iter().flatten());
         let conflicts = [
@@ -91,6 +96,7 @@ pub fn validate(context: &SecurityContext, spec: &PodSpec, path: &str) -> Vec<Ca
             causes.push(Cause::invalid(path, json!(context), detail));
         }
     }
+
     causes
 }
 
@@ -99,13 +105,16 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let Some(context) = &spec.security_context else {
         return Vec::new();
     };
+
     let mut causes = validate_id(context.fs_group, format!("{path}.fsGroup"));
     causes.extend(validate_id(context.run_as_user, format!("{path}.runAsUser")));
     causes.extend(validate_id(context.run_as_group, format!("{path}.runAsGroup")));
     for (index, group) in context.supplemental_groups.iter().flatten().enumerate() {
         causes.extend(validate_id(Some(*group), format!("{path}.supplementalGroups[{index}]")));
     }
+
     causes.extend(validate_sysctls(spec, &format!("{path}.sysctls")));
+
     for (field, value, known) in [
         ("fsGroupChangePolicy", &context.fs_group_change_policy, ["Always", "OnRootMismatch"]),
         ("supplementalGroupsPolicy", &context.supplemental_groups_policy, ["Merge", "Strict"]),
@@ -121,14 +130,15 @@ pub fn validate_pod(spec: &PodSpec, path: &str) -> Vec<Cause> {
     }
 
     causes.extend(
-        context.seccomp_profile.iter().flat_map(|found| validate_seccomp(found, &format!("{path}.seccompProfile"))),
+        context.seccomp_profile.iter().flat_map(|profile| validate_seccomp(profile, &format!("{path}.seccompProfile"))),
     );
     causes.extend(
         context
             .app_armor_profile
             .iter()
-            .flat_map(|found| validate_app_armor(found, &format!("{path}.appArmorProfile"))),
+            .flat_map(|profile| validate_app_armor(profile, &format!("{path}.appArmorProfile"))),
     );
+
     causes
 }
 
@@ -142,6 +152,7 @@ fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {
     let mut causes = Vec::new();
     let mut names = HashSet::new();
     let all = spec.security_context.iter().flat_map(|context| context.sysctls.iter().flatten());
+
     for (index, sysctl) in all.enumerate() {
         let at = format!("{path}[{index}].name");
         let name = sysctl.name.as_str();
@@ -155,10 +166,12 @@ fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {
         } else if !names.insert(name) {
             causes.push(Cause::duplicate(&at, name));
         }
+
         if let Some((field, true)) = sysctl_host_namespace(spec, name) {
             causes.push(Cause::invalid(&at, name, format!("may not be specified when '{field}' is true")));
         }
     }
+
     causes
 }
 

@@ -41,10 +41,12 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
     let warning = |key: &str, detail: &str| format!("{path}.annotations[{key}]: {detail}");
     let mut warnings: Vec<String> =
         DEPRECATED_ANNOTATIONS.iter().filter(|(key, _)| has(key)).map(|(key, detail)| warning(key, detail)).collect();
+
     let key = "seccomp.security.alpha.kubernetes.io/pod";
     if has(key) && !pod.has("spec.securityContext.seccompProfile") {
         warnings.push(warning(key, SECCOMP_WARNING));
     }
+
     let lists = ["spec.initContainers", "spec.containers"].into_iter().flat_map(|list| pod.list(list));
     for container in lists {
         let name = container.text("name");
@@ -52,6 +54,7 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
         if has(&key) && !container.has("securityContext.seccompProfile") {
             warnings.push(warning(&key, SECCOMP_WARNING));
         }
+
         let key = format!("container.apparmor.security.beta.kubernetes.io/{name}");
         let is_inherited = |annotation| {
             profile_field(annotation).is_some_and(|profile| profile == *pod.at("spec.securityContext.appArmorProfile"))
@@ -62,12 +65,14 @@ pub fn annotations(pod: &Value, path: &str) -> Vec<String> {
             warnings.push(warning(&key, APP_ARMOR_WARNING));
         }
     }
+
     warnings
 }
 
 /// Returns upstream's warnings for the pod spec at `path`.
 pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
     let mut warnings = scheduling_warnings(spec, path);
+
     for (at, volume) in spec.list("volumes").iter().enumerate() {
         let deprecated = DEPRECATED_VOLUMES.iter().filter(|(source, _)| volume.has(source));
         warnings.extend(deprecated.map(|(source, detail)| format!("{path}.volumes[{at}].{source}: {detail}")));
@@ -78,6 +83,7 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
         }
     }
     warnings.extend(overlap_warnings(spec.list("volumes")));
+
     let mut secrets = HashSet::new();
     for (at, secret) in spec.list("imagePullSecrets").iter().enumerate() {
         if !secrets.insert(secret.text("name")) {
@@ -89,12 +95,14 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
             warnings.push(format!("{path}.imagePullSecrets[{at}].name: invalid empty name \"\""));
         }
     }
+
     let mut addresses = HashSet::new();
     for (at, alias) in spec.list("hostAliases").iter().enumerate() {
         if !addresses.insert(alias.text("ip")) {
             warnings.push(format!("{path}.hostAliases[{at}].ip: duplicate ip {:?}", alias.text("ip")));
         }
     }
+
     for list in ["initContainers", "containers"] {
         for (at, container) in spec.list(list).iter().enumerate() {
             let path = format!("{path}.{list}[{at}]");
@@ -104,12 +112,14 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
             warn_shadowed_env(container, &path, &mut warnings);
         }
     }
+
     warnings.extend(fractional_bytes(spec, "overhead", path));
     warnings.extend(port_warnings(spec, path));
     if spec.int("terminationGracePeriodSeconds").is_some_and(|seconds| seconds < 0) {
         let warning = "must be >= 0; negative values are invalid and will be treated as 1";
         warnings.push(format!("{path}.terminationGracePeriodSeconds: {warning}"));
     }
+
     for (at, server) in spec.list("dnsConfig.nameservers").iter().enumerate() {
         warnings
             .extend(ip_warnings::for_ip(server.as_str().unwrap_or(""), &format!("{path}.dnsConfig.nameservers[{at}]")));
@@ -117,6 +127,7 @@ pub fn upstream_warnings(spec: &Value, path: &str) -> Vec<String> {
     for (at, alias) in spec.list("hostAliases").iter().enumerate() {
         warnings.extend(ip_warnings::for_ip(alias.text("ip"), &format!("{path}.hostAliases[{at}].ip")));
     }
+
     warnings
 }
 
@@ -126,6 +137,7 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
     let old =
         keys.filter_map(|key| deprecation_warning(key).map(|detail| format!("{path}.nodeSelector[{key}]: {detail}")));
     let mut warnings: Vec<String> = old.collect();
+
     let mut term = |term: &Value, at: String| {
         for (index, expression) in term.list("matchExpressions").iter().enumerate() {
             let key = expression.text("key");
@@ -134,17 +146,22 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
             );
         }
     };
+
     let required = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms";
-    for (at, found) in spec.list(required).iter().enumerate() {
-        term(found, format!("{path}.{required}[{at}]"));
+    for (at, selector_term) in spec.list(required).iter().enumerate() {
+        term(selector_term, format!("{path}.{required}[{at}]"));
     }
     let preferred = "affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution";
-    for (at, found) in spec.list(preferred).iter().enumerate() {
-        term(found.at("preference"), format!("{path}.{preferred}[{at}].preference"));
+    for (at, weighted_term) in spec.list(preferred).iter().enumerate() {
+        term(weighted_term.at("preference"), format!("{path}.{preferred}[{at}].preference"));
     }
-    for (at, found) in spec.list(preferred).iter().enumerate() {
-        warnings.extend(invalid_label_values(found.at("preference"), &format!("{path}.{preferred}[{at}].preference")));
+    for (at, weighted_term) in spec.list(preferred).iter().enumerate() {
+        warnings.extend(invalid_label_values(
+            weighted_term.at("preference"),
+            &format!("{path}.{preferred}[{at}].preference"),
+        ));
     }
+
     let null_selector = "a null labelSelector results in matching no pod";
     for (at, spread) in spec.list("topologySpreadConstraints").iter().enumerate() {
         let at = format!("{path}.topologySpreadConstraints[{at}]");
@@ -154,6 +171,7 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
             warnings.push(format!("{at}.labelSelector: {null_selector}"));
         }
     }
+
     for kind in ["podAffinity", "podAntiAffinity"] {
         for (field, inner) in [
             ("requiredDuringSchedulingIgnoredDuringExecution", "labelSelector"),
@@ -164,6 +182,7 @@ fn scheduling_warnings(spec: &Value, path: &str) -> Vec<String> {
             warnings.extend(terms.map(|(at, _)| format!("{path}.{field}[{at}].{inner}: {null_selector}")));
         }
     }
+
     warnings
 }
 
@@ -200,6 +219,7 @@ fn warn_shadowed_env(container: &Value, path: &str, warnings: &mut Vec<String>) 
         let value = variable.text("value");
         let reference = format!("$({name})");
         let extends_previous = value.contains(&reference) && value != reference && !variable.has("valueFrom");
+
         if !names.insert(name) && !extends_previous {
             warnings.push(format!(
                 "{path}.env[{at}]: hides previous definition of {name:?}, which may be dropped when using apply"
@@ -255,6 +275,7 @@ mod tests {
                 "containers": [{ "name": "c" }],
             },
         });
+
         assert_eq!(
             upstream_warnings(&pod["spec"], "spec"),
             [
@@ -267,6 +288,7 @@ mod tests {
                 "spec.terminationGracePeriodSeconds: must be >= 0; negative values are invalid and will be treated as 1",
             ]
         );
+
         assert_eq!(
             annotations(&pod, "metadata"),
             [

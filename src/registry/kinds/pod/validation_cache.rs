@@ -29,6 +29,7 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
     if !is_new || pod.list("spec.volumes").iter().any(|volume| volume.has("ephemeral")) {
         return None;
     }
+
     let is_string_map = |map: &Value| map.as_object().is_some_and(|map| map.values().all(Value::is_string));
     let mut key = Vec::with_capacity(8);
     for (name, value) in pod.as_object()? {
@@ -36,6 +37,7 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
             key.push((name.as_str(), value));
             continue;
         }
+
         for (name, value) in value.as_object()? {
             match name.as_str() {
                 // Neither validated nor decoded.
@@ -49,6 +51,7 @@ pub(super) fn key(pod: &Value) -> Option<CacheKey<'_>> {
             }
         }
     }
+
     Some(key)
 }
 
@@ -96,14 +99,17 @@ mod tests {
             kind.default(&mut pod);
             kind.validate(&pod).iter().map(|cause| cause.field.clone()).collect::<Vec<_>>()
         };
+
         for number in 0..4 {
             assert_eq!(invalid_fields(&pod(&format!("p{number}"), "i", "1")), [""; 0]);
             assert_eq!(invalid_fields(&pod("x", " i", "1")), ["spec.containers[0].image"]);
             let cost = format!("metadata.annotations[{DELETION_COST_ANNOTATION}]");
             assert_eq!(invalid_fields(&pod("x", "i", "much")), [cost]);
+
             let mut malformed = pod("x", "i", "1");
             malformed["metadata"]["labels"]["of"] = 7.into();
             assert_eq!(invalid_fields(&malformed).len(), 1);
+
             let mut malformed = pod("x", "i", "1");
             malformed["metadata"]["annotations"]["other"] = 7.into();
             assert_eq!(invalid_fields(&malformed), ["metadata.annotations.other"]);
@@ -157,6 +163,7 @@ mod tests {
                 kind.default(&mut old);
                 let mut new = old.clone();
                 new["metadata"]["annotations"][name] = value.into();
+
                 let causes = kind.validate_update(&new, &old, subresource);
                 assert_eq!(causes.len(), 1, "{name} {subresource:?}");
                 assert_eq!(causes[0].field, format!("metadata.annotations[{name}]"));
@@ -174,6 +181,7 @@ mod tests {
         let annotation =
             select(&["other", APP_ARMOR, TOKEN_APP_ARMOR, MIRROR, DELETION_COST_ANNOTATION, fencing::ANNOTATION][..]);
         let value = select(&["1", "unconfined", fencing::FREEZE][..]);
+
         (select(NAMES), select(NAMES), select(NAMES), annotation, value).prop_map(
             |(container, volume, mount, name, value)| {
                 let mut pod = pod("p", "i", "1");
@@ -197,20 +205,24 @@ mod tests {
             for (part, _) in [("spec", same_spec), ("metadata", same_metadata)].into_iter().filter(|(_, same)| *same) {
                 new[part] = old[part].clone();
             }
+
             let typed_new = typed(&new).unwrap();
             let typed_old = typed(&old).unwrap();
+
             // The third result comes from the cache.
             for _ in 0..3 {
                 prop_assert_eq!(kind.validate(&old), Pod::validate(&typed_old));
                 prop_assert_eq!(kind.warnings(&old).len(), super::super::spec_warnings(&old["spec"], "spec").len()
                     + super::super::annotation_warnings(&old, "metadata").len());
             }
+
             prop_assert_eq!(kind.validate(&new), Pod::validate(&typed_new));
             let tolerated = Pod::validate(&typed_old);
             let untolerated = |mut causes: Vec<Cause>| {
                 causes.retain(|cause| !tolerated.contains(cause));
                 causes
             };
+
             for ip in ["10.0.0.1", "invalid"] {
                 new["status"] = json!({ "podIP": ip });
                 let typed_new = typed(&new).unwrap();

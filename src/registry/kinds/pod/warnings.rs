@@ -85,6 +85,7 @@ mod tests {
             "volumes": [{"name": "v", "emptyDir": {}}, {"name": "w", "projected": {"sources": [{"secret": {}}]}}],
         });
         assert_eq!(spec_warnings(&supported, "spec"), [""; 0]);
+
         let unsupported = json!({
             "setHostnameAsFQDN": true, "os": {"name": "windows"},
             "containers": [
@@ -93,12 +94,13 @@ mod tests {
             ],
             "volumes": [{"name": "n", "iscsi": {}}, {"name": "t", "projected": {"sources": [{"podCertificate": {}}]}}],
         });
-        let found = spec_warnings(&unsupported, "spec.template.spec");
-        let found: Vec<(&str, &str)> =
-            found.iter().filter_map(|text| text.split_once(": accepted but not implemented: ")).collect();
+
+        let warnings = spec_warnings(&unsupported, "spec.template.spec");
+        let unimplemented: Vec<(&str, &str)> =
+            warnings.iter().filter_map(|text| text.split_once(": accepted but not implemented: ")).collect();
         let stays_pending = "no node supports this volume type, so the pod will not start";
         assert_eq!(
-            found,
+            unimplemented,
             [
                 ("spec.template.spec.os.name", "all nodes run Linux"),
                 ("spec.template.spec.volumes[0].iscsi", stays_pending),

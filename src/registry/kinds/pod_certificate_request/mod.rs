@@ -64,6 +64,7 @@ impl Kind for PodCertificateRequest {
         let spec = &object.spec;
         let mut causes = validate_signer_name(&spec.signer_name, "spec.signerName");
         causes.extend(validate_user_annotations(&spec.unverified_user_annotations, "spec.unverifiedUserAnnotations"));
+
         for (subject, name, uid) in [
             ("pod", &spec.pod_name, &spec.pod_uid),
             ("serviceAccount", &spec.service_account_name, &spec.service_account_uid),
@@ -75,11 +76,13 @@ impl Kind for PodCertificateRequest {
             causes
                 .extend((uid.len() > MAX_UID_LEN).then(|| Cause::too_long(format!("spec.{subject}UID"), MAX_UID_LEN)));
         }
+
         let allowed = allowed_lifetimes(&spec.signer_name);
         if let Some(seconds) = spec.max_expiration_seconds.filter(|seconds| !allowed.contains(seconds)) {
             let detail = format!("must be in the range [{}, {}]", allowed.start(), allowed.end());
             causes.push(Cause::invalid("spec.maxExpirationSeconds", seconds, detail));
         }
+
         for (field, value) in
             [("pkixPublicKey", &spec.pkix_public_key), ("proofOfPossession", &spec.proof_of_possession)]
         {
@@ -87,6 +90,7 @@ impl Kind for PodCertificateRequest {
                 causes.push(Cause::forbidden(format!("spec.{field}"), "is deprecated; use stubPKCS10Request instead"));
             }
         }
+
         causes.extend(stub::validate(&spec.stub_pkc_s10_request.0));
         causes
     }

@@ -23,6 +23,7 @@ pub(super) fn validate(spec: &Spec, new: &Status, old: &Status) -> Vec<Cause> {
     if !causes.is_empty() || new == old {
         return causes;
     }
+
     let invalid_status = |detail| vec![Cause::invalid("status", "<value omitted>", detail)];
     match conditions.first() {
         _ if old.conditions.as_ref().is_some_and(|conditions| !conditions.is_empty()) => {
@@ -50,6 +51,7 @@ fn validate_conditions(conditions: &[Condition]) -> Vec<Cause> {
             causes.push(Cause::not_supported(at("status"), status, &["True"]));
         }
     }
+
     causes
 }
 
@@ -58,11 +60,13 @@ fn validate_issued(spec: &Spec, status: &Status) -> Result<(), Cause> {
     if chain.len() > MAX_CHAIN_SIZE {
         return Err(Cause::too_long(CHAIN_PATH, MAX_CHAIN_SIZE));
     }
+
     let invalid = |detail: &str| Cause::invalid(CHAIN_PATH, "<value omitted>", detail);
     let blocks: Vec<Pem> = Pem::iter_from_buffer(chain.as_bytes()).map_while(Result::ok).collect();
     if blocks.iter().any(|block| block.label != "CERTIFICATE") {
         return Err(invalid("issued certificate chain must consist entirely of CERTIFICATE PEM blocks"));
     }
+
     let (leaf, intermediates) = blocks
         .split_first()
         .ok_or_else(|| invalid("issued certificate chain must contain at least one certificate"))?;
@@ -70,9 +74,11 @@ fn validate_issued(spec: &Spec, status: &Status) -> Result<(), Cause> {
     if intermediates.iter().any(|block| block.parse_x509().is_err()) {
         return Err(invalid("intermediate certificate does not parse as valid X.509"));
     }
+
     if stub::public_key(&spec.stub_pkc_s10_request.0) != Some(leaf.public_key().raw) {
         return Err(invalid("leaf certificate was not issued to the requested public key"));
     }
+
     let begin = leaf.validity().not_before.timestamp();
     let end = leaf.validity().not_after.timestamp();
     let max = spec.max_expiration_seconds.unwrap_or(DAY);
@@ -82,14 +88,17 @@ fn validate_issued(spec: &Spec, status: &Status) -> Result<(), Cause> {
     if end - begin > max.into() {
         return Err(invalid(&format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max})")));
     }
+
     let within = |field: &str, value: &Option<Time>, (min, max), detail: &str| match value {
         Some(time) if (min..=max).contains(&time.0.as_second()) => Ok(()),
         Some(time) => Err(Cause::invalid(format!("status.{field}"), json!(time), detail)),
         None => Err(Cause::required(format!("status.{field}"), detail)),
     };
+
     let must_match_leaf = |field| format!("must be set to the {field} time encoded in the leaf certificate");
     within("notBefore", &status.not_before, (begin, begin), &must_match_leaf("NotBefore"))?;
     within("notAfter", &status.not_after, (end, end), &must_match_leaf("NotAfter"))?;
+
     let between = "must be at least 10 minutes after status.notBefore, and 10 minutes before status.notAfter";
     within(
         "beginRefreshAt",

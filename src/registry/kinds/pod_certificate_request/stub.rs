@@ -28,6 +28,7 @@ fn verify(der: &[u8]) -> Result<(), &'static str> {
     let info = &request.certification_request_info;
     let key = &info.subject_pki;
     let curve = key.algorithm.parameters.as_ref().and_then(|parameters| parameters.as_oid().ok());
+
     let is_signed = match key.parsed() {
         Ok(PublicKey::RSA(rsa)) if ![3072, 4096].contains(&rsa.key_size()) => {
             return Err("RSA keys must have modulus size 3072 or 4096");
@@ -41,5 +42,6 @@ fn verify(der: &[u8]) -> Result<(), &'static str> {
         _ if key.algorithm.algorithm == OID_SIG_ED25519 => has_valid_signature(&request),
         _ => return Err("unknown public key type; supported types are Ed25519, ECDSA, and RSA"),
     };
+
     if is_signed { Ok(()) } else { Err("invalid signature") }
 }

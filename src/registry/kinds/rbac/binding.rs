@@ -40,6 +40,7 @@ fn cells(object: &Value, now: &str) -> Vec<Value> {
         });
         Value::from(names.collect::<Vec<_>>().join(", "))
     };
+
     vec![
         columns::name(object),
         role.into(),
@@ -137,11 +138,13 @@ fn validate_role_ref(role: &rbac::RoleRef, kinds: &[&str]) -> Vec<Cause> {
     if !kinds.contains(&role.kind.as_str()) {
         causes.push(Cause::not_supported("roleRef.kind", &role.kind, kinds));
     }
+
     if role.name.is_empty() {
         causes.push(Cause::required("roleRef.name", ""));
     } else {
         causes.extend(invalid_each("roleRef.name", &role.name, format::path_segment(&role.name)));
     }
+
     causes
 }
 
@@ -152,6 +155,7 @@ fn validate_subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Ve
         if subject.name.is_empty() {
             causes.push(Cause::required(field("name"), ""));
         }
+
         let group = subject.api_group.as_deref().unwrap_or("");
         match subject.kind.as_str() {
             "ServiceAccount" => {
@@ -172,6 +176,7 @@ fn validate_subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Ve
             other => causes.push(Cause::not_supported(field("kind"), other, &SUBJECT_KINDS)),
         }
     }
+
     causes
 }
 

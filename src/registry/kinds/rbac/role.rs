@@ -51,6 +51,7 @@ impl Kind for ClusterRole {
             let detail = "at least one clusterRoleSelector required if aggregationRule is non-nil";
             causes.push(Cause::required("aggregationRule.clusterRoleSelectors", detail));
         }
+
         let selectors = object.aggregation_rule.iter().flat_map(|rule| rule.cluster_role_selectors.iter().flatten());
         for (at, selector) in selectors.enumerate() {
             let path = format!("aggregationRule.clusterRoleSelectors[{at}]");
@@ -60,6 +61,7 @@ impl Kind for ClusterRole {
                 causes.push(Cause::invalid(path, Value::Null, "invalid label selector."));
             }
         }
+
         causes
     }
 
@@ -79,6 +81,7 @@ fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<C
     if rule.verbs.is_empty() {
         causes.push(Cause::required(format!("{path}.verbs"), "verbs must contain at least one value"));
     }
+
     if !empty(&rule.non_resource_urls) {
         let urls = rule.non_resource_urls.clone().unwrap_or_default();
         let field = format!("{path}.nonResourceURLs");
@@ -90,6 +93,7 @@ fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<C
         }
         return causes;
     }
+
     if empty(&rule.api_groups) {
         let detail = "resource rules must supply at least one api group";
         causes.push(Cause::required(format!("{path}.apiGroups"), detail));
@@ -98,5 +102,6 @@ fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<C
         let detail = "resource rules must supply at least one resource";
         causes.push(Cause::required(format!("{path}.resources"), detail));
     }
+
     causes
 }

@@ -30,6 +30,7 @@ fn rules_need_resources_or_non_resource_urls() {
             "rules[2].resources: Required value: resource rules must supply at least one resource",
         ]
     );
+
     let aggregated = json!({ "metadata": {}, "aggregationRule": { "clusterRoleSelectors": [] } });
     assert_eq!(
         errors("ClusterRole", aggregated),
@@ -59,6 +60,7 @@ fn rejects_unknown_subject_and_role_kinds() {
             "subjects[3].apiGroup: Unsupported value: \"foo\": supported values: \"rbac.authorization.k8s.io\"",
         ]
     );
+
     let binding = json!({
         "metadata": {}, "roleRef": { "kind": "Role", "name": "x" }, "subjects": [{ "kind": "ServiceAccount", "name": "x" }],
     });
@@ -83,8 +85,10 @@ fn role_ref_is_immutable() {
         strategy.default(&mut binding);
         binding
     };
+
     assert_eq!(binding("view").text("roleRef.apiGroup"), super::GROUP);
     assert_eq!(binding("view").list("subjects")[0].text("apiGroup"), super::GROUP);
+
     assert!(strategy.validate_update(&binding("view"), &binding("view"), None).is_empty());
     let causes = strategy.validate_update(&binding("edit"), &binding("view"), None);
     assert_eq!(causes.len(), 1);

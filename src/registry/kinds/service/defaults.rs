@@ -27,6 +27,7 @@ pub fn default(object: &mut Value) {
     if object.text("spec.type").is_empty() {
         set(object, "spec.type", "ClusterIP");
     }
+
     if object.text("spec.sessionAffinity").is_empty() {
         set(object, "spec.sessionAffinity", "None");
     }
@@ -37,6 +38,7 @@ pub fn default(object: &mut Value) {
         }
         _ => {}
     }
+
     for port in list_mut(object, "spec.ports") {
         set_default(port, "protocol", "TCP");
         let target = port.at("targetPort");
@@ -48,9 +50,11 @@ pub fn default(object: &mut Value) {
             remove(port, "nodePort");
         }
     }
+
     if is_externally_accessible(object) {
         set_default(object, "spec.externalTrafficPolicy", "Cluster");
     }
+
     if object.text("spec.type") == "LoadBalancer" {
         set_default(object, "spec.allocateLoadBalancerNodePorts", true);
         for ingress_point in
@@ -59,6 +63,7 @@ pub fn default(object: &mut Value) {
             set_default(ingress_point, "ipMode", "VIP");
         }
     }
+
     if !is_external_name(object) {
         set_default(object, "spec.internalTrafficPolicy", "Cluster");
     }

@@ -132,6 +132,7 @@ fn external_ip_cell(object: &Value) -> Value {
         }
         _ => {}
     }
+
     or_none(&ips.join(","))
 }
 
@@ -148,5 +149,6 @@ fn ports_cell(object: &Value) -> Value {
             }
         })
         .collect();
+
     or_none(&formatted.join(","))
 }

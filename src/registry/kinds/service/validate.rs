@@ -35,21 +35,25 @@ pub fn validate(object: &Service) -> Vec<Cause> {
     let Some(spec) = &object.spec else {
         return vec![Cause::required("spec.ports", "")];
     };
+
     let kind = text(&spec.type_);
     let mut causes = Vec::new();
     if !TYPES.contains(&kind) {
         causes.push(Cause::not_supported("spec.type", kind, TYPES));
     }
+
     if !["ClientIP", "None"].contains(&text(&spec.session_affinity)) {
-        let found = text(&spec.session_affinity);
-        causes.push(Cause::not_supported("spec.sessionAffinity", found, &["ClientIP", "None"]));
+        let affinity = text(&spec.session_affinity);
+        causes.push(Cause::not_supported("spec.sessionAffinity", affinity, &["ClientIP", "None"]));
     }
     if spec.ports.as_ref().is_none_or(Vec::is_empty) && !is_headless(spec) && kind != "ExternalName" {
         causes.push(Cause::required("spec.ports", ""));
     }
+
     causes.extend(meta_validation::validate_labels(&json!(spec.selector), "spec.selector"));
     causes.extend(validate_addresses(spec, kind));
     causes.extend(validate_ports(spec, kind));
+
     for (field, value, known) in [
         ("internalTrafficPolicy", &spec.internal_traffic_policy, &["Cluster", "Local"]),
         ("externalTrafficPolicy", &spec.external_traffic_policy, &["Cluster", "Local"]),
@@ -60,6 +64,7 @@ pub fn validate(object: &Service) -> Vec<Cause> {
             causes.push(Cause::not_supported(format!("spec.{field}"), value, known));
         }
     }
+
     let is_external = match kind {
         "ClusterIP" => spec.external_ips.as_ref().is_some_and(|ips| !ips.is_empty()),
         kind => matches!(kind, "NodePort" | "LoadBalancer"),
@@ -69,14 +74,17 @@ pub fn validate(object: &Service) -> Vec<Cause> {
         let value = text(&spec.external_traffic_policy);
         causes.push(Cause::invalid("spec.externalTrafficPolicy", value, detail));
     }
+
     causes.extend(validate_load_balancer(spec, kind));
     causes.extend(validate_source_ranges(object, spec));
     causes.extend(validate_topology_annotations(object));
+
     if let Some(distribution) = &spec.traffic_distribution
         && !TRAFFIC_DISTRIBUTIONS.contains(&distribution.as_str())
     {
         causes.push(Cause::not_supported("spec.trafficDistribution", distribution, TRAFFIC_DISTRIBUTIONS));
     }
+
     let timeout = spec.session_affinity_config.as_ref().and_then(|config| config.client_ip.as_ref());
     if let Some(seconds) = timeout.and_then(|client| client.timeout_seconds)
         && text(&spec.session_affinity) == "ClientIP"
@@ -85,6 +93,7 @@ pub fn validate(object: &Service) -> Vec<Cause> {
         let at = "spec.sessionAffinityConfig.clientIP.timeoutSeconds";
         causes.push(Cause::invalid(at, seconds, "must be greater than 0 and less than 86400"));
     }
+
     causes
 }
 
@@ -143,14 +152,17 @@ fn validate_load_balancer(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
             }
         }
     }
+
     if let Some(class) = &spec.load_balancer_class {
         causes.extend(invalid_each("spec.loadBalancerClass", class, format::qualified_name(class)));
     }
+
     let needs_health_check = kind == "LoadBalancer" && text(&spec.external_traffic_policy) == "Local";
     if let Some(port) = spec.health_check_node_port.filter(|port| *port != 0 && !needs_health_check) {
         let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
         causes.push(Cause::invalid("spec.healthCheckNodePort", port, detail));
     }
+
     causes
 }
 
@@ -218,11 +230,13 @@ fn validate_families(spec: &ServiceSpec) -> Vec<Cause> {
             causes.push(Cause::duplicate(&at, family.as_str()));
         }
     }
+
     if let Some(policy) = &spec.ip_family_policy
         && !IP_FAMILY_POLICIES.contains(&policy.as_str())
     {
         causes.push(Cause::not_supported("spec.ipFamilyPolicy", policy, IP_FAMILY_POLICIES));
     }
+
     causes
 }
 
@@ -234,6 +248,7 @@ fn family(ip: &str) -> &'static str {
 fn validate_cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
     let at = "spec.clusterIPs";
     let none = all.first().is_some_and(|first| first == "None");
+
     let mut causes = Vec::new();
     if none && all.len() > 1 {
         causes.push(Cause::invalid(at, json!(all), "'None' must be the first and only value"));
@@ -244,13 +259,16 @@ fn validate_cluster_ips(all: &[String], families: &[String]) -> Vec<Cause> {
     if all.len() > 2 {
         causes.push(Cause::invalid(at, json!(all), "may only hold up to 2 values"));
     }
+
     if none || !causes.is_empty() {
         return causes;
     }
+
     if matches!(all, [first, second] if family(first) == family(second)) {
         let detail = "may specify no more than one IP for each IP family";
         return vec![Cause::invalid(at, json!(all), detail)];
     }
+
     let pairs = all.iter().zip(families).enumerate().filter(|(_, (ip, expected))| family(ip) != expected.as_str());
     let known = pairs.filter(|(_, (_, expected))| FAMILIES.contains(&expected.as_str()));
     known
@@ -267,9 +285,11 @@ fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
     let mut names = HashSet::new();
     let mut numbers = HashSet::new();
     let mut node_ports = HashSet::new();
+
     for (index, port) in ports.iter().enumerate() {
         let at = format!("spec.ports[{index}]");
         causes.extend(validate_port(port, &at, ports.len() > 1));
+
         let name = text(&port.name);
         let protocol = text(&port.protocol);
         if !name.is_empty() && !names.insert(name) {
@@ -278,9 +298,11 @@ fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
         if !numbers.insert((protocol, port.port)) {
             causes.push(Cause::duplicate(&at, json!({ "protocol": protocol, "port": port.port })));
         }
+
         let Some(node_port) = port.node_port.filter(|port| *port != 0) else {
             continue;
         };
+
         // Upstream accepts it for ExternalName, but nodes must never see a port that is not reserved.
         if matches!(kind, "ClusterIP" | "ExternalName") {
             let detail = format!("may not be used when `type` is '{kind}'");
@@ -293,6 +315,7 @@ fn validate_ports(spec: &ServiceSpec, kind: &str) -> Vec<Cause> {
             causes.push(Cause::duplicate(format!("{at}.nodePort"), node_port));
         }
     }
+
     causes
 }
 
@@ -304,9 +327,11 @@ fn validate_port(port: &ServicePort, path: &str, require_name: bool) -> Vec<Caus
     } else if require_name {
         causes.push(Cause::required(format!("{path}.name"), ""));
     }
+
     for detail in format::port_number(port.port) {
         causes.push(Cause::invalid(format!("{path}.port"), port.port, detail));
     }
+
     let protocol = text(&port.protocol);
     if !["TCP", "UDP", "SCTP"].contains(&protocol) {
         causes.push(Cause::not_supported(format!("{path}.protocol"), protocol, &["SCTP", "TCP", "UDP"]));
@@ -314,6 +339,7 @@ fn validate_port(port: &ServicePort, path: &str, require_name: bool) -> Vec<Caus
     if let Some(protocol) = &port.app_protocol {
         causes.extend(invalid_each(&format!("{path}.appProtocol"), protocol, format::qualified_name(protocol)));
     }
+
     let at = format!("{path}.targetPort");
     match &port.target_port {
         Some(IntOrString::Int(number)) => {
@@ -322,23 +348,27 @@ fn validate_port(port: &ServicePort, path: &str, require_name: bool) -> Vec<Caus
         Some(IntOrString::String(name)) => causes.extend(invalid_each(&at, name, format::port_name(name))),
         None => {}
     }
+
     causes
 }
 
 /// Validates `status.loadBalancer`.
 pub fn validate_status(object: &Service) -> Vec<Cause> {
     const PATH: &str = "status.loadBalancer.ingress";
+
     let kind = object.spec.as_ref().map_or("", |spec| text(&spec.type_));
     let balancer = object.status.as_ref().and_then(|status| status.load_balancer.as_ref());
     let ingress_points = balancer.and_then(|balancer| balancer.ingress.as_deref()).unwrap_or_default();
     if kind != "LoadBalancer" && !ingress_points.is_empty() {
         return vec![Cause::forbidden(PATH, "may only be used when `spec.type` is 'LoadBalancer'")];
     }
+
     let mut causes = Vec::new();
     for (index, ingress_point) in ingress_points.iter().enumerate() {
         let at = |field: &str| format!("{PATH}[{index}].{field}");
         let ip = text(&ingress_point.ip);
         let hostname = text(&ingress_point.hostname);
+
         if !ip.is_empty() {
             causes.extend(invalid_each(&at("ip"), ip, format::strict_ip(ip)));
         }
@@ -352,6 +382,7 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
             }
             _ => {}
         }
+
         if !hostname.is_empty() {
             causes.extend(invalid_each(&at("hostname"), hostname, format::dns_subdomain(hostname)));
             if ip_format::parse_sloppy(hostname).is_some() {
@@ -359,6 +390,7 @@ pub fn validate_status(object: &Service) -> Vec<Cause> {
             }
         }
     }
+
     causes
 }
 

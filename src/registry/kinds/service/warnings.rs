@@ -66,10 +66,12 @@ mod tests {
     #[test]
     fn warns_about_ignored_fields() {
         let warnings_for = |spec: Value| warnings(&json!({ "spec": spec }));
+
         assert_eq!(
             warnings_for(json!({ "type": "NodePort", "clusterIP": "10.96.0.9", "sessionAffinity": "ClientIP" })),
             [""; 0]
         );
+
         assert_eq!(
             warnings_for(
                 json!({ "type": "ClusterIP", "clusterIP": "None", "sessionAffinity": "ClientIP", "externalName": "x" })

@@ -32,6 +32,7 @@ pub fn prepare_update(object: &mut Value, old: &Value, subresource: Option<Subre
             }
         }
     }
+
     for condition in list_mut(object, PATH).iter_mut().filter(|condition| !condition.has("lastTransitionTime")) {
         let same = |previous: &&Value| {
             previous.at("type") == condition.at("type") && previous.at("status") == condition.at("status")
@@ -60,14 +61,16 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
         if kind.is_empty() {
             causes.push(Cause::required(at("type"), ""));
         }
+
         // These conditions are final, so they can only be true.
         let known: &[&str] =
             if matches!(kind, "Approved" | "Denied" | "Failed") { &["True"] } else { &["False", "True", "Unknown"] };
         match condition.status.as_str() {
             "" => causes.push(Cause::required(at("status"), "")),
-            found if known.contains(&found) => {}
-            found => causes.push(Cause::not_supported(at("status"), found, known)),
+            status if known.contains(&status) => {}
+            status => causes.push(Cause::not_supported(at("status"), status, known)),
         }
+
         if APPROVAL_TYPES.contains(&kind) && APPROVAL_TYPES.iter().any(|other| *other != kind && types.contains(other))
         {
             let detail = "Approved and Denied conditions are mutually exclusive";
@@ -77,6 +80,7 @@ pub fn validate(conditions: &[Condition]) -> Vec<Cause> {
             causes.push(Cause::duplicate(at("type"), kind));
         }
     }
+
     causes
 }
 
@@ -86,15 +90,18 @@ pub fn validate_update(new: &Status, old: &Status, subresource: Option<Subresour
         let current = of_type(new, kind);
         let previous = of_type(old, kind);
         let is_protected = APPROVAL_TYPES.contains(&kind) && subresource != Some(Subresource::Approval);
+
         let change = match current.len().cmp(&previous.len()) {
             std::cmp::Ordering::Less => "remove",
             std::cmp::Ordering::Greater if is_protected => "add",
             std::cmp::Ordering::Equal if is_protected && current != previous => "modify",
             _ => continue,
         };
+
         let detail = format!("updates may not {change} a condition of type \"{kind}\"");
         causes.push(Cause::forbidden(PATH, detail));
     }
+
     causes
 }
 

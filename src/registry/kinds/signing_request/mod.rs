@@ -188,6 +188,7 @@ pub(super) fn validate_signer_name(name: &str, path: &str) -> Vec<Cause> {
         let detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
         return vec![Cause::invalid(path, name, detail)];
     };
+
     let mut causes = Vec::new();
     if domain.len() > MAX_DOMAIN_LEN {
         causes.push(Cause::too_long(path, MAX_DOMAIN_LEN));
@@ -197,10 +198,12 @@ pub(super) fn validate_signer_name(name: &str, path: &str) -> Vec<Cause> {
         let detail = "should be a domain with at least two segments separated by dots";
         causes.push(Cause::invalid(path, domain, detail));
     }
+
     causes.extend(validate_labels(rest, path, format::dns_subdomain));
     if name.len() > MAX_SIGNER_NAME_LEN {
         causes.push(Cause::too_long(path, MAX_SIGNER_NAME_LEN));
     }
+
     causes
 }
 

@@ -48,6 +48,7 @@ pub fn validate_certificates(text: &[u8]) -> Result<(), String> {
     if text.is_empty() {
         return Ok(());
     }
+
     let mut count = 0;
     // Text that is not a PEM block ends the list.
     for block in Pem::iter_from_buffer(text).map_while(Result::ok) {
@@ -57,5 +58,6 @@ pub fn validate_certificates(text: &[u8]) -> Result<(), String> {
         X509Certificate::from_der(&block.contents).map_err(|error| error.to_string())?;
         count += 1;
     }
+
     if count == 0 { Err("must contain at least one CERTIFICATE PEM block".to_owned()) } else { Ok(()) }
 }

@@ -25,29 +25,35 @@ fn messages(causes: &[Cause]) -> Vec<String> {
 fn approval_needs_approval_subresource_and_is_final() {
     let created = create(&request()).unwrap();
     assert_eq!(created["status"], json!({}));
+
     let approved = json!([{ "type": "Approved", "status": "True", "lastUpdateTime": "2026-01-01T00:00:00Z" }]);
     let mut desired = created.clone();
     set(&mut desired, "status.conditions", approved);
     set(&mut desired, "spec.signerName", "x.io/other");
+
     let same = update(&desired, &created, None).unwrap();
     assert_eq!(
         (&same["spec"], &same["status"]),
         (&created["spec"], &created["status"]),
         "spec and status are unchanged"
     );
+
     assert_eq!(
         messages(&update(&desired, &created, Some(Subresource::Status)).unwrap_err()),
         ["status.conditions: Forbidden: updates may not add a condition of type \"Approved\""]
     );
+
     let approved = update(&desired, &created, Some(Subresource::Approval)).unwrap();
     assert_eq!(approved.list("status.conditions")[0].text("lastTransitionTime"), NOW);
     assert_eq!(super::conditions::summary(&approved), "Approved");
+
     let mut revoked = approved.clone();
     set(&mut revoked, "status.conditions", json!([]));
     assert_eq!(
         messages(&update(&revoked, &approved, Some(Subresource::Approval)).unwrap_err()),
         ["status.conditions: Forbidden: updates may not remove a condition of type \"Approved\""]
     );
+
     let mut both = approved.clone();
     set(
         &mut both,
@@ -61,6 +67,7 @@ fn approval_needs_approval_subresource_and_is_final() {
             "status.conditions: Invalid value: \"Denied\": Approved and Denied conditions are mutually exclusive",
         ]
     );
+
     let mut issued = approved.clone();
     set(&mut issued, "status.certificate", REQUEST);
     assert_eq!(
@@ -78,6 +85,7 @@ fn invalid_requests_get_upstream_errors() {
         set(&mut request, path, value);
         messages(&create(&request).unwrap_err())
     };
+
     assert!(with("spec.request", json!("aGk="))[0].ends_with("PEM block type must be CERTIFICATE REQUEST"));
     assert_eq!(with("spec.usages", json!(["sing", "any", "any"]))[1..], ["spec.usages[2]: Duplicate value: \"any\""]);
     assert_eq!(

@@ -40,6 +40,7 @@ fn columns_match_upstream() {
             .map(|column| format!("{}{}", column.text("name"), "*".repeat(column.int("priority").unwrap() as usize)))
             .collect()
     };
+
     assert_eq!(
         columns("pods"),
         ["Name", "Ready", "Status", "Restarts", "Age", "IP*", "Node*", "Nominated Node*", "Readiness Gates*"]

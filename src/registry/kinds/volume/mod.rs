@@ -214,9 +214,11 @@ impl Kind for PersistentVolume {
                 warnings.push(format!("metadata.annotations[{key}]: {warning}"));
             }
         }
+
         if object.text("spec.persistentVolumeReclaimPolicy") == "Recycle" {
             warnings.push("spec.persistentVolumeReclaimPolicy: The Recycle reclaim policy is deprecated. Instead, the recommended approach is to use dynamic provisioning.".to_owned());
         }
+
         for (index, term) in object.list("spec.nodeAffinity.required.nodeSelectorTerms").iter().enumerate() {
             for (at, expression) in term.list("matchExpressions").iter().enumerate() {
                 let key = expression.text("key");
@@ -227,18 +229,22 @@ impl Kind for PersistentVolume {
                 }
             }
         }
+
         let removed = REMOVED_SOURCES.iter().filter(|(source, _)| object.has(&format!("spec.{source}")));
         warnings.extend(removed.map(|(source, warning)| format!("spec.{source}: {warning}")));
+
         warnings
     }
 
     fn index(object: &Value) -> Vec<(&'static str, String)> {
         let mut index = vec![("volume-class", object.text("spec.storageClassName").to_owned())];
+
         if object.has("spec.claimRef.name") {
             let namespace = object.text("spec.claimRef.namespace");
             let name = object.text("spec.claimRef.name");
             index.push(("volume-claim", format!("{namespace}/{name}")));
         }
+
         if object.text("spec.csi.driver") == LOCAL_PATH {
             index.push((
                 "volume-node",
@@ -248,6 +254,7 @@ impl Kind for PersistentVolume {
         if let Some(node) = meta::annotation(object, SCRUBBED_BY) {
             index.push(("volume-node", node.to_owned()));
         }
+
         index
     }
 
@@ -257,6 +264,7 @@ impl Kind for PersistentVolume {
             name => format!("{}/{name}", object.text("spec.claimRef.namespace")),
         };
         let phase = if object.has("metadata.deletionTimestamp") { "Terminating" } else { object.text("status.phase") };
+
         vec![
             columns::name(object),
             object.text("spec.capacity.storage").into(),

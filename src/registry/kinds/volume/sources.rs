@@ -182,6 +182,7 @@ fn required_fields(source: &str) -> &'static [&'static str] {
 
 fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
+
     match name {
         "hostPath" if !source.text("path").is_empty() => {
             let mut causes = validate_no_backsteps(source.text("path"), &at("path"));
@@ -221,6 +222,7 @@ fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bo
                 let domain = format!(".{}", key.split('/').next().unwrap_or("").to_lowercase());
                 domain.ends_with(".kubernetes.io") || domain.ends_with(".k8s.io")
             });
+
             let detail = "kubernetes.io and k8s.io namespaces are reserved";
             reserved.map(|key| Cause::invalid(format!("{path}.options[{key}]"), key.as_str(), detail)).collect()
         }
@@ -313,6 +315,7 @@ fn is_host_and_port(address: &str) -> bool {
 fn validate_flocker(source: &Value, path: &str) -> Vec<Cause> {
     let name = source.text("datasetName");
     let uuid = source.text("datasetUUID");
+
     let mut causes = match (name, uuid) {
         ("", "") => vec![Cause::required(path, "one of datasetName and datasetUUID is required")],
         ("", _) | (_, "") => Vec::new(),
@@ -321,9 +324,11 @@ fn validate_flocker(source: &Value, path: &str) -> Vec<Cause> {
             vec![Cause::invalid(path, "resource", detail)]
         }
     };
+
     if name.contains('/') {
         causes.push(Cause::invalid(format!("{path}.datasetName"), name, "must not contain '/'"));
     }
+
     causes
 }
 
@@ -336,20 +341,24 @@ fn validate_fibre_channel(source: &Value, path: &str) -> Vec<Cause> {
     let names = source.list("targetWWNs");
     let ids = source.list("wwids");
     let at = format!("{path}.targetWWNs");
+
     if names.is_empty() {
         let detail = "must specify either targetWWNs or wwids, but not both";
         return if ids.is_empty() { vec![Cause::required(at, detail)] } else { Vec::new() };
     }
+
     let mut causes = Vec::new();
     if !ids.is_empty() {
         let detail = "targetWWNs and wwids can not be specified simultaneously";
         causes.push(Cause::invalid(at, names.to_vec(), detail));
     }
+
     if source.has("lun") {
         causes.extend(validate_lun(source, path));
     } else {
         causes.push(Cause::required(format!("{path}.lun"), "lun is required if targetWWNs is specified"));
     }
+
     causes
 }
 
@@ -389,15 +398,17 @@ fn validate_azure_disk(source: &Value, path: &str) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
     let kind = source.text("kind");
     let uri = source.text("diskURI");
+
     let mut causes = Vec::new();
     for (field, known) in
         [("cachingMode", ["None", "ReadOnly", "ReadWrite"]), ("kind", ["Dedicated", "Managed", "Shared"])]
     {
-        let found = source.text(field);
-        if source.has(field) && !known.contains(&found) {
-            causes.push(Cause::not_supported(at(field), found, &known));
+        let actual = source.text(field);
+        if source.has(field) && !known.contains(&actual) {
+            causes.push(Cause::not_supported(at(field), actual, &known));
         }
     }
+
     let (prefix, form) = if kind == "Managed" {
         (
             "/subscriptions/",
@@ -409,6 +420,7 @@ fn validate_azure_disk(source: &Value, path: &str) -> Vec<Cause> {
     if source.has("kind") && !uri.starts_with(prefix) {
         causes.push(Cause::not_supported(at("diskURI"), uri, &[form]));
     }
+
     causes
 }
 

@@ -15,6 +15,7 @@ const MAX_NAME_AND_PORTAL_LEN: usize = 64;
 /// Validates the spec of the PersistentVolume `name`.
 pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Cause> {
     let mut causes = validate_access_modes(spec, path);
+
     let capacity = spec.capacity.clone().unwrap_or_default();
     let at = format!("{path}.capacity");
     if capacity.is_empty() {
@@ -26,11 +27,13 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
     for (resource, amount) in &capacity {
         causes.extend(validate_positive(&amount.0, &format!("{at}[{resource}]")));
     }
+
     let policy = spec.persistent_volume_reclaim_policy.as_deref().unwrap_or("");
     let at = format!("{path}.persistentVolumeReclaimPolicy");
     if !policy.is_empty() && !RECLAIM_POLICIES.contains(&policy) {
         causes.push(Cause::not_supported(&at, policy, RECLAIM_POLICIES));
     }
+
     let affinity = format!("{path}.nodeAffinity");
     match spec.node_affinity.as_ref().map(|affinity| &affinity.required) {
         Some(Some(required)) => causes.extend(node_selector(required, &format!("{affinity}.required"))),
@@ -39,14 +42,17 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
         }
         None => {}
     }
+
     causes.extend(validate_persistent_source(spec, path, name));
     let mounts_root = spec.host_path.as_ref().is_some_and(|host| host.path.starts_with('/') && is_root(&host.path));
     if mounts_root && policy == "Recycle" {
         causes.push(Cause::forbidden(at, "may not be 'recycle' for a hostPath mount of '/'"));
     }
+
     if let Some(class) = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()) {
         causes.extend(invalid_each(&format!("{path}.storageClassName"), class, format::dns_subdomain(class)));
     }
+
     causes.extend(validate_volume_mode(&spec.volume_mode, &format!("{path}.volumeMode")));
     causes.extend(validate_attributes_class(spec, path));
     causes
@@ -94,15 +100,18 @@ fn validate_attributes_class(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cau
     let (Some(class), at) = (&spec.volume_attributes_class_name, format!("{path}.volumeAttributesClassName")) else {
         return Vec::new();
     };
+
     let mut causes = if class.is_empty() {
         vec![Cause::required(at, "an empty string is disallowed")]
     } else {
         invalid_each(&at, class, format::dns_subdomain(class))
     };
+
     if spec.csi.is_none() {
         let detail = "has to be specified when using volumeAttributesClassName";
         causes.push(Cause::required(format!("{path}.csi"), detail));
     }
+
     causes
 }
 
@@ -120,9 +129,11 @@ pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
             causes.push(Cause::forbidden(format!("{path}.{field}"), format!("may not be specified {inline}")));
         }
     }
+
     if spec.csi.is_none() {
         causes.push(Cause::required(format!("{path}.csi"), &format!("has to be specified {inline}")));
     }
+
     causes.extend(validate_access_modes(spec, path));
     for (field, value, only, detail) in [
         ("persistentVolumeReclaimPolicy", &spec.persistent_volume_reclaim_policy, "Retain", "may only be Retain"),
@@ -132,6 +143,7 @@ pub fn validate_inline(spec: &PersistentVolumeSpec, path: &str) -> Vec<Cause> {
             causes.push(Cause::forbidden(format!("{path}.{field}"), format!("{detail} {inline}")));
         }
     }
+
     causes.extend(validate_persistent_source(spec, path, ""));
     causes
 }

@@ -205,6 +205,7 @@ fn write_field(out: &mut Vec<u8>, number: u32, encoding: &Encoding, value: &Valu
         }
         (Text | Flag, _) => return,
     }
+
     write_bytes(out, number, &inner);
 }
 

@@ -17,7 +17,7 @@ fn read_varint(rest: &mut &[u8]) -> u64 {
 
 /// Splits a message into field numbers and contents. Numeric values are returned as little-endian bytes.
 fn fields(mut rest: &[u8]) -> Vec<(u32, Vec<u8>)> {
-    let mut found = Vec::new();
+    let mut out = Vec::new();
     while !rest.is_empty() {
         let tag = read_varint(&mut rest);
         let content = match tag & 7 {
@@ -29,9 +29,10 @@ fn fields(mut rest: &[u8]) -> Vec<(u32, Vec<u8>)> {
             }
             other => unreachable!("wire type {other}"),
         };
-        found.push((u32::try_from(tag >> 3).unwrap(), content));
+        out.push((u32::try_from(tag >> 3).unwrap(), content));
     }
-    found
+
+    out
 }
 
 fn text(bytes: &[u8]) -> String {
@@ -52,6 +53,7 @@ fn read(kind: &Message, bytes: &[u8]) -> Value {
             out.insert(text(&pair[0].1), value(&Any, &pair[1].1));
             continue;
         }
+
         let (name, _, encoding) = kind.fields.iter().find(|(_, field_number, _)| *field_number == number).unwrap();
         match encoding {
             List(encoding) => {
@@ -61,6 +63,7 @@ fn read(kind: &Message, bytes: &[u8]) -> Value {
             encoding => drop(out.insert((*name).to_owned(), value(encoding, &content))),
         }
     }
+
     out.into()
 }
 
@@ -88,6 +91,7 @@ fn value(encoding: &Encoding, bytes: &[u8]) -> Value {
             if at == 1 {
                 return read(&BODY, &inner);
             }
+
             let (at, inner) = fields(&inner).remove(0);
             read(if at == 3 { &QUERY } else { &PATH }, &inner)
         }

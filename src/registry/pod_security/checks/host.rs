@@ -20,10 +20,12 @@ pub(super) fn ports(pod: &Value, _: u64) -> Option<Violation> {
     if bad.is_empty() {
         return None;
     }
+
     let ports: BTreeSet<String> = containers(pod).flat_map(host_ports).map(|port| port.to_string()).collect();
     let uses = if bad.len() == 1 { "uses" } else { "use" };
     let noun = plural("hostPort", ports.len());
     let sorted = ports.into_iter().collect::<Vec<_>>();
+
     Some(Violation {
         reason: "hostPort",
         detail: format!("{} {uses} {noun} {}", format_containers(&bad), sorted.join(", ")),

@@ -29,6 +29,7 @@ pub(super) fn app_armor(pod: &Value, _: u64) -> Option<Violation> {
     let (by_pod, by_containers, kinds) = forbidden_profiles(pod, "appArmorProfile");
     let mut bad: Vec<String> = kinds.into_iter().map(str::to_owned).collect();
     let mut subject = setters(by_pod, &by_containers);
+
     let annotations = pod.map("metadata.annotations").into_iter().flatten();
     let annotations = annotations.filter_map(|(key, value)| Some((key, value.as_str()?)));
     let annotations = annotations.filter(|(key, value)| {
@@ -36,12 +37,14 @@ pub(super) fn app_armor(pod: &Value, _: u64) -> Option<Violation> {
         key.starts_with(APP_ARMOR_ANNOTATION_PREFIX) && !allowed
     });
     let mut annotations: Vec<String> = annotations.map(|(key, value)| format!("{key}={value:?}")).collect();
+
     if !annotations.is_empty() {
         annotations.sort();
         let noun = plural("annotation", annotations.len());
         subject = Some(subject.map_or_else(|| noun.clone(), |subject| format!("{subject} and {noun}")));
         bad.extend(annotations);
     }
+
     let reason = if bad.len() == 1 { "forbidden AppArmor profile" } else { "forbidden AppArmor profiles" };
     let listed = quoted(bad.iter().map(String::as_str));
     subject.map(|subject| Violation {
@@ -70,6 +73,7 @@ fn seccomp_annotations(pod: &Value) -> Option<Violation> {
         (!allowed).then(|| format!("{key}={value:?}"))
     });
     let bad: BTreeSet<String> = bad.collect();
+
     let noun = plural("annotation", bad.len());
     let bad: Vec<String> = bad.into_iter().collect();
     let message = || format!("forbidden {noun} {}", bad.join(", "));
@@ -109,11 +113,14 @@ pub(super) fn se_linux(pod: &Value, minor: u64) -> Option<Violation> {
         let options = options(owner);
         !is_allowed(options.text("type")) || !options.text("user").is_empty() || !options.text("role").is_empty()
     };
+
     let bad = container_names(pod, |container| is_bad(container));
     let subject = setters(is_bad(pod.at("spec")), &bad)?;
+
     let all: Vec<Value> = containers(pod).chain([pod.at("spec")]).map(options).collect();
     let kinds: BTreeSet<&str> =
         all.iter().map(|options| options.text("type")).filter(|kind| !is_allowed(kind)).collect();
+
     let mut errors = Vec::new();
     if !kinds.is_empty() {
         errors.push(format!("{} {}", plural("type", kinds.len()), quoted(kinds)));
@@ -123,6 +130,7 @@ pub(super) fn se_linux(pod: &Value, minor: u64) -> Option<Violation> {
             errors.push(format!("{field} may not be set"));
         }
     }
+
     let detail = format!("{subject} set forbidden securityContext.seLinuxOptions: {}", errors.join("; "));
     Some(Violation { reason: "seLinuxOptions", detail })
 }

@@ -38,11 +38,13 @@ pub(super) fn restricted(pod: &Value, _: u64) -> Option<Violation> {
     if bad.is_empty() {
         return None;
     }
+
     let kind = |volume: &&Value| {
         let mut fields = volume.as_object().into_iter().flat_map(|fields| fields.keys());
         fields.find(|field| *field != "name").map_or_else(|| "unknown".to_owned(), Clone::clone)
     };
     let kinds: BTreeSet<String> = bad.iter().map(kind).collect();
+
     let uses = if bad.len() == 1 { "uses" } else { "use" };
     let noun = plural("restricted volume type", kinds.len());
     let detail = format!("{} {uses} {noun} {}", format_volumes(&bad), quoted(kinds.iter().map(String::as_str)));

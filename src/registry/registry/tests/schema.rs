@@ -16,11 +16,12 @@ fn find(definition: &str) -> &'static Struct {
 fn merge_rules_match_their_fields() {
     let definitions = registry::definitions();
     let mut seen = 0;
-    for found in (0..facts::all().len()).filter_map(|index| definitions.get(index)) {
-        for field in found.fields.as_slice() {
+    for definition in (0..facts::all().len()).filter_map(|index| definitions.get(index)) {
+        for field in definition.fields.as_slice() {
             let Some(rule) = field.rule else { continue };
             seen += 1;
-            let path = format!("{}.{}", found.name, field.name);
+
+            let path = format!("{}.{}", definition.name, field.name);
             let items = match (&field.shape, rule.list) {
                 (Shape::Map(_) | Shape::Struct(_), ListKind::AtomicMap | ListKind::GranularMap)
                 | (Shape::Struct(_), ListKind::Untagged) => {
@@ -30,6 +31,7 @@ fn merge_rules_match_their_fields() {
                 (Shape::List(items), _) => items,
                 other => panic!("{path}: {other:?}"),
             };
+
             let mut keys: Vec<&str> = vec![rule.merge_key];
             if let ListKind::Map(map_keys) = rule.list {
                 keys.extend(map_keys);
@@ -40,6 +42,7 @@ fn merge_rules_match_their_fields() {
             }
         }
     }
+
     assert!(seen > 400, "{seen}");
 }
 
@@ -77,6 +80,7 @@ fn deep_merge_agrees() {
                 .unwrap(),
         )
     };
+
     let a = json!({
         "containers": [
             { "name": "a", "image": "1", "args": ["x"], "env": [{ "name": "A", "value": "1" }],
@@ -100,10 +104,12 @@ fn deep_merge_agrees() {
         "imagePullSecrets": [{ "name": "t" }],
     });
     assert_eq!(strategic("io.k8s.api.core.v1.PodSpec", &a, &b), deep::<core::PodSpec>(&a, &b));
+
     let a = json!({ "conditions": [{ "type": "Ready", "status": "False" }, { "type": "X", "status": "True" }] });
     let b = json!({ "conditions": [{ "type": "Ready", "status": "True" }] });
     assert_eq!(strategic("io.k8s.api.core.v1.PodStatus", &a, &b), deep::<core::PodStatus>(&a, &b));
     assert_eq!(strategic("io.k8s.api.core.v1.NodeStatus", &a, &b), deep::<core::NodeStatus>(&a, &b));
+
     let a = json!({ "ports": [{ "port": 80, "protocol": "TCP", "nodePort": 30000 }], "externalIPs": ["1.1.1.1"] });
     let b = json!({ "ports": [{ "port": 80, "protocol": "TCP", "name": "http" }], "externalIPs": ["2.2.2.2"] });
     assert_eq!(strategic("io.k8s.api.core.v1.ServiceSpec", &a, &b), deep::<core::ServiceSpec>(&a, &b));
@@ -112,6 +118,7 @@ fn deep_merge_agrees() {
 #[test]
 fn shapes_match_upstream_types() {
     let shape = |definition: &str, name: &str| find(definition).fields.get(name).unwrap().shape.clone();
+
     assert_eq!(shape("io.k8s.api.core.v1.Container", "image"), Shape::Text);
     assert_eq!(shape("io.k8s.api.core.v1.Container", "tty"), Shape::Bool);
     assert_eq!(shape("io.k8s.api.core.v1.ResourceRequirements", "limits"), Shape::Map(Box::new(Shape::Quantity)));
@@ -120,9 +127,11 @@ fn shapes_match_upstream_types() {
     assert_eq!(shape("io.k8s.api.core.v1.Secret", "data"), Shape::Map(Box::new(Shape::Bytes)));
     assert_eq!(shape("io.k8s.api.core.v1.ServicePort", "targetPort"), Shape::IntOrString);
     assert_eq!(shape("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry", "fieldsV1"), Shape::Any);
+
     assert!(find("io.k8s.apimachinery.pkg.apis.meta.v1.LabelSelector").atomic);
     assert!(find("io.k8s.api.core.v1.Pod").fields.get("spec").unwrap().by_value);
     assert!(!find("io.k8s.api.core.v1.PodSpec").fields.get("affinity").unwrap().by_value);
+
     // Types that are not served have schemas too.
     assert_eq!(shape("io.k8s.api.rbac.v1.PolicyRule", "verbs"), Shape::List(Box::new(Shape::Text)));
 }
@@ -144,6 +153,7 @@ fn decode_drops_omitempty_zeros_and_keeps_others() {
         let definitions = registry::definitions();
         decode(definitions, definitions.by_name(definition).unwrap(), json).unwrap().object
     };
+
     let pod = json!({
         "hostNetwork": false, "hostPID": false, "hostname": "", "hostUsers": false, "priority": 0, "runtimeClassName": "",
         "enableServiceLinks": false, "terminationGracePeriodSeconds": 0,
@@ -169,17 +179,20 @@ fn decode_drops_omitempty_zeros_and_keeps_others() {
             }],
         })
     );
+
     let deployment = json!({ "replicas": 0, "minReadySeconds": 0, "paused": false, "selector": {}, "template": {} });
     assert_eq!(
         decoded("io.k8s.api.apps.v1.DeploymentSpec", deployment),
         json!({ "replicas": 0, "selector": {}, "template": {} })
     );
+
     // An empty storage class means no class, not the default class.
     let claim = json!({ "storageClassName": "", "volumeName": "", "volumeAttributesClassName": "" });
     assert_eq!(
         decoded("io.k8s.api.core.v1.PersistentVolumeClaimSpec", claim),
         json!({ "storageClassName": "", "volumeAttributesClassName": "" })
     );
+
     let endpoint = json!({ "addresses": [], "nodeName": "", "conditions": { "ready": false } });
     assert_eq!(decoded("io.k8s.api.discovery.v1.Endpoint", endpoint.clone()), endpoint);
 }

@@ -51,18 +51,21 @@ fn a_list_is_replaced_by_directive() {
 #[test]
 fn maps_are_merged_replaced_and_deleted() {
     let object = json!({ "metadata": { "labels": { "a": "1", "b": "2" }, "annotations": { "x": "y" } } });
+
     check(
         POD,
         object.clone(),
         json!({ "metadata": { "labels": { "a": null, "c": "3" } } }),
         json!({ "metadata": { "labels": { "b": "2", "c": "3" }, "annotations": { "x": "y" } } }),
     );
+
     check(
         POD,
         object.clone(),
         json!({ "metadata": { "labels": { "$patch": "replace", "c": "3" } } }),
         json!({ "metadata": { "labels": { "c": "3" }, "annotations": { "x": "y" } } }),
     );
+
     check(
         POD,
         object,
@@ -134,12 +137,14 @@ fn element_order_leaves_unlisted_items_in_place() {
         } }),
         json!({ "spec": { "containers": [{ "name": "sidecar" }, { "name": "b" }, { "name": "c" }, { "name": "a" }] } }),
     );
+
     check(
         POD,
         json!({ "metadata": { "finalizers": ["a/a", "x/x", "b/b"] } }),
         json!({ "metadata": { "$setElementOrder/finalizers": ["b/b", "a/a"] } }),
         json!({ "metadata": { "finalizers": ["x/x", "b/b", "a/a"] } }),
     );
+
     let out_of_order = json!({ "spec": {
         "$setElementOrder/containers": [{ "name": "a" }, { "name": "b" }], "containers": [{ "name": "b" }, { "name": "a" }],
     } });
@@ -172,6 +177,7 @@ fn service_ports_merge_by_port() {
 #[test]
 fn rejects_malformed_patches() {
     let object = json!({ "spec": { "containers": [{ "name": "a" }] } });
+
     for (patch, message) in [
         (json!({ "spec": { "containers": [{ "image": "x" }] } }), "does not contain declared merge key: name"),
         (json!({ "spec": { "containers": ["x"] } }), "must hold objects only"),

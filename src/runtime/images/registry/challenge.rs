@@ -23,9 +23,10 @@ pub(super) fn challenges(headers: &HeaderMap) -> Vec<Challenge> {
     let mut supported: Vec<Challenge> = offered
         .filter_map(|challenge| {
             let param = |name: &str| {
-                let found = challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
-                found.map(|(_, value)| value.to_unescaped()).filter(|value| !value.is_empty())
+                let entry = challenge.params.iter().find(|(key, _)| key.eq_ignore_ascii_case(name));
+                entry.map(|(_, value)| value.to_unescaped()).filter(|value| !value.is_empty())
             };
+
             match challenge.scheme {
                 scheme if scheme.eq_ignore_ascii_case("basic") => Some(Challenge::Basic),
                 scheme if scheme.eq_ignore_ascii_case("bearer") => {
@@ -35,6 +36,7 @@ pub(super) fn challenges(headers: &HeaderMap) -> Vec<Challenge> {
             }
         })
         .collect();
+
     supported.sort_by_key(|challenge| *challenge == Challenge::Basic);
     supported
 }
@@ -55,12 +57,14 @@ mod tests {
             ),
         );
         headers.append(WWW_AUTHENTICATE, HeaderValue::from_static("Negotiate"));
+
         let text = |text: &str| Some(text.to_owned());
         let bearer = Challenge::Bearer {
             realm: "https://auth.example.com/token".to_owned(),
             service: text("r"),
             scope: text("repository:a/b:pull"),
         };
+
         assert_eq!(challenges(&headers), [bearer, Challenge::Basic]);
         assert_eq!(challenges(&HeaderMap::new()), []);
     }

@@ -37,18 +37,20 @@ impl<'a> CredentialSources<'a> {
     pub(crate) fn new(registries: &'a Registries, provider_cache: &'a ProviderCache, secrets: &[PullSecret]) -> Self {
         let mut problems = Vec::new();
         let pod = keyring_from_secrets(secrets, &mut problems);
+
         let mut host = Keyring::default();
         let mut config = DockerConfig::default();
         for file in &registries.credential_files {
             match read_docker_config(file, &mut host) {
-                Ok(Some(found)) => {
-                    config = found;
+                Ok(Some(docker_config)) => {
+                    config = docker_config;
                     break;
                 }
                 Ok(None) => {}
                 Err(error) => problems.push(error),
             }
         }
+
         Self { registries, provider_cache, pod, host, config, problems }
     }
 
@@ -56,6 +58,7 @@ impl<'a> CredentialSources<'a> {
     pub(crate) async fn for_endpoint(&mut self, endpoint: &Endpoint) -> Vec<Credential> {
         let location = endpoint.credential_key();
         let mut credentials = self.pod.lookup(&location);
+
         let settings = endpoint.settings(self.registries);
         let login = Login {
             username: settings.username,
@@ -68,16 +71,17 @@ impl<'a> CredentialSources<'a> {
             credentials.push(host_credential(login, "the node's registries.configs".to_owned()));
         }
         credentials.extend(self.host.lookup(&location));
+
         let host = location.split('/').next().unwrap_or_default();
         let helpers = self.config.cred_helpers.as_ref().and_then(|helpers| helpers.get(host));
         if let Some(name) = helpers.or(self.config.creds_store.as_ref()) {
             match run_helper(name, host).await {
-                Ok(found) => {
-                    credentials.extend(found.map(|login| host_credential(login, format!("docker-credential-{name}"))))
-                }
+                Ok(helper_login) => credentials
+                    .extend(helper_login.map(|login| host_credential(login, format!("docker-credential-{name}")))),
                 Err(error) => self.problems.push(error),
             }
         }
+
         let mut provided = Keyring::default();
         for provider in &self.registries.providers {
             match self.provider_cache.get(provider, &location).await {
@@ -88,6 +92,7 @@ impl<'a> CredentialSources<'a> {
             }
         }
         credentials.extend(provided.lookup(&location));
+
         credentials
     }
 }

@@ -70,6 +70,7 @@ pub(crate) fn endpoints(registries: &Registries, registry: &str, repository: &st
         repository: repository.to_owned(),
         upstream: None,
     };
+
     let mirror = registries.mirrors.get(registry).or_else(|| registries.mirrors.get("*"));
     let mut all: Vec<Endpoint> = Vec::new();
     if let Some(mirror) = mirror {
@@ -84,10 +85,12 @@ pub(crate) fn endpoints(registries: &Registries, registry: &str, repository: &st
             }
         }
     }
+
     // If the registry is listed as its own mirror, that entry's scheme and path apply.
     if !all.iter().any(|endpoint| endpoint.host == origin.host) {
         all.push(origin);
     }
+
     all
 }
 
@@ -99,13 +102,16 @@ fn parse_endpoint(address: &str, repository: &str, registries: &Registries) -> E
         "" => "https",
         explicit => explicit,
     };
+
     let default_port = if scheme == "http" { ":80" } else { ":443" };
     let host = host.strip_suffix(default_port).unwrap_or(host);
+
     // An explicit path replaces `/v2`.
     let path = match path.trim_end_matches('/') {
         "" => "/v2",
         explicit => explicit,
     };
+
     Endpoint {
         host: host.to_owned(),
         base: format!("{scheme}://{host}{path}"),
@@ -155,6 +161,7 @@ mod tests {
         let mirrors = [("docker.io", hub), ("own:5000", mirror(&["http://own:5000"])), ("*", mirror(&["all:5000"]))];
         let mirrors = mirrors.map(|(name, mirror)| (name.to_owned(), mirror)).into();
         let registries = Registries { mirrors, ..Registries::default() };
+
         assert_eq!(
             urls(&registries, "docker.io"),
             [

@@ -51,12 +51,13 @@ impl Keyring {
 
     /// The credentials that match an image (`host/repository`), most specific path first.
     pub(crate) fn lookup(&self, image: &str) -> Vec<Credential> {
-        let mut found: Vec<&(String, Credential)> = self.0.iter().filter(|(key, _)| matches(key, image)).collect();
-        found.sort_by(|(a, _), (b, _)| b.cmp(a));
-        if found.is_empty() && image.starts_with("docker.io/") {
-            found = self.0.iter().filter(|(key, _)| key == DOCKER_HUB_KEY).collect();
+        let mut entries: Vec<&(String, Credential)> = self.0.iter().filter(|(key, _)| matches(key, image)).collect();
+        entries.sort_by(|(a, _), (b, _)| b.cmp(a));
+        if entries.is_empty() && image.starts_with("docker.io/") {
+            entries = self.0.iter().filter(|(key, _)| key == DOCKER_HUB_KEY).collect();
         }
-        found.into_iter().map(|(_, credential)| credential.clone()).collect()
+
+        entries.into_iter().map(|(_, credential)| credential.clone()).collect()
     }
 }
 
@@ -103,7 +104,7 @@ mod tests {
         keyring
     }
 
-    fn found(locations: &[&str], image: &str) -> Vec<String> {
+    fn usernames(locations: &[&str], image: &str) -> Vec<String> {
         keyring(locations).lookup(image).into_iter().map(|credential| credential.login.username).collect()
     }
 
@@ -130,7 +131,7 @@ mod tests {
             ("https://index.docker.io/v1/", "docker.io/library/nginx", true),
             ("index.docker.io", "quay.io/nginx", false),
         ] {
-            assert_eq!(found(&[location], image).len(), usize::from(expected), "{location} {image}");
+            assert_eq!(usernames(&[location], image).len(), usize::from(expected), "{location} {image}");
         }
     }
 
@@ -138,12 +139,13 @@ mod tests {
     fn returns_all_matches_most_specific_first() {
         let locations = ["quay.io", "quay.io/team/app", "gcr.io", "*.io/team", "https://quay.io"];
         assert_eq!(
-            found(&locations, "quay.io/team/app"),
+            usernames(&locations, "quay.io/team/app"),
             ["quay.io/team/app", "quay.io", "https://quay.io", "*.io/team"]
         );
+
         // Docker Hub's alias applies only if nothing else matches.
         let hub = ["index.docker.io", "docker.io/team"];
-        assert_eq!(found(&hub, "docker.io/team/app"), ["docker.io/team"]);
-        assert_eq!(found(&hub, "docker.io/library/nginx"), ["index.docker.io"]);
+        assert_eq!(usernames(&hub, "docker.io/team/app"), ["docker.io/team"]);
+        assert_eq!(usernames(&hub, "docker.io/library/nginx"), ["index.docker.io"]);
     }
 }

@@ -75,6 +75,7 @@ impl AuthEntry {
             identity_token: self.identitytoken.unwrap_or_default(),
             registry_token: self.registrytoken.unwrap_or_default(),
         };
+
         let decoded = self.auth.and_then(|auth| BASE64.decode(auth.trim()).ok());
         if let Some((username, password)) =
             decoded.as_deref().and_then(|decoded| std::str::from_utf8(decoded).ok()?.split_once(':'))
@@ -82,6 +83,7 @@ impl AuthEntry {
             login.username = username.to_owned();
             login.password = password.trim_end_matches('\0').to_owned();
         }
+
         login
     }
 }
@@ -115,16 +117,19 @@ mod tests {
             "g": null,
             "h": {"auth": "???"}
         }, "credsStore": "desktop", "HttpHeaders": {"x": "y"}}"#;
+
         let mut config = DockerConfig::parse(json).unwrap();
         let logins: BTreeMap<String, Login> = config.logins().collect();
         let formatted: Vec<String> = logins
             .iter()
             .map(|(name, login)| format!("{name} {}:{} {}", login.username, login.password, login.identity_token))
             .collect();
+
         assert_eq!(formatted, ["a me:pass:word ", "b me:pass:word ", "c me:x ", "d me:x ", "e me: t"]);
         assert_eq!(config.creds_store.as_deref(), Some("desktop"));
         assert_eq!(logins["a"].basic_auth_header(), "Basic bWU6cGFzczp3b3Jk");
         assert!(!format!("{:?}", logins["a"]).contains("pass"));
+
         assert!(DockerConfig::parse(b"{").is_err());
     }
 }

@@ -33,6 +33,7 @@ pub(super) async fn run_helper(name: &str, host: &str) -> Result<Option<Login>, 
     if name.contains('/') {
         return Err(format!("credential helper {name:?}: the name must not contain a slash"));
     }
+
     let program = format!("docker-credential-{name}");
     let server = if host == "docker.io" { DOCKER_HUB_SERVER } else { host };
     let response = match run(Command::new(&program).arg("get"), server.as_bytes()).await {
@@ -41,6 +42,7 @@ pub(super) async fn run_helper(name: &str, host: &str) -> Result<Option<Login>, 
         Err(error) if error.contains("credentials not found") => return Ok(None),
         Err(error) => return Err(format!("{program} get: {error}")),
     };
+
     let HelperResponse { username, secret } =
         serde_json::from_slice(&response).map_err(|error| format!("{program} get: {error}"))?;
     Ok(Some(match username == IDENTITY_TOKEN_USERNAME {
@@ -99,6 +101,7 @@ impl ProviderCache {
         if !provider.match_images.iter().any(|pattern| matches(pattern, image)) {
             return Ok(Logins::new());
         }
+
         let now = Instant::now();
         for scope in [CacheKeyType::Image, CacheKeyType::Registry, CacheKeyType::Global] {
             let key = (provider.program.clone(), scope.key(image).to_owned());
@@ -108,30 +111,36 @@ impl ProviderCache {
                 return Ok(logins.clone());
             }
         }
+
         let (scope, ttl, logins) = request(provider, image)
             .await
             .map_err(|error| format!("credential provider {}: {error}", provider.program.display()))?;
+
         let mut cache = self.0.lock();
         cache.retain(|_, (expires_at, _)| *expires_at > now);
         if let (false, Some(expires_at)) = (ttl.is_zero(), now.checked_add(ttl)) {
             cache.insert((provider.program.clone(), scope.key(image).to_owned()), (expires_at, logins.clone()));
         }
+
         Ok(logins)
     }
 }
 
 async fn request(provider: &CredentialProvider, image: &str) -> Result<(CacheKeyType, Duration, Logins), String> {
     let request = json!({ "kind": "CredentialProviderRequest", "apiVersion": provider.api_version, "image": image });
+
     let mut command = Command::new(&provider.program);
     command.args(&provider.args).envs(provider.env.iter().map(|(name, value)| (name, value)));
     let response = run(&mut command, request.to_string().as_bytes()).await?;
     let response: ProviderResponse = serde_json::from_slice(&response).map_err(|error| error.to_string())?;
+
     if response.api_version != provider.api_version {
         return Err(format!(
             "apiVersion mismatch: requested {}, responded with {}",
             provider.api_version, response.api_version
         ));
     }
+
     let ttl = match &response.cache_duration {
         Some(text) => {
             let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|ttl| Duration::try_from(ttl).ok());
@@ -139,6 +148,7 @@ async fn request(provider: &CredentialProvider, image: &str) -> Result<(CacheKey
         }
         None => provider.default_cache_ttl,
     };
+
     let auth = response.auth.unwrap_or_default().into_iter();
     let logins = auth.map(|(location, AuthConfig { username, password })| {
         (location, Login { username, password, ..Login::default() })
@@ -154,8 +164,10 @@ async fn run(command: &mut Command, input: &[u8]) -> Result<Vec<u8>, String> {
         // A plugin may respond without reading its input.
         let _ = stdin.write_all(input).await;
     }
+
     let result = timeout(EXEC_TIMEOUT, child.wait_with_output()).await;
     let output = result.map_err(|_| format!("timed out after {EXEC_TIMEOUT:?}"))?.map_err(|error| error.to_string())?;
+
     if output.status.success() {
         return Ok(output.stdout);
     }
@@ -176,6 +188,7 @@ mod tests {
             dir.display()
         );
         fs::write(&file, script).unwrap();
+
         CredentialProvider {
             program: PathBuf::from("/bin/sh"),
             match_images: vec!["*.example.com".to_owned()],

@@ -111,6 +111,7 @@ impl Session {
     pub(crate) async fn blob(&self, digest: &str, offset: u64) -> Result<BlobBody, RegistryError> {
         let response = self.request(Method::GET, &format!("blobs/{digest}"), offset).await?;
         let host = self.endpoint.host.clone();
+
         let offset = match response.status() {
             StatusCode::PARTIAL_CONTENT => {
                 let range = response.headers().get(CONTENT_RANGE).and_then(|range| range.to_str().ok());
@@ -126,6 +127,7 @@ impl Session {
             status if status.is_success() => 0,
             _ => return Err(error_from_response(&host, response).await),
         };
+
         Ok(BlobBody { offset, response, host })
     }
 
@@ -163,6 +165,7 @@ impl Session {
         if response.status() != StatusCode::UNAUTHORIZED {
             return Ok(response);
         }
+
         match self.authorize(login, challenges(response.headers()), url).await? {
             // The cached token may have expired; retry with the new one.
             Some(new) if cached.as_ref() != Some(&new) => {
@@ -191,6 +194,7 @@ impl Session {
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization.clone());
         }
+
         request.send().await.map_err(|error| RegistryError::from_transport(&self.endpoint.host, error))
     }
 
@@ -213,6 +217,7 @@ impl Session {
                 _ => return Ok(None),
             }
         };
+
         let mut value = HeaderValue::try_from(value)
             .map_err(|_| RegistryError::new(&self.endpoint.host, "credentials contain a line break"))?;
         value.set_sensitive(true);
@@ -237,11 +242,13 @@ impl Session {
         let failed = |reason: String| {
             RegistryError::new(&self.endpoint.host, format!("failed to get a token from {realm:?}: {reason}"))
         };
+
         let address = Url::parse(realm).map_err(|error| failed(error.to_string()))?;
         self.check_target(&address).await?;
         if !login.is_empty() && address.scheme() != "https" && !self.endpoint.is_plain_http() {
             return Err(failed("credentials are sent over https only".to_owned()));
         }
+
         let host = address.host_str().unwrap_or_default().to_owned();
         let mut fields = vec![("scope", scope)];
         fields.extend(service.as_deref().map(|service| ("service", service)));
@@ -256,6 +263,7 @@ impl Session {
         } else if use_basic_auth {
             fields.push(("account", login.username.as_str()));
         }
+
         let realm_origin = address.origin();
         let request = |url: Url| match url.origin() == realm_origin {
             true if use_refresh_token => self.http.post(url).form(&fields),
@@ -263,6 +271,7 @@ impl Session {
             _ => self.http.get(url),
         };
         let transport_error = |error| RegistryError::from_transport(&host, error);
+
         let first = if use_refresh_token { request(address) } else { request(address).query(&fields) };
         let mut response = first.send().await.map_err(transport_error)?;
         for _ in 0..MAX_REDIRECTS {
@@ -270,9 +279,11 @@ impl Session {
             self.check_target(&next).await?;
             response = request(next).send().await.map_err(transport_error)?;
         }
+
         if !response.status().is_success() {
             return Err(error_from_response(&host, response).await);
         }
+
         let token: Option<TokenResponse> =
             serde_json::from_slice(&read_limited(&host, response, MAX_TOKEN_BYTES).await?).ok();
         let token = token.and_then(|body| body.token.or(body.access_token)).filter(|token| !token.is_empty());

@@ -112,10 +112,12 @@ impl Unpacker<'_> {
         let (Some(parent), Some(name)) = (path.parent(), path.file_name()) else {
             return self.root_entry(entry);
         };
+
         self.reserve(entry.stored.saturating_add(ENTRY_OVERHEAD))?;
         if name.as_bytes() == OPAQUE {
             return sys::set_xattr(&self.destination(parent, OsStr::new("."))?, OPAQUE_XATTR, b"y");
         }
+
         match name.as_bytes().strip_prefix(WHITEOUT) {
             Some(b"." | b"..") => Err(invalid("is a whiteout that escapes its directory")),
             Some(hidden) if hidden.is_empty() || hidden.starts_with(WHITEOUT) => Ok(()),
@@ -165,6 +167,7 @@ impl Unpacker<'_> {
         if existing.is_some() && !merges {
             sys::remove_tree(dest)?;
         }
+
         let link = || entry.link.as_deref().ok_or_else(|| invalid("link without target"));
         match entry.kind {
             EntryType::Directory => {
@@ -187,11 +190,13 @@ impl Unpacker<'_> {
                 return Err(io::Error::new(io::ErrorKind::Unsupported, format!("unknown kind {other:?}")));
             }
         }
+
         lchown(dest, Some(entry.uid), Some(entry.gid))?;
         if entry.kind != EntryType::Symlink {
             // After the owner: chown clears set-user-id.
             fs::set_permissions(dest, fs::Permissions::from_mode(entry.mode))?;
         }
+
         // `trusted.` attributes control overlayfs and host services, so images must not set them.
         for (name, value) in entry.xattrs.iter().filter(|(name, _)| !name.starts_with("trusted.")) {
             if let Err(error) = sys::set_xattr(dest, name, value)
@@ -200,6 +205,7 @@ impl Unpacker<'_> {
                 return Err(error);
             }
         }
+
         if !is_directory {
             set_mtime(dest, entry.mtime)?;
         }
@@ -237,17 +243,21 @@ impl Unpacker<'_> {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             opened => return opened,
         }
+
         let name: OsString = path.file_name().map(OsStr::to_owned).unwrap_or_default();
         let parent = self.open_directory(path.parent().unwrap_or(Path::new("")))?;
         let dest = fd_path(&parent, &name);
         self.reserve(ENTRY_OVERHEAD)?;
         fs::create_dir(&dest)?;
+
         let lower =
-            merged::resolve(self.lower_layers, path).ok().filter(|found| found.path == Path::new("/").join(path));
-        if let Some((_, template)) = lower.and_then(|found| found.file).filter(|(_, metadata)| metadata.is_dir()) {
+            merged::resolve(self.lower_layers, path).ok().filter(|resolved| resolved.path == Path::new("/").join(path));
+        if let Some((_, template)) = lower.and_then(|resolved| resolved.file).filter(|(_, metadata)| metadata.is_dir())
+        {
             lchown(&dest, Some(template.uid()), Some(template.gid()))?;
             fs::set_permissions(&dest, fs::Permissions::from_mode(template.mode() & 0o7777))?;
         }
+
         sys::open_in_root(&self.root, path, flags)
     }
 
@@ -267,7 +277,7 @@ impl Unpacker<'_> {
 /// Hides the lower layers' entry at `dest`. An entry of this layer is kept (image-spec, "Whiteouts").
 fn whiteout(dest: &Path) -> io::Result<()> {
     match fs::symlink_metadata(dest) {
-        Ok(found) if found.is_dir() => sys::set_xattr(dest, OPAQUE_XATTR, b"y"),
+        Ok(metadata) if metadata.is_dir() => sys::set_xattr(dest, OPAQUE_XATTR, b"y"),
         Ok(_) => Ok(()),
         Err(_) => Ok(mknod(dest, SFlag::S_IFCHR, Mode::empty(), 0)?),
     }

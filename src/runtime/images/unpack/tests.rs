@@ -47,11 +47,13 @@ fn files_keep_owner_mode_time_and_links() {
         add_link(tar, "soft", EntryType::Symlink, "/etc/passwd");
     });
     result.unwrap();
+
     let suid = fs::metadata(target.path().join("d/suid")).unwrap();
     assert_eq!(
         (suid.uid(), suid.gid(), suid.mode() & 0o7777, suid.mtime(), suid.nlink()),
         (12, 34, 0o4755, 1_000_000, 2)
     );
+
     let directory = fs::metadata(target.path().join("d")).unwrap();
     assert_eq!((directory.mode() & 0o7777, directory.mtime()), (0o1777, 1_000_000));
     assert_eq!(fs::read_link(target.path().join("soft")).unwrap(), Path::new("/etc/passwd"));
@@ -110,9 +112,11 @@ fn whiteout_cannot_delete_outside_its_directory() {
         let marker = store.path().join("tmp/marker");
         fs::create_dir_all(&target).unwrap();
         fs::write(&marker, "").unwrap();
+
         let mut builder = Builder::new(Vec::new());
         add(&mut builder, "d/file", EntryType::Regular, 0o644, b"");
         add(&mut builder, name, EntryType::Regular, 0, b"");
+
         let error = unpack(&builder.into_inner().unwrap()[..], &target, &[], &|_| Ok(())).unwrap_err().to_string();
         assert!(marker.exists() && target.join("d/file").exists(), "{name}");
         assert!(error.contains("escapes"), "{name}: {error}");
@@ -149,6 +153,7 @@ fn pax_values_may_contain_newlines() {
         add(tar, "short", EntryType::Regular, 0o755, b"x");
     });
     result.unwrap();
+
     let file = target.path().join("two\nlines");
     assert_eq!(sys::get_xattr(&file, "security.capability").unwrap(), capabilities);
     assert_eq!(fs::metadata(&file).unwrap().uid(), 3_000_000);
@@ -161,24 +166,28 @@ fn long_names_and_sparse_files_are_unpacked() {
     let mut expected = vec![0; 1 << 20];
     let mut sparse = File::create(source.path().join("sparse")).unwrap();
     sparse.set_len(1 << 20).unwrap();
+
     // More extents than a GNU header holds.
     for offset in (0..8).map(|n| n << 16) {
         io::Seek::seek(&mut sparse, io::SeekFrom::Start(offset as u64)).unwrap();
         io::Write::write_all(&mut sparse, b"x").unwrap();
         expected[offset] = b'x';
     }
+
     let long = "n".repeat(200);
     let (target, result) = run(|tar| {
         tar.append_path_with_name(source.path().join("sparse"), &long).unwrap();
         let records: [(&str, &[u8]); 3] =
             [("GNU.sparse.major", b"1"), ("GNU.sparse.name", b"pax"), ("GNU.sparse.realsize", b"6")];
         tar.append_pax_extensions(records).unwrap();
+
         let mut content = b"1\n2\n3\n".to_vec();
         content.resize(512, 0);
         content.extend(b"abc");
         add(tar, "GNUSparseFile.0/pax", EntryType::Regular, 0o644, &content);
         add(tar, "last", EntryType::Regular, 0o644, b"end");
     });
+
     result.unwrap();
     assert!(fs::read(target.path().join(long)).unwrap() == expected);
     assert_eq!(fs::read(target.path().join("pax")).unwrap(), b"\0\0abc\0");
@@ -189,6 +198,7 @@ fn long_names_and_sparse_files_are_unpacked() {
 fn sizes_owners_and_depth_are_bounded() {
     let deep = "d/".repeat(MAX_DEPTH + 1) + "file";
     let huge = "x".repeat(2 << 20);
+
     for (key, value, expected) in [
         ("comment", huge.as_str(), "1 MiB of metadata"),
         ("size", "1000000000000000000", "free some space"),
@@ -203,6 +213,7 @@ fn sizes_owners_and_depth_are_bounded() {
         let error = result.unwrap_err().to_string();
         assert!(error.contains(expected), "{key}: {error}");
     }
+
     // Each link leads 40 directories deeper.
     let (_, result) = run(|tar| {
         let step = "d/".repeat(40);
@@ -213,6 +224,7 @@ fn sizes_owners_and_depth_are_bounded() {
             link = format!("l{n}/");
         }
     });
+
     assert!(result.unwrap_err().to_string().contains("nested in more than"));
 }
 

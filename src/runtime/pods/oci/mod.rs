@@ -204,10 +204,12 @@ pub(crate) fn privileges(security: &Security) -> Privileges {
     if security.privileged {
         return Privileges { capabilities: None, seccomp: false, own_seccomp: false };
     }
+
     let normalize = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let add: Vec<String> = security.add_capabilities.iter().map(normalize).collect();
     let drop: Vec<String> = security.drop_capabilities.iter().map(normalize).collect();
     let all = |names: &[String]| names.iter().any(|name| name == "ALL");
+
     // containerd's order: add ALL, drop ALL, add by name, drop by name.
     let mut kept: Vec<String> = match (all(&add), all(&drop)) {
         (_, true) => Vec::new(),
@@ -218,6 +220,7 @@ pub(crate) fn privileges(security: &Security) -> Privileges {
     kept.retain(|name| !drop.contains(name));
     kept.sort();
     kept.dedup();
+
     Privileges {
         capabilities: Some(kept),
         seccomp: security.seccomp_default,
@@ -247,12 +250,14 @@ pub(crate) fn process(
         // The executor creates and enters the working directory. It also drops capabilities, after loading seccomp.
         "cwd": "/",
     });
+
     if no_new_privileges {
         process["noNewPrivileges"] = json!(true);
     }
     if let Some(profile) = app_armor {
         process["apparmorProfile"] = json!(profile);
     }
+
     process
 }
 
@@ -260,6 +265,7 @@ pub(crate) fn process(
 pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError> {
     let SpecInputs { pod, container, image, user, .. } = *inputs;
     let security = &container.security;
+
     let args = command(container, image);
     if args.is_empty() {
         return Err(RuntimeError::Transient(format!(
@@ -267,6 +273,7 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
             container.name
         )));
     }
+
     let working_dir = working_dir(container, image);
     if !working_dir.starts_with('/') {
         return Err(RuntimeError::Invalid(format!(
@@ -274,6 +281,7 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
             container.name
         )));
     }
+
     let env = environment(pod, container, image, user);
     let no_new_privileges = security.no_new_privileges && !security.privileged;
     let mut spec = json!({
@@ -287,6 +295,7 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
             "resources": resources(container, inputs.oom_group),
         },
     });
+
     if container.mounts.iter().any(|mount| mount.propagation == MountPropagation::Bidirectional) {
         // Otherwise the container's mounts would not propagate to the host.
         spec["linux"]["rootfsPropagation"] = json!("shared");
@@ -294,6 +303,7 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
     if !container.hooks.is_empty() {
         spec["hooks"] = json!(container.hooks);
     }
+
     if security.privileged {
         let mounted = |path: &Path| container.mounts.iter().any(|mount| mount.target == path);
         spec["linux"]["devices"] = inputs
@@ -311,6 +321,7 @@ pub(crate) fn build_spec(inputs: &SpecInputs<'_>) -> Result<Value, RuntimeError>
         spec["linux"]["maskedPaths"] = json!(masked);
         spec["linux"]["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
+
     Ok(spec)
 }
 
@@ -331,6 +342,7 @@ fn namespaces(inputs: &SpecInputs<'_>) -> Value {
 fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
     let limits = &container.limits;
     let privileged = container.security.privileged;
+
     let mut cpu = json!({});
     if let Some(shares) = limits.cpu_shares {
         cpu["shares"] = json!(shares);
@@ -339,11 +351,13 @@ fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
         cpu["quota"] = json!(quota);
         cpu["period"] = json!(limits.cpu_period.unwrap_or(100_000));
     }
+
     let mut devices = vec![json!({ "allow": privileged, "access": "rwm" })];
     devices.extend(container.devices.iter().map(|BlockDevice { major, minor, read_only, character }| {
         let access = if *read_only { "rm" } else { "rwm" };
         json!({ "allow": true, "type": if *character { "c" } else { "b" }, "major": major, "minor": minor, "access": access })
     }));
+
     let mut resources = json!({ "devices": devices });
     if cpu != json!({}) {
         resources["cpu"] = cpu;
@@ -361,6 +375,7 @@ fn resources(container: &ContainerSpec, oom_group: bool) -> Value {
     if let Some(pids) = limits.pids.filter(|pids| *pids > 0) {
         resources["pids"] = json!({ "limit": pids });
     }
+
     resources
 }
 

@@ -22,6 +22,7 @@ fn spec_on(
     };
     let mut image = ImageConfig::default();
     change(&mut pod, &mut container, &mut image);
+
     let devices = [HostDevice { path: "/dev/sda".into(), kind: 'b', major: 8, minor: 0, mode: 0o660, uid: 0, gid: 6 }];
     build_spec(&SpecInputs {
         pod: &pod,
@@ -44,10 +45,10 @@ fn spec_on(
 }
 
 fn mount<'a>(spec: &'a Value, target: &str) -> &'a Value {
-    let found: Vec<&Value> =
+    let matches: Vec<&Value> =
         spec["mounts"].as_array().unwrap().iter().filter(|mount| mount["destination"] == target).collect();
-    assert_eq!(found.len(), 1, "{target}");
-    found[0]
+    assert_eq!(matches.len(), 1, "{target}");
+    matches[0]
 }
 
 #[test]
@@ -93,6 +94,7 @@ fn command_and_args_replace_entrypoint_and_cmd() {
             ContainerSpec { command: to_strings(command), args: to_strings(args), ..ContainerSpec::default() };
         super::command(&container, &image).join(" ")
     };
+
     assert_eq!(run(&[], &[]), "entry cmd");
     assert_eq!(run(&[], &["a"]), "entry a");
     assert_eq!(run(&["c"], &[]), "c");
@@ -131,11 +133,13 @@ fn mounts_pod_files_unless_overridden() {
         });
     })
     .unwrap();
+
     assert_eq!(mount(&spec, "/etc/hosts")["source"], "/volumes/hosts");
     assert_eq!(mount(&spec, "/etc/hosts")["options"], json!(["rbind", "rprivate", "ro"]));
     assert_eq!(mount(&spec, "/etc/resolv.conf")["source"], "/pods/u/resolv.conf");
     assert_eq!(mount(&spec, "/dev/shm")["source"], "/pods/u/shm");
     assert_eq!(mount(&spec, "/dev/termination-log")["source"], "/pods/u/containers/c/termination-message");
+
     for target in ["/dev/termination-log", "/etc/resolv.conf"] {
         assert_eq!(
             mount(&spec, target)["options"],
@@ -285,6 +289,7 @@ fn maps_mount_propagation_modes() {
         })
         .unwrap()
     };
+
     for (propagation, option, root) in [
         (MountPropagation::None, "rprivate", Value::Null),
         (MountPropagation::HostToContainer, "rslave", Value::Null),
@@ -331,6 +336,7 @@ fn outer_mounts_come_before_inner_ones() {
         }
     })
     .unwrap();
+
     let position = |target| spec["mounts"].as_array().unwrap().iter().position(|entry| entry == mount(&spec, target));
     for (outer, inner) in [("/app", "/app/uploads"), ("/etc", "/etc/resolv.conf"), ("/.host-dev", "/.host-dev/shm")] {
         assert!(position(outer) < position(inner), "{outer}");

@@ -86,20 +86,24 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("0.log");
         let content = |n: u32| fs::read_to_string(if n == 0 { path.clone() } else { rotated_path(&path, n) }).ok();
+
         let mut log = LogFile::open(&path).unwrap();
         for n in 0..7 {
             log.append(format!("{n}").as_bytes()).unwrap();
             log.rotate().unwrap();
         }
+
         let kept: Vec<_> = (0..6).map(content).collect();
         assert_eq!(
             kept,
             ["", "6", "5", "4", "3"].map(|text| Some(text.to_owned())).into_iter().chain([None]).collect::<Vec<_>>()
         );
+
         // Killed after the first rename of a rotation, and after the second.
         log.append(b"7").unwrap();
         fs::rename(rotated_path(&path, 3), rotated_path(&path, 4)).unwrap();
         fs::rename(rotated_path(&path, 2), rotated_path(&path, 3)).unwrap();
+
         let mut log = LogFile::open(&path).unwrap();
         log.rotate().unwrap();
         let kept: Vec<_> = (0..5).map(content).collect();

@@ -51,6 +51,7 @@ impl JournalEntry {
             Action::Write { stream, end, last, time } => (if last { 3 } else { 2 }, stream, end, time),
             Action::Truncate { stream, to } => (4, stream, to, Timestamp::UNIX_EPOCH),
         };
+
         let fields: [u64; FIELDS] = [
             kind,
             self.inode,
@@ -63,6 +64,7 @@ impl JournalEntry {
             u64::from(time.subsec_nanosecond().cast_unsigned()),
             0,
         ];
+
         let mut bytes = [0; ENTRY_BYTES];
         for (field, slot) in fields.iter().zip(bytes.chunks_exact_mut(8)) {
             slot.copy_from_slice(&field.to_le_bytes());
@@ -75,6 +77,7 @@ impl JournalEntry {
         for (field, slot) in fields.iter_mut().zip(bytes.chunks_exact(8)) {
             *field = u64::from_le_bytes(slot.try_into().ok()?);
         }
+
         let [kind, inode, length, first, second, stream, slot, seconds, nanoseconds, _] = fields;
         let stream = usize::try_from(stream).ok().filter(|stream| *stream < 2)?;
         let action = match kind {
@@ -88,6 +91,7 @@ impl JournalEntry {
             4 => Action::Truncate { stream, to: slot },
             _ => return None,
         };
+
         Some(Self { inode, length, offsets: [first, second], action })
     }
 }
@@ -130,6 +134,7 @@ mod tests {
             let entry = JournalEntry { inode: u64::MAX, length: 5, offsets: [6, 7], action };
             assert_eq!(JournalEntry::decode(&entry.encode()), Some(entry));
         }
+
         assert_eq!(JournalEntry::decode(&[0; ENTRY_BYTES]), None);
         assert_eq!(JournalEntry::decode(&[0xff; ENTRY_BYTES]), None);
     }

@@ -47,6 +47,7 @@ pub(crate) fn format_lines(bytes: &[u8], stream: Stream, time: &str, last: bool,
             None => break,
         }
     }
+
     consumed
 }
 
@@ -86,11 +87,13 @@ mod tests {
             long.push(b'\n');
             let (text, consumed) = format_all(&long, false);
             assert_eq!(consumed, length + 1);
+
             let texts: Vec<&str> =
                 text.lines().map(|line| line.split_once(" F ").or(line.split_once(" P ")).unwrap().1).collect();
             assert_eq!((texts.len(), texts.concat().len()), (parts, length));
             assert_eq!(text.matches(" F ").count(), 1);
         }
+
         // An unfinished line waits until it is certainly too long.
         assert_eq!(format_all(&vec![b'z'; MAX_LINE_BYTES], false).1, 0);
         assert_eq!(format_all(&vec![b'z'; MAX_LINE_BYTES + 1], false).1, MAX_LINE_BYTES);
@@ -104,8 +107,10 @@ mod tests {
             bytes.extend(std::iter::repeat_n(b'x', length));
             bytes.push(b'\n');
         }
+
         let mut whole = Vec::new();
         assert_eq!(format_lines(&bytes, Stream::Stderr, "T", false, &mut whole), bytes.len());
+
         for step in [1, 7, 4096, MAX_LINE_BYTES, 65_536] {
             let mut out = Vec::new();
             let mut from = 0;

@@ -75,8 +75,10 @@ impl LogWriter {
                 let from = entry.offsets[stream];
                 let mut bytes = vec![0; usize::try_from(end.saturating_sub(from)).unwrap_or_default()];
                 self.spools[stream].read(from, &mut bytes)?;
+
                 let mut out = Vec::new();
                 let consumed = lines::format_lines(&bytes, Stream::ALL[stream], &format_time(time), last, &mut out);
+
                 // A different inode means that the file was rotated, which happens only after the write completed.
                 if self.file.inode == entry.inode {
                     // The file is shorter than recorded if it was truncated externally.
@@ -87,9 +89,11 @@ impl LogWriter {
                         return if is_out_of_space(&error) { Ok(()) } else { Err(error) };
                     }
                 }
+
                 self.offsets[stream] += consumed as u64;
             }
         }
+
         for (offset, spool) in self.offsets.iter_mut().zip(&self.spools) {
             *offset = (*offset).min(spool.length);
         }
@@ -107,6 +111,7 @@ impl LogWriter {
         if self.behind {
             self.catch_up(buffer)?;
         }
+
         let stream = output.stream as usize;
         self.compact(stream)?;
         let outcome = self.spools[stream].append_from(output, CHUNK_SIZE)?;
@@ -115,6 +120,7 @@ impl LogWriter {
             self.write(stream, false, buffer)?;
             self.behind = false;
         }
+
         Ok(outcome)
     }
 
@@ -160,6 +166,7 @@ impl LogWriter {
             let bytes = &mut buffer[..count];
             self.spools[stream].read(from, bytes)?;
             let end = from + count as u64;
+
             let time = Timestamp::now();
             let last = last && end == length;
             out.clear();
@@ -167,12 +174,14 @@ impl LogWriter {
             if consumed == 0 {
                 return Ok(());
             }
+
             if self.file.would_overflow(out.len()) {
                 self.file.rotate()?;
             }
             self.record(Action::Write { stream, end, last, time })?;
             self.file.append(&out)?;
             self.offsets[stream] += consumed as u64;
+
             if end == length {
                 return Ok(());
             }
@@ -186,6 +195,7 @@ impl LogWriter {
         if from < COMPACT_THRESHOLD || spool.length - from > from {
             return Ok(());
         }
+
         let to = spool.copy_to_front(from)?;
         self.offsets[stream] = 0;
         let truncated = self.record(Action::Truncate { stream, to }).and_then(|()| self.spools[stream].truncate(to));
@@ -193,6 +203,7 @@ impl LogWriter {
             // The data after the old offset is untouched.
             self.offsets[stream] = from;
         }
+
         // Clear the entry before appending, or a replay would truncate the new data.
         self.record(Action::None)?;
         truncated

@@ -24,12 +24,14 @@ pub(crate) fn tail_message(path: &Path) -> String {
         before.append(&mut content);
         content = before;
     }
+
     let (start, _) = tail_start(&content, MAX_LINES);
     let mut filter = LogFilter::new(&LogOptions::default(), SystemTime::now());
     let mut text = Vec::new();
     for line in content[start..].split(|byte| *byte == b'\n') {
         filter.push(line, &mut text);
     }
+
     let mut from = text.len().saturating_sub(MAX_BYTES);
     // Do not start inside a UTF-8 character.
     while text.get(from).is_some_and(|byte| byte & 0xc0 == 0x80) {
@@ -70,10 +72,12 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("0.log");
         assert_eq!(tail_message(&path), "", "there is no log");
+
         fs::write(&path, log((0..3).map(|n| n.to_string()))).unwrap();
         assert_eq!(tail_message(&path), numbers(0..3));
         fs::write(&path, log((0..1000).map(|n| n.to_string()))).unwrap();
         assert_eq!(tail_message(&path), numbers(920..1000));
+
         // A file larger than what is read of it, and a message that would begin within a character.
         fs::write(&path, log((0..3000).map(|_| "ä".repeat(50)))).unwrap();
         let message = tail_message(&path);

@@ -19,6 +19,7 @@ impl Fixture {
         let path = directory.path().join("0.log");
         let log = LogWriter::create(directory.path(), &path).unwrap();
         let [(out, first), (err, second)] = Stream::ALL.map(|stream| Output::pipe(directory.path(), stream).unwrap());
+
         Self {
             path,
             outputs: [out, err],
@@ -85,6 +86,7 @@ fn interrupted_write_is_completed_exactly_once() {
     let before = fixture.raw().len();
     fixture.put(Stdout, b"o\nthree\nfo");
     let whole = fixture.raw();
+
     for kept in before..=whole.len() {
         // Simulate a crash after `kept` bytes.
         OpenOptions::new().write(true).open(&fixture.path).unwrap().set_len(kept as u64).unwrap();
@@ -97,10 +99,12 @@ fn interrupted_write_is_completed_exactly_once() {
                 ..step
             },
         };
+
         fixture.log.journal.write(&step).unwrap();
         fixture.resume();
         assert_eq!(fixture.raw(), whole, "killed after {kept} bytes");
     }
+
     fixture.put(Stdout, b"ur\n");
     assert_eq!(fixture.text(), "stdout F one\nstderr F bad\nstdout F two\nstdout F three\nstdout F four\n");
 }
@@ -128,9 +132,11 @@ fn interrupted_compaction_loses_nothing() {
             fixture.put(Stdout, line.as_bytes());
         }
         fixture.put(Stdout, format!("{line}the beg").as_bytes());
+
         let from = fixture.log.offsets[0];
         let length = fixture.log.spools[0].length;
         assert!(from > COMPACT_THRESHOLD && length == from + 7);
+
         let to = fixture.log.spools[0].copy_to_front(from).unwrap();
         if recorded {
             fixture.log.offsets[0] = 0;
@@ -139,10 +145,12 @@ fn interrupted_compaction_loses_nothing() {
         if cut {
             fixture.log.spools[0].truncate(to).unwrap();
         }
+
         fixture.resume();
         fixture.put(Stdout, b"inning\n");
         assert!(fixture.text().ends_with("x\nstdout F the beginning\n"), "recorded {recorded}, cut {cut}");
         assert_eq!(fixture.text().lines().count() as u64, COMPACT_THRESHOLD / 1000 + 2);
+
         fixture.resume();
         assert_eq!(fixture.text().lines().count() as u64, COMPACT_THRESHOLD / 1000 + 2);
         assert!(fixture.log.spools[0].length < COMPACT_THRESHOLD + 100);
@@ -179,18 +187,22 @@ fn rotates_by_size() {
 fn full_disk_does_not_block_container() {
     let mut fixture = Fixture::new();
     fixture.put(Stdout, b"before\n");
+
     // Replace the log file with one on which every write fails.
     let full = tempfile::tempdir().unwrap();
     std::os::unix::fs::symlink("/dev/full", full.path().join("0.log")).unwrap();
     let good = std::mem::replace(&mut fixture.log.file, LogFile::open(&full.path().join("0.log")).unwrap());
+
     fixture.write(Stdout, b"waits\n");
     let error = fixture.log.ingest(&mut fixture.outputs[0], &mut fixture.buffer).unwrap_err();
     assert!(is_out_of_space(&error) && !fixture.outputs[0].is_nearly_full());
+
     fixture.write(Stdout, &[b'\n'; 50_000]);
     assert!(fixture.outputs[0].is_nearly_full());
     fixture.log.ingest(&mut fixture.outputs[0], &mut fixture.buffer).unwrap_err();
     fixture.log.discard(&mut fixture.outputs[0], &mut fixture.buffer).unwrap();
     assert_eq!((fixture.log.lost, fixture.outputs[0].is_nearly_full()), (50_006, false));
+
     fixture.log.file = good;
     fixture.put(Stdout, b"after\n");
     assert_eq!(fixture.text(), "stdout F before\nstdout F after\n");

@@ -54,12 +54,14 @@ struct Argument {
 pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
     let profile: Profile = serde_json::from_slice(text)?;
     let otherwise = action(&profile.default_action, profile.default_errno_ret)?;
+
     // Sorted in the kernel's order of precedence, so that the stricter of two matching rules wins.
     let mut sections: BTreeMap<i32, (SeccompAction, Rules)> = BTreeMap::new();
     for calls in profile.syscalls.iter().flatten() {
         let action = action(&calls.action, calls.errno_ret)?;
         let rules = rules(calls.args.as_deref().unwrap_or_default())?;
         let (_, section) = sections.entry(u32::from(action.clone()) as i32).or_insert((action, Rules::new()));
+
         // Profiles list the calls of all architectures; skip unknown ones.
         for call in calls.names.iter().filter_map(|name| syscall_number(name)) {
             match section.get_mut(&call) {
@@ -69,11 +71,13 @@ pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
             }
         }
     }
+
     // As in runc, an allowlist returns ENOSYS for calls newer than any that it names, so that libraries fall back to
     // older ones.
     let denies_by_default = !matches!(otherwise, SeccompAction::Allow | SeccompAction::Log | SeccompAction::Trace(_));
     let newest =
         sections.values().filter_map(|(_, rules)| rules.keys().next_back()).max().filter(|_| denies_by_default);
+
     let mut program = vec![
         statement(LOAD, 0),
         sock_filter {
@@ -88,6 +92,7 @@ pub(crate) fn compile(text: &[u8]) -> io::Result<Program> {
         program.extend(compile_section(action, rules)?);
     }
     program.push(statement(RETURN, otherwise.into()));
+
     if program.len() > libc::BPF_MAXINSNS as usize {
         return Err(io::Error::other("too many rules for the kernel's filter size limit"));
     }
@@ -125,6 +130,7 @@ fn action(name: &str, errno: Option<u32>) -> io::Result<SeccompAction> {
     if errno > MAX_ERRNO {
         return Err(io::Error::other(format!("{errno} is not a valid errno")));
     }
+
     Ok(match name {
         "SCMP_ACT_ALLOW" => SeccompAction::Allow,
         "SCMP_ACT_LOG" => SeccompAction::Log,
@@ -187,6 +193,7 @@ mod tests {
             {"names": ["getpgid"], "action": "SCMP_ACT_ERRNO", "errnoRet": 5,
                 "args": [{"index": 0, "value": 6, "valueTwo": 4, "op": "SCMP_CMP_MASKED_EQ"}]},
         ]});
+
         let sid = libc::SYS_getsid;
         let group = libc::SYS_getpgid;
         assert_eq!(

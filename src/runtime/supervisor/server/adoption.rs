@@ -53,6 +53,7 @@ impl PendingAdoptions {
             return false;
         }
         self.next_attempt = now + RETRY_DELAY;
+
         let before = self.logged.len();
         self.logged.retain(|id, logged| match adopt(pod, id, &self.exits) {
             Ok(adopted) => {
@@ -66,6 +67,7 @@ impl PendingAdoptions {
                 true
             }
         });
+
         self.logged.len() < before
     }
 }

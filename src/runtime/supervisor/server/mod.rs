@@ -89,32 +89,41 @@ impl Server {
     /// Binds the socket, records the supervisor's processes and adopts the containers of an earlier supervisor.
     pub(crate) fn open(directory: PathBuf, boot: BootConfig, sandbox: Sandbox) -> io::Result<Self> {
         let hierarchies = sandbox.hierarchies;
+
         let mut mask = SigSet::empty();
         mask.add(Signal::SIGCHLD);
         mask.add(Signal::SIGTERM);
         mask.thread_block()?;
+
         // Do this first: it forks, and a pod that may not run must be frozen without delay. The guard inherits the
         // blocked SIGTERM, so it outlives the pod during host shutdown.
         let fence = boot.fencing.map(|fencing| Fence::open(&directory, &hierarchies, &fencing)).transpose()?;
         let signals = SignalFd::with_flags(&mask, SfdFlags::SFD_NONBLOCK | SfdFlags::SFD_CLOEXEC)?;
+
         fs::create_dir_all(directory.join(CONTAINERS))?;
         fs::create_dir_all(directory.join(container::RUNTIME_STATE))?;
+
         let mut containers = BTreeMap::new();
         let mut adoptions = PendingAdoptions::list(&directory, Instant::now())?;
         adoptions.attempt(&directory, &mut containers, Instant::now());
+
         let pid = std::process::id() as i32;
         let start_time = sys::start_time(pid).ok_or_else(|| io::Error::other("/proc is not mounted"))?;
         let earlier: Option<SupervisorProcesses> = record::read(&directory.join(PROCESS_FILE)).unwrap_or_default();
         let pause = sandbox.pause.or(earlier.and_then(|earlier| earlier.pause));
+
         let listener = sys::bind_listener(&directory.join(SOCKET))?;
         listener.set_nonblocking(true)?;
+
         let guard = fence.as_ref().map(Fence::guard);
         let processes =
             SupervisorProcesses { supervisor: ProcessId { pid, start_time }, pause, guard, own_seccomp: true };
         record::write_volatile(&directory.join(PROCESS_FILE), &processes)?;
+
         if let Some(guard) = earlier.and_then(|earlier| earlier.guard) {
             kill_process(guard);
         }
+
         Ok(Self {
             directory,
             hierarchies,
@@ -138,6 +147,7 @@ impl Server {
     /// Runs until the agent requests shutdown or the host shuts down.
     pub(crate) fn run(&mut self) -> io::Result<()> {
         let mut buffer = vec![0u8; log::BUFFER_SIZE];
+
         // A child may have ended before the signal was blocked.
         self.reap();
         while !self.exiting {
@@ -150,10 +160,12 @@ impl Server {
             self.clean_up();
             self.advance_shutdown();
         }
+
         if let Some(fence) = &mut self.fence {
             fence.shut_down_volumes();
             kill_process(fence.guard());
         }
+
         self.final_reap();
         let _ = fs::remove_file(self.directory.join(SOCKET));
         Ok(())
@@ -240,6 +252,7 @@ impl Server {
             let container = self.containers.values_mut().find(|container| {
                 container.exit.is_none() && container.process().is_some_and(|process| process.pid == exit.pid)
             });
+
             if let Some(container) = container {
                 match self.shutdown_since {
                     None => container.record_exit(exit.code, exit.signal),
@@ -250,9 +263,11 @@ impl Server {
                 sys::wait_child(exit.pid);
                 continue;
             }
+
             sys::wait_child(exit.pid);
             let guard = self.fence.as_mut().filter(|fence| !self.exiting && fence.guard().pid == exit.pid);
             guard.into_iter().for_each(Fence::on_guard_exit);
+
             for connection in self.connections.values_mut() {
                 if matches!(connection.role, Role::Exec { pid, .. } if pid == exit.pid) {
                     connection.role = Role::Requests;
@@ -293,6 +308,7 @@ impl Server {
         for container in self.containers.values_mut() {
             container.outputs.retain(|output| !output.eof);
         }
+
         let finished: Vec<String> =
             self.containers.iter().filter(|(_, container)| container.is_finished()).map(|(id, _)| id.clone()).collect();
         for id in finished {
@@ -301,11 +317,13 @@ impl Server {
             if container.finish(&self.hierarchies).is_err() && self.shutdown_since.is_none() {
                 continue;
             }
+
             let code = container.exit_code();
             self.containers.remove(&id);
             self.detach_all(&id, code);
             self.notify_subscribers();
         }
+
         for connection in self.connections.values_mut() {
             if let Role::Attached(attachment) = &mut connection.role {
                 attachment.flush();
@@ -318,6 +336,7 @@ impl Server {
                 }
             }
         }
+
         self.connections.retain(|_, connection| !connection.closed);
     }
 
@@ -351,9 +370,11 @@ impl Server {
         let Some(container) = self.containers.get_mut(&attachment.container) else {
             return;
         };
+
         let eof = read == 0 && !container.start.tty;
         // The container's stdin stays open for the next client, so this client would wait forever.
         *closed |= eof && !container.start.stdin_once;
+
         let Some(input) = &mut container.input else {
             return;
         };
@@ -374,6 +395,7 @@ impl Server {
                 return;
             }
         }
+
         loop {
             let Some(connection) = self.connections.get_mut(&id) else {
                 return;

@@ -48,6 +48,7 @@ impl Server {
                 } else if self.shutdown_since.is_none() {
                     self.adoptions.keep_exit(ReportedExit { process, code, signal, at: SystemTime::now() });
                 }
+
                 Ok(Reply::Done)
             }
             Request::Admit { epoch } => self.update_fence(|fence| fence.admit(epoch)),
@@ -61,6 +62,7 @@ impl Server {
                 Ok(Reply::Done)
             }
         };
+
         let reply = reply.unwrap_or_else(|failure| Reply::Failed { message: failure.message, code: failure.code });
         if let Some(connection) = self.connections.get_mut(&id) {
             connection.reply(&reply, &[]);
@@ -71,19 +73,23 @@ impl Server {
         if let Some(process) = self.containers.get(&start.id).and_then(Container::process) {
             return Ok(Reply::Started { pid: process.pid });
         }
+
         // Also start nothing during host shutdown. Reply `Frozen`, because a failure would be recorded as the
         // container's own.
         let volumes_shut_down = self.fence.as_ref().is_some_and(Fence::volumes_shut_down);
         if self.shutdown_since.is_some() || volumes_shut_down || !self.admits() {
             return Ok(Reply::Frozen);
         }
+
         let id = start.id.clone();
         let group = start.cgroup.clone();
         let directory = container::container_dir(&self.directory, &id);
+
         self.set_busy(true);
         let stage = self.users.as_ref().map(|users| Stage::enter(&directory, &start, users)).transpose();
         let created = stage.map(|_stage| create::create(&self.directory, &self.host, self.users.as_ref(), start));
         self.set_busy(false);
+
         let created = match created {
             Ok(created) => created,
             Err(error) => return Ok(Reply::Unfit { message: error.to_string() }),
@@ -137,8 +143,8 @@ impl Server {
     }
 
     fn running(&self, id: &str) -> Result<&Container, StartFailure> {
-        let found = self.containers.get(id).filter(|container| container.exit.is_none());
-        found.ok_or_else(|| StartFailure { code: 128, message: format!("container {id} is not running") })
+        let running_container = self.containers.get(id).filter(|container| container.exit.is_none());
+        running_container.ok_or_else(|| StartFailure { code: 128, message: format!("container {id} is not running") })
     }
 
     fn signal(&self, id: &str, signal: i32) -> Result<Reply, StartFailure> {
@@ -176,13 +182,16 @@ impl Server {
             }
             return;
         }
+
         let pipes = streams[1..].iter().flatten().filter(|_| request.outlives_agent);
         let mut outputs: Vec<File> = pipes.filter_map(|pipe| abandoned::read_end(pipe).ok()).collect();
+
         self.set_busy(true);
         let started = self
             .running(&request.id)
             .and_then(|container| exec::exec(&self.directory, container, self.users.as_ref(), request, streams));
         self.set_busy(false);
+
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
@@ -197,6 +206,7 @@ impl Server {
                 connection.reply(&Reply::Failed { message: failure.message, code: failure.code }, &[]);
             }
         }
+
         self.reap();
     }
 

@@ -23,6 +23,7 @@ impl Server {
         let Some(since) = self.shutdown_since else {
             return;
         };
+
         let grace = self.termination_grace.map_or(DEFAULT_GRACE_PERIOD, Duration::from_secs);
         if self.containers.is_empty() {
             self.processes.pause.into_iter().for_each(kill_process);

@@ -30,12 +30,14 @@ async fn loads_lists_and_removes() {
     let path = directory.path().join("a.tar");
     let built = busybox();
     archive(&built, "busybox:1", &path);
+
     assert_eq!(images.load(&path).await.unwrap(), ["docker.io/library/busybox:1"]);
     assert_eq!(images.load(&path).await.unwrap(), ["docker.io/library/busybox:1"], "loading is idempotent");
-    let found = images.resolve("busybox:1", &[]).await.unwrap().unwrap();
-    assert_eq!(found.id, format!("sha256:{}", built.config_digest));
-    assert_eq!(found.config.env[0], "PATH=/bin");
-    assert_eq!(images.resolve(&found.id, &[]).await.unwrap().unwrap(), found);
+
+    let resolved = images.resolve("busybox:1", &[]).await.unwrap().unwrap();
+    assert_eq!(resolved.id, format!("sha256:{}", built.config_digest));
+    assert_eq!(resolved.config.env[0], "PATH=/bin");
+    assert_eq!(images.resolve(&resolved.id, &[]).await.unwrap().unwrap(), resolved);
     assert_eq!(images.resolve("busybox:2", &[]).await.unwrap(), None);
 
     // Another image on the same base shares its layer, and keeps it.
@@ -45,13 +47,14 @@ async fn loads_lists_and_removes() {
     images.load(&second).await.unwrap();
     let list = images.list().await.unwrap();
     assert_eq!(list.len(), 2);
+
     images.remove("busybox:1").await.unwrap();
     let list = images.list().await.unwrap();
     assert_eq!(list.len(), 1);
     assert_eq!(list[0].names, ["registry.example.com/other:1"]);
     let layers = std::fs::read_dir(directory.path().join("images/layers")).unwrap().count();
     assert_eq!(layers, 1);
-    assert!(images.resolve(&found.id, &[]).await.unwrap().is_none());
+    assert!(images.resolve(&resolved.id, &[]).await.unwrap().is_none());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -59,12 +62,15 @@ async fn rejects_corrupt_archives() {
     let directory = tempfile::tempdir().unwrap();
     let images = store(&directory.path().join("images"));
     let path = directory.path().join("a.tar");
+
     let mut built = busybox();
     let digest = built.blobs.keys().next().unwrap().clone();
     built.blobs.get_mut(&digest).unwrap().push(0);
     archive(&built, "busybox:1", &path);
+
     let error = images.load(&path).await.unwrap_err().to_string();
     assert!(error.contains("damaged") && error.contains(&digest), "{error}");
+
     std::fs::write(&path, b"not a tar").unwrap();
     assert!(matches!(images.load(&path).await, Err(RuntimeError::Invalid(_))));
     assert!(images.load(&directory.path().join("missing")).await.is_err());
@@ -77,6 +83,7 @@ async fn concurrent_pulls_download_once() {
     let directory = tempfile::tempdir().unwrap();
     let root = directory.path().join("images");
     let name = registry.image();
+
     // Two stores on one directory, like two agents on one host.
     let stores = [store(&root), store(&root)];
     let pulls = (0..6).map(|number| stores[number % 2].pull(&name, &[]));
@@ -85,6 +92,7 @@ async fn concurrent_pulls_download_once() {
     assert!(pulled[0].digest.starts_with(&format!("{}/library/bb@sha256:", registry.address)));
     assert_eq!(registry.tag_requests(), 1);
     assert_eq!(registry.blob_requests(), 3, "two layers and a configuration");
+
     // A later pull resolves the tag again but downloads no blob twice.
     stores[0].pull(&name, &[]).await.unwrap();
     assert_eq!(registry.tag_requests(), 2);
@@ -112,9 +120,11 @@ fn new_ca(name: &str) -> (String, rustls::ServerConfig) {
     params.distinguished_name.push(DnType::CommonName, name);
     let ca_pem = params.self_signed(&key).unwrap().pem();
     let issuer = Issuer::new(params, key);
+
     let key = KeyPair::generate().unwrap();
     let host = CertificateParams::new(vec![ANY_ADDRESS.to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
+
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     (ca_pem, config.with_no_client_auth().with_single_cert(vec![host.der().clone()], key).unwrap())
@@ -134,12 +144,14 @@ async fn pulls_over_tls_only_with_trusted_ca() {
         }
         return;
     }
+
     let (ca_pem, tls) = new_ca("known");
     let registry = Registry::serving(
         busybox(),
         RegistryOptions { host: ANY_ADDRESS, tls: Some(Arc::new(tls)), ..RegistryOptions::default() },
     );
     let name = registry.image();
+
     let pull = |trusted: &str| -> String {
         let file = directory.path().join("trusted.pem");
         std::fs::write(&file, trusted).unwrap();
@@ -153,6 +165,7 @@ async fn pulls_over_tls_only_with_trusted_ca() {
             .unwrap();
         String::from_utf8_lossy(&output.stdout).into_owned()
     };
+
     let output = pull(&ca_pem);
     assert!(output.contains(&format!("pulled sha256:{}", busybox().config_digest)), "{output}");
     assert_eq!(registry.blob_requests(), 3);
@@ -162,6 +175,7 @@ async fn pulls_over_tls_only_with_trusted_ca() {
         output.contains("refused: ") && output.contains(&name) && output.contains("update-ca-certificates"),
         "{output}"
     );
+
     let output = pull("");
     assert!(output.contains("refused: ") && output.contains("install the package ca-certificates"), "{output}");
     assert_eq!(registry.tag_requests(), 1, "no request was sent without a trusted CA");
@@ -196,14 +210,17 @@ async fn pulls_index_without_platforms_and_zstd_layers() {
         let diff_id = format!("sha256:{}", hex(&layer));
         compressed_image(&[layer], &[diff_id], zstd, os)
     });
+
     let entry = |image: &Image| {
         serde_json::json!({ "mediaType": "application/vnd.oci.image.manifest.v1+json", "size": image.manifest.len(),
             "digest": format!("sha256:{}", hex(&image.manifest)) })
     };
+
     // The first entry is not an image, like a signature stored alongside one.
     let other = br#"{"config":{"digest":"sha256:","size":2},"layers":[]}"#.to_vec();
     let empty_config = hex(b"{}");
     let other = String::from_utf8(other).unwrap().replace("sha256:", &format!("sha256:{empty_config}")).into_bytes();
+
     let [first, second] = built;
     let index = serde_json::json!({ "schemaVersion": 2, "manifests": [
         { "digest": format!("sha256:{}", hex(&other)), "size": other.len() }, entry(&first), entry(&second)] });
@@ -211,9 +228,11 @@ async fn pulls_index_without_platforms_and_zstd_layers() {
     let mut blobs = first.blobs;
     blobs.extend(second.blobs);
     blobs.extend([(hex(&other), other), (empty_config, b"{}".to_vec()), (hex(&index), index.clone())]);
+
     let registry = Registry::with_image(Image { blobs, manifest: index.clone(), config_digest: String::new() });
     let directory = tempfile::tempdir().unwrap();
     let images = store(directory.path());
+
     let pulled = images.pull(&registry.image(), &[]).await.unwrap();
     assert_eq!(pulled.id, format!("sha256:{}", second.config_digest));
     // As in `status.containerStatuses[].imageID`: the digest that the tag resolves to.
@@ -228,6 +247,7 @@ async fn repairs_or_repulls_corrupt_content() {
     let root = directory.path();
     let name = registry.image();
     let pulled = store(root).pull(&name, &[]).await.unwrap();
+
     let only = |kind: &str| std::fs::read_dir(root.join(kind)).unwrap().next().unwrap().unwrap().path();
     let inode = || std::os::unix::fs::MetadataExt::ino(&std::fs::metadata(only("layers")).unwrap());
     let damage = || std::fs::write(only("layers").join("file"), "").unwrap();
@@ -238,6 +258,7 @@ async fn repairs_or_repulls_corrupt_content() {
     std::fs::remove_file(only("seals")).unwrap();
     assert_eq!(store(root).resolve(&name, &[]).await.unwrap().as_ref(), Some(&pulled));
     assert_eq!((inode(), fetched(), only("seals").exists()), (before.0, before.1, true));
+
     // A power cut left empty files, with or without a fingerprint.
     for has_fingerprint in [true, false] {
         damage();
@@ -247,6 +268,7 @@ async fn repairs_or_repulls_corrupt_content() {
         assert_eq!(store(root).resolve(&name, &[]).await.unwrap().as_ref(), Some(&pulled), "{has_fingerprint}");
         assert_eq!((content(root).as_str(), fetched()), ("whole", before.1), "unpacked again from the local blob");
     }
+
     // The blobs are corrupt too: the image counts as absent, and the next pull downloads it.
     damage();
     for blob in std::fs::read_dir(root.join("blobs")).unwrap().flatten() {
@@ -257,6 +279,7 @@ async fn repairs_or_repulls_corrupt_content() {
     assert_eq!(images.pull(&name, &[]).await.unwrap(), pulled);
     assert_eq!(content(root), "whole");
     assert_eq!(fetched(), before.1 + 2, "a layer and a configuration");
+
     // Only the layer blob is corrupt, which is detected during the pull.
     damage();
     let compressed = layer_digest_hex(&image(&[layer("whole")]));
@@ -279,8 +302,10 @@ async fn load_and_pull_errors(built: impl Fn() -> Image) -> [String; 2] {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("a.tar");
     archive(&built(), "evil:1", &path);
+
     let registry = Registry::with_image(built());
     let name = registry.image();
+
     let images = [directory.path().join("loaded"), directory.path().join("pulled")].map(|root| store(&root));
     let errors = [images[0].load(&path).await.unwrap_err(), images[1].pull(&name, &[]).await.unwrap_err()];
     for (images, root) in images.iter().zip(["loaded", "pulled"]) {
@@ -288,6 +313,7 @@ async fn load_and_pull_errors(built: impl Fn() -> Image) -> [String; 2] {
         let layers = std::fs::read_dir(directory.path().join(root).join("layers")).unwrap();
         assert_eq!(layers.count(), 0, "{root}");
     }
+
     errors.map(|error| error.to_string())
 }
 

@@ -32,10 +32,12 @@ async fn private_image_requires_pull_secret() {
         let directory = tempfile::tempdir().unwrap();
         let images = store(directory.path());
         let name = registry.image();
+
         let error = images.pull(&name, &[]).await.unwrap_err().to_string();
         for part in [name.as_str(), "401 Unauthorized", "(UNAUTHORIZED)", "imagePullSecrets"] {
             assert!(error.contains(part), "{part}: {error}");
         }
+
         let good = [secret("default/good", &registry, entry)];
         let pulled = images.pull(&name, &good).await.unwrap();
         assert_eq!(images.resolve(&name, &good).await.unwrap().as_ref(), Some(&pulled));
@@ -51,9 +53,11 @@ async fn tries_credentials_in_order() {
     let registry = private_registry(AuthMode::Token);
     let directory = tempfile::tempdir().unwrap();
     let images = store(directory.path());
+
     let bad = secret("default/old", &registry, INVALID_AUTH);
     let error = images.pull(&registry.image(), std::slice::from_ref(&bad)).await.unwrap_err().to_string();
     assert!(error.contains("incorrect username or password") && error.contains("default/old"), "{error}");
+
     let both = [bad, secret("default/new", &registry, VALID_AUTH)];
     images.pull(&registry.image(), &both).await.unwrap();
     assert!(
@@ -72,11 +76,13 @@ async fn host_credentials_apply_to_all_pods() {
         let address = registry.address.to_string();
         std::fs::write(&file, format!(r#"{{"auths":{{"{address}":{VALID_AUTH}}}}}"#)).unwrap();
         let host = RegistryHost { username: "me".to_owned(), password: "secret".to_owned(), ..RegistryHost::default() };
+
         let registries = match by_file {
             true => Registries { credential_files: vec!["/none".into(), file.clone()], ..Registries::default() },
             false => Registries { hosts: [(address, host)].into(), ..Registries::default() },
         };
         let images = store_with(&directory.path().join(by_file.to_string()), registries);
+
         let pulled = images.pull(&registry.image(), &[]).await.unwrap();
         assert_eq!(images.resolve(&registry.image(), &[]).await.unwrap(), Some(pulled));
     }
@@ -93,6 +99,7 @@ async fn digest_does_not_grant_access_to_private_image() {
     let directory = tempfile::tempdir().unwrap();
     let images = store(directory.path());
     images.pull(&registry.image(), &[secret("default/good", &registry, VALID_AUTH)]).await.unwrap();
+
     // Registries that reference the image's digests but do not have the content.
     for missing in [other.config_digest.clone(), hex(&other.manifest)] {
         let mut blobs = other.blobs.clone();
@@ -102,6 +109,7 @@ async fn digest_does_not_grant_access_to_private_image() {
         let error = images.pull(&incomplete.image(), &[]).await.unwrap_err().to_string();
         assert!(error.contains("404 Not Found"), "{error}");
     }
+
     assert_eq!(images.list().await.unwrap().len(), 1);
 }
 
@@ -111,10 +119,12 @@ async fn tries_mirrors_first() {
     let registry = Registry::start();
     let mirror = Registry::start();
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+
     let mirrors = |endpoints: Vec<String>| {
         let mirror = Mirror { endpoints, rewrite: vec![("^proxied/".to_owned(), "library/".to_owned())] };
         Registries { mirrors: [(registry.address.to_string(), mirror)].into(), ..Registries::default() }
     };
+
     let images = store_with(
         &directory.path().join("a"),
         mirrors(vec![format!("http://{closed}"), format!("http://{}", mirror.address)]),
@@ -124,6 +134,7 @@ async fn tries_mirrors_first() {
     assert!(pulled.digest.starts_with(&format!("{}/proxied/bb@", registry.address)), "{}", pulled.digest);
     assert_eq!((registry.request(""), mirror.blob_requests()), (0, 3));
     assert_eq!(mirror.request(&format!("?ns={}", registry.address)), mirror.request(""));
+
     // Falls back to the registry if no mirror responds.
     let images = store_with(&directory.path().join("b"), mirrors(vec![format!("http://{closed}")]));
     images.pull(&registry.image(), &[]).await.unwrap();
@@ -151,10 +162,12 @@ async fn resumes_partial_download_of_earlier_pull() {
     let partial = directory.path().join("partial");
     let registry = Registry::with_image(busybox());
     let images = store(directory.path());
+
     let longest = busybox().blobs.into_iter().max_by_key(|(_, bytes)| bytes.len()).unwrap();
     std::fs::write(partial.join(&longest.0), &longest.1[..1000]).unwrap();
     images.pull(&registry.image(), &[]).await.unwrap();
     assert_eq!(registry.request(" 1000"), 1);
+
     // A corrupt partial file is downloaded again from the start.
     images.remove(&registry.image()).await.unwrap();
     std::fs::write(partial.join(&longest.0), vec![0; 1000]).unwrap();
@@ -183,6 +196,7 @@ async fn credentials_do_not_follow_redirects() {
             RegistryOptions { auth: AuthMode::Token, redirect: Some(other.address), ..RegistryOptions::default() };
         let registry = Registry::serving(busybox(), options);
         let directory = tempfile::tempdir().unwrap();
+
         store(directory.path())
             .pull(&registry.image(), &[secret("default/good", &registry, VALID_AUTH)])
             .await

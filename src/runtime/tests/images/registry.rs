@@ -68,6 +68,7 @@ impl Registry {
         let listener = TcpListener::bind((options.host, 0)).unwrap();
         let address = listener.local_addr().unwrap();
         let server = Arc::new(Server { image, options, address, requests: Mutex::default() });
+
         let shared = Arc::clone(&server);
         std::thread::spawn(move || {
             for stream in listener.incoming().flatten() {
@@ -81,6 +82,7 @@ impl Registry {
                 });
             }
         });
+
         Self { address, server }
     }
 
@@ -117,8 +119,10 @@ fn read_request(stream: &mut impl BufRead) -> Option<Request> {
     if stream.read_line(&mut line).unwrap_or(0) == 0 {
         return None;
     }
+
     let mut fields = line.split(' ').map(str::to_owned);
     let mut request = Request { method: fields.next()?, path: fields.next()?, ..Request::default() };
+
     let mut length = 0;
     loop {
         let mut line = String::new();
@@ -134,6 +138,7 @@ fn read_request(stream: &mut impl BufRead) -> Option<Request> {
             _ => {}
         }
     }
+
     let mut body = vec![0; length];
     stream.read_exact(&mut body).ok()?;
     request.body = String::from_utf8(body).ok()?;
@@ -150,10 +155,12 @@ impl Server {
             let entry =
                 format!("{} {} {} {}", request.method, request.path, request.range_start, request.authorization);
             self.requests.lock().unwrap().push(entry);
+
             let layer = request.path.contains("/blobs/") && !request.path.contains(&self.image.config_digest);
             if let Some(barrier) = self.options.layer_barrier.as_ref().filter(|_| layer) {
                 barrier.wait();
             }
+
             let (status, headers, body) = self.respond(&request);
             let length = body.len();
             let cut_after =
@@ -162,6 +169,7 @@ impl Server {
                 "HEAD" => &[][..],
                 _ => &body[..cut_after.unwrap_or(length)],
             };
+
             let head = format!("HTTP/1.1 {status}\r\n{headers}Content-Length: {length}\r\n\r\n");
             if stream.get_mut().write_all(&[head.as_bytes(), body].concat()).is_err() || cut_after.is_some() {
                 return;
@@ -183,12 +191,14 @@ impl Server {
             format!(r#"{{"errors":[{{"code":"{code}","message":"{message}"}}]}}"#).into_bytes()
         };
         let redirect = |to: String| ("307 Temporary Redirect", format!("Location: {to}\r\n"), Vec::new());
+
         if let Some(path) = request.path.strip_prefix("/edge") {
             return redirect(path.to_owned());
         }
         if request.path.starts_with("/token") && self.options.auth == AuthMode::Anonymous {
             return ("200 OK", String::new(), br#"{"token":"public"}"#.to_vec());
         }
+
         if request.path.starts_with("/token") {
             let authenticated = request.authorization == BASIC_AUTH || request.body.contains("refresh_token=me");
             let scoped = request.path.contains("scope=repository%3Alibrary%2Fbb%3Apull")
@@ -200,6 +210,7 @@ impl Server {
                 }
             };
         }
+
         if !self.is_authorized(request) {
             let challenge = match self.options.auth {
                 AuthMode::Token | AuthMode::Anonymous => {
@@ -210,18 +221,21 @@ impl Server {
             let headers = format!("WWW-Authenticate: {challenge}\r\n");
             return ("401 Unauthorized", headers, error_body("UNAUTHORIZED", "authentication required"));
         }
+
         if let Some(other) = self.options.redirect {
             return redirect(format!("http://{other}/edge{}", request.path));
         }
+
         let path = request.path.split('?').next().unwrap_or_default();
-        let found = match path.strip_prefix("/v2/library/bb/") {
+        let content = match path.strip_prefix("/v2/library/bb/") {
             Some("manifests/1") => Some(&self.image.manifest),
             Some(path) => path.split_once("/sha256:").and_then(|(_, digest)| self.image.blobs.get(digest)),
             None => None,
         };
-        let Some(body) = found else {
+        let Some(body) = content else {
             return ("404 Not Found", String::new(), error_body("MANIFEST_UNKNOWN", "manifest unknown"));
         };
+
         let kind = "Content-Type: application/vnd.oci.image.manifest.v1+json\r\n";
         let headers = format!("{kind}Docker-Content-Digest: sha256:{}\r\n", hex(body));
         match request.range_start {

@@ -32,6 +32,7 @@ async fn second_host_gets_blobs_from_peer() {
     let directory = tempfile::tempdir().unwrap();
     let first = store(&directory.path().join("first"));
     let pulled = first.pull(&registry.image(), &[]).await.unwrap();
+
     let before = (registry.blob_requests(), registry.request("GET /v2/library/bb/manifests"));
     let second = store_with_peer(&first, &directory.path().join("second"));
     assert_eq!(second.pull(&registry.image(), &[]).await.unwrap(), pulled);
@@ -42,8 +43,8 @@ async fn second_host_gets_blobs_from_peer() {
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (_, digest) = pulled.digest.split_once('@').unwrap();
     let third = store_with_peer(&first, &directory.path().join("third"));
-    let found = third.pull(&format!("{closed}/library/bb@{digest}"), &[]).await.unwrap();
-    assert_eq!(found.id, pulled.id);
+    let by_digest = third.pull(&format!("{closed}/library/bb@{digest}"), &[]).await.unwrap();
+    assert_eq!(by_digest.id, pulled.id);
     assert!(third.pull(&format!("{closed}/library/bb:1"), &[]).await.is_err());
 }
 
@@ -54,11 +55,13 @@ async fn peers_do_not_bypass_registry_auth() {
     let first = store(&directory.path().join("first"));
     let good = [secret("default/good", &registry, VALID_AUTH)];
     let pulled = first.pull(&registry.image(), &good).await.unwrap();
+
     let second = store_with_peer(&first, &directory.path().join("second"));
     assert!(second.pull(&registry.image(), &[]).await.is_err());
     let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
     let (_, digest) = pulled.digest.split_once('@').unwrap();
     assert!(second.pull(&format!("{closed}/library/bb@{digest}"), &[]).await.is_err());
+
     let layers = || registry.blob_requests() - registry.request(&busybox().config_digest);
     let before = layers();
     assert_eq!(second.pull(&registry.image(), &good).await.unwrap(), pulled);

@@ -52,11 +52,13 @@ pub fn busybox() -> Image {
 
 pub fn busybox_layers() -> Vec<Vec<u8>> {
     let program = std::fs::read("/bin/busybox").expect("package busybox-static is installed");
+
     let mut base = tar::Builder::new(Vec::new());
     for (directory, mode) in [("bin/", 0o755), ("etc/", 0o755), ("tmp/", 0o1777), ("proc/", 0o555), ("gone/", 0o755)] {
         base.append(&header(directory, tar::EntryType::Directory, mode, 0), &[][..]).unwrap();
     }
     base.append(&header("bin/busybox", tar::EntryType::Regular, 0o755, program.len()), &program[..]).unwrap();
+
     let names = "sh cat echo sleep ls id env stat true false head dd kill nc wc tty stty touch mkdir grep ps hostname ip yes mknod";
     for name in names.split(' ') {
         let mut link = header(&format!("bin/{name}"), tar::EntryType::Symlink, 0o777, 0);
@@ -64,12 +66,15 @@ pub fn busybox_layers() -> Vec<Vec<u8>> {
         link.set_cksum();
         base.append(&link, &[][..]).unwrap();
     }
+
     let passwd = b"root:x:0:0:root:/root:/bin/sh\nweb:x:101:102::/home/web:/bin/sh\n";
     base.append(&header("etc/passwd", tar::EntryType::Regular, 0o644, passwd.len()), &passwd[..]).unwrap();
     base.append(&header("gone/file", tar::EntryType::Regular, 0o644, 1), &b"x"[..]).unwrap();
+
     let mut upper = tar::Builder::new(Vec::new());
     upper.append(&header("gone/.wh.file", tar::EntryType::Regular, 0o644, 0), &[][..]).unwrap();
     upper.append(&header("bin/not-executable", tar::EntryType::Regular, 0o644, 2), &b"hi"[..]).unwrap();
+
     vec![base.into_inner().unwrap(), upper.into_inner().unwrap()]
 }
 
@@ -116,6 +121,7 @@ pub fn image_with_config(
             "digest": format!("sha256:{digest}"), "size": bytes.len() }));
         blobs.insert(digest, bytes);
     }
+
     let config = serde_json::to_vec(&json!({
         "architecture": if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" }, "os": os,
         "config": run,
@@ -123,6 +129,7 @@ pub fn image_with_config(
     }))
     .unwrap();
     let config_digest = hex(&config);
+
     let manifest = serde_json::to_vec(&json!({
         "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
         "config": { "mediaType": "application/vnd.oci.image.config.v1+json",
@@ -130,6 +137,7 @@ pub fn image_with_config(
         "layers": descriptors,
     }))
     .unwrap();
+
     blobs.insert(config_digest.clone(), config);
     blobs.insert(hex(&manifest), manifest.clone());
     Image { blobs, manifest, config_digest }
@@ -144,6 +152,7 @@ pub fn archive(image: &Image, name: &str, path: &Path) {
         "annotations": { "org.opencontainers.image.ref.name": name },
     }] }))
     .unwrap();
+
     let mut put = |name: &str, bytes: &[u8]| {
         tar.append(&header(name, tar::EntryType::Regular, 0o644, bytes.len()), bytes).unwrap();
     };
@@ -173,16 +182,19 @@ impl TestHost {
         let directory = directory.to_owned();
         let root = directory.join("images");
         let images = ImageStore::open(ImageStoreConfig::at(root)).unwrap();
+
         let path = directory.join("busybox.tar");
         archive(&busybox(), "busybox:test", &path);
         assert_eq!(images.load(&path).await.unwrap(), ["docker.io/library/busybox:test"]);
         let image_id = images.resolve("busybox:test", &[]).await.unwrap().unwrap().id;
+
         let mut config = PodsConfig::new(
             directory.join("state"),
             format!("/raftsman-test/{}", directory.file_name().unwrap().to_str().unwrap()),
         );
         config.supervisor_exe = PathBuf::from(env!("CARGO_BIN_EXE_raftsman-test-supervisor"));
         config.supervisor_args = Vec::new();
+
         Self { directory, config, images, image_id }
     }
 
@@ -227,9 +239,9 @@ pub const NO_IO: AttachIo = AttachIo { stdin: None, stdout: None, stderr: None, 
 
 pub async fn status(pods: &LocalPods, uid: &str, name: &str) -> ContainerStatus {
     let pod = pods.pod(uid).await.unwrap();
-    let mut found: Vec<ContainerStatus> =
+    let mut containers: Vec<ContainerStatus> =
         pod.containers.into_iter().filter(|container| container.name == name).collect();
-    found.pop().unwrap()
+    containers.pop().unwrap()
 }
 
 pub async fn wait_for_exit(pods: &LocalPods, uid: &str, name: &str) -> Exit {

@@ -28,6 +28,7 @@ async fn start_and_remove_pods() {
         machine.config.supervisor_exe = binary.into();
         machine.config.supervisor_args = vec![raftsman_runtime::supervisor::COMMAND.to_owned()];
     }
+
     // Simulate another node with many pods on the same host.
     let other = machine.directory.join("other");
     for name in ["pods", "namespaces"] {
@@ -39,6 +40,7 @@ async fn start_and_remove_pods() {
         std::fs::create_dir(&path).unwrap();
         bind(&path);
     }
+
     let group = "raftsman-test";
     for mount in ["cpuacct", "."] {
         let root = Path::new("/sys/fs/cgroup").join(mount);
@@ -48,6 +50,7 @@ async fn start_and_remove_pods() {
             let _ = std::fs::write(cgroup.join("cgroup.procs"), std::process::id().to_string());
         }
     }
+
     let pods = machine.agent().await;
     let before = cpu_time(group);
     let start = Instant::now();
@@ -57,16 +60,19 @@ async fn start_and_remove_pods() {
         pods.set_addresses(&uid, &["10.244.1.7".parse().unwrap()]).await.unwrap();
         pods.start_container(&uid, &machine.shell("main", "exec sleep 1000")).await.unwrap();
     }
+
     let report = |action: &str, used: Duration, elapsed: Duration| {
         println!("{action} a pod: {:?} CPU time, {:?} elapsed", used / PODS, elapsed / PODS);
     };
     let middle = cpu_time(group);
     let started = start.elapsed();
     report("start", middle - before, started);
+
     for number in 0..PODS {
         pods.remove_pod(&format!("p{number}")).await.unwrap();
     }
     report("remove", cpu_time(group) - middle, start.elapsed() - started);
+
     drop(pods);
     let points = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
     let other = other.to_str().unwrap();

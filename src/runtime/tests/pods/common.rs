@@ -34,29 +34,35 @@ pub fn supervisor_pid(machine: &TestHost, uid: &str) -> i32 {
 
 pub fn leftovers(machine: &TestHost) -> Vec<String> {
     let name = machine.directory.file_name().unwrap().to_str().unwrap().to_owned();
-    let mut found = Vec::new();
+    let mut remaining = Vec::new();
+
     let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap();
-    found.extend(mounts.lines().filter(|line| line.contains(&format!("{name}/state/pods/"))).map(str::to_owned));
-    found.extend(mounts.lines().filter(|line| line.contains(&format!("{name}/state/namespaces/"))).map(str::to_owned));
+    remaining.extend(mounts.lines().filter(|line| line.contains(&format!("{name}/state/pods/"))).map(str::to_owned));
+    remaining
+        .extend(mounts.lines().filter(|line| line.contains(&format!("{name}/state/namespaces/"))).map(str::to_owned));
+
     for entry in std::fs::read_dir("/proc").unwrap().flatten() {
         let command = std::fs::read_to_string(entry.path().join("cmdline")).unwrap_or_default();
         if command.contains(&format!("{name}/state/pods")) {
-            found.push(command);
+            remaining.push(command);
         }
     }
+
     for hierarchy in ["memory", "pids", "cpu", "unified", "systemd", "."] {
         let directory = Path::new("/sys/fs/cgroup").join(hierarchy).join("raftsman-test").join(&name);
         for entry in std::fs::read_dir(&directory).into_iter().flatten().flatten() {
             if entry.file_name().to_string_lossy().starts_with("pod") {
-                found.push(entry.path().display().to_string());
+                remaining.push(entry.path().display().to_string());
             }
         }
     }
+
     for directory in ["pods", "namespaces", "pods/.trash"] {
         let entries = std::fs::read_dir(machine.config.state_dir.join(directory)).into_iter().flatten().flatten();
         for entry in entries.filter(|entry| entry.file_name() != ".trash") {
-            found.push(entry.path().display().to_string());
+            remaining.push(entry.path().display().to_string());
         }
     }
-    found
+
+    remaining
 }

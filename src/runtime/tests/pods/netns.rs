@@ -24,10 +24,12 @@ async fn creating_pod_causes_no_resync() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let mut events = pods.events();
     pods.create_pod(&pod("b")).await.unwrap();
     pods.start_container("b", &machine.shell("main", "true")).await.unwrap();
     wait_for_exit(&pods, "b", "main").await;
+
     let mut received = Vec::new();
     while let Ok(event) = events.try_recv() {
         received.push(event);

@@ -54,9 +54,11 @@ async fn logs_have_each_line_once_despite_supervisor_kills() {
     let seed = RandomState::new().hash_one(0) | 1;
     println!("seed {seed}");
     let mut random = Random(seed);
+
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     // `fast` writes at full speed, has its log rotated, and may exit while no supervisor is running. `slow` completes
     // its lines late. `long` writes lines longer than the log's line limit.
     let loops = |body: &str, limit: &str| {
@@ -67,19 +69,23 @@ async fn logs_have_each_line_once_despite_supervisor_kills() {
     let slow = loops("echo -n 'out '; sleep 0.002; echo $i; echo err $i >&2", "1000000");
     let long = loops("echo out $i $long; sleep 0.05", "1000000");
     let long = format!("long={pad}; for i in 1 2 3 4 5 6 7 8; do long=$long$long; done; {long}");
+
     for (name, script) in [("fast", fast), ("slow", slow), ("long", long)] {
         pods.start_container("a", &machine.shell(name, &script)).await.unwrap();
     }
+
     let follow = LogOptions { follow: true, ..LogOptions::default() };
     let followed = tokio::spawn({
         let pods = pods.clone();
         async move { log(&pods, "a", "slow", follow).await }
     });
+
     kill_supervisor_repeatedly(&machine, &pods, &mut random).await;
     for name in ["slow", "long"] {
         crate::pods::common::exec_output(&pods, "a", crate::pods::common::exec_request(name, "touch /tmp/stop", false))
             .await;
     }
+
     for name in ["fast", "slow", "long"] {
         assert_eq!(wait_for_exit(&pods, "a", name).await.code, 7, "{name}");
         let text = log(&pods, "a", name, LogOptions::default()).await;
@@ -89,6 +95,7 @@ async fn logs_have_each_line_once_despite_supervisor_kills() {
             "slow" => (lines("out"), lines("out")),
             _ => (lines("out"), 0),
         };
+
         assert!(out > 50, "{name} wrote {out} lines");
         assert_sequential(&text, "out", out, name);
         assert_sequential(&text, "err", err, name);
@@ -97,6 +104,7 @@ async fn logs_have_each_line_once_despite_supervisor_kills() {
             assert!(text.lines().all(|line| line.len() > 51_200 && line.ends_with("===")), "a long line is cut");
         }
     }
+
     let followed = followed.await.unwrap();
     assert_eq!(followed, log(&pods, "a", "slow", LogOptions::default()).await, "the followed log differs");
 }

@@ -15,14 +15,17 @@ async fn released_pod_keeps_only_records_and_logs() {
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     pods.set_addresses("a", &["10.1.1.1".parse().unwrap()]).await.unwrap();
+
     pods.start_container("a", &machine.shell("main", "echo done")).await.unwrap();
     pods.start_container("a", &machine.shell("other", "sleep 1000")).await.unwrap();
     wait_for_exit(&pods, "a", "main").await;
     assert!(matches!(pods.release_pod("a").await, Err(RuntimeError::Invalid(_))), "a container is still running");
+
     let layer = pods.writable_paths("a").await.unwrap()["other"][0].clone();
     pods.stop_container("a", "other", Duration::ZERO).await.unwrap();
     let volume = machine.config.state_dir.join("pods/a/volumes/v");
     std::fs::create_dir_all(&volume).unwrap();
+
     pods.release_pod("a").await.unwrap();
     pods.release_pod("a").await.unwrap();
     let directory = machine.config.state_dir.join("pods/a").display().to_string();
@@ -31,14 +34,15 @@ async fn released_pod_keeps_only_records_and_logs() {
     drop(pods);
 
     let pods = machine.agent().await;
-    let found = pods.pod("a").await.unwrap();
-    assert!(found.released && !found.ready && !found.netns.unwrap().exists());
-    assert_eq!((found.addresses, found.containers.len()), (vec!["10.1.1.1".parse().unwrap()], 2));
+    let released = pods.pod("a").await.unwrap();
+    assert!(released.released && !released.ready && !released.netns.unwrap().exists());
+    assert_eq!((released.addresses, released.containers.len()), (vec!["10.1.1.1".parse().unwrap()], 2));
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "done\n");
     assert!(
         matches!(pods.create_pod(&pod("a")).await, Err(RuntimeError::Invalid(_))),
         "a released pod cannot be recreated"
     );
+
     pods.remove_pod("a").await.unwrap();
     assert_eq!(leftovers(&machine), Vec::<String>::new());
 }
@@ -68,27 +72,33 @@ async fn sandbox_is_recreated_after_reboot() {
     let mut spec = pod("a");
     spec.pids = Some(77);
     let first = pods.create_pod(&spec).await.unwrap().sandbox_created_at.unwrap();
+
     pods.start_container("a", &machine.shell("main", "exit 0")).await.unwrap();
     wait_for_exit(&pods, "a", "main").await;
     drop(pods);
+
     let supervisor = Pid::from_raw(supervisor_pid(&machine, "a"));
     kill(supervisor, Signal::SIGKILL).unwrap();
     let _ = nix::sys::wait::waitpid(supervisor, None);
+
     // Only the supervisor died, so the namespaces are unchanged.
     let pods = machine.agent().await;
     assert_eq!(pods.pod("a").await.unwrap().sandbox_created_at, Some(first));
     drop(pods);
+
     let supervisor = Pid::from_raw(supervisor_pid(&machine, "a"));
     kill(supervisor, Signal::SIGKILL).unwrap();
     let _ = nix::sys::wait::waitpid(supervisor, None);
     simulate_reboot(&machine);
 
     let pods = machine.agent().await;
-    let found = pods.pod("a").await.unwrap();
-    assert!(found.ready && found.sandbox_created_at.unwrap() > first, "the namespaces are new ones");
+    let recreated = pods.pod("a").await.unwrap();
+    assert!(recreated.ready && recreated.sandbox_created_at.unwrap() > first, "the namespaces are new ones");
+
     let limits: Vec<String> =
         cgroup_files(&machine, "pids.max").iter().map(|path| std::fs::read_to_string(path).unwrap()).collect();
     assert!(limits.contains(&"77\n".to_owned()), "{limits:?}");
+
     let script = "grep ' /dev/shm ' /proc/mounts; stat -c %a /dev/shm";
     pods.start_container("a", &machine.shell("second", script)).await.unwrap();
     wait_for_exit(&pods, "a", "second").await;
@@ -110,13 +120,16 @@ async fn state_dir_may_be_behind_symlink() {
     std::os::unix::fs::symlink("elsewhere", machine.directory.join("link")).unwrap();
     machine.config.state_dir = machine.directory.join("link/state");
     machine.config.lease_page = machine.config.state_dir.join("promise");
+
     let pods = machine.agent().await;
     let mut spec = pod("a");
     spec.share_pid = true;
     pods.create_pod(&spec).await.unwrap();
     pods.start_container("a", &machine.shell("main", "sleep 1000")).await.unwrap();
+
     let before = mounted_below(&real);
     assert!(!before.is_empty());
+
     drop(pods);
     let old = supervisor_pid(&machine, "a");
     kill(Pid::from_raw(old), Signal::SIGKILL).unwrap();
@@ -127,10 +140,13 @@ async fn state_dir_may_be_behind_symlink() {
         tokio::time::timeout(Duration::from_secs(10), events.recv()).await.unwrap().unwrap();
     }
     assert_eq!(mounted_below(&real).len(), before.len(), "mounts must not stack");
+
     pods.start_container("a", &machine.shell("second", "exit 4")).await.unwrap();
     assert_eq!(wait_for_exit(&pods, "a", "second").await.code, 4);
+
     pods.remove_pod("a").await.unwrap();
     assert!(!machine.config.state_dir.join("pods/a").exists());
+
     drop(pods);
     assert_eq!(raftsman_runtime::purge(&machine.config), Vec::<String>::new());
     assert_eq!(mounted_below(&real), Vec::<String>::new());
@@ -141,14 +157,17 @@ async fn subpath_mounted_after_sandbox_creation_reaches_container() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let volume = machine.directory.join("volume");
     std::fs::create_dir_all(volume.join("sub")).unwrap();
     std::fs::write(volume.join("sub/file"), "inside\n").unwrap();
     let target = pods.pod_dir("a").join("subpaths/main/0");
     raftsman_runtime::mount_subpath(&volume, Path::new("sub"), &target).unwrap();
+
     // Replacing the path after mounting has no effect.
     std::fs::rename(volume.join("sub"), volume.join("old")).unwrap();
     std::os::unix::fs::symlink("/etc", volume.join("sub")).unwrap();
+
     let mut spec = machine.shell("main", "cat /m/file; echo more > /m/more");
     spec.mounts = vec![raftsman_runtime::interface::Mount {
         source: raftsman_runtime::interface::MountSource::Bind(target),
@@ -157,15 +176,18 @@ async fn subpath_mounted_after_sandbox_creation_reaches_container() {
         all_read_only: false,
         propagation: Default::default(),
     }];
+
     pods.start_container("a", &spec).await.unwrap();
     wait_for_exit(&pods, "a", "main").await;
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "inside\n");
     assert_eq!(std::fs::read_to_string(volume.join("old/more")).unwrap(), "more\n");
+
     raftsman_runtime::mount_subpath(&volume, Path::new("old/file"), &pods.pod_dir("a").join("subpaths/main/1"))
         .unwrap();
     pods.remove_pod("a").await.unwrap();
     assert_eq!(leftovers(&machine), Vec::<String>::new());
     assert!(volume.join("old/file").exists(), "removing the pod must not delete the mount source");
+
     // Simulate an agent killed while removing a pod that still had a subpath mount.
     drop(pods);
     let late = machine.config.state_dir.join("pods/.trash/a-1/subpaths/main/0");
@@ -179,6 +201,7 @@ async fn subpath_mounted_after_sandbox_creation_reaches_container() {
 async fn remote_volume_is_unmounted_not_deleted() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
+
     let server = machine.directory.join("server");
     std::fs::create_dir(&server).unwrap();
     std::fs::write(server.join("file"), "theirs\n").unwrap();
@@ -186,21 +209,26 @@ async fn remote_volume_is_unmounted_not_deleted() {
         std::fs::create_dir_all(target).unwrap();
         mount(Some(&server), target, None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
     };
+
     for name in ["released", "removed"] {
         pods.create_pod(&pod(name)).await.unwrap();
         let target = pods.pod_dir(name).join("remote/data");
         // Stack two mounts.
         mount_server(&target);
         mount_server(&target);
+
         if name == "released" {
             pods.release_pod(name).await.unwrap();
             assert!(!target.exists());
         }
+
         pods.remove_pod(name).await.unwrap();
         assert!(server.join("file").exists(), "{name}");
     }
+
     assert_eq!(leftovers(&machine), Vec::<String>::new());
     drop(pods);
+
     // Simulate an agent killed while removing a pod.
     mount_server(&machine.config.state_dir.join("pods/.trash/a-1/remote/data"));
     let _pods = machine.agent().await;
@@ -213,11 +241,13 @@ async fn propagated_mount_is_unmounted_not_deleted() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let volume = pods.pod_dir("a").join("volumes/v");
     let disk = machine.directory.join("disk");
     std::fs::create_dir_all(volume.join("deep/er")).unwrap();
     std::fs::create_dir(&disk).unwrap();
     std::fs::write(disk.join("file"), "").unwrap();
+
     let mut spec = machine.shell("main", "exit 0");
     spec.mounts = vec![raftsman_runtime::interface::Mount {
         source: raftsman_runtime::interface::MountSource::Bind(volume.clone()),
@@ -226,8 +256,10 @@ async fn propagated_mount_is_unmounted_not_deleted() {
         all_read_only: false,
         propagation: raftsman_runtime::interface::MountPropagation::Bidirectional,
     }];
+
     pods.start_container("a", &spec).await.unwrap();
     wait_for_exit(&pods, "a", "main").await;
+
     // A mount left behind by a killed container.
     mount(Some(&disk), &volume.join("deep/er"), None::<&str>, MsFlags::MS_BIND, None::<&str>).unwrap();
     pods.remove_pod("a").await.unwrap();

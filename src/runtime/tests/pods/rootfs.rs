@@ -21,13 +21,16 @@ async fn load(machine: &TestHost, run: Value, links: &[(&str, &str)]) -> String 
     for (path, target) in links {
         top.append_link(&mut header(path, tar::EntryType::Symlink, 0o777, 0), path, target).unwrap();
     }
+
     let mut layers = busybox_layers();
     layers.push(top.into_inner().unwrap());
     let diff_ids: Vec<String> = layers.iter().map(|layer| format!("sha256:{}", hex(layer))).collect();
     let image = image_with_config(&layers, &diff_ids, <[u8]>::to_vec, "linux", &run);
+
     let path = machine.directory.join("custom.tar");
     archive(&image, "custom:1", &path);
     machine.images.load(&path).await.unwrap();
+
     format!("sha256:{}", image.config_digest)
 }
 
@@ -76,6 +79,7 @@ async fn volumes_nest_in_any_order_even_if_read_only() {
 async fn symlink_in_volume_cannot_redirect_mount_to_root_or_dev() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
+
     let [outer, inner, sibling] = ["outer", "inner", "beside"].map(|name| machine.directory.join(name));
     for directory in [&outer.join("real"), &inner, &sibling] {
         fs::create_dir_all(directory).unwrap();
@@ -84,22 +88,26 @@ async fn symlink_in_volume_cannot_redirect_mount_to_root_or_dev() {
         symlink(target, outer.join(link)).unwrap();
     }
     symlink(&sibling, inner.join("dev")).unwrap();
+
     let image_id = load(&machine, json!({}), &[("via", "/data")]).await;
     let container = |name: &str, target: &str| ContainerSpec {
         image_id: image_id.clone(),
         mounts: vec![bind(&outer, "/data", false), bind(&inner, target, false)],
         ..machine.shell(name, "ls /data/real")
     };
+
     for (uid, own_users) in [("a", false), ("b", true)] {
         if own_users && !raftsman_runtime::has_user_namespaces() {
             continue;
         }
+
         pods.create_pod(&PodSpec { own_users, ..pod(uid) }).await.unwrap();
         for (name, target) in [("root", "/data/root"), ("devices", "/data/devices"), ("via", "/via/root")] {
             let error = pods.start_container(uid, &container(name, target)).await.unwrap_err().to_string();
             assert_eq!([&sibling, &inner].map(|dir| fs::read_dir(dir).unwrap().count()), [0, 1], "{uid} {target}");
             assert!(error.contains("symbolic link to / or /dev"), "{error}");
         }
+
         // Other links are followed.
         assert_eq!(output_of(&pods, uid, &container("alias", "/data/alias")).await, "dev\n", "{uid}");
     }
@@ -109,21 +117,26 @@ async fn symlink_in_volume_cannot_redirect_mount_to_root_or_dev() {
 async fn image_volumes_are_writable_under_read_only_root() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
+
     let host = machine.directory.join("host");
     fs::create_dir(&host).unwrap();
     let run = json!({"Volumes": {"/": {}, "/etc": {}, "/absent": {}, "/link": {}, "/gone": {}}});
     let image_id = load(&machine, run, &[("link", host.to_str().unwrap())]).await;
+
     let script = "for d in /bin /etc /absent /link /gone; do touch $d/new 2>/dev/null && echo $d; done; head -c4 /etc/passwd; echo";
     let mut spec = ContainerSpec { image_id, ..machine.shell("main", script) };
     spec.security.read_only_root = true;
+
     for (uid, own_users) in [("a", false), ("b", true)] {
         if own_users && !raftsman_runtime::has_user_namespaces() {
             continue;
         }
+
         pods.create_pod(&PodSpec { own_users, ..pod(uid) }).await.unwrap();
         let claim = machine.directory.join(uid);
         fs::create_dir(&claim).unwrap();
         spec.mounts = vec![bind(&claim, "/gone", false)];
+
         assert_eq!(output_of(&pods, uid, &spec).await, "/etc\n/absent\n/link\n/gone\nroot\n", "{uid}");
         assert!(claim.join("new").exists() && !host.join("new").exists());
     }
@@ -134,8 +147,10 @@ async fn invalid_images_and_mounts_give_transient_errors() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let host = machine.directory.join("host");
     fs::create_dir(&host).unwrap();
+
     for (run, link, expected) in [
         (json!({"User": "nobody-here"}), ("x", "y"), "user \"nobody-here\" is not in"),
         (json!({"User": "4294967295"}), ("x", "y"), "larger than"),
@@ -148,6 +163,7 @@ async fn invalid_images_and_mounts_give_transient_errors() {
         let message = transient_start_error(&pods, &spec).await;
         assert!(message.contains(expected), "{message}");
     }
+
     assert_eq!(fs::read_dir(&host).unwrap().count(), 0);
 }
 

@@ -68,19 +68,23 @@ async fn exec_outlives_agent_and_can_still_write() {
     let mut pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
     pods.start_container("a", &machine.shell("main", "sleep 1000")).await.unwrap();
+
     for tty in [false, true] {
         let script = format!(
             "mkdir /{tty}; cd /{tty}; echo $$ >pid; echo started; until [ -e go ]; do sleep 0.05; done; \
              head -c 300000 /dev/zero && touch finished"
         );
+
         let (stdout, mut out) = mpsc::channel(16);
         let command = ExecRequest { outlives_agent: true, ..exec_request("main", &script, tty) };
         tokio::select! {
             code = pods.exec("a", command, AttachIo { stdout: Some(stdout), ..NO_IO }) => panic!("{code:?}"),
             started = out.recv() => assert!(started.is_some()),
         }
+
         drop(pods);
         pods = machine.agent().await;
+
         let wait = format!("cd /{tty}; touch go; while kill -0 $(cat pid); do sleep 0.05; done; ls");
         assert_eq!(
             exec_output(&pods, "a", exec_request("main", &wait, false)).await.1,
@@ -95,15 +99,18 @@ async fn attaches_to_standard_streams() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let mut spec = machine.shell("main", "echo begin; cat; echo end");
     spec.stdin = true;
     spec.stdin_once = true;
     pods.start_container("a", &spec).await.unwrap();
+
     let (stdin, receiver) = mpsc::channel(4);
     let (stdout, out) = mpsc::channel(16);
     stdin.send(Bytes::from_static(b"hello\n")).await.unwrap();
     drop(stdin);
     let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
+
     let (attached, out) = tokio::join!(pods.attach("a", "main", io), collect(out));
     attached.unwrap();
     assert!(out.ends_with("hello\nend\n"), "{out}");
@@ -114,6 +121,7 @@ async fn attaches_to_standard_streams() {
     spec.stdin = true;
     spec.tty = true;
     pods.start_container("a", &spec).await.unwrap();
+
     let (stdin, receiver) = mpsc::channel(4);
     let (stdout, out) = mpsc::channel(16);
     let (sizes, resize) = mpsc::channel(4);
@@ -123,6 +131,7 @@ async fn attaches_to_standard_streams() {
         stdin.send(Bytes::from_static(b"x\r")).await.unwrap();
         sizes.closed().await;
     };
+
     let (attached, out, ()) = tokio::join!(pods.attach("a", "term", io), collect(out), typing);
     attached.unwrap();
     assert!(out.contains("33 99"), "{out}");
@@ -134,9 +143,11 @@ async fn stdin_stays_open_for_next_attach() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let mut spec = machine.shell("main", "read a; read b; echo $a $b");
     spec.stdin = true;
     pods.start_container("a", &spec).await.unwrap();
+
     for line in ["one\n", "two\n"] {
         let (stdin, receiver) = mpsc::channel(4);
         let (stdout, out) = mpsc::channel(16);
@@ -145,6 +156,7 @@ async fn stdin_stays_open_for_next_attach() {
         let io = AttachIo { stdin: Some(receiver), stdout: Some(stdout), ..NO_IO };
         tokio::join!(pods.attach("a", "main", io), collect(out)).0.unwrap();
     }
+
     assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 0);
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "one two\n");
 }
@@ -169,22 +181,27 @@ async fn delivers_all_input_of_disconnected_client() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let mut spec = machine.shell("main", "wc -c");
     spec.stdin = true;
     spec.stdin_once = true;
     pods.start_container("a", &spec).await.unwrap();
+
     let abandoned = |input: Vec<u8>| {
         let (stdin, receiver) = mpsc::channel(1);
         stdin.try_send(Bytes::from(input)).unwrap();
         AttachIo { stdin: Some(receiver), stdout: Some(mpsc::channel(1).0), ..NO_IO }
     };
+
     let script = "cat >/tmp/in; cat /tmp/in && [ $(wc -c </tmp/in) = 300000 ]";
     assert_eq!(pods.exec("a", exec_request("main", script, false), abandoned(vec![0; 300_000])).await.unwrap(), 0);
+
     // EOF is also delivered on a terminal.
     assert_eq!(
         pods.exec("a", exec_request("main", "cat; exit 7", true), abandoned(b"line\n".to_vec())).await.unwrap(),
         7
     );
+
     pods.attach("a", "main", abandoned(vec![0; 300_000])).await.unwrap();
     wait_for_exit(&pods, "a", "main").await;
     assert_eq!(log(&pods, "a", "main", LogOptions::default()).await, "300000\n");

@@ -61,6 +61,7 @@ fn awaits_start(pid: i32) -> bool {
 async fn interrupt_start(host: &TestHost, while_frozen: bool) {
     let cgroup = PodCgroup::open(host, "a");
     let old = supervisor_pid(host, "a");
+
     cgroup.set_frozen(true);
     wait_until("a process is forked", || !cgroup.new_processes().is_empty()).await;
     if !while_frozen {
@@ -68,6 +69,7 @@ async fn interrupt_start(host: &TestHost, while_frozen: bool) {
         cgroup.set_frozen(false);
         wait_until("the process waits for its start", || cgroup.new_processes().into_iter().any(awaits_start)).await;
     }
+
     kill(Pid::from_raw(old), Signal::SIGKILL).unwrap();
     wait_until("the supervisor is replaced", || supervisor_pid(host, "a") != old).await;
     cgroup.set_frozen(false);
@@ -80,10 +82,12 @@ async fn kill_supervisor_during_exec(while_frozen: bool) {
     pods.create_pod(&pod("a")).await.unwrap();
     pods.start_container("a", &host.shell("main", "exec sleep 1000")).await.unwrap();
     let before = status(&pods, "a", "main").await;
+
     let exec = pods.exec("a", exec_request("main", "true", false), NO_IO);
     let ((), result) = tokio::join!(biased; interrupt_start(&host, while_frozen), exec);
     assert!(result.is_err(), "{result:?}");
     assert_eq!(status(&pods, "a", "main").await, before, "the container keeps running");
+
     pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
     assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 137);
     pods.remove_pod("a").await.unwrap();
@@ -117,6 +121,7 @@ async fn creating_a_pod_during_a_restart_starts_no_second_supervisor() {
     let pods = host.agent().await;
     let spec = pod("a");
     pods.create_pod(&spec).await.unwrap();
+
     // A restart writes the boot file, and then blocks on the log until the FIFO has a reader.
     let directory = host.config.state_dir.join("pods/a");
     let boot = directory.join("boot.json");
@@ -124,8 +129,10 @@ async fn creating_a_pod_during_a_restart_starts_no_second_supervisor() {
     fs::remove_file(&boot).unwrap();
     fs::remove_file(&log).unwrap();
     mkfifo(&log, Mode::S_IRWXU).unwrap();
+
     kill(Pid::from_raw(supervisor_pid(&host, "a")), Signal::SIGKILL).unwrap();
     wait_until("the restart has begun", || boot.exists()).await;
+
     let unblock = async {
         // Time for a second restart to begin, which must not happen and so cannot be awaited.
         tokio::time::sleep(Duration::from_millis(300)).await;
@@ -133,6 +140,7 @@ async fn creating_a_pod_during_a_restart_starts_no_second_supervisor() {
     };
     let (created, _reader) = tokio::join!(pods.create_pod(&spec), unblock);
     assert!(created.unwrap().ready);
+
     pods.remove_pod("a").await.unwrap();
     assert_eq!(leftovers(&host), Vec::<String>::new());
 }

@@ -18,12 +18,14 @@ async fn new_agent_finds_running_pods() {
     drop(pods);
 
     let pods = machine.agent().await;
-    let found = pods.pods().await.unwrap();
-    assert_eq!(found.len(), 1);
-    assert!(found[0].ready);
-    assert_eq!(found[0].addresses, ["10.1.1.1".parse::<std::net::IpAddr>().unwrap(), "fd00::7".parse().unwrap()]);
-    assert_eq!(found[0].containers, [before]);
+    let listed = pods.pods().await.unwrap();
+    assert_eq!(listed.len(), 1);
+    assert!(listed[0].ready);
+    assert_eq!(listed[0].addresses, ["10.1.1.1".parse::<std::net::IpAddr>().unwrap(), "fd00::7".parse().unwrap()]);
+    assert_eq!(listed[0].containers, [before]);
+
     assert_eq!(exec_output(&pods, "a", exec_request("main", "echo hi", false)).await, (0, "hi\n".to_owned()));
+
     let mut events = pods.events();
     pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
     assert!(events.recv().await.is_ok());
@@ -35,37 +37,46 @@ async fn containers_outlive_their_supervisor() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&pod("a")).await.unwrap();
+
     let script = "i=0; while [ ! -e /tmp/stop ]; do echo tick $i; i=$((i+1)); sleep 0.05; done; exit 9";
     pods.start_container("a", &machine.shell("main", script)).await.unwrap();
+
     let before = status(&pods, "a", "main").await;
     let netns = |pid: i32| std::fs::read_link(format!("/proc/{pid}/ns/net")).unwrap();
     let old = supervisor_pid(&machine, "a");
     let network = netns(old);
+
     // Simulate a power cut, which loses unsynced file content.
     std::fs::write(machine.config.state_dir.join("pods/a/resolv.conf"), "").unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(old), nix::sys::signal::Signal::SIGKILL).unwrap();
+
     let mut events = pods.events();
     while supervisor_pid(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
         tokio::time::timeout(Duration::from_secs(10), events.recv()).await.unwrap().unwrap();
     }
+
     assert_eq!(status(&pods, "a", "main").await, before);
     assert_eq!(netns(supervisor_pid(&machine, "a")), network);
     assert_eq!(
         exec_output(&pods, "a", exec_request("main", "cat /etc/resolv.conf", false)).await.1,
         "nameserver 10.96.0.10\n"
     );
+
     // Everything still works: exec, a new container in the same network, and the exit code.
     pods.start_container("a", &machine.shell("second", "exit 2")).await.unwrap();
     assert_eq!(wait_for_exit(&pods, "a", "second").await.code, 2);
+
     let follow = LogOptions { follow: true, ..LogOptions::default() };
     let mut stream = pods.logs("a", "main", follow).await.unwrap();
     let mut output = String::new();
     while !output.contains("tick 9\n") {
         output.push_str(std::str::from_utf8(&stream.next().await.unwrap().unwrap()).unwrap());
     }
+
     // The exec may be killed along with the container that it stops.
     exec_output(&pods, "a", exec_request("main", "touch /tmp/stop", false)).await;
     assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 9);
+
     let text = log(&pods, "a", "main", LogOptions::default()).await;
     for (expected, line) in text.lines().enumerate() {
         assert_eq!(line, format!("tick {expected}"), "no line is lost");
@@ -93,30 +104,37 @@ async fn agent_process() {
 #[tokio::test(flavor = "multi_thread")]
 async fn killing_agent_stops_no_container() {
     let machine = TestHost::new().await;
+
     let binary = std::env::var_os("RAFTSMAN_TEST_AGENT").map(std::path::PathBuf::from);
     let mut agent = std::process::Command::new(binary.unwrap_or_else(|| std::env::current_exe().unwrap()))
         .args(["--exact", "pods::survival::agent_process", "--ignored"])
         .env("RAFTSMAN_TEST_MACHINE", &machine.directory)
         .spawn()
         .unwrap();
+
     let deadline = Instant::now() + Duration::from_secs(30);
     while !machine.directory.join("ready").exists() {
         assert!(Instant::now() < deadline && agent.try_wait().unwrap().is_none());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
+
     agent.kill().unwrap();
     agent.wait().unwrap();
+
     let pods = machine.agent().await;
-    let found = pods.pods().await.unwrap();
-    assert!(found[0].ready);
-    assert!(matches!(found[0].containers[0].phase, ContainerPhase::Running { .. }));
-    assert_eq!(found[0].containers[0].attempt, 0);
+    let listed = pods.pods().await.unwrap();
+    assert!(listed[0].ready);
+    assert!(matches!(listed[0].containers[0].phase, ContainerPhase::Running { .. }));
+    assert_eq!(listed[0].containers[0].attempt, 0);
+
     let tail = LogOptions { follow: true, tail_lines: Some(0), ..LogOptions::default() };
     let mut stream = pods.logs("a", "main", tail).await.unwrap();
     assert!(stream.next().await.unwrap().unwrap().starts_with(b"tick "), "the container is still writing");
+
     assert_eq!(exec_output(&pods, "a", exec_request("main", "echo hi", false)).await.1, "hi\n");
     let full_log = log(&pods, "a", "main", LogOptions::default()).await;
     assert!(full_log.starts_with("tick 0\ntick 1\n"), "{full_log}");
+
     // The existing supervisor starts the next container.
     pods.start_container("a", &machine.shell("second", "echo second")).await.unwrap();
     wait_for_exit(&pods, "a", "second").await;
@@ -138,8 +156,10 @@ async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
     let binary = machine.directory.join("nurse");
     std::fs::copy(&machine.config.supervisor_exe, &binary).unwrap();
     machine.config.supervisor_exe.clone_from(&binary);
+
     let pods = machine.agent().await;
     let binary = binary.to_str().unwrap().to_owned();
+
     pods.create_pod(&pod("a")).await.unwrap();
     let nursery = find_process([&binary, "nursery"]).unwrap();
     let pod_dir = machine.config.state_dir.join("pods/a");
@@ -148,17 +168,21 @@ async fn supervisors_are_forked_by_nursery_which_is_replaced_if_killed() {
         Some(supervisor_pid(&machine, "a")),
         "the supervisor's command line names its pod"
     );
+
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(nursery), nix::sys::signal::Signal::SIGKILL).unwrap();
     while std::fs::read_to_string(format!("/proc/{nursery}/stat")).is_ok_and(|stat| !stat.contains(") Z")) {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
+
     pods.create_pod(&pod("b")).await.unwrap();
     let other = find_process([&binary, "nursery"]).unwrap();
     assert_ne!(other, nursery);
     pods.create_pod(&pod("c")).await.unwrap();
     assert_eq!(find_process([&binary, "nursery"]), Some(other));
+
     pods.start_container("a", &machine.shell("main", "exit 3")).await.unwrap();
     assert_eq!(wait_for_exit(&pods, "a", "main").await.code, 3);
+
     drop(pods);
     let deadline = Instant::now() + Duration::from_secs(10);
     while find_process([&binary, "nursery"]).is_some() {

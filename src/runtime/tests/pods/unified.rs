@@ -60,15 +60,19 @@ async fn assert_own_cgroup_and_device_rules(machine: &TestHost, pods: &LocalPods
     let script = "grep ^0: /proc/self/cgroup; ls /sys/fs/cgroup | grep -c cgroup.procs; mkdir /sys/fs/cgroup/x; \
                   mknod /tmp/loop b 7 0 && head -c 1 /tmp/loop; echo x > /dev/null && echo null; sleep 1000 & exec sleep 1000";
     pods.start_container("a", &machine.shell("main", script)).await.unwrap();
+
     let (code, text) = exec_output(pods, "a", exec_request("main", "grep ^0: /proc/self/cgroup", false)).await;
     assert_eq!((code, text.as_str()), (0, "0::/\n"));
+
     let pid = status(pods, "a", "main").await.pid.unwrap();
     let group = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).unwrap();
     assert!(group.lines().any(|line| line.starts_with("0::/") && line.contains("poda/")), "{group}");
+
     let done = async { while !log(pods, "a", "main", LogOptions::default()).await.contains("null\n") {} };
     tokio::time::timeout(Duration::from_secs(60), done).await.expect("timed out waiting for the script");
     pods.stop_container("a", "main", Duration::ZERO).await.unwrap();
     assert_eq!(wait_for_exit(pods, "a", "main").await.code, 137);
+
     let text = log(pods, "a", "main", LogOptions::default()).await;
     assert!(text.contains("0::/\n1\n") && text.contains("null\n"), "{text}");
     assert!(text.contains("x': Read-only file system"), "the cgroup mount must be read-only: {text}");
@@ -81,6 +85,7 @@ async fn assert_privileged_sees_host_cgroups(machine: &TestHost, pods: &LocalPod
     let mounted = |text: &str| text.lines().find_map(|line| Some(line.split_once(" - cgroup2 ")?.1.to_owned()));
     let host_mount = || mounted(&std::fs::read_to_string("/proc/self/mountinfo").unwrap());
     let before = host_mount();
+
     let script = "grep ^0: /proc/self/cgroup; grep ' /sys/fs/cgroup ' /proc/self/mountinfo; \
                   mkdir /sys/fs/cgroup/$GROUP/own && busybox rmdir /sys/fs/cgroup/$GROUP/own && echo may";
     let mut privileged = machine.shell("free", script);
@@ -88,6 +93,7 @@ async fn assert_privileged_sees_host_cgroups(machine: &TestHost, pods: &LocalPod
     privileged.env = vec![("GROUP".to_owned(), machine.config.cgroup_parent.trim_start_matches('/').to_owned())];
     pods.start_container("a", &privileged).await.unwrap();
     wait_for_exit(pods, "a", "free").await;
+
     let text = log(pods, "a", "free", LogOptions::default()).await;
     assert!(text.contains("/poda/") && text.ends_with("may\n"), "{text}");
     assert_eq!((mounted(&text), host_mount()), (before.clone(), before));

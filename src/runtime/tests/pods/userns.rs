@@ -44,23 +44,28 @@ async fn host_uid(pods: &LocalPods, uid: &str, container: &str) -> u32 {
 async fn root_is_unprivileged_on_host_and_files_keep_owners() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
+
     let volume = machine.directory.join("volume");
     fs::create_dir(&volume).unwrap();
     fs::write(volume.join("secret"), "kept").unwrap();
     chown(volume.join("secret"), Some(0), Some(2000)).unwrap();
     fs::set_permissions(volume.join("secret"), fs::Permissions::from_mode(0o640)).unwrap();
+
     let mut main = machine.shell("main", "exec sleep 1000");
     main.mounts = vec![mount(&volume, "/data", false), mount(&volume, "/read", true)];
     main.limits.oom_score_adj = Some(777);
     main.security.add_capabilities = vec!["SYS_ADMIN".to_owned(), "NET_ADMIN".to_owned()];
+
     for uid in ["a", "b"] {
         let sysctls = vec![("kernel.shm_rmid_forced".to_owned(), "1".to_owned())];
         pods.create_pod(&PodSpec { sysctls, ..userns_pod(uid) }).await.unwrap();
         pods.start_container(uid, &main).await.unwrap();
     }
+
     let first = host_uid(&pods, "a", "main").await;
     let other = host_uid(&pods, "b", "main").await;
     assert!(first.min(other) >= 65_536 && first.abs_diff(other) >= 65_536, "{first} {other}");
+
     let run_inside = async |script: &str| run(&pods, "a", "main", script).await;
     assert_eq!(
         run_inside("id -u; cat /proc/self/uid_map").await,
@@ -72,13 +77,16 @@ async fn root_is_unprivileged_on_host_and_files_keep_owners() {
         run_inside("stat -c %u:%g / /bin/busybox /etc/hosts /dev/shm /data/secret").await,
         "0:0 0:0 0:0 0:0 0:2000"
     );
+
     run_inside("touch /new /etc/passwd /dev/shm/x /data/made && busybox chown 7:8 /data/made").await;
     let created = fs::metadata(volume.join("made")).unwrap();
     assert_eq!((created.uid(), created.gid()), (7, 8));
+
     // The pod's root user owns the pod's namespaces but cannot remount read-only volumes.
     let script = "ip link set lo mtu 1400 && hostname other && hostname && cat /proc/sys/kernel/shm_rmid_forced";
     assert_eq!(run_inside(script).await, "other 1");
     assert!(run_inside("busybox mount -o remount,bind,rw /read; ! touch /read/x").await.contains("Read-only"));
+
     let (code, text) = exec_output(&pods, "a", exec_request("main", "tty > /dev/stdout", true)).await;
     assert!(code == 0 && text.contains("/dev/pts/"), "{text}");
 
@@ -88,12 +96,15 @@ async fn root_is_unprivileged_on_host_and_files_keep_owners() {
     user.security.supplemental_groups = vec![2000];
     user.security.read_only_root = true;
     user.security.no_new_privileges = true;
+
     assert_eq!(run_to_completion(&pods, &user).await.trim_end(), "101\nkept");
     assert_eq!(wait_for_exit(&pods, "a", "user").await.message, "bye\n");
+
     let mut privileged = ContainerSpec { tty: true, ..machine.shell("wide", "tty; cat /proc/self/uid_map") };
     privileged.security.privileged = true;
     let text = run_to_completion(&pods, &privileged).await;
     assert!(text.contains("/dev/pts/") && text.contains(&first.to_string()), "{text}");
+
     for uid in ["a", "b"] {
         pods.remove_pod(uid).await.unwrap();
     }
@@ -128,9 +139,11 @@ async fn user_namespace_survives_agent_and_supervisor_restart() {
     let pods = machine.agent().await;
     pods.create_pod(&PodSpec { share_pid: true, ..userns_pod("a") }).await.unwrap();
     pods.start_container("a", &machine.shell("one", "exec sleep 1001")).await.unwrap();
+
     let namespaces = "for kind in user pid net; do busybox readlink /proc/self/ns/$kind; done; cat /proc/1/comm";
     let before = run(&pods, "a", "one", namespaces).await;
     assert!(before.ends_with(" pause"), "{before}");
+
     drop(pods);
     let pods = machine.agent().await;
     let old = supervisor_pid(&machine, "a");
@@ -139,6 +152,7 @@ async fn user_namespace_survives_agent_and_supervisor_restart() {
     while supervisor_pid(&machine, "a") == old || !pods.pod("a").await.unwrap().ready {
         tokio::time::timeout(Duration::from_secs(30), events.recv()).await.unwrap().unwrap();
     }
+
     pods.start_container("a", &machine.shell("two", "exec sleep 1002")).await.unwrap();
     for container in ["one", "two"] {
         assert_eq!(run(&pods, "a", container, namespaces).await, before, "{container}");
@@ -151,11 +165,13 @@ async fn unmasks_proc_on_request_and_retries_unmappable_volume() {
     let machine = TestHost::new().await;
     let pods = machine.agent().await;
     pods.create_pod(&userns_pod("a")).await.unwrap();
+
     for (name, unmasked) in [("masked", false), ("open", true)] {
         let mut spec = machine.shell(name, "grep -c ' /proc/' /proc/self/mountinfo || true");
         spec.security.unmasked_proc = unmasked;
         assert_eq!(run_to_completion(&pods, &spec).await == "0\n", unmasked, "{name}");
     }
+
     let mut spec = machine.shell("waits", "true");
     spec.mounts = vec![mount(Path::new("/proc"), "/host", true)];
     let error = pods.start_container("a", &spec).await.unwrap_err();
@@ -165,6 +181,7 @@ async fn unmasks_proc_on_request_and_retries_unmappable_volume() {
         pods.pod("a").await.unwrap().containers.iter().all(|run| run.name != "waits"),
         "no container attempt is recorded"
     );
+
     let mounts = vec![mount(Path::new("/dev/zero"), "/dev/given", false)];
     assert_eq!(
         run_to_completion(&pods, &ContainerSpec { mounts, ..machine.shell("waits", "head -c 3 /dev/given | wc -c") })

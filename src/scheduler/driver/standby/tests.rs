@@ -81,21 +81,26 @@ fn standby_that_missed_changes_rebuilds() {
         let body = Body::plain(object.json().to_vec());
         StoreOp::Put { key: object.key.clone(), meta: object.meta.clone(), body }
     };
+
     let one_pod = json!({"status": {"allocatable": {"pods": "1"}}});
     let initial = vec![put(node("n1", one_pod.clone())), put(node("n2", one_pod)), put(app("old", "web", "n1"))];
+
     // The only free node changes from n2 to n1.
     let delete = StoreOp::Delete { key: Key::new(&objects::PODS, "x", "old") };
     let missed = vec![delete, put(app("new", "web", "n2")), put(pod("a", json!({})))];
     let compaction = StoreOp::Compact { resource: objects::PODS.clone(), floor: 6 };
+
     for history_loss in [compaction, StoreOp::BeginEpoch { revision: 1000, epoch: 1 }] {
         let mut store = StoreState::default();
         let standby = standby();
         store.apply(1, &Txn { ops: initial.clone(), ..Txn::default() });
         standby.follow(&store.view());
+
         for ops in [missed.clone(), vec![history_loss]] {
             store.apply(1, &Txn { ops, ..Txn::default() });
         }
         assert!(store.view().changes_after(&objects::PODS, 3).is_err());
+
         let plan = leader(&standby).plan(&store.view(), &queue_key(), &source.now());
         assert!(plan.to_string().starts_with("bind pods x/a to n1\n"), "{plan}");
     }
@@ -130,6 +135,7 @@ proptest! {
         let mut cluster = cluster(vec![node("n1", json!({})), node("n2", json!({}))]);
         let standby = standby();
         let key = |number: u8| Key::new(&objects::PODS, "x", &format!("p{number}"));
+
         for op in ops {
             match op {
                 Op::Add(number, cpus) => if cluster.view().get(&key(number)).is_none() {

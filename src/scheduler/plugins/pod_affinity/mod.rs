@@ -55,6 +55,7 @@ impl Plugin for PodAffinity {
         };
         let unwanted =
             |other: &PodInfo| selects(&pod.terms.anti_affinity, other) || selects(&other.terms.anti_affinity, pod);
+
         match event {
             ClusterEvent::PodPlaced(other) => wanted(other),
             ClusterEvent::PodLeft { pod: other, .. } => unwanted(other),

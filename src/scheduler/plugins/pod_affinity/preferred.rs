@@ -26,6 +26,7 @@ impl Weights {
 pub fn score(config: AffinityWeights, pod: &PodInfo, index: &Index, nodes: &[&NodeInfo]) -> Option<Vec<i64>> {
     let mut weights: HashMap<&str, Weights> = HashMap::new();
     let empty = |key: &str| Weights { topology: index.topology(key), domains: FxHashMap::default() };
+
     for (weight, term) in &pod.terms.preferred {
         let key = term.topology_key.as_str();
         let pod_count =
@@ -33,6 +34,7 @@ pub fn score(config: AffinityWeights, pod: &PodInfo, index: &Index, nodes: &[&No
         let by_domain = weights.entry(key).or_insert_with(|| empty(key));
         pod_count.counts.iter().for_each(|(domain, pods)| by_domain.add(domain, weight.saturating_mul(pods)));
     }
+
     for existing in index.terms.selecting(pod, &index.view) {
         let weight = match existing.kind {
             TermKind::RequiredAntiAffinity => continue,
@@ -41,6 +43,7 @@ pub fn score(config: AffinityWeights, pod: &PodInfo, index: &Index, nodes: &[&No
             TermKind::Preferred(_) if config.ignore_existing_preferred && pod.terms.is_empty() => continue,
             TermKind::Preferred(weight) => weight,
         };
+
         let key = existing.term.topology_key.as_str();
         let by_domain = weights.entry(key).or_insert_with(|| empty(key));
         for (node, count) in &existing.nodes {
@@ -49,11 +52,13 @@ pub fn score(config: AffinityWeights, pod: &PodInfo, index: &Index, nodes: &[&No
             }
         }
     }
+
     let sum = |node: &&NodeInfo| -> i64 {
         let weight_of = |all: &Weights| all.domains.get(&all.topology.domain_of(node.id)?).copied();
         weights.values().filter_map(weight_of).sum()
     };
     let sums: Vec<i64> = nodes.iter().map(sum).collect();
+
     let min = *sums.iter().min()?;
     let max = *sums.iter().max()?;
     let range = max.saturating_sub(min);

@@ -28,6 +28,7 @@ impl<'a> Required<'a> {
         };
         let affinity = pod.terms.affinity.iter().map(|term| pod_count(&pod.terms.affinity, term)).collect();
         let anti_affinity = pod.terms.anti_affinity.iter().map(|term| pod_count(slice::from_ref(term), term)).collect();
+
         let mut existing_anti_affinity: HashMap<&str, DomainCounts> = HashMap::new();
         for existing in
             index.terms.selecting(pod, &index.view).filter(|existing| existing.kind == TermKind::RequiredAntiAffinity)
@@ -36,6 +37,7 @@ impl<'a> Required<'a> {
             let counts = existing_anti_affinity.entry(key).or_insert_with(|| DomainCounts::empty(index.topology(key)));
             existing.nodes.iter().for_each(|(node, count)| counts.add(*node, *count));
         }
+
         Self { pod, index, affinity, anti_affinity, existing_anti_affinity }
     }
 
@@ -60,6 +62,7 @@ impl<'a> Required<'a> {
         {
             Arc::make_mut(pod_count).add(node.id, delta);
         }
+
         for term in pod.terms.anti_affinity.iter().filter(|term| term.selects(self.pod, view)) {
             // The key is borrowed from the node's labels; if the node lacks it, the term has no effect.
             if let Some((key, _)) = node.labels.get_key_value(&term.topology_key) {
@@ -83,9 +86,11 @@ impl<'a> Required<'a> {
                 return Some(Rejection::unresolvable("node(s) didn't match pod affinity rules"));
             }
         }
+
         if self.anti_affinity.iter().any(|pod_count| pod_count.counts.has_pods_near(node.id)) {
             return Some(Rejection::resolvable("node(s) didn't match pod anti-affinity rules"));
         }
+
         let existing_anti_affinity = self.existing_anti_affinity.values().any(|counts| counts.has_pods_near(node.id));
         existing_anti_affinity
             .then(|| Rejection::resolvable("node(s) didn't satisfy existing pods anti-affinity rules"))

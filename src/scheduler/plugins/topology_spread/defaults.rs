@@ -22,6 +22,7 @@ pub fn for_pod(defaults: &[TopologySpreadConstraint], pod: &PodInfo, index: &Ind
 fn selector(pod: &PodInfo, index: &Index) -> Option<Selector> {
     let services = index.services.selecting(pod).flat_map(|selector| selector.requirements().iter().cloned());
     let mut requirements: Vec<_> = services.collect();
+
     let owner = controller_of(&index.view, pod.key.namespace(), &pod.meta);
     let own = owner.and_then(|owner| match owner.key.resource {
         ref sets if *sets == *objects::REPLICA_SETS => {
@@ -39,6 +40,7 @@ fn selector(pod: &PodInfo, index: &Index) -> Option<Selector> {
         _ => None,
     });
     requirements.extend(own.iter().flat_map(|own| own.requirements().iter().cloned()));
+
     requirements.sort_by(|a, b| (&a.key, &a.values).cmp(&(&b.key, &b.values)));
     requirements.dedup();
     (!requirements.is_empty()).then(|| Selector::new(requirements))

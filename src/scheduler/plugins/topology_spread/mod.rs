@@ -76,11 +76,13 @@ impl Plugin for TopologySpread {
         if constraints(pod).is_empty() && !self.defaults.iter().any(is_required) {
             return false;
         }
+
         let (constraints, _) = self.constraints(pod, index);
         let required: Vec<&SpreadConstraint> = constraints.iter().filter(|constraint| constraint.required).collect();
         let counted = |other: &PodInfo| {
             other.key.namespace() == pod.key.namespace() && required.iter().any(|default| default.selects(&other.meta))
         };
+
         match event {
             ClusterEvent::PodPlaced(other) | ClusterEvent::PodLeft { pod: other, .. } => counted(other),
             ClusterEvent::PodChanged { before, after, .. } => counted(before) || counted(after),

@@ -25,18 +25,21 @@ pub fn all(constraints: &[SpreadConstraint], pod: &PodInfo, index: &Index) -> Ve
     let Some(placement) = pod.placement.as_deref().filter(|_| !required.is_empty()) else {
         return Vec::new();
     };
+
     let keys: Vec<&str> = required.iter().map(|constraint| constraint.key()).collect();
     let build = |constraint: &&SpreadConstraint| {
         let domains = index.domains.get(&index.nodes, constraint, &keys, placement);
         let terms = slice::from_ref(&constraint.term);
         let key = constraint.key();
         let pod_count = index.count_pods(&PodCountQuery { terms, key, for_spreading: true, nodes: Some(&domains) });
+
         let self_match = i64::from(constraint.selects(&pod.meta));
         let SpreadConstraint { max_skew, min_domains, .. } = **constraint;
-        let mut found = Required { max_skew, min_domains, domains, pod_count, self_match, min_count: 0 };
-        found.update_min_count();
-        found
+        let mut state = Required { max_skew, min_domains, domains, pod_count, self_match, min_count: 0 };
+        state.update_min_count();
+        state
     };
+
     required.iter().map(build).collect()
 }
 

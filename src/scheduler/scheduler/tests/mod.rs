@@ -20,6 +20,7 @@ fn message_counts_nodes_by_reason_and_explains_preemption() {
         owned("q", "c", "1"),
     ];
     let requests = json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": "1"}}}]}});
+
     let Decision::Unschedulable { message, plugins, .. } = decide(nodes, pod("p", requests)) else {
         panic!("expected the pod to be unschedulable")
     };
@@ -28,6 +29,7 @@ fn message_counts_nodes_by_reason_and_explains_preemption() {
         "0/3 nodes are available: 1 Insufficient cpu, 2 node(s) had untolerated taint {k: v}. preemption: 0/3 nodes are \
          available: 1 No preemption victims found for incoming pod, 2 Preemption is not helpful for scheduling."
     );
+
     let rejected = ["TaintToleration", "NodeResourcesFit", "InterPodAffinity"].map(|name| {
         plugins::all(&PluginArgs::default())
             .iter()
@@ -35,6 +37,7 @@ fn message_counts_nodes_by_reason_and_explains_preemption() {
             .is_some_and(|plugin| plugins.contains(plugin))
     });
     assert_eq!(rejected, [true, true, false]);
+
     assert_eq!(outcome(Vec::new(), pod("p", json!({}))), "no nodes available to schedule pods");
 }
 
@@ -48,6 +51,7 @@ fn each_score_plugin_breaks_a_tie() {
             json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"name": "c", "image": "big"}]}}),
         )
     };
+
     let preferred = |kind: &str, key: &str, term: Value| {
         let terms = json!([{"weight": 5, key: term}]);
         merged(
@@ -55,6 +59,7 @@ fn each_score_plugin_breaks_a_tie() {
             &json!({"spec": {"affinity": {kind: {"preferredDuringSchedulingIgnoredDuringExecution": terms}}}}),
         )
     };
+
     let on_b = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["b"]}]});
     let near = |label: &str| json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": {"app": label}}});
     let mut fan = merged(
@@ -62,6 +67,7 @@ fn each_score_plugin_breaks_a_tie() {
         &json!({"metadata": {"name": "fan", "labels": {"app": "fan"}}}),
     );
     fan["spec"]["nodeName"] = "b".into();
+
     let soft = json!({"spec": {"taints": [{"key": "k", "effect": "PreferNoSchedule"}]}});
     let image = json!({"status": {"images": [{"names": ["big:latest"], "sizeBytes": 1_900_000_000}]}});
     let service = json!({
@@ -71,6 +77,7 @@ fn each_score_plugin_breaks_a_tie() {
         "maxSkew": 1, "topologyKey": "kubernetes.io/hostname", "whenUnsatisfiable": "ScheduleAnyway",
         "labelSelector": {"matchLabels": {"app": "web"}},
     }]);
+
     for (case, objects, new) in [
         ("least allocated", with(vec![owned("h", "a", "3")]), plain()),
         ("taints", vec![node("a", soft), node("b", json!({}))], plain()),
@@ -109,6 +116,7 @@ fn sampled_search_spreads_pods_over_many_nodes() {
     let nodes = (0..300).map(|n| in_zone(&format!("n{n:03}"), &format!("z{}", n % 3))).collect();
     let mut cluster = cluster(nodes);
     let index = index(&cluster);
+
     let mut used = std::collections::BTreeSet::new();
     for n in 0..60 {
         cluster.put(pod(&format!("p{n}"), json!({})));
@@ -119,6 +127,7 @@ fn sampled_search_spreads_pods_over_many_nodes() {
         };
         used.insert(node);
     }
+
     assert!(used.len() > 30, "{used:?}");
 }
 
@@ -131,9 +140,11 @@ fn deleted_node_is_forgotten_with_its_last_pod() {
         .map(|(resource, namespace, name)| raftsman_state::Key::new(resource, namespace, name))
         .into();
     index.sync(&cluster.view(), &mut pending);
+
     cluster.remove(&keys[0]);
     index.sync(&cluster.view(), &mut pending);
     assert_eq!((index.nodes.len(), index.nodes.slot_count()), (0, 1), "the pod still counts in case the node returns");
+
     cluster.remove(&keys[1]);
     index.sync(&cluster.view(), &mut pending);
     assert_eq!(index.nodes.slot_count(), 0);

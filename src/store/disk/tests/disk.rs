@@ -24,6 +24,7 @@ pub(crate) fn txn(n: u64) -> Txn {
         7 => Op::Compact { resource: Resource::from("pods"), floor: n / 2 },
         _ => put,
     };
+
     let compares = if n % 5 == 4 { vec![Compare::Absent(key(n % 13))] } else { Vec::new() };
     let origin = n.is_multiple_of(2).then(|| Origin {
         member: 1 + n % 3,
@@ -31,6 +32,7 @@ pub(crate) fn txn(n: u64) -> Txn {
         sequence: n,
         low_water: n.saturating_sub(9),
     });
+
     Txn { compares, ops: vec![op], origin }
 }
 
@@ -99,10 +101,12 @@ async fn crash_leaves_an_earlier_consistent_state() {
     let directory = tempfile::tempdir().unwrap();
     let mut live = Fixture::at(directory.path());
     live.apply(0..100).await;
+
     let flushed = live.disk.snapshot().await.unwrap();
     let state = observable_state(&live.state);
     let progress = live.progress.clone();
     live.apply(100..150).await;
+
     // What is on disk now is what a crash would leave: the rest is in memory only.
     let crashed = tempfile::tempdir().unwrap();
     let target = crashed.path().join("state");
@@ -113,13 +117,15 @@ async fn crash_leaves_an_earlier_consistent_state() {
             std::fs::copy(file.path(), target.join(file.file_name())).unwrap();
         }
     }
-    let mut found = Fixture::at(crashed.path());
-    assert_eq!(found.progress, progress);
-    assert_eq!(observable_state(&found.state), state);
+
+    let mut recovered = Fixture::at(crashed.path());
+    assert_eq!(recovered.progress, progress);
+    assert_eq!(observable_state(&recovered.state), state);
     assert_eq!(flushed.meta.last_log_id, progress.applied);
+
     // Replaying the log restores the same state.
-    found.apply(100..150).await;
-    assert_eq!(observable_state(&found.state), observable_state(&live.state));
+    recovered.apply(100..150).await;
+    assert_eq!(observable_state(&recovered.state), observable_state(&live.state));
 }
 
 #[tokio::test]
@@ -128,12 +134,14 @@ async fn applying_does_not_block_on_a_snapshot() {
     let directory = tempfile::tempdir().unwrap();
     let mut live = Fixture::at(directory.path());
     live.apply(0..20).await;
+
     let checkpointer = live.disk.checkpointer.clone();
     // Holding this lock blocks the checkpoint.
     let slow = checkpointer.maintenance();
     let disk = live.disk.clone();
     let snapshot = tokio::spawn(async move { disk.snapshot().await });
     tokio::task::yield_now().await;
+
     // More than the queue holds.
     let applied = async {
         for _ in 0..40_000 {
@@ -143,6 +151,7 @@ async fn applying_does_not_block_on_a_snapshot() {
         live.disk.wait_written().await.unwrap();
     };
     tokio::time::timeout(std::time::Duration::from_secs(60), applied).await.expect("applying blocked on the snapshot");
+
     drop(slow);
     let snapshot = snapshot.await.unwrap().unwrap();
     assert_eq!(snapshot.meta.last_log_id, live.progress.applied, "the snapshot holds more than its metadata says");
@@ -157,8 +166,10 @@ async fn a_snapshot_replaces_another_state() {
     source.apply(0..120).await;
     let snapshot = source.disk.snapshot().await.unwrap();
     source.apply(120..130).await;
+
     let mut target = Fixture::at(two.path());
     target.apply(0..7).await;
+
     // Copy it into the target's directory, as receiving does.
     let tree: Arc<dyn Tree> = Arc::new(RealTree::open(two.path()).unwrap());
     let received = SnapshotDir::new(tree, "snapshots/received".into());
@@ -167,12 +178,15 @@ async fn a_snapshot_replaces_another_state() {
         snapshot.directory.open().unwrap().open(&name).unwrap().read_at(&mut bytes, 0).unwrap();
         received.open().unwrap().create(&name).unwrap().write_at(&bytes, 0).unwrap();
     }
+
     let (loaded, current) = target.disk.install(received).await.unwrap();
     assert_eq!(loaded.progress.applied, Some(LogId::new(2.into(), 119)));
     assert_eq!(current.meta.last_log_id, snapshot.meta.last_log_id);
+
     target.state = loaded.state;
     target.apply(120..130).await;
     assert_eq!(observable_state(&target.state), observable_state(&source.state));
+
     let state = observable_state(&target.state);
     drop(current);
     target.close();
@@ -190,10 +204,12 @@ async fn detects_a_corrupt_snapshot() {
     live.apply(0..120).await;
     let snapshot = live.disk.snapshot().await.unwrap().directory;
     live.directory.verify(&snapshot).unwrap();
+
     let at = directory.path().join(snapshot.name());
     let tables = || std::fs::read_dir(&at).unwrap().map(|file| file.unwrap().path());
     let tables: Vec<_> = tables().filter(|path| path.extension().is_some_and(|end| end == "sst")).collect();
     assert!(!tables.is_empty());
+
     for table in tables {
         let original = std::fs::read(&table).unwrap();
         // Break the hard link to the live database.
@@ -202,6 +218,7 @@ async fn detects_a_corrupt_snapshot() {
         corrupt[original.len() / 4] ^= 0x10;
         std::fs::write(&table, corrupt).unwrap();
         live.directory.verify(&snapshot).unwrap_err();
+
         std::fs::write(&table, original).unwrap();
         live.directory.verify(&snapshot).unwrap();
     }

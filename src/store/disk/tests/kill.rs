@@ -206,16 +206,20 @@ fn report_durable(entry: u64) {
 #[tokio::test]
 async fn crashing_child() {
     let (Ok(directory), Ok(at)) = (std::env::var(DIRECTORY_ENV), std::env::var(CRASH_AT_ENV)) else { return };
+
     let directory = Path::new(&directory);
     let crash_point = CrashPoint(Arc::new(AtomicU64::new(at.parse().unwrap())));
     let tree = CrashingTree(RealTree::open(directory).unwrap(), crash_point.clone());
     let mut opened = Fixture::on(Arc::new(tree), Arc::new(CrashingRocks(Rocks::new(directory), crash_point)));
+
     if std::env::var(INSTALLS_ENV).is_ok() {
         opened.apply(OLD + 1..OLD + 6).await;
+
         let arrived = opened.directory.finish_incoming().unwrap();
         opened.directory.verify(&arrived).unwrap();
         let (loaded, _current) = opened.disk.install(arrived).await.unwrap();
         report_durable(INSTALLED);
+
         opened.state = loaded.state;
         opened.progress = loaded.progress;
         opened.apply(INSTALLED + 1..INSTALLED + 20).await;
@@ -229,6 +233,7 @@ async fn crashing_child() {
             report_durable(round * 20 + 19);
         }
     }
+
     opened.close();
 }
 
@@ -240,41 +245,48 @@ fn crash_at_every_operation(name: &str, installs: bool, prepare: impl Fn(&Path))
             Some(observable_state(state))
         })
         .collect();
+
     let mut at = 0;
     let mut ahead = 0;
     loop {
         at += 1;
         assert!(at < 1_000, "{name}: the child never ran to completion");
+
         let directory = tempfile::tempdir().unwrap();
         prepare(directory.path());
+
         let mut child = Command::new(std::env::current_exe().unwrap());
         child.args(["--exact", "disk::tests::kill::crashing_child", "--nocapture"]);
         child.env(DIRECTORY_ENV, directory.path()).env(CRASH_AT_ENV, at.to_string()).stderr(Stdio::null());
         if installs {
             child.env(INSTALLS_ENV, "1");
         }
+
         let output = child.output().unwrap();
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let durable = stdout.lines().filter_map(|line| line.strip_prefix("kept ")?.parse::<u64>().ok()).max();
         let durable = durable.or(installs.then_some(OLD));
 
-        let found = Fixture::at(directory.path());
-        let entry = found.progress.applied.map(|id| id.index());
+        let recovered = Fixture::at(directory.path());
+        let entry = recovered.progress.applied.map(|id| id.index());
         assert!(entry >= durable, "{name}, operation {at}: {entry:?} where {durable:?} was kept\n{stdout}");
         if let Some(entry) = entry {
             assert!(!installs || entry <= OLD + 5 || entry >= INSTALLED, "{name}, operation {at}: at {entry}");
             assert_eq!(
-                observable_state(&found.state),
+                observable_state(&recovered.state),
                 states[entry as usize],
                 "{name}, operation {at}: at entry {entry}"
             );
         }
+
         ahead += u64::from(entry > durable);
-        found.close();
+        recovered.close();
+
         if output.status.success() {
             break;
         }
     }
+
     println!("{name}: crashed at each of {} operations; {ahead} times more was durable than reported", at - 1);
     assert!(at > 20);
 }
@@ -291,10 +303,12 @@ async fn crash_during_install_leaves_the_old_or_the_new_state() {
     let mut opened = Fixture::at(old.path());
     opened.apply(0..OLD + 1).await;
     opened.close();
+
     let mut opened = Fixture::at(new.path());
     opened.apply(0..INSTALLED + 1).await;
     let snapshot = opened.disk.snapshot().await.unwrap();
     let sent = new.path().join(snapshot.directory.name());
+
     let copy = |from: &Path, to: &Path| {
         std::fs::create_dir_all(to).unwrap();
         for file in std::fs::read_dir(from).unwrap() {
@@ -302,10 +316,12 @@ async fn crash_during_install_leaves_the_old_or_the_new_state() {
             std::fs::copy(file.path(), to.join(file.file_name())).unwrap();
         }
     };
+
     crash_at_every_operation("installs", true, |to| {
         copy(&old.path().join("state"), &to.join("state"));
         copy(&sent, &to.join("incoming"));
     });
+
     drop(snapshot);
     opened.close();
 }

@@ -51,6 +51,7 @@ impl Model {
     pub(crate) fn states_during(&self, step: &Step) -> Vec<Self> {
         let mut state = self.clone();
         let mut states = Vec::new();
+
         match step {
             Step::Append(entries) => {
                 for entry in entries {
@@ -72,6 +73,7 @@ impl Model {
                 state.last = state.last.filter(|last| last.index() > upto.index()).or(Some(*upto));
             }
         }
+
         states.push(state);
         states
     }
@@ -82,6 +84,7 @@ pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>
     let mut rng = Rng(seed);
     let mut model = from.clone();
     let mut term = from.vote.map_or(1, |vote| vote.leader_id.term() + 100);
+
     (0..batches)
         .map(|_| {
             (0..1 + rng.below(4))
@@ -120,6 +123,7 @@ pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>
                             )
                         }
                     };
+
                     model = model.states_during(&step).pop().unwrap();
                     step
                 })
@@ -167,19 +171,23 @@ fn run(files: &FaultyFiles, from: &Model, batches: &[Vec<Step>]) -> (Model, Vec<
     let Ok(mut opened) = open(files) else {
         return (acknowledged.clone(), vec![acknowledged]);
     };
+
     for batch in batches {
         let mut candidates = vec![acknowledged.clone()];
         for step in batch {
             let now = candidates[candidates.len() - 1].clone();
             candidates.extend(now.states_during(step));
         }
+
         let appender = &mut opened.appender;
         let written = batch.iter().try_for_each(|step| stage(appender, step)).and_then(|()| appender.flush());
         if written.is_err() {
             return (acknowledged, candidates);
         }
+
         acknowledged = candidates.pop().unwrap();
     }
+
     let OpenLog { appender, .. } = opened;
     let _ = appender.close();
     (acknowledged.clone(), vec![acknowledged])
@@ -195,23 +203,26 @@ fn check(files: &FaultyFiles, candidates: &[Model], rng: &mut Rng, context: &str
         let loss = [Loss::All, Loss::Nothing, Loss::Torn][rng.below(3) as usize];
         files = files.after_crash(loss, rng);
     }
+
     let opened = open(&files).unwrap_or_else(|error| panic!("{context}: {error}"));
-    let found = read_model(&opened);
-    assert!(candidates.contains(&found), "{context}: found {found:?}\nmay be {candidates:?}");
+    let recovered = read_model(&opened);
+    assert!(candidates.contains(&recovered), "{context}: found {recovered:?}\nmay be {candidates:?}");
     drop(opened);
+
     // Recovered data must be durable, even if the next crash loses all unsynced data.
     let files = files.after_crash(Loss::All, rng);
     let again = open(&files).unwrap_or_else(|error| panic!("{context}: again: {error}"));
-    assert_eq!(read_model(&again), found, "{context}: again");
+    assert_eq!(read_model(&again), recovered, "{context}: again");
     drop(again);
+
     // The log accepts further appends.
     let more: Vec<Vec<Step>> = vec![vec![Step::Append(
         (0..3)
-            .map(|n| Entry::new_normal(id(1 << 20, found.next_index() + n), Command(vec![n as u8; 3000].into())))
+            .map(|n| Entry::new_normal(id(1 << 20, recovered.next_index() + n), Command(vec![n as u8; 3000].into())))
             .collect(),
     )]];
-    let (after, _) = run(&files, &found, &more);
-    assert_eq!(after.entries.len(), found.entries.len() + 3, "{context}: appending");
+    let (after, _) = run(&files, &recovered, &more);
+    assert_eq!(after.entries.len(), recovered.entries.len() + 3, "{context}: appending");
     assert_eq!(read_model(&open(&files).unwrap()), after, "{context}: after appending");
 }
 
@@ -221,10 +232,12 @@ fn fail_at_each_operation(seed: u64, batches: usize, samples: u64, fault: Fault)
     run(&baseline, &Model::default(), &work);
     let operations = baseline.operations();
     assert!(operations > batches as u64);
+
     for at in 1..=operations {
         let files = FaultyFiles::default();
         files.fail(at, fault);
         let (_, candidates) = run(&files, &Model::default(), &work);
+
         for sample in 0..samples {
             let mut rng = Rng(seed ^ at << 20 ^ sample << 40);
             let loss = if sample == 0 {
@@ -234,10 +247,12 @@ fn fail_at_each_operation(seed: u64, batches: usize, samples: u64, fault: Fault)
             } else {
                 Loss::Torn
             };
-            let found = files.after_crash(loss, &mut rng);
-            check(&found, &candidates, &mut rng, &format!("seed {seed}, operation {at}, sample {sample}, {loss:?}"));
+
+            let crashed = files.after_crash(loss, &mut rng);
+            check(&crashed, &candidates, &mut rng, &format!("seed {seed}, operation {at}, sample {sample}, {loss:?}"));
         }
     }
+
     println!("seed {seed}: {operations} operations, {} recoveries", operations * samples);
 }
 
@@ -285,6 +300,7 @@ fn encrypted_entries_appear_in_no_file() {
         let has_secret = |bytes: &[u8]| bytes.windows(SECRET.len()).any(|part| part == SECRET);
         let is_secret = |entry: &&Entry| matches!(&entry.payload, Normal(command) if has_secret(&command.0));
         encrypted += model.entries.iter().filter(is_secret).count();
+
         for name in files.list().unwrap() {
             let file = files.open(&name).unwrap();
             let mut bytes = vec![0; file.size().unwrap() as usize];
@@ -294,6 +310,7 @@ fn encrypted_entries_appear_in_no_file() {
             assert!(!has_secret(&bytes) && !has_secret(&parts), "seed {seed}: {name}");
         }
     }
+
     assert!(encrypted > 0);
 }
 
@@ -303,6 +320,7 @@ fn renewed_log_deletes_old_files_once_purged() {
     let mut opened = open(&files).unwrap();
     let log = &mut opened.appender;
     let mut next = 0;
+
     let mut append = |log: &mut Appender, count: u64| {
         for _ in 0..count {
             log.append(&Entry::new_normal(id(1, next), Command(vec![3; 9000].into()))).unwrap();
@@ -310,22 +328,27 @@ fn renewed_log_deletes_old_files_once_purged() {
             next += 1;
         }
     };
+
     append(log, 20);
     let before = files.list().unwrap();
+
     log.renew().unwrap();
     let old_files = opened.log.old_files();
     assert!(old_files >= 4, "{old_files} of {before:?}");
+
     append(log, 5);
     log.purge(id(1, 18)).unwrap();
     log.flush().unwrap();
     log.remove_old_files().unwrap();
     assert!((1..=2).contains(&opened.log.old_files()), "expected the file of entry 19, and at most one prepared file");
+
     log.purge(id(1, 19)).unwrap();
     log.flush().unwrap();
     log.remove_old_files().unwrap();
     let now = files.list().unwrap();
     assert_eq!(opened.log.old_files(), 0, "{before:?}, then {now:?}");
     assert!(before.iter().all(|name| name == "manifest" || !now.contains(name)), "{before:?}, then {now:?}");
+
     append(log, 20);
     assert_eq!(opened.log.range(0, u64::MAX, usize::MAX).unwrap().len(), 25);
 }
@@ -348,6 +371,7 @@ fn detects_bit_flips_in_live_data() {
             }
         }
     }
+
     println!("{rejected} rejections");
     assert!(rejected > 100, "{rejected}");
 }
@@ -360,12 +384,14 @@ fn detects_truncated_zeroed_and_missing_files() {
         let mut rejected = 0;
         for name in files.list().unwrap() {
             let size = files.open(&name).unwrap().size().unwrap();
+
             for _ in 0..10 {
                 let copy = files.after_crash(Loss::Nothing, &mut rng);
                 let keep = rng.below(size) as usize;
                 copy.corrupt(&name, |bytes| bytes.truncate(keep));
                 rejected += u32::from(rejected_or_intact(&copy, &model, &format!("{name} of {keep} bytes")));
             }
+
             for block in 0..size / 4096 {
                 let copy = files.after_crash(Loss::Nothing, &mut rng);
                 let at = block as usize * 4096;
@@ -373,12 +399,14 @@ fn detects_truncated_zeroed_and_missing_files() {
                 rejected +=
                     u32::from(rejected_or_intact(&copy, &model, &format!("seed {seed}: {name} zeroed at {at}")));
             }
+
             let copy = files.after_crash(Loss::Nothing, &mut rng);
             copy.remove(&name).unwrap();
             let missing = rejected_or_intact(&copy, &model, &format!("seed {seed}: no {name}"));
             assert!(missing || name != "manifest", "{name}");
             rejected += u32::from(missing);
         }
+
         assert!(rejected > 10, "{rejected}");
     }
 }
@@ -389,6 +417,7 @@ fn recovery_makes_unsynced_tail_durable() {
     let files = FaultyFiles::default();
     let work = workload(3, &Model::default(), 5);
     let (model, _) = run(&files, &Model::default(), &work);
+
     let mut opened = open(&files).unwrap();
     let entry = Entry::new_normal(id(99, model.next_index()), Command(vec![1; 5000].into()));
     // Operation 1 is the write, operation 2 the sync.
@@ -396,14 +425,16 @@ fn recovery_makes_unsynced_tail_durable() {
     opened.appender.append(&entry).unwrap();
     assert!(opened.appender.flush().is_err());
     drop(opened);
+
     let mut rng = Rng(1);
-    let found = files.after_crash(Loss::Nothing, &mut rng);
-    let opened = open(&found).unwrap();
+    let crashed = files.after_crash(Loss::Nothing, &mut rng);
+    let opened = open(&crashed).unwrap();
     let seen = read_model(&opened);
     assert_eq!(seen.entries.last(), Some(&entry), "the page cache holds it");
     drop(opened);
-    let found = found.after_crash(Loss::All, &mut rng);
-    assert_eq!(read_model(&open(&found).unwrap()), seen);
+
+    let crashed = crashed.after_crash(Loss::All, &mut rng);
+    assert_eq!(read_model(&open(&crashed).unwrap()), seen);
 }
 
 #[test]
@@ -414,23 +445,27 @@ fn two_torn_groups_are_never_read_as_one() {
         let mut rng = Rng(seed);
         let mut files = FaultyFiles::default();
         let (_, _) = run(&files, &Model::default(), &[]);
+
         let mut written = Vec::new();
         for fill in 1..=3 {
             let mut opened = open(&files).unwrap();
-            if let Some(found) = read_model(&opened).entries.first() {
-                assert!(written.contains(found), "seed {seed}: {:?}", found.payload);
+            if let Some(recovered) = read_model(&opened).entries.first() {
+                assert!(written.contains(recovered), "seed {seed}: {:?}", recovered.payload);
                 break;
             }
+
             written.push(entry(fill));
             opened.appender.append(&entry(fill)).unwrap();
+
             // The write is done, the sync is not.
             files.fail(2, Fault::Crash);
             assert!(opened.appender.flush().is_err());
             drop(opened);
             files = files.after_crash(Loss::Torn, &mut rng);
         }
+
         let opened = open(&files).unwrap();
-        assert!(read_model(&opened).entries.iter().all(|found| written.contains(found)), "seed {seed}");
+        assert!(read_model(&opened).entries.iter().all(|recovered| written.contains(recovered)), "seed {seed}");
     }
 }
 
@@ -487,6 +522,7 @@ fn full_disk_fails_the_log_only_if_still_full_when_a_segment_is_needed() {
         let mut opened = OpenLog::open(disk.clone(), "test", 1, options()).unwrap();
         let entries: Vec<Entry> =
             (0..40).map(|index| Entry::new_normal(id(1, index), Command(vec![7; 3000].into()))).collect();
+
         let written = entries.iter().try_for_each(|entry| {
             opened.appender.append(entry)?;
             opened.appender.flush()?;
@@ -495,6 +531,7 @@ fn full_disk_fails_the_log_only_if_still_full_when_a_segment_is_needed() {
             io::Result::Ok(())
         });
         assert!(disk.rejected.load(Ordering::Relaxed) > 0);
+
         if freed {
             written.unwrap();
             drop(opened);

@@ -44,15 +44,18 @@ fn writes_until_killed() {
     let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
         return;
     };
+
     println!("{OPENING}");
     let mut opened = open(Path::new(&directory));
     let batches = work(round.parse().unwrap(), &read_model(&opened));
+
     println!("{WRITING}");
     for batch in batches {
         batch.iter().for_each(|step| stage(&mut opened.appender, step).unwrap());
         opened.appender.flush().unwrap();
         println!("{SYNCED}");
     }
+
     opened.appender.close().unwrap();
 }
 
@@ -62,9 +65,11 @@ fn synced_batches_survive_sigkill() {
     let directory = tempfile::tempdir().unwrap();
     let deadline = Instant::now() + Duration::from_secs(seconds);
     let mut rng = Rng(seconds);
+
     let mut model = read_model(&open(directory.path()));
     let mut round = 0u64;
     let mut synced = 0;
+
     while round < MIN_ROUNDS || Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
@@ -76,6 +81,7 @@ fn synced_batches_survive_sigkill() {
             .spawn()
             .unwrap();
         let mut out = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
+
         // The delay counts from the child's progress, because a busy machine can take longer than that to start it.
         let (awaited, max_delay_micros) = match round % 4 {
             0 => (OPENING, 3_000),
@@ -84,10 +90,12 @@ fn synced_batches_survive_sigkill() {
         };
         assert!(out.any(|line| line.ends_with(awaited)), "round {round}: the writer exited before {awaited:?}");
         std::thread::sleep(Duration::from_micros(rng.below(max_delay_micros)));
+
         child.kill().unwrap();
         let status = child.wait().unwrap();
         assert!(status.success() || status.signal() == Some(SIGKILL), "round {round}: the writer failed: {status}");
         let lines = usize::from(awaited == SYNCED) + out.filter(|line| line.ends_with(SYNCED)).count();
+
         // Expect that many batches, and possibly part of the next one.
         let mut candidates = vec![model.clone()];
         for (n, batch) in work(round, &model).iter().enumerate().take(lines + 1) {
@@ -101,10 +109,16 @@ fn synced_batches_survive_sigkill() {
                 candidates.drain(..candidates.len() - 1);
             }
         }
-        let found = read_model(&open(directory.path()));
-        assert!(candidates.contains(&found), "round {round}, {lines} batches: found {found:?}\nmay be {candidates:?}");
-        model = found;
+
+        let recovered = read_model(&open(directory.path()));
+        assert!(
+            candidates.contains(&recovered),
+            "round {round}, {lines} batches: found {recovered:?}\nmay be {candidates:?}"
+        );
+
+        model = recovered;
         synced += lines;
     }
+
     println!("{round} kills, {synced} synced batches");
 }

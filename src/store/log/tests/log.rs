@@ -108,6 +108,7 @@ async fn lagging_reader_gets_bounded_batches_from_disk() {
     for entry in &entries {
         log.append(vec![entry.clone()]).await;
     }
+
     let mut reader = log.storage.get_log_reader().await;
     let mut next = 0;
     while next < 20 {
@@ -162,6 +163,7 @@ proptest! {
             let mut log = Log::open(directory.path(), 4000);
             let mut model: Vec<Entry> = Vec::new();
             let mut purged: Option<LogId> = None;
+
             for (term, step) in steps.into_iter().enumerate() {
                 let next = model.last().map(|e| e.log_id()).or(purged).map_or(0, |last| last.index() + 1);
                 match step {
@@ -189,6 +191,7 @@ proptest! {
                         log = Log::open(directory.path(), 4000);
                     }
                 }
+
                 let last = model.last().map(|e| e.log_id()).or(purged);
                 assert_eq!(log.bounds().await, (purged, last));
                 assert_eq!(log.read(0, u64::MAX).await, model);

@@ -59,12 +59,14 @@ fn a_cluster_is_initialized_only_when_all_others_are_empty() {
     assert_eq!(decide(responses([(2, empty()), (3, empty())])), Ok(Start::Initialize));
     assert!(decide(responses([(2, empty()), (3, None)])).is_err());
     assert!(decide(responses([(2, None), (3, None)])).is_err());
+
     // Only one member initializes the cluster, so that there is one lineage.
     let second = super::decide(2, &Ok(()), &responses([(1, empty()), (3, empty())]), None);
     let others = BTreeMap::from([1, 3].map(|id| (id, Member { name: format!("m{id}"), ..Member::default() })));
     assert_eq!(waiting_message(second.unwrap_err(), &others, Vec::new()), "master m1 will form the cluster");
     assert_eq!(waiting_message("a".to_owned(), &others, vec!["m3: b".to_owned()]), "a; m3: b");
     assert!(own_lineage(lineage::INITIAL) != lineage::INITIAL && own_lineage(7) == 7);
+
     // A member that joined later has a different member list than the initial members.
     assert!(super::decide(1, &may_not_form(), &responses([(2, empty()), (3, empty())]), None).is_err());
 }
@@ -89,11 +91,14 @@ fn peers_file_adds_peers_and_prevents_forming_again() {
     assert_eq!(founder(None).may_form(), Ok(()));
     let mut info = founder(Some((&[1, 4, 5], 7)));
     assert!(info.others(1).keys().eq([2, 3, 4, 5].iter()));
+
     let all_empty = responses([(2, empty()), (3, empty()), (4, empty()), (5, empty())]);
     assert!(!info.discard_stale_peers(&all_empty));
     assert!(decide(1, &info.may_form(), &all_empty, None).unwrap_err().contains("FILE"));
+
     // Without any peers it does not form a cluster either.
     assert!(decide(1, &info.may_form(), &responses([]), None).unwrap_err().contains("restore a backup"));
+
     // The replaced masters are gone; their replacements have the data.
     let now = members(9, &[1, 4, 5], &[], &[]);
     let of = |id: u64| (id, at(20, 5, 4, &now).map(|info| PeerIdentity { lineage: 7, ..info }));
@@ -125,9 +130,11 @@ fn peers_file_from_before_restore_is_ignored() {
         quorum_since: None,
         is_other_member: false,
     });
+
     // Member 4 is permanently unreachable, and not in the restored cluster.
     assert!(info.discard_stale_peers(&responses([(2, forming.clone()), (3, empty()), (4, None)])));
     assert!(info.others(1).keys().eq([2, 3].iter()));
+
     let all = responses([(2, forming), (3, empty())]);
     assert!(!info.discard_stale_peers(&all));
     assert_eq!(decide(1, &info.may_form(), &all, None), Ok(Start::Join(None)));
@@ -148,14 +155,17 @@ fn a_wiped_member_waits_for_enough_voters_of_the_newest_membership() {
     let responses_from = |at_three: &[u64]| {
         responses((2..=5).map(|id| (id, at_three.contains(&id).then(|| at(9, 5, 1, &three)).flatten())))
     };
+
     // With three voters both others are needed, because the newest entry may be on either one only.
     assert!(!decide(responses_from(&[2])));
     assert!(!decide(responses([(2, at(9, 5, 1, &three)), (3, empty())])));
     assert!(decide(responses_from(&[2, 3])));
+
     // One peer knows that there are five voters now, so three of the other four are needed.
     let five = members(7, &[1, 2, 3, 4, 5], &[], &[]);
     assert!(!decide(responses([(2, at(9, 5, 1, &three)), (3, at(9, 5, 1, &five)), (4, None), (5, None)])));
     assert!(decide(responses([(2, at(9, 5, 1, &three)), (3, at(9, 5, 1, &five)), (4, at(9, 5, 1, &five)), (5, None)])));
+
     // A joint membership needs enough voters of both configurations.
     let joint = members(8, &[1, 2, 3], &[1, 4, 5], &[]);
     assert!(!decide(responses([

@@ -70,16 +70,20 @@ impl Core {
     async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome> {
         let start = Instant::now();
         let mut awaited_successor = if let MemberChange::Transfer { to } = change { *to } else { None };
+
         loop {
             let guard = timeout(LOCK_TIMEOUT, self.membership_lock.lock()).await;
             let guard = guard.map_err(|_| ChangeError::NotYet("another membership change is in progress".into()))?;
+
             let raft = self.leading_raft()?;
             self.finish_joint(&raft).await?;
             let (roster, membership_id) = self.roster(&raft, start.elapsed()).await?;
+
             // A member that responded earlier may have failed since. Only responses to later heartbeats count, so give
             // every member time for one.
             let is_current = roster.all_responsive()
                 || start.elapsed() >= Timing::from_profile(self.config.profile).unresponsive_after();
+
             match plan(&roster, change) {
                 _ if !is_current => {}
                 Ok(plan) => {
@@ -89,6 +93,7 @@ impl Core {
                         self.wait_until_ready_to_lead(&raft, successor, &roster).await?;
                         continue;
                     }
+
                     match self.check_can_vote(&raft, &plan.steps, &roster).await {
                         Ok(()) => return self.execute_plan(&raft, change, plan, membership_id).await,
                         Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
@@ -102,6 +107,7 @@ impl Core {
                 }
                 Err(PlanError::Lagging(_)) => {}
             }
+
             drop(guard);
             rt::sleep(POLL_INTERVAL).await;
         }
@@ -127,6 +133,7 @@ impl Core {
         let (Some(matched), Some(heartbeats)) = (&metrics.replication, &metrics.heartbeat) else {
             return Err(ChangeError::NotLeader { leader: None });
         };
+
         let unresponsive_after = Timing::from_profile(self.config.profile).unresponsive_after().min(max_age);
         let mut members = BTreeMap::new();
         for (id, member) in membership.nodes() {
@@ -136,6 +143,7 @@ impl Core {
             let status = MemberStatus { member: member.clone(), is_responsive: responsive || *id == me, lag };
             members.insert(*id, status);
         }
+
         let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
         let view = self.published.view();
         let tiebreakers = members.keys().copied().filter(|id| is_tiebreaker(&view, *id)).collect();
@@ -180,12 +188,14 @@ impl Core {
         mut membership_id: Option<LogId>,
     ) -> Result<ChangeOutcome> {
         let already = plan.steps.is_empty();
+
         // Before the record is written: a refused change must leave no trace.
         for step in &plan.steps {
             if let Step::UpdateMember { id, to, verify: true } = step {
                 self.check_reachable(*id, to).await?;
             }
         }
+
         for step in plan.steps {
             tracing::info!(?step, "changing the membership");
             if let Step::TransferLeadership(successor) = step {
@@ -194,10 +204,12 @@ impl Core {
                     let advice = if member == successor { plan.advice } else { String::new() };
                     return Ok(ChangeOutcome { member, already, advice });
                 }
+
                 self.transfer_leadership(raft, successor).await;
                 let leader = self.raft_state.borrow().leader.filter(|leader| *leader != self.config.member);
                 return Err(ChangeError::NotLeader { leader });
             }
+
             let drained = matches!(step, Step::Drain(_));
             membership_id = self.execute_step(raft, step, membership_id).await?;
             if drained {
@@ -206,6 +218,7 @@ impl Core {
                 self::plan(&roster, change).map_err(retry_later)?;
             }
         }
+
         Ok(ChangeOutcome { member: plan.member, already, advice: plan.advice })
     }
 
@@ -237,6 +250,7 @@ impl Core {
                 (ChangeMembers::Batch(both), retain)
             }
         };
+
         apply(raft, change, retain, membership_id).await
     }
 
@@ -247,15 +261,18 @@ impl Core {
         if configs.len() < 2 {
             return Ok(());
         }
+
         if !configs.last().is_some_and(|next| next.contains(&self.config.member)) {
             // This member is leaving, so a remaining voter must take over first.
             let (roster, _) = self.roster(raft, Duration::MAX).await?;
             let Some(successor) = roster.best_successor(self.config.member) else {
                 return Err(ChangeError::NotYet("no remaining voter is responding".into()));
             };
+
             self.transfer_leadership(raft, successor).await;
             return Err(ChangeError::NotLeader { leader: Some(successor) });
         }
+
         tracing::info!("finishing a membership change that another leader started");
         apply(raft, ChangeMembers::AddVoterIds(Default::default()), true, *membership.log_id()).await.map(drop)
     }
@@ -264,6 +281,7 @@ impl Core {
         let Some(term) = self.leadership.borrow().leading else {
             return Err(ChangeError::NotLeader { leader: None });
         };
+
         let before = record::records(&self.published.view()).get(&record.id).map(|(_, revision)| *revision);
         let txn = record::write(record, before, term).map_err(|error| ChangeError::Refused(error.to_string()))?;
         match self.propose(txn).await.map_err(from_store_error)? {
@@ -366,6 +384,7 @@ async fn apply(
         Precondition::LastMembershipLogId { last_membership_log_id: membership_id };
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let result = timeout_at(deadline, raft.change_membership_if(change, retain, [unchanged])).await;
+
     match result {
         Ok(Ok(written)) => Ok(Some(written.log_id)),
         Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward)))) => {

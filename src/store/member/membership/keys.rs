@@ -53,16 +53,20 @@ mod tests {
             state.apply(1, &write(&record, before, 1).unwrap());
             state.view()
         };
+
         save(3, "", DesiredRole::Gone);
         let view = save(4, "a", DesiredRole::Voter);
         assert_eq!((last_member_id(&view), was_removed(&view, "a", 0)), (4, false));
         assert!(!was_removed(&view, "", 0) && !was_removed(&view, "b", 0));
+
         let view = save(4, "a", DesiredRole::Gone);
         assert!(was_removed(&view, "a", 0) && was_removed(&view, "a", 3));
         // The host joins with another token, which was bound when 4 was the highest ID.
         assert!(!was_removed(&view, "a", 4));
+
         let view = save(5, "a", DesiredRole::Learner);
         assert!(!was_removed(&view, "a", 0) && !was_removed(&view, "a", 4));
+
         let view = save(5, "a", DesiredRole::Gone);
         assert!(was_removed(&view, "a", 4));
     }

@@ -114,6 +114,7 @@ pub(crate) fn plan_reconcile(roster: &Roster) -> Vec<Step> {
             DesiredRole::Voter | DesiredRole::Learner => {}
         }
     }
+
     Vec::new()
 }
 
@@ -178,6 +179,7 @@ impl Roster {
         let unresponsive: Vec<u64> = voters.iter().copied().filter(|id| !self.is_responsive(*id)).collect();
         let responsive = voters.len() - unresponsive.len();
         let needed = voters.len() / 2 + 1;
+
         if voters.is_empty() {
             return reject(format!("{action} would leave no voter"));
         }
@@ -188,6 +190,7 @@ impl Roster {
                 self.names(unresponsive)
             ));
         }
+
         Ok(())
     }
 
@@ -248,6 +251,7 @@ impl Roster {
         if name.is_empty() || address.is_empty() {
             return reject("a master needs a name and an address");
         }
+
         // The same host retries.
         for (id, status) in &self.members {
             let same_host = self.records.get(id).is_some_and(|(record, _)| !key.is_empty() && record.key == key);
@@ -255,6 +259,7 @@ impl Roster {
                 return Ok(Plan { member: *id, steps: Vec::new(), advice: String::new() });
             }
         }
+
         if let Some(old) = replaces {
             self.status(old)?;
         }
@@ -268,12 +273,14 @@ impl Roster {
                 return reject(format!("{address} is the address of master {:?} (id {id})", status.member.name));
             }
         }
+
         if voter && replaces.is_none_or(|old| !self.voters.contains(&old)) && self.voters.len() >= MAX_VOTERS {
             return reject(format!(
                 "there are {} voters, and the maximum is {MAX_VOTERS}; add it as a learner",
                 self.voters.len()
             ));
         }
+
         // The same host retries after its record was written but before it was added.
         let recorded = |record: &&Record| {
             record.key == key && record.wants != DesiredRole::Gone && !self.members.contains_key(&record.id)
@@ -281,16 +288,19 @@ impl Roster {
         let known = self.records.values().map(|(record, _)| record).filter(|_| !key.is_empty()).find(recorded);
         let next = || self.records.keys().chain(self.members.keys()).max().map_or(1, |highest| highest + 1);
         let id = known.map_or_else(next, |record| record.id);
+
         let wants = if voter { DesiredRole::Voter } else { DesiredRole::Learner };
         let name = name.to_owned();
         let address = address.to_owned();
         let member = Member { name: name.clone(), address: address.clone() };
         let record = Record { id, name, address, wants, replaces, key: key.to_owned() };
         let write = (known != Some(&record)).then_some(Step::WriteRecord(record));
+
         // A founding member has no record. Without one, its name would count as removed if this replacement is abandoned.
         let same_name = replaces.filter(|old| !self.records.contains_key(old) && self.name(*old) == member.name);
         let role = |old: u64| if self.voters.contains(&old) { DesiredRole::Voter } else { DesiredRole::Learner };
         let same_name = same_name.map(|old| self.record(old, role(old))).transpose()?.map(Step::WriteRecord);
+
         let steps = same_name.into_iter().chain(write).chain([Step::AddLearner(id, member)]).collect();
         Ok(Plan { member: id, steps, advice: String::new() })
     }
@@ -315,6 +325,7 @@ impl Roster {
         if self.voters.contains(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
+
         if self.voters.len() >= MAX_VOTERS {
             return reject(format!(
                 "there are {} voters, and the maximum is {MAX_VOTERS}; demote or remove one first",
@@ -324,10 +335,12 @@ impl Roster {
         if !force {
             self.check_caught_up(id)?;
         }
+
         let mut voters = self.voters.clone();
         voters.insert(id);
         self.check_quorum(&self.voters, &format!("promoting {name}"))?;
         self.check_quorum(&voters, &format!("promoting {name}"))?;
+
         let mut steps: Vec<Step> = self.record_step(id, DesiredRole::Voter)?.into_iter().collect();
         steps.push(Step::ChangeVoters { add: BTreeSet::from([id]), remove: BTreeSet::new(), retain: true });
         Ok(Plan { member: id, steps, advice: self.advice(voters.len()) })
@@ -352,6 +365,7 @@ impl Roster {
         if gone && !self.members.contains_key(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
+
         let action = format!("removing {}", self.status(id)?.member.name);
         let mut steps: Vec<Step> =
             self.record_step(id, DesiredRole::Gone)?.into_iter().chain(self.drain_step(id)).collect();
@@ -359,10 +373,12 @@ impl Roster {
             steps.push(Step::RemoveLearner(id));
             return Ok(Plan { member: id, steps, advice: String::new() });
         }
+
         let mut voters = self.voters.clone();
         voters.remove(&id);
         self.check_quorum(&voters, &action)?;
         self.check_quorum(&self.voters, &action)?;
+
         steps.push(Step::ChangeVoters { add: BTreeSet::new(), remove: BTreeSet::from([id]), retain: false });
         Ok(Plan { member: id, steps: self.transfer_if_leader(id, &action, steps)?, advice: self.advice(voters.len()) })
     }
@@ -374,6 +390,7 @@ impl Roster {
             let steps = if self.members.contains_key(&old) { vec![Step::RemoveLearner(old)] } else { Vec::new() };
             return Ok(Plan { member: new, steps, advice: String::new() });
         }
+
         let action = format!("replacing {} by {}", self.status(old)?.member.name, self.status(new)?.member.name);
         if old == new {
             return reject(format!("{action}: name two different masters"));
@@ -381,11 +398,14 @@ impl Roster {
         if self.voters.contains(&new) {
             return reject(format!("{action}: the new one votes already; remove the old one"));
         }
+
         self.check_caught_up(new)?;
+
         // The next leader must know which member is being replaced.
         let record = Record { replaces: Some(old), ..self.record(new, DesiredRole::Voter)? };
         let known = self.records.get(&new).is_some_and(|(known, _)| *known == record);
         let mut steps = if known { Vec::new() } else { vec![Step::WriteRecord(record)] };
+
         let mut voters = self.voters.clone();
         let was_voter = voters.remove(&old);
         if !was_voter && voters.len() >= MAX_VOTERS {
@@ -394,12 +414,14 @@ impl Roster {
         voters.insert(new);
         self.check_quorum(&voters, &action)?;
         self.check_quorum(&self.voters, &action)?;
+
         steps.extend(self.record_step(old, DesiredRole::Gone)?.into_iter().chain(self.drain_step(old)));
         let remove = if was_voter { BTreeSet::from([old]) } else { BTreeSet::new() };
         steps.push(Step::ChangeVoters { add: BTreeSet::from([new]), remove, retain: false });
         if !was_voter {
             steps.push(Step::RemoveLearner(old));
         }
+
         Ok(Plan {
             member: new,
             steps: self.transfer_if_leader(old, &action, steps)?,
@@ -416,24 +438,29 @@ impl Roster {
         if to.name.is_empty() || to.address.is_empty() {
             return reject("a master needs a name and an address");
         }
+
         let mut others = self.members.iter().filter(|(other, _)| **other != id);
         if let Some((other, _)) =
             others.find(|(_, status)| status.member.name == to.name || status.member.address == to.address)
         {
             return reject(format!("master {:?} (id {other}) has that name or address", self.name(*other)));
         }
+
         if to == *current {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
         }
+
         let record =
             self.record(id, if self.voters.contains(&id) { DesiredRole::Voter } else { DesiredRole::Learner })?;
         let wants = self.records.get(&id).map_or(record.wants, |(record, _)| record.wants);
         let record = Record { name: to.name.clone(), address: to.address.clone(), wants, ..record };
+
         // Only another member can check that the leader is reachable under its new name and address.
         let verify = !force && id != self.leader;
         if let Some(successor) = self.best_successor(id).filter(|_| !force && id == self.leader) {
             return Ok(Plan { member: id, steps: vec![Step::TransferLeadership(successor)], advice: String::new() });
         }
+
         Ok(Plan {
             member: id,
             steps: vec![Step::WriteRecord(record), Step::UpdateMember { id, to, verify }],
@@ -448,6 +475,7 @@ impl Roster {
                 if to == self.leader {
                     return Ok(Plan { member: to, steps: Vec::new(), advice: String::new() });
                 }
+
                 if !self.voters.contains(&to) {
                     return reject(format!("{name} does not vote; `raftsman members promote {name}` first"));
                 }
@@ -459,6 +487,7 @@ impl Roster {
                         "{name} is a tiebreaker and would transfer leadership again; choose another master"
                     ));
                 }
+
                 to
             }
             None => match self.best_successor(self.leader) {
@@ -466,6 +495,7 @@ impl Roster {
                 None => return reject("no other voter is responding to take over"),
             },
         };
+
         let advice = if self.tiebreakers.contains(&successor) {
             format!("{} is a tiebreaker, and leads only until another master can", self.name(successor))
         } else {

@@ -19,6 +19,7 @@ pub(crate) async fn reconcile_members(core: Weak<Core>) {
     else {
         return;
     };
+
     loop {
         let leading = leadership.borrow_and_update().leading.is_some();
         states.borrow_and_update();
@@ -28,6 +29,7 @@ pub(crate) async fn reconcile_members(core: Weak<Core>) {
             Some(core) if leading => reconcile_once(&core).await,
             Some(_) => false,
         };
+
         let changed = async {
             tokio::select! {
                 biased;
@@ -47,6 +49,7 @@ async fn reconcile_once(core: &Core) -> bool {
     // A change is in progress; check again afterwards.
     let Ok(_guard) = core.membership_lock.try_lock() else { return true };
     let Ok(raft) = core.raft().cloned() else { return false };
+
     let reconcile = async {
         core.finish_joint(&raft).await?;
         loop {
@@ -54,6 +57,7 @@ async fn reconcile_once(core: &Core) -> bool {
             let start = Instant::now();
             rt::sleep(Timing::from_profile(core.config.profile).heartbeat_round()).await;
             let (roster, mut membership_id) = core.roster(&raft, start.elapsed()).await?;
+
             let steps = plan_reconcile(&roster);
             if steps.is_empty() {
                 return Ok(has_pending_promotion(&roster));
@@ -61,12 +65,14 @@ async fn reconcile_once(core: &Core) -> bool {
             if core.check_can_vote(&raft, &steps, &roster).await.is_err() {
                 return Ok(true);
             }
+
             for step in steps {
                 tracing::info!(?step, "changing the membership");
                 membership_id = core.execute_step(&raft, step, membership_id).await?;
             }
         }
     };
+
     match reconcile.await {
         Ok(pending) => pending,
         // This also happens to a leader that briefly has not heard from a majority, and no event signals its recovery.

@@ -49,6 +49,7 @@ fn key(id: u64) -> Key {
 /// Returns all records. An unreadable one was written by a newer version; its ID counts as used.
 pub(crate) fn records(view: &View) -> Records {
     let Some(table) = view.table(&resource()) else { return Records::new() };
+
     let read = |object: &Arc<Object>| {
         let id: u64 = object.key.name().parse().ok()?;
         let record = serde_json::from_slice(&object.json()).unwrap_or_else(|_| Record {
@@ -61,6 +62,7 @@ pub(crate) fn records(view: &View) -> Records {
         });
         Some((id, (record, object.revision)))
     };
+
     table.list(None, None).filter_map(read).collect()
 }
 

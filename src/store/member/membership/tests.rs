@@ -114,10 +114,12 @@ fn plans_or_rejects_each_change() {
     let two = roster(&[1, 2], &[], &[]);
     let one = roster(&[1], &[2], &[]);
     let seven = roster(&[1, 2, 3, 4, 5, 6, 7], &[8], &[]);
+
     let remove = |member| MemberChange::Remove { member };
     let demote = |member| MemberChange::Demote { member };
     let replace = |member, with| MemberChange::Replace { member, with };
     let transfer = |to| MemberChange::Transfer { to };
+
     for (roster, change, expected) in [
         (&three, add("m4", "10.0.0.4:6444"), "write 4 Voter learn 4"),
         (&three, add("m3", "10.0.0.9:6444"), "no: there is a master \"m3\" (id 3) already"),
@@ -158,10 +160,10 @@ fn plans_or_rejects_each_change() {
         (&dead, transfer(Some(3)), "no: m3 is not responding"),
         (&one, transfer(None), "no: no other voter is responding"),
     ] {
-        let found = describe_plan(roster, &change);
+        let actual = describe_plan(roster, &change);
         assert!(
-            if expected.is_empty() { found.is_empty() } else { found.starts_with(expected) },
-            "{change:?}: {found}"
+            if expected.is_empty() { actual.is_empty() } else { actual.starts_with(expected) },
+            "{change:?}: {actual}"
         );
     }
 }
@@ -200,16 +202,20 @@ fn ids_are_never_reused_and_add_is_idempotent() {
     assert_eq!(describe_plan(&roster, &add("m4", "10.0.0.4:6444")), "write 10 Voter learn 10");
     assert_eq!(describe_plan(&roster, &MemberChange::Remove { member: 9 }), "");
     assert!(describe_plan(&roster, &promote(9)).starts_with("who: master 9 was removed"));
+
     // The same host retries and gets its ID; another host with that name is rejected.
     let mut roster = self::roster(&[1, 2, 3], &[4], &[]);
     roster.records.extend([record(4, DesiredRole::Voter, None)]);
     let again = plan(&roster, &add("m4", "10.0.0.4:6444")).unwrap();
     assert_eq!((again.member, again.steps), (4, vec![]));
+
     roster.records.get_mut(&4).unwrap().0.key = "other".into();
     assert!(describe_plan(&roster, &add("m4", "10.0.0.4:6444")).starts_with("no: there is a master"));
+
     // The first attempt only wrote the record.
     roster.members.remove(&4);
     assert_eq!(describe_plan(&roster, &add("m4", "10.0.0.4:6444")), "write 5 Voter learn 5");
+
     roster.records.extend([record(4, DesiredRole::Voter, None)]);
     assert_eq!(describe_plan(&roster, &add("m4", "10.0.0.4:6444")), "learn 4");
     assert_eq!(describe_plan(&roster, &add("m4", "10.0.0.9:6444")), "write 4 Voter learn 4");
@@ -218,25 +224,30 @@ fn ids_are_never_reused_and_add_is_idempotent() {
 #[test]
 fn reconcile_finishes_interrupted_changes() {
     let steps = |roster: &Roster| plan_reconcile(roster).iter().map(step).collect::<Vec<_>>().join(" ");
+
     // Removed from the voters, not yet from the members.
     let mut started = roster(&[1, 2, 3], &[4], &[]);
     started.records.extend([record(4, DesiredRole::Gone, None)]);
     assert_eq!(steps(&started), "drain 4 forget 4");
     started.members.get_mut(&4).unwrap().is_responsive = false;
     assert_eq!(steps(&started), "forget 4");
+
     // Only the record was written: the change is rolled back.
     let mut forgotten = roster(&[1, 2, 3], &[], &[]);
     forgotten.records.extend([record(3, DesiredRole::Gone, None)]);
     assert_eq!(steps(&forgotten), "write 3 Voter");
+
     // Half of a replacement: the old member is restored, then removed when the new one is promoted.
     let mut half = roster(&[1, 2, 3], &[4], &[]);
     half.records.extend([record(2, DesiredRole::Gone, None), record(4, DesiredRole::Voter, Some(2))]);
     assert_eq!(steps(&half), "write 2 Voter");
     half.records.extend([record(2, DesiredRole::Voter, None)]);
     assert_eq!(steps(&half), "write 2 Gone drain 2 vote +{4} -{2}");
+
     let mut replaced = roster(&[1, 3, 4], &[2], &[]);
     replaced.records.extend([record(2, DesiredRole::Gone, None), record(4, DesiredRole::Voter, Some(2))]);
     assert_eq!(describe_plan(&replaced, &MemberChange::Replace { member: 2, with: 4 }), "forget 2");
+
     // A learner is promoted once it has caught up, replacing another member if its record says so.
     let mut joins = roster(&[1, 2, 3], &[4], &[3]);
     joins.records.extend([record(4, DesiredRole::Voter, None)]);
@@ -246,6 +257,7 @@ fn reconcile_finishes_interrupted_changes() {
     assert_eq!(steps(&joins), "write 3 Gone vote +{4} -{3}");
     joins.members.get_mut(&4).unwrap().lag = None;
     assert_eq!(steps(&joins), "");
+
     // A demoted member stays a learner.
     let mut demoted = roster(&[1, 2, 3], &[4], &[]);
     demoted.records.extend([record(4, DesiredRole::Learner, None)]);
@@ -283,6 +295,7 @@ proptest! {
             3 => MemberChange::Replace { member, with: other },
             _ => MemberChange::Transfer { to: Some(member) },
         };
+
         if let Ok(plan) = plan(&roster, &change) {
             let next = voters_after(&roster, &plan);
             if next != roster.voters {
@@ -290,10 +303,12 @@ proptest! {
                 prop_assert!(responsive > next.len() / 2, "{change:?} of {roster:?} gives {next:?}");
                 prop_assert!(next.contains(&1), "{change:?} takes the leader away");
                 prop_assert!(next.len() <= 7);
+
                 let recorded = plan.steps.iter().position(|step| matches!(step, Step::WriteRecord(_)));
                 let voted = plan.steps.iter().position(|step| matches!(step, Step::ChangeVoters { .. }));
                 prop_assert!(recorded < voted, "a change is recorded before it is made");
             }
+
             for step in &plan.steps {
                 if let Step::TransferLeadership(successor) = step {
                     prop_assert!(roster.voters.contains(successor) && roster.members[successor].is_responsive);

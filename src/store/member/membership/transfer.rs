@@ -28,12 +28,14 @@ impl Core {
     ) -> Result<u64, ChangeError> {
         let (roster, _) = self.roster(raft, Duration::MAX).await?;
         self.transfer_leadership(raft, successor).await;
+
         let leader = self.raft_state.borrow().leader;
         let outcome = match leader {
             Some(leader) if leader == successor || (!is_named && leader != self.config.member) => return Ok(leader),
             Some(leader) => format!("{} leads", roster.name(leader)),
             None => "there is no leader yet".to_owned(),
         };
+
         let name = roster.name(successor);
         Err(ChangeError::NotYet(format!("{name} did not take over in time, and {outcome}; try again")))
     }
@@ -55,6 +57,7 @@ impl Core {
                     rt::sleep(PROBE_RETRY_DELAY).await;
                     continue;
                 }
+
                 // Under constant writes the lag is never zero, so the time to store the current entries decides.
                 let start = Instant::now();
                 match wait_for_replication(raft, id).await {
@@ -63,9 +66,11 @@ impl Core {
                 }
             }
         };
+
         if let Ok(result) = timeout(READY_TIMEOUT, ready).await {
             return result;
         }
+
         let reason = probe_error.unwrap_or_else(|| {
             let name = roster.name(id);
             let limit = max_delay.as_millis();
@@ -79,6 +84,7 @@ impl Core {
 async fn wait_for_replication(raft: &Raft, id: u64) -> Result<(), ChangeError> {
     let mut metrics = raft.metrics();
     let last_index = metrics.borrow_watched().last_log_index;
+
     loop {
         let matched = {
             let current = metrics.borrow_watched();
@@ -88,6 +94,7 @@ async fn wait_for_replication(raft: &Raft, id: u64) -> Result<(), ChangeError> {
         if matched >= last_index {
             return Ok(());
         }
+
         metrics.changed().await.map_err(|_| ChangeError::NotLeader { leader: None })?;
     }
 }

@@ -42,6 +42,7 @@ pub(crate) async fn hand_over_leadership(core: Weak<Core>) {
     let Some((me, mut states)) = core.upgrade().map(|core| (core.config.member, core.raft_state.subscribe())) else {
         return;
     };
+
     let mut backoff = Backoff::default();
     loop {
         let Ok(term) = states.wait_for(|state| state.leader == Some(me)).await.map(|state| state.term) else { return };
@@ -52,13 +53,16 @@ pub(crate) async fn hand_over_leadership(core: Weak<Core>) {
             has_transferred: false,
             backoff: &mut backoff,
         };
+
         loop {
             let Some(core) = core.upgrade() else { return };
             let Ok(raft) = core.raft().cloned() else { return };
             if !handover.is_current(&core) {
                 break;
             }
+
             handover.poll(&core, &raft).await;
+
             let heartbeat = Duration::from_millis(Timing::from_profile(core.config.profile).heartbeat);
             // Poll faster while the leader tasks wait.
             let interval = if *core.acting_term.borrow() == Some(term) { heartbeat * 2 } else { heartbeat / 2 };
@@ -147,11 +151,13 @@ mod tests {
             backoff.record(now);
             (1..).map(|step| MIN_BACKOFF * step).find(|delay| backoff.allows(now + *delay)).unwrap()
         };
+
         let mut delay = Duration::ZERO;
         for expected in [500, 1000, 2000, 4000, 8000, 16_000, 32_000, 60_000, 60_000] {
             delay = transfer_after(delay);
             assert_eq!(delay, Duration::from_millis(expected));
         }
+
         assert_eq!(transfer_after(2 * MAX_BACKOFF), MIN_BACKOFF);
     }
 }

@@ -62,6 +62,7 @@ impl PeerAcceptor {
     pub(super) async fn run(self, listener: TcpListener) {
         let mut handshakes: VecDeque<AbortHandle> = VecDeque::new();
         let log = Arc::new(HandshakeLog::default());
+
         loop {
             match listener.accept().await {
                 Ok((connection, from)) => {
@@ -71,8 +72,10 @@ impl PeerAcceptor {
                     {
                         oldest.abort();
                     }
+
                     let handshake = tokio::spawn(tls_handshake(self.config.clone(), self.timeout, connection));
                     handshakes.push_back(handshake.abort_handle());
+
                     let acceptor = self.clone();
                     let log = log.clone();
                     tokio::spawn(async move {
@@ -108,6 +111,7 @@ async fn tls_handshake(
     let started = with_timeout(timeout, LazyConfigAcceptor::new(Acceptor::default(), connection)).await?;
     let is_peer =
         started.client_hello().alpn().is_some_and(|mut offered| offered.any(|protocol| protocol == PEER_ALPN));
+
     let config = config.get(Pems::grpc_server_config)?;
     // Peers handshake here too, so that clients without a certificate cost the Raft thread nothing.
     let stream = with_timeout(timeout, started.into_stream(config)).await?;
@@ -189,12 +193,15 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
         let running = tokio::spawn(acceptor.run(listener));
+
         let connector = PeerConnector::new(&client, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         assert!(connector.clone().connect().await.is_err());
+
         let next = tls().current();
         assert!(server.replace(Pems::clone(&next)) && client.replace(Pems::clone(&next)));
         let _connection = connector.connect().await.unwrap();
         assert!(peers_rx.recv().await.unwrap().is_ok());
+
         running.abort();
     }
 
@@ -207,18 +214,22 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let running = tokio::spawn(acceptor.run(listener));
+
         let mut silent = Vec::new();
         for _ in 0..40 {
             silent.push(TcpStream::connect(address).await.unwrap());
         }
+
         for (number, connection) in silent[..36].iter_mut().enumerate() {
             let ended = tokio::time::timeout(Duration::from_secs(20), connection.read(&mut [0])).await;
             assert!(matches!(ended, Ok(Ok(0) | Err(_))), "connection {number} is kept");
         }
+
         let member = Member { name: "m1".into(), address: address.to_string() };
         let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
         let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
         assert!(peer.is_ok() && served.unwrap().is_ok());
+
         running.abort();
     }
 

@@ -66,6 +66,7 @@ impl PeerClients {
     ) -> Result<Self, String> {
         let cluster = super::cluster_metadata(cluster)?;
         let member = MetadataValue::from(member);
+
         Ok(Self {
             cluster,
             member,
@@ -115,9 +116,11 @@ impl Transport for PeerClients {
         {
             return Ok(peer.clone());
         }
+
         let raft = || self.client(member, PeerConnector::new).map_err(PeerError::Unreachable);
         let snapshot = self.client(member, PeerConnector::for_snapshots).map_err(PeerError::Unreachable)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
+
         let cluster = self.cluster.clone();
         let own = self.member.clone();
         let lineage = self.lineage.clone();
@@ -125,6 +128,7 @@ impl Transport for PeerClients {
         let heartbeats = HeartbeatStream::new();
         let peer =
             Arc::new(GrpcPeer { cluster, member: own, target: id.into(), lineage, rejections, clients, heartbeats });
+
         peers.insert(id, (member.clone(), peer.clone()));
         Ok(peer)
     }
@@ -182,6 +186,7 @@ mod tests {
         let handle = tokio::runtime::Handle::current();
         let peers = PeerClients::new("test", 1, tls, timing, handle).unwrap();
         let peer = peers.peer(2, &member).unwrap();
+
         let requests = async {
             loop {
                 assert!(peer.identity(1, Duration::from_millis(50)).await.is_err());
@@ -192,6 +197,7 @@ mod tests {
             let first = listener.accept().await.unwrap();
             (first, listener.accept().await.unwrap())
         };
+
         tokio::select! {
             biased;
             called = rt::timeout(Duration::from_secs(20), calls) => drop(called.unwrap()),

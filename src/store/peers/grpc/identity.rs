@@ -32,11 +32,13 @@ fn names<T>(request: &Request<T>, organisation: &str) -> Result<Vec<String>, Sta
     let first = certificates.first().ok_or_else(|| Status::unauthenticated("a client certificate is needed"))?;
     let (_, certificate) = X509Certificate::from_der(first.as_ref())
         .map_err(|error| Status::unauthenticated(format!("the client certificate cannot be read: {error}")))?;
+
     let has_organisation =
-        certificate.subject().iter_organization().any(|found| found.as_str().is_ok_and(|o| o == organisation));
+        certificate.subject().iter_organization().any(|attribute| attribute.as_str().is_ok_and(|o| o == organisation));
     if !has_organisation {
         return Err(Status::permission_denied(format!("the client certificate is not of organisation {organisation}")));
     }
+
     let alternatives = certificate.subject_alternative_name().ok().flatten();
     let alternatives = alternatives.iter().flat_map(|extension| &extension.value.general_names);
     let names = alternatives.filter_map(|name| match name {

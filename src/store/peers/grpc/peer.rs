@@ -82,10 +82,12 @@ impl GrpcPeer {
         if let Some(response) = self.heartbeats.reuse(request.clone()).await {
             return Ok(response);
         }
+
         if self.heartbeats.is_supported(Instant::now()) {
             let (requests, outgoing) = mpsc::channel(1);
             // Queued before the call, which saves a round trip. A new channel has capacity.
             let _ = requests.try_send(request.clone());
+
             let opened = self.control().heartbeats(self.request(ReceiverStream::new(outgoing))).await;
             match opened {
                 Ok(responses) => return self.heartbeats.receive(requests, responses.into_inner()).await,
@@ -95,6 +97,7 @@ impl GrpcPeer {
                 Err(status) => return Err(status),
             }
         }
+
         Ok(self.control().append_once(self.request(request)).await?.into_inner())
     }
 }

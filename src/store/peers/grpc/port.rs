@@ -54,14 +54,17 @@ impl PeerPort {
         let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
         let tls = tls.clone();
         let services = services.add_service(peers.clone());
+
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(THREADS)
             .thread_name("peer-port")
             .on_thread_start(raise_priority)
             .enable_all()
             .build()?;
+
         // Move the listener from this runtime's I/O driver to the new one's.
         let listener = listener.into_std()?;
+
         let (stop, stopped) = oneshot::channel::<()>();
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
@@ -79,10 +82,12 @@ impl PeerPort {
                 raft.abort();
                 result
             });
+
             // Do not wait: nodes may have open streams.
             runtime.shutdown_background();
             let _ = end.send(result.err().unwrap_or_else(|| "it was stopped".into()));
         });
+
         thread.map(|_| Self { stop: Some(stop), ended: Some(ended) })
     }
 
@@ -112,6 +117,7 @@ async fn serve_clients(
     let (large_queue, large_connections) = mpsc::channel(1);
     let small = serve(services.clone(), small_connections, tls.clone(), KEEPALIVE);
     let large = serve(services, large_connections, tls, LARGE_CLUSTER_KEEPALIVE);
+
     let distribute = async {
         while let Some(connection) = connections.recv().await {
             let queue = if is_large_cluster() { &large_queue } else { &small_queue };
@@ -120,6 +126,7 @@ async fn serve_clients(
             }
         }
     };
+
     tokio::select! {
         result = small => result,
         result = large => result,
@@ -139,6 +146,7 @@ async fn serve(
         .http2_keepalive_interval(Some(keepalive.0))
         .http2_keepalive_timeout(Some(keepalive.1))
         .add_routes(services);
+
     let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));
     let connections = ReceiverStream::new(connections).map(move |connection| connection.map(&guard));
     server.serve_with_incoming(connections).await.map_err(|error| error.to_string())

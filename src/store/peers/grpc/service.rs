@@ -79,7 +79,7 @@ impl PeersService {
     fn caller<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let caller = caller(request, MASTERS)?;
         match request.metadata().get(CLUSTER_KEY) {
-            Some(found) if found == self.cluster => Ok(caller),
+            Some(cluster_id) if cluster_id == self.cluster => Ok(caller),
             _ => Err(Status::failed_precondition("this is a member of another cluster")),
         }
     }
@@ -164,6 +164,7 @@ impl Peers for PeersService {
                 }
             }
         });
+
         let responses = self.handler.append(Box::pin(requests)).map_err(to_status)?;
         Ok(Response::new(Box::pin(responses.map(encode_message))))
     }
@@ -193,10 +194,12 @@ impl Peers for PeersService {
     async fn identity(&self, request: Request<IdentityRequest>) -> RpcResult<IdentityResponse> {
         self.admit(request, RequestKind::Raft)?;
         let identity = self.handler.identity().map_err(to_status)?;
+
         let vote = identity.vote.map_or_else(|| Ok(bytes::Bytes::new()), |vote| encode_bytes(&vote));
         let vote = vote.map_err(|error| Status::internal(error.to_string()))?;
         let members = identity.members.map_or_else(|| Ok(bytes::Bytes::new()), |members| encode_bytes(&*members));
         let members = members.map_err(|error| Status::internal(error.to_string()))?;
+
         let mut response =
             Response::new(IdentityResponse { last_log: identity.last_log, vote, members, lineage: identity.lineage });
         response.metadata_mut().insert(MEMBER_KEY, self.member.clone());
@@ -206,6 +209,7 @@ impl Peers for PeersService {
         if let Some(since) = identity.quorum_since {
             response.metadata_mut().insert(super::QUORUM_SINCE_KEY, since.into());
         }
+
         Ok(response)
     }
 

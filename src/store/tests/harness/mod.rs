@@ -54,6 +54,7 @@ impl Cluster {
             .with_env_filter(tracing_subscriber::EnvFilter::from_default_env())
             .with_test_writer()
             .try_init();
+
         let directory = tempfile::tempdir().unwrap();
         let ca = test_ca();
         let listeners: Vec<TcpListener> = (0..size).map(|_| TcpListener::bind((loopback_ip(), 0)).unwrap()).collect();
@@ -63,10 +64,12 @@ impl Cluster {
             .collect();
         let tls = addresses.iter().map(|member| certificate(&ca, &member.name)).collect();
         drop(listeners);
+
         let root = directory.path().to_owned();
         let running = (0..size).map(|_| None).collect();
         let mut cluster =
             Self { _directory: directory, root, addresses, ca, tls, running, settings, configured_members: usize::MAX };
+
         for id in 1..=size {
             cluster.run(id).await;
         }
@@ -74,6 +77,7 @@ impl Cluster {
         for id in 1..=size {
             cluster.ready(id).await;
         }
+
         cluster
     }
 
@@ -135,6 +139,7 @@ impl Cluster {
             {
                 return leader;
             }
+
             assert!(started.elapsed() < Duration::from_secs(20), "no leader: {leaderships:?}");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -164,6 +169,7 @@ impl Cluster {
                 Some(leader) => self.store(leader).change_members(change.clone()).await,
                 None => Err(ChangeError::NotLeader { leader: None }),
             };
+
             match result {
                 Err(ChangeError::NotLeader { .. } | ChangeError::NotYet(_) | ChangeError::OutcomeUnknown(_))
                     if started.elapsed() < Duration::from_secs(30) =>

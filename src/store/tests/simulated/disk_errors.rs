@@ -12,6 +12,7 @@ async fn start_until_ready(world: &World, id: u64, context: &str) -> Client {
         if world.start(id).await.is_err() {
             continue;
         }
+
         let start = sim::elapsed();
         while sim::elapsed() - start < Duration::from_secs(20) {
             match world.client(id) {
@@ -20,8 +21,10 @@ async fn start_until_ready(world: &World, id: u64, context: &str) -> Client {
                 _ => break,
             }
         }
+
         world.crash(id, Crash::Process);
     }
+
     panic!("{context}: member {id} does not serve");
 }
 
@@ -39,6 +42,7 @@ fn run_rejoin(by_snapshot: bool, at: Option<(u64, Loss)>, seed: u64) -> u64 {
         let world = world(seed, 3);
         let context = format!("failed at {at:?}");
         form_cluster(&world).await;
+
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         let leader_client = leader(&world).unwrap();
         for n in 0..if by_snapshot { 50u64 } else { 10 } {
@@ -47,19 +51,23 @@ fn run_rejoin(by_snapshot: bool, at: Option<(u64, Loss)>, seed: u64) -> u64 {
         while by_snapshot && leader_client.log(0).await.unwrap().first().is_none_or(|(first, ..)| *first == 0) {
             sim::sleep(Duration::from_millis(100)).await;
         }
+
         let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         world.wipe(victim);
         let before = world.disk_operations(victim);
         if let Some((at, loss)) = at {
             world.set_disk_faults(victim, DiskFaults { error_at: Some(before + at), loss, ..DiskFaults::default() });
         }
+
         start_until_ready(&world, victim, &context).await;
         let operations = world.disk_operations(victim) - before;
+
         power_cut(&world, victim, at);
         world.start(victim).await.unwrap_or_else(|error| panic!("{context}: restart failed: {error}"));
         let client = wait_ready(&world, victim, Duration::from_secs(20)).await;
         assert!(write(&client, "after", "x", &mut acknowledged).await, "{context}");
         assert_contains(&client.read().await.unwrap(), &acknowledged, &context);
+
         operations
     });
     result.unwrap()
@@ -81,6 +89,7 @@ fn run_single_member(at: Option<(u64, Loss)>, seed: u64) -> u64 {
         if let Some((at, loss)) = at {
             world.set_disk_faults(1, DiskFaults { error_at: Some(at), loss, ..DiskFaults::default() });
         }
+
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         let mut client = start_until_ready(&world, 1, &context).await;
         for n in 0..60u64 {
@@ -92,8 +101,10 @@ fn run_single_member(at: Option<(u64, Loss)>, seed: u64) -> u64 {
                 sim::sleep(Duration::from_millis(600)).await;
             }
         }
+
         let operations = world.disk_operations(1);
         power_cut(&world, 1, at);
+
         let client = start_until_ready(&world, 1, &context).await;
         assert_contains(&client.read().await.unwrap(), &acknowledged, &context);
         operations

@@ -183,14 +183,17 @@ fn leader_without_quorum_releases_the_follower_that_it_reaches() {
             let world = World::new(seed, 5, |_| {});
             form_cluster(&world).await;
             sim::sleep(Duration::from_secs(1)).await;
+
             let (leaders, followers): (Vec<_>, Vec<_>) =
                 (1..=5).filter_map(|id| world.client(id)).partition(|client| client.leadership().leading.is_some());
             let first = &leaders[0];
+
             world.crash(followers[3].member(), Crash::Process);
             for follower in &followers[1..3] {
                 world.partition(first.member(), follower.member());
                 world.partition(follower.member(), first.member());
             }
+
             let start = sim::elapsed();
             while !followers[..3].iter().any(|follower| follower.leadership().leading.is_some()) {
                 assert!(sim::elapsed() - start < Duration::from_secs(3), "seed {seed}: no new leader");

@@ -40,6 +40,7 @@ async fn start_all(world: &World, context: &str) -> Client {
         for id in world.machines() {
             let _ = world.start(id).await;
         }
+
         let clients: Vec<Client> = world.machines().into_iter().filter_map(|id| world.client(id)).collect();
         if clients.len() == 3
             && clients.iter().all(|client| client.health().ready)
@@ -47,6 +48,7 @@ async fn start_all(world: &World, context: &str) -> Client {
         {
             return leader;
         }
+
         assert!(sim::elapsed() - start < Duration::from_secs(600), "{context}: not all members became ready");
         sim::sleep(Duration::from_millis(20)).await;
     }
@@ -61,6 +63,7 @@ async fn raise_level(world: &World, context: &str) {
                 let _ = leader.propose(txn).await;
             }
         }
+
         if let (Ok(view), Some(term)) = (leader.read().await, leader.leadership().leading) {
             match level::raise(&view, &world.machines(), term) {
                 Some(txn) => drop(leader.propose(txn).await),
@@ -68,6 +71,7 @@ async fn raise_level(world: &World, context: &str) {
                 None => {}
             }
         }
+
         sim::sleep(Duration::from_millis(50)).await;
     }
 }
@@ -85,6 +89,7 @@ async fn wait_for_reencryption(world: &World, id: u64, context: &str) -> Client 
                 assert!(sim::elapsed() - start < Duration::from_secs(300), "{context}: member {id}: {status:?}");
             }
         }
+
         sim::sleep(Duration::from_millis(100)).await;
     }
 }
@@ -102,6 +107,7 @@ async fn assert_encrypted(world: &World, keys: &Keys, context: &str) {
             assert!(sim::elapsed() - start < Duration::from_secs(120), "{context}: member {id}: {files:?}");
             sim::sleep(Duration::from_secs(1)).await;
         }
+
         assert!(
             !world.files_containing(*id, PUBLIC_TEXT.as_bytes()).is_empty(),
             "{context}: the control text was not found on member {id}"
@@ -116,6 +122,7 @@ fn new_cluster_never_writes_plaintext_secrets() {
         let (world, keys) = world(61);
         form_cluster(&world).await;
         raise_level(&world, "new").await;
+
         let client = start_all(&world, "new").await;
         for n in 0..200 {
             client.propose(put("secrets", &format!("s{}", n % 20), SECRET_TEXT)).await.unwrap();
@@ -126,16 +133,19 @@ fn new_cluster_never_writes_plaintext_secrets() {
                 });
             }
         }
+
         for id in 1..=3 {
             let status = world.client(id).unwrap().encryption_status();
             assert!(status.left.is_none() && status.key.is_some(), "unnecessary re-encryption: {status:?}");
         }
+
         // A wiped member gets its snapshot from a member with different keys.
         let wiped = (1..=3).find(|id| *id != client.member()).unwrap();
         world.wipe(wiped);
         world.start(wiped).await.unwrap();
         let view = wait_for_reencryption(&world, wiped, "wiped").await.read().await.unwrap();
         assert_eq!(view.list(&"secrets".into(), None).count(), 20);
+
         assert_encrypted(&world, &keys, "at the end").await;
     })
     .unwrap();
@@ -149,12 +159,14 @@ fn run_random_faults(seed: u64) -> u64 {
         let mut rng = SimRng::new(seed);
         let context = format!("seed {seed}");
         form_cluster(&world).await;
+
         let mut written: BTreeMap<String, String> = BTreeMap::new();
         let client = start_all(&world, &context).await;
         for n in 0..rng.range(0..150) {
             client.propose(put("secrets", &format!("s{}", n % 20), SECRET_TEXT)).await.unwrap();
         }
         raise_level(&world, &context).await;
+
         let mut rotations = 0;
         for step in 0..rng.range(20..120) {
             let id = rng.range(1..4);
@@ -190,10 +202,12 @@ fn run_random_faults(seed: u64) -> u64 {
                     let _ = client.propose(put("configmaps", "c", PUBLIC_TEXT)).await;
                 }
             }
+
             if rng.percent(30) {
                 start_all(&world, &context).await;
             }
         }
+
         (1..=3).for_each(|id| world.set_disk_faults(id, DiskFaults::default()));
         for id in 1..=3 {
             let client = wait_for_reencryption(&world, id, &context).await;
@@ -204,9 +218,11 @@ fn run_random_faults(seed: u64) -> u64 {
                 assert!(String::from_utf8_lossy(&object.json()).contains(text), "{context}: {name}");
             }
         }
+
         start_all(&world, &context).await.propose(put("configmaps", "c", PUBLIC_TEXT)).await.unwrap();
         sim::sleep(Duration::from_secs(1)).await;
         assert_encrypted(&world, &keys, &context).await;
+
         rotations
     })
     .unwrap()

@@ -53,12 +53,15 @@ fn history_stays_for_a_whole_period_after_a_restart() {
         form_cluster(&world).await;
         let client = leader(&world).unwrap();
         let resource = key("a").resource;
+
         let created = commit(&client, put("a", "x")).await;
         commit(&client, delete("a")).await;
+
         world.crash(1, Crash::Process);
         sim::sleep(10 * MINUTE).await;
         world.start(1).await.unwrap();
         let client = wait_ready(&world, 1, MINUTE).await;
+
         sim::sleep(4 * MINUTE).await;
         assert!(client.view().changes_after(&resource, created).is_ok());
         sim::sleep(3 * MINUTE).await;

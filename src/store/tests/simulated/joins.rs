@@ -11,17 +11,20 @@ fn join_with_partition(cut_after: Duration) {
         let world = World::new(1, 1, |_| {});
         form_cluster(&world).await;
         let leader_client = leader(&world).unwrap();
+
         let name = "m2".to_owned();
         let address = "127.0.0.1:10002".to_owned();
         let change = MemberChange::Add { name: name.clone(), address, voter: true, replaces: None, key: name.clone() };
         assert_eq!(leader_client.change_members(change).await.unwrap().member, 2);
         world.add(2, &name);
         world.start(2).await.unwrap();
+
         sim::sleep(cut_after).await;
         world.partition(1, 2);
         world.partition(2, 1);
         sim::sleep(Duration::from_millis(250)).await;
         world.heal();
+
         let start = sim::elapsed();
         while !leader_client.status().members.iter().any(|member| member.id == 2 && member.voter) {
             assert!(
@@ -48,9 +51,11 @@ fn removed_learner_is_notified_immediately() {
         let leader_client = leader(&world).unwrap();
         let member = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         let client = world.client(member).unwrap();
+
         leader_client.change_members(MemberChange::Demote { member }).await.unwrap();
         leader_client.change_members(MemberChange::Remove { member }).await.unwrap();
         sim::sleep(Duration::from_millis(500)).await;
+
         let ended = client.ended();
         assert!(matches!(ended, Some(StoreError::Removed(_))), "{ended:?}");
     })

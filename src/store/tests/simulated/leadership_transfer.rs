@@ -29,8 +29,10 @@ fn transfer_waits_for_a_successor_whose_disk_is_behind() {
             let (first, successor) = leader_and_follower(&world).await;
             let term = first.leadership().term;
             write_during_stall(&world, &first, successor, Duration::from_secs(2)).await;
+
             let outcome = first.change_members(MemberChange::Transfer { to: Some(successor) }).await;
             assert_eq!(outcome.map(|outcome| outcome.member), Ok(successor), "seed {seed}");
+
             sim::sleep(Duration::from_secs(1)).await;
             let leadership = wait_ready(&world, successor, Duration::from_secs(5)).await.leadership();
             assert_eq!(leadership.leading, Some(term + 1), "seed {seed}");
@@ -46,12 +48,14 @@ fn waiting_transfer_does_not_delay_another_change() {
         let (first, stalled) = leader_and_follower(&world).await;
         let other = (1..=3).find(|id| ![first.member(), stalled].contains(id)).unwrap();
         write_during_stall(&world, &first, stalled, Duration::from_secs(30)).await;
+
         let waiting = first.change_members(MemberChange::Transfer { to: Some(stalled) });
         let later = async {
             sim::sleep(Duration::from_secs(1)).await;
             first.change_members(MemberChange::Transfer { to: Some(other) }).await
         };
         let (waiting, outcome) = tokio::join!(waiting, later);
+
         assert_eq!(outcome.map(|outcome| outcome.member), Ok(other));
         assert!(matches!(waiting, Err(ChangeError::NotLeader { .. })), "{waiting:?}");
     })
@@ -65,9 +69,11 @@ fn transfer_to_a_successor_that_stays_behind_is_rejected_without_an_election() {
         let (first, successor) = leader_and_follower(&world).await;
         let term = first.leadership().term;
         write_during_stall(&world, &first, successor, Duration::from_secs(30)).await;
+
         let error = first.change_members(MemberChange::Transfer { to: Some(successor) }).await.unwrap_err();
         let expected = format!("leadership was not transferred: m{successor} ");
         assert!(matches!(&error, ChangeError::NotYet(reason) if reason.starts_with(&expected)), "{error}");
+
         first.propose(put("after", "x")).await.unwrap();
         assert_eq!(first.leadership().leading, Some(term));
     })

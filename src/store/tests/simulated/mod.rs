@@ -75,12 +75,12 @@ fn leader(world: &World) -> Option<Client> {
 
 /// All changes after a revision, in order.
 fn changes(view: &View, after: u64) -> Vec<Arc<Change>> {
-    let mut found: Vec<Arc<Change>> = Vec::new();
+    let mut all_changes: Vec<Arc<Change>> = Vec::new();
     for (resource, _) in view.tables() {
-        found.extend(view.changes_after(resource, after).unwrap().cloned());
+        all_changes.extend(view.changes_after(resource, after).unwrap().cloned());
     }
-    found.sort_by_key(|change| change.revision);
-    found
+    all_changes.sort_by_key(|change| change.revision);
+    all_changes
 }
 
 /// Asserts that every acknowledged write is present at its revision, and that revisions have no gaps.

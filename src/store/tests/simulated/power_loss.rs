@@ -12,6 +12,7 @@ const LOSS_KINDS: [Loss; 3] = [Loss::All, Loss::Nothing, Loss::Torn];
 /// Runs `scenario` for each disk operation from 1 to `operations`, with every kind of loss.
 pub(super) fn for_each_operation(name: &str, operations: u64, scenario: impl Fn(u64, Loss, u64) -> u64 + Sync) {
     assert!(operations > 20, "{name}: {operations} operations");
+
     let next = AtomicU64::new(1);
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
@@ -22,6 +23,7 @@ pub(super) fn for_each_operation(name: &str, operations: u64, scenario: impl Fn(
                     if at > operations || !failed.lock().unwrap().is_empty() {
                         return;
                     }
+
                     for (seed, loss) in (0..).zip(LOSS_KINDS) {
                         let result =
                             std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| scenario(at, loss, seed)));
@@ -33,6 +35,7 @@ pub(super) fn for_each_operation(name: &str, operations: u64, scenario: impl Fn(
             });
         }
     });
+
     let failed = failed.into_inner().unwrap();
     assert!(failed.is_empty(), "{name}: failed at (operation, loss) {failed:?}; see the first panic for the cause");
     println!("{name}: {operations} operations, {} runs", operations * LOSS_KINDS.len() as u64);
@@ -52,6 +55,7 @@ fn run_single_member(at: Option<(u64, Loss)>, seed: u64) -> u64 {
         if let Some((at, loss)) = at {
             world.power_loss_at(1, at, loss);
         }
+
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         if world.start(1).await.is_ok() {
             for n in 0..60u64 {
@@ -63,13 +67,16 @@ fn run_single_member(at: Option<(u64, Loss)>, seed: u64) -> u64 {
                 }
             }
         }
+
         let operations = world.disk_operations(1);
         world.crash(1, Crash::Process);
         world.set_disk_faults(1, DiskFaults::default());
+
         let context = format!("cut at {at:?}");
         if let Err(error) = world.start(1).await {
             panic!("{context}: restart failed: {error}");
         }
+
         let client = wait_ready(&world, 1, Duration::from_secs(20)).await;
         assert_contains(&client.read().await.unwrap(), &acknowledged, &context);
         assert!(write(&client, "after", "x", &mut acknowledged).await, "{context}");
@@ -90,21 +97,25 @@ fn run_install(at: Option<(u64, Loss)>, seed: u64) -> u64 {
     let result = sim::run(seed, async move {
         let world = world(seed, 3);
         form_cluster(&world).await;
+
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         let leader_client = leader(&world).unwrap();
         for n in 0..50u64 {
             assert!(write(&leader_client, &format!("k{}", n % 7), &n.to_string(), &mut acknowledged).await);
         }
+
         // Wait until the start of the log is purged, so that catching up needs a snapshot.
         while leader_client.log(0).await.unwrap().first().is_none_or(|(first, ..)| *first == 0) {
             sim::sleep(Duration::from_millis(100)).await;
         }
+
         let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         world.wipe(victim);
         let before = world.disk_operations(victim);
         if let Some((at, loss)) = at {
             world.power_loss_at(victim, before + at, loss);
         }
+
         let start = sim::elapsed();
         let mut operations = 0;
         if world.start(victim).await.is_ok() {
@@ -120,14 +131,17 @@ fn run_install(at: Option<(u64, Loss)>, seed: u64) -> u64 {
             }
             operations = world.disk_operations(victim) - before;
         }
+
         world.crash(victim, Crash::Process);
         world.set_disk_faults(victim, DiskFaults::default());
+
         let context = format!("cut at {at:?}");
         if let Err(error) = world.start(victim).await {
             panic!("{context}: restart failed: {error}");
         }
         let client = wait_ready(&world, victim, Duration::from_secs(20)).await;
         assert_contains(&client.read().await.unwrap(), &acknowledged, &context);
+
         // With the victim's vote, the cluster survives the loss of the leader.
         world.crash(leader_client.member(), Crash::Power);
         let mut after = false;
@@ -136,6 +150,7 @@ fn run_install(at: Option<(u64, Loss)>, seed: u64) -> u64 {
         }
         assert!(after, "{context}: the two remaining members do not commit");
         assert_contains(&client.read().await.unwrap(), &acknowledged, &context);
+
         operations
     });
     result.unwrap()
@@ -151,11 +166,13 @@ fn run_recovery(at: Option<(u64, Loss)>, seed: u64) -> u64 {
     let result = sim::run(seed, async move {
         let world = world(seed, 3);
         form_cluster(&world).await;
+
         let mut acknowledged: Vec<Acknowledged> = Vec::new();
         let leader_client = leader(&world).unwrap();
         for n in 0..40u64 {
             assert!(write(&leader_client, &format!("k{}", n % 7), &n.to_string(), &mut acknowledged).await);
         }
+
         let survivor = leader_client.member();
         world.machines().into_iter().for_each(|id| world.crash(id, Crash::Process));
         let before = world.disk_operations(survivor);
@@ -166,17 +183,20 @@ fn run_recovery(at: Option<(u64, Loss)>, seed: u64) -> u64 {
             let _ = world.recover(survivor).await;
             world.set_disk_faults(survivor, DiskFaults::default());
         }
+
         let plan = match world.recover(survivor).await {
             Ok(plan) => plan,
             Err(error) => panic!("{context}: repeated recovery failed: {error}"),
         };
         let operations = world.disk_operations(survivor) - before;
+
         if let Err(error) = world.start(survivor).await {
             panic!("{context}: start failed: {error}");
         }
         let client = wait_ready(&world, survivor, Duration::from_secs(20)).await;
         let view = client.read().await.unwrap();
         assert!(view.epoch() >= 1 && view.revision() >= plan.next_revision, "{context}: {plan:?}");
+
         // Recovery resets the history but keeps each key's last value.
         for (name, text, revision) in &acknowledged {
             let last = acknowledged.iter().rev().find(|(other, ..)| other == name).unwrap();
@@ -186,6 +206,7 @@ fn run_recovery(at: Option<(u64, Loss)>, seed: u64) -> u64 {
                 assert_eq!((&object.json()[..], object.revision), (text.as_bytes(), *revision), "{context}");
             }
         }
+
         assert!(write(&client, "after", "x", &mut acknowledged).await, "{context}");
         let since = changes(&client.view(), plan.next_revision);
         assert!(since.iter().any(|change| change.key().name() == "after"), "{context}: {since:?}");

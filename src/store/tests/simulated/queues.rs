@@ -12,11 +12,13 @@ fn reads_that_wait_for_a_quorum_are_bounded() {
         let world = Arc::new(World::new(7, 3, |config| config.lease_reads = false));
         form_cluster(&world).await;
         let leader_client = leader(&world).unwrap();
+
         world
             .machines()
             .into_iter()
             .filter(|id| *id != leader_client.member())
             .for_each(|id| world.crash(id, Crash::Process));
+
         // Three waves: the reads of the first have long been dequeued when the last arrives.
         let mut reads = Vec::new();
         for _ in 0..3 {
@@ -26,6 +28,7 @@ fn reads_that_wait_for_a_quorum_are_bounded() {
             }
             sim::sleep(Duration::from_millis(50)).await;
         }
+
         let mut rejected = 0;
         let mut late = 0;
         for read in reads {
@@ -38,6 +41,7 @@ fn reads_that_wait_for_a_quorum_are_bounded() {
         (rejected, late)
     })
     .unwrap();
+
     // The queue holds 16,384 reads, a few of which are the member's own health checks.
     assert!((24_000 - 16_384..24_000 - 16_370).contains(&rejected), "{rejected} refused");
     assert_eq!(rejected + late, 24_000);
@@ -54,6 +58,7 @@ async fn propose_in_waves(client: &Client, per_wave: usize) -> (usize, usize) {
         }
         sim::sleep(Duration::from_millis(50)).await;
     }
+
     let mut rejected = 0;
     let mut others = 0;
     for write in writes {
@@ -63,6 +68,7 @@ async fn propose_in_waves(client: &Client, per_wave: usize) -> (usize, usize) {
             other => panic!("{other:?}"),
         }
     }
+
     (rejected, others)
 }
 
@@ -74,6 +80,7 @@ fn unanswered_proposals_are_bounded() {
         let leader_client = leader(&world).unwrap();
         let follower = (1..=3).find(|id| *id != leader_client.member()).and_then(|id| world.client(id)).unwrap();
         follower.propose(put("before", "x")).await.unwrap();
+
         // The follower's proposals arrive and commit, but it receives nothing from the leader.
         world.partition(leader_client.member(), follower.member());
         for series in 0..3 {
@@ -87,6 +94,7 @@ fn unanswered_proposals_are_bounded() {
                 "series {series}: each proposal must apply exactly once"
             );
         }
+
         world.heal();
         sim::sleep(Duration::from_secs(3)).await;
         follower.propose(put("after", "x")).await.unwrap();
@@ -105,8 +113,10 @@ fn frozen_leader_delays_no_write_after_election() {
         for other in &others {
             other.propose(put("before", "x")).await.unwrap();
         }
+
         world.freeze(leader_client.member());
         let start = sim::elapsed();
+
         let mut writes = Vec::new();
         // Write through both followers: one of them will still be forwarding after the election.
         for n in 0..50 {
@@ -118,10 +128,12 @@ fn frozen_leader_delays_no_write_after_election() {
             }
             sim::sleep(Duration::from_millis(2)).await;
         }
+
         while !others.iter().any(|other| other.leadership().leading.is_some()) {
             sim::sleep(Duration::from_millis(1)).await;
         }
         let elected = sim::elapsed() - start;
+
         let mut last = start;
         for write in writes {
             last = last.max(write.join().await.unwrap());
@@ -129,6 +141,7 @@ fn frozen_leader_delays_no_write_after_election() {
         (elected, last - start)
     })
     .unwrap();
+
     println!("new leader after {elected:?}, last write acknowledged after {last:?}");
     assert!(last < elected + Duration::from_millis(300), "{elected:?}, {last:?}");
 }

@@ -16,6 +16,7 @@ fn restart_does_not_write_the_replayed_entries_into_a_snapshot() {
         let world = World::new(1, 1, |config| config.snapshot_every = 200);
         form_cluster(&world).await;
         let client = leader(&world).unwrap();
+
         let mut acknowledged = Vec::new();
         for n in 0..300 {
             assert!(write(&client, &format!("k{n}"), "x", &mut acknowledged).await);
@@ -24,9 +25,11 @@ fn restart_does_not_write_the_replayed_entries_into_a_snapshot() {
                 sim::sleep(Duration::from_secs(2)).await;
             }
         }
+
         let snapshot = log_index(&client, "snapshot");
         let purged = log_index(&client, "purged");
         assert!(purged > 0 && snapshot + 50 <= log_index(&client, "applied"), "{snapshot}, {purged}");
+
         world.crash(1, Crash::Process);
         world.start(1).await.unwrap();
         let client = wait_ready(&world, 1, Duration::from_secs(20)).await;
@@ -42,14 +45,17 @@ fn writes_below_the_snapshot_limit_are_not_replayed_after_a_pause() {
         let world = World::new(2, 1, |config| config.snapshot_bytes = 4 << 20);
         form_cluster(&world).await;
         let client = leader(&world).unwrap();
+
         let mut acknowledged = Vec::new();
         // Each entry takes a block of 4 KiB.
         for n in 0..500 {
             assert!(write(&client, &format!("k{n}"), "x", &mut acknowledged).await);
         }
         assert_eq!(log_index(&client, "snapshot"), 0);
+
         sim::sleep(Duration::from_secs(12)).await;
         assert_eq!(log_index(&client, "snapshot"), log_index(&client, "applied"));
+
         world.crash(1, Crash::Process);
         world.start(1).await.unwrap();
         let client = wait_ready(&world, 1, Duration::from_secs(20)).await;

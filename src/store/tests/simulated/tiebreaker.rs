@@ -56,6 +56,7 @@ fn an_ordinary_member_campaigns_first() {
             let (first, second) = ordinary_members(&world).await;
             sim::sleep(Duration::from_secs(1)).await;
             let term = client(&world, second).leadership().term;
+
             world.crash(first, Crash::Process);
             wait_until("the other member leads", || leads(&world, second)).await;
             assert_eq!(client(&world, second).leadership().term, term + 1, "seed {seed}");
@@ -72,9 +73,11 @@ fn it_wins_with_the_newest_entries_and_hands_over_without_starting_leader_tasks(
             let mut acknowledged = Vec::new();
             let behind = leave_newest_write_to_tiebreaker(&world, &mut acknowledged).await;
             let term = client(&world, TIEBREAKER).leadership().term;
+
             world.start(behind).await.unwrap();
             wait_until("a member leads", || leader(&world).is_some()).await;
             assert!(leads(&world, behind), "seed {seed}");
+
             sim::sleep(TIMEOUT).await;
             assert_eq!(client(&world, behind).leadership().leading, Some(term + 2), "seed {seed}");
             assert_contains(&client(&world, behind).read().await.unwrap(), &acknowledged, "after the handover");
@@ -90,6 +93,7 @@ fn it_leads_until_an_ordinary_member_returns_even_with_an_empty_disk() {
             let world = cluster(seed, &[2, 3]).await;
             let mut acknowledged = Vec::new();
             wait_until("the ordinary member leads", || leads(&world, 1)).await;
+
             world.wipe(1);
             wait_until("a tiebreaker leads", || leader(&world).is_some()).await;
             let acting = leader(&world).unwrap();
@@ -100,12 +104,14 @@ fn it_leads_until_an_ordinary_member_returns_even_with_an_empty_disk() {
                 Some(term),
                 "seed {seed}: tiebreakers do not hand over to each other"
             );
+
             world.start(1).await.unwrap();
             let start = sim::elapsed();
             while !leads(&world, 1) {
                 assert!(write(&acting, "busy", "1", &mut acknowledged).await, "seed {seed}");
                 assert!(sim::elapsed() - start < TIMEOUT, "seed {seed}: no handover under constant writes");
             }
+
             assert_contains(&client(&world, 1).read().await.unwrap(), &acknowledged, "after the handover");
         })
         .unwrap();
@@ -119,12 +125,15 @@ fn a_successor_that_crashes_during_the_handover_stalls_nothing() {
             let world = cluster(seed, &[TIEBREAKER]).await;
             let mut acknowledged = Vec::new();
             let behind = leave_newest_write_to_tiebreaker(&world, &mut acknowledged).await;
+
             world.start(behind).await.unwrap();
             let tiebreaker = client(&world, TIEBREAKER);
             wait_until("the tiebreaker wins", || tiebreaker.leadership().leader == Some(TIEBREAKER)).await;
+
             sim::sleep(Duration::from_millis(2 * seed)).await;
             world.crash(behind, Crash::Process);
             sim::sleep(Duration::from_secs(3)).await;
+
             // The member that returns may lack entries that only the tiebreaker has.
             let returning = 1 + seed % 2;
             world.start(returning).await.unwrap();
@@ -172,9 +181,11 @@ fn the_leader_keeps_only_the_history_that_a_small_member_can_hold() {
         for _ in 0..50 {
             assert!(write(&leader, "large", &"x".repeat(10_000), &mut Vec::new()).await);
         }
+
         sim::sleep(Duration::from_secs(5)).await;
         let history = || client(&world, TIEBREAKER).view().history_bytes();
         assert!(history() > 400_000);
+
         leader.limit_history(100_000);
         wait_until("the history is compacted", || history() < 120_000).await;
     })
@@ -189,13 +200,16 @@ fn it_campaigns_between_the_probes_of_a_leader_without_quorum() {
             let world = World::new(seed, 5, |config| config.tiebreaker = config.member == TIEBREAKER);
             form_cluster(&world).await;
             sim::sleep(Duration::from_secs(2)).await;
+
             let first = leader(&world).unwrap();
             let others: Vec<u64> = (1..=5).filter(|id| ![first.member(), TIEBREAKER].contains(id)).collect();
+
             world.crash(others[2], Crash::Process);
             for id in &others[..2] {
                 world.partition(first.member(), *id);
                 world.partition(*id, first.member());
             }
+
             let _write = sim::spawn(async move { write(&first, "uncommitted", "1", &mut Vec::new()).await });
             wait_until("another member leads", || others.iter().any(|id| leads(&world, *id))).await;
         })

@@ -11,6 +11,7 @@ use std::time::Duration;
 fn start_writer(world: &Arc<World>, size: usize, interval: Duration) -> (Arc<AtomicBool>, Arc<AtomicU64>) {
     let stop = Arc::new(AtomicBool::new(false));
     let written = Arc::new(AtomicU64::new(0));
+
     let world = world.clone();
     let stopped = stop.clone();
     let count = written.clone();
@@ -24,6 +25,7 @@ fn start_writer(world: &Arc<World>, size: usize, interval: Duration) -> (Arc<Ato
             }
         }
     });
+
     (stop, written)
 }
 
@@ -44,6 +46,7 @@ async fn wipe_follower_after_purge(
     while first_index(leader_client).await == 0 {
         sim::sleep(Duration::from_millis(100)).await;
     }
+
     let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
     world.wipe(victim);
     world.start(victim).await.unwrap();
@@ -58,30 +61,36 @@ fn slow_transfer_completes_under_writes() {
             config.snapshot_rate = 40_000;
         }));
         form_cluster(&world).await;
+
         let (stop, written) = start_writer(&world, 2_000, Duration::from_millis(10));
         while written.load(Ordering::Relaxed) < 200 {
             sim::sleep(Duration::from_millis(100)).await;
         }
+
         let leader_client = leader(&world).unwrap();
         assert!(first_index(&leader_client).await > 0, "nothing was purged while all members followed");
         let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         world.wipe(victim);
         world.start(victim).await.unwrap();
+
         let start = sim::elapsed();
         let before = written.load(Ordering::Relaxed);
         wait_ready(&world, victim, Duration::from_secs(60)).await;
         let took = sim::elapsed() - start;
         let meanwhile = written.load(Ordering::Relaxed) - before;
+
         // The entries retained for the follower are purged once it has caught up.
         let retained = first_index(&leader_client).await;
         for _ in 0..100 {
             sim::sleep(Duration::from_millis(100)).await;
         }
         assert!(first_index(&leader_client).await > retained, "the log is retained although no follower needs it");
+
         stop.store(true, Ordering::Relaxed);
         (took, meanwhile)
     })
     .unwrap();
+
     println!("{took:?} with {written} writes meanwhile");
     // Long enough for many snapshots and, going by entry counts alone, as many purges.
     assert!(
@@ -98,9 +107,11 @@ fn oversized_log_is_purged_even_if_member_needs_it() {
             config.log_bytes = 600_000;
         }));
         form_cluster(&world).await;
+
         let leader_client = leader(&world).unwrap();
         let victim = (1..=3).find(|id| *id != leader_client.member()).unwrap();
         world.crash(victim, Crash::Process);
+
         let (stop, written) = start_writer(&world, 2_000, Duration::from_millis(2));
         let mut lengths = Vec::new();
         while written.load(Ordering::Relaxed) < 2_000 {
@@ -108,12 +119,14 @@ fn oversized_log_is_purged_even_if_member_needs_it() {
             lengths.push(leader_client.log(0).await.unwrap().len());
         }
         stop.store(true, Ordering::Relaxed);
+
         // The victim catches up from a snapshot.
         world.start(victim).await.unwrap();
         wait_ready(&world, victim, Duration::from_secs(30)).await;
         lengths
     })
     .unwrap();
+
     // An entry takes one or two blocks; segments are purged whole, and the log size is checked twice a second.
     let longest = *lengths.iter().max().unwrap();
     assert!((100..1_000).contains(&longest), "{lengths:?}");
@@ -161,6 +174,7 @@ fn leader_with_corrupt_snapshot_stops() {
         form_cluster(&world).await;
         let leader_client = leader(&world).unwrap();
         let victim = wipe_follower_after_purge(&world, &leader_client, (300, 50, 1_000)).await;
+
         let start = sim::elapsed();
         let error = loop {
             sim::sleep(Duration::from_millis(20)).await;
@@ -170,6 +184,7 @@ fn leader_with_corrupt_snapshot_stops() {
                     world.flip_bit(leader_client.member(), &format!("snapshots/{number}"));
                 }
             }
+
             if let Some(error) = leader_client.ended() {
                 break error;
             }
@@ -180,6 +195,7 @@ fn leader_with_corrupt_snapshot_stops() {
             );
         };
         assert!(matches!(&error, StoreError::Storage(reason) if reason.contains("own snapshot is damaged")), "{error}");
+
         // A new leader has an intact snapshot; the old leader then recovers from it.
         world.crash(leader_client.member(), Crash::Process);
         wait_ready(&world, victim, Duration::from_secs(30)).await;

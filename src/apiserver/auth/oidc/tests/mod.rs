@@ -58,6 +58,7 @@ async fn authenticates_users_of_several_issuers_from_the_first_request() {
     first.set_keys(&[&key]);
     second.set_keys(&[&key]);
     let access = access(vec![config(&first), config(&second)]);
+
     let jane = authenticate(&access, &key.sign(&claims(&first))).await.unwrap();
     assert_eq!(
         (jane.name.as_str(), &*jane.groups),
@@ -65,6 +66,7 @@ async fn authenticates_users_of_several_issuers_from_the_first_request() {
     );
     assert_eq!(jane.extra["authentication.kubernetes.io/credential-id"], ["JTI=7"]);
     assert!(authenticate(&access, &key.sign(&claims(&second))).await.is_ok());
+
     let rejection = async |claims: Value| match authenticate(&access, &key.sign(&claims)).await {
         Err(AuthnError::Rejected(reason)) => reason,
         other => format!("{other:?}"),
@@ -80,9 +82,11 @@ async fn authenticates_users_of_several_issuers_from_the_first_request() {
         let reason = rejection(claims).await;
         assert!(reason.contains(expected), "{reason}");
     }
+
     // Five minutes of clock skew are allowed, and one matching audience is enough.
     let late = with(with(claims(&first), "nbf", now() + 200), "aud", json!(["x", "other"]));
     assert!(authenticate(&access, &key.sign(&late)).await.is_ok());
+
     assert!(access.metrics().contains(&format!("raftsman_token_issuer_up{{issuer=\"{}\"}} 1", first.url)));
 }
 
@@ -95,7 +99,9 @@ async fn unknown_key_triggers_refresh_and_old_keys_are_dropped() {
     let access = access(vec![config(&issuer)]);
     let before = old.sign(&claims(&issuer));
     let after = new.sign(&claims(&issuer));
+
     assert!(authenticate(&access, &before).await.is_ok());
+
     issuer.set_keys(&[&new]);
     assert!(authenticate(&access, &before).await.is_ok(), "the keys have not been refreshed yet");
     assert!(authenticate(&access, &after).await.is_ok());
@@ -111,16 +117,20 @@ async fn unreachable_issuer_does_not_delay_requests() {
     let config = config(&issuer);
     let issuers = Issuers::new(std::slice::from_ref(&config)).unwrap();
     let [known, unknown] = [&known, &unknown].map(|key| key.sign(&claims(&issuer)));
+
     assert!(issuers.refresh_keys(&known).await);
+
     drop(issuer);
     // The first request detects the outage; the next one does not wait.
     issuers.refresh_keys(&unknown).await;
     let start = Instant::now();
     assert!(!issuers.refresh_keys(&unknown).await);
     assert!(start.elapsed() < Duration::from_secs(1), "{:?}", start.elapsed());
+
     let view = View::default();
     assert!(issuers.authenticate_token(&known, &view, now()).unwrap().is_ok(), "the cached keys still work");
     assert!(issuers.authenticate_token(&unknown, &view, now()).unwrap().is_err());
+
     let metrics = issuers.metrics();
     assert!(metrics.contains("\"} 0\n") && metrics.contains("\"} 1\n"), "{metrics}");
 }
@@ -132,6 +142,7 @@ fn maps_claims_like_upstream() {
         let config: JwtAuthenticator = serde_yaml::from_str(&text).unwrap();
         ClaimMapper::new(&config).unwrap().map_user(&claims)
     };
+
     let by_expression = "claimMappings: {
         username: { expression: 'claims.sub + \"@x\"' }, groups: { expression: 'claims.roles.map(r, \"x:\" + r)' },
         uid: { expression: 'claims.id' }, extra: [{ key: x.io/team, valueExpression: 'claims.?team.orValue(\"\")' }] },
@@ -139,11 +150,13 @@ fn maps_claims_like_upstream() {
         userValidationRules: [{ expression: '!user.username.startsWith(\"system:\")', message: reserved },
             { expression: 'user.extra.size() < 2 && user.groups.size() < 3' }]";
     let good = json!({ "sub": "jane", "roles": ["a", "b"], "id": "7", "hd": "x", "level": 2, "team": "t" });
+
     let jane = user(by_expression, good.clone()).unwrap();
     assert_eq!((jane.name.as_str(), jane.uid.as_str()), ("jane@x", "7"));
     assert_eq!(jane.groups, ["x:a", "x:b", "system:authenticated"]);
     assert_eq!(jane.extra["x.io/team"], ["t"]);
     assert!(user(by_expression, with(good.clone(), "team", "")).unwrap().extra.is_empty());
+
     let by_email = "claimMappings: { username: { claim: email, prefix: '' }, groups: { claim: role, prefix: 'x:' } }";
     for (config, claims, expected) in [
         (by_expression, with(good.clone(), "hd", "y"), "required claim hd value does not match"),
@@ -159,6 +172,7 @@ fn maps_claims_like_upstream() {
         let reason = user(config, claims).unwrap_err();
         assert!(reason.contains(expected), "{reason}");
     }
+
     let verified = user(by_email, json!({ "email": "a@x", "email_verified": true, "role": "dev" })).unwrap();
     assert_eq!((verified.name.as_str(), verified.groups[0].as_str()), ("a@x", "x:dev"));
 }

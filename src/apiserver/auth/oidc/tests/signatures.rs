@@ -12,17 +12,21 @@ fn each_algorithm_verifies_only_its_own_signature() {
     let signed: Value = serde_json::from_str(SIGNED).unwrap();
     let keys = KeySet::parse(SIGNED.as_bytes()).unwrap();
     assert_eq!(keys.len(), 4);
+
     let tokens: Vec<&str> = signed["tokens"].as_array().unwrap().iter().map(|token| token.as_str().unwrap()).collect();
     assert_eq!(tokens.len(), 9);
+
     for text in &tokens {
         let token = Token::parse(text).unwrap();
         let algorithm = token.header().unwrap().alg;
         assert_eq!(keys.verify(&token), Ok(()), "{algorithm}");
+
         // The signature of another token.
         for other in tokens.iter().filter(|other| *other != text) {
             let forged = Token { signature: other.rsplit_once('.').unwrap().1, ..Token::parse(text).unwrap() };
             assert_eq!(keys.verify(&forged), Err(SignatureError::NoMatchingKey), "{algorithm}");
         }
+
         assert_eq!(KeySet::default().verify(&token), Err(SignatureError::NoMatchingKey));
     }
 }
@@ -30,13 +34,16 @@ fn each_algorithm_verifies_only_its_own_signature() {
 #[test]
 fn rejects_unsigned_and_malformed_tokens() {
     use base64::Engine as _;
+
     let encode = |text: &str| base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(text);
     let keys = KeySet::parse(SIGNED.as_bytes()).unwrap();
+
     for header in [r#"{"alg":"none"}"#, r#"{"alg":"HS256","kid":"rsa"}"#, r#"{"alg":"RS256","crit":["b64"]}"#, "{}"] {
         let text = format!("{}.{}.", encode(header), encode("{}"));
-        let found = keys.verify(&Token::parse(&text).unwrap());
-        assert!(matches!(found, Err(SignatureError::Malformed(_))), "{header}: {found:?}");
+        let verification = keys.verify(&Token::parse(&text).unwrap());
+        assert!(matches!(verification, Err(SignatureError::Malformed(_))), "{header}: {verification:?}");
     }
+
     for text in ["", "a", "a.b", "a.b.c", "a.b.c.d", "..", ".e30.", "e30.W10.e30"] {
         assert!(Token::parse(text).is_none(), "{text}");
     }

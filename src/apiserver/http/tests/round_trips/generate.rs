@@ -46,6 +46,7 @@ pub(super) fn built_in(random: &mut StdRng, shape: &Shape, field: Option<&Field>
                     object.insert(field.name.to_owned(), built_in(random, &field.shape, Some(field), given));
                 }
             }
+
             Value::Object(object)
         }
         Shape::List(shape) => match base.as_array() {

@@ -8,15 +8,16 @@ use serde_json::{Value, json};
 
 #[test]
 fn reads_source_ranges_and_users() {
-    let found = accepted(&[("whitelist-source-range", "192.0.2.0/24, ::1"), ("denylist-source-range", "192.0.2.7")]);
+    let policies = accepted(&[("whitelist-source-range", "192.0.2.0/24, ::1"), ("denylist-source-range", "192.0.2.7")]);
     let texts = |ranges: &[IpNet]| ranges.iter().map(IpNet::to_string).collect::<Vec<_>>();
-    assert_eq!(texts(&found.allowed_sources.unwrap()), ["192.0.2.0/24", "::1/128"]);
-    assert_eq!(texts(&found.denied_sources), ["192.0.2.7/32"]);
+    assert_eq!(texts(&policies.allowed_sources.unwrap()), ["192.0.2.0/24", "::1/128"]);
+    assert_eq!(texts(&policies.denied_sources), ["192.0.2.7/32"]);
 
     let users = |secret: &str, kind: &str| {
-        let found = accepted(&[("auth-type", "basic"), ("auth-secret", secret), ("auth-secret-type", kind)]);
-        found.basic_auth.unwrap().users.keys().cloned().collect::<Vec<_>>()
+        let policies = accepted(&[("auth-type", "basic"), ("auth-secret", secret), ("auth-secret-type", kind)]);
+        policies.basic_auth.unwrap().users.keys().cloned().collect::<Vec<_>>()
     };
+
     assert_eq!(users("users", "auth-file"), ["ann", "bob"]);
     assert_eq!(users("default/map", "auth-map"), ["eve"]);
 }
@@ -52,6 +53,7 @@ fn invalid_access_control_denies_and_names_the_cause() {
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-verify", "on")], "ca.crt"),
         (&[("backend-protocol", "HTTPS"), ("proxy-ssl-secret", "shop/pki")], "own namespace"),
     ];
+
     for (annotations, expected) in table {
         let plan = plan_annotations(annotations);
         assert!(route(&plan, "a.com/").unwrap().denied, "{annotations:?}");
@@ -139,7 +141,7 @@ fn unsupported_access_control_denies() {
 fn auth_url_selects_a_service_a_served_host_or_the_internet() {
     let server = |url: &str, other: Value| {
         let plan = plan_objects(&[ingress("a", "/", &[("auth-url", url)]), other]);
-        match policies(&plan, "a.com/").external_auth.map(|found| found.server) {
+        match policies(&plan, "a.com/").external_auth.map(|auth| auth.server) {
             Some(AuthServer::Backend(index)) => format!("Service {}", plan.table.backends[index].service),
             Some(AuthServer::Routed { namespace }) => format!("route in {namespace}"),
             Some(AuthServer::Dns { served: Some(served), .. }) => {
@@ -149,12 +151,14 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
             None => "denied".to_owned(),
         }
     };
+
     let serving = |host: &str| {
         let mut other = ingress("sso", "/oauth2", &[]);
         other["metadata"]["namespace"] = json!("shop");
         other["spec"]["rules"][0]["host"] = json!(host);
         other
     };
+
     let grant = |group: &str, kind: &str| {
         json!({
             "kind": "ReferenceGrant",
@@ -165,6 +169,7 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
             },
         })
     };
+
     assert_eq!(server("http://web:2/check", serving("web")), "Service default/web");
     assert_eq!(server("http://web.shop.svc:11", grant("networking.k8s.io", "Ingress")), "Service shop/web");
     assert_eq!(server("http://web.shop.svc:11", grant("gateway.networking.k8s.io", "HTTPRoute")), "denied");
@@ -191,10 +196,11 @@ fn auth_url_selects_a_service_a_served_host_or_the_internet() {
 fn sign_in_leads_back_to_the_requested_url() {
     let sign_in = |url: &str| {
         let snippet = ("auth-snippet", "proxy_set_header X-Forwarded-Host $http_host;\n");
-        let found = accepted(&[("auth-url", "http://web:2/"), ("auth-signin", url), snippet]).external_auth.unwrap();
-        assert_eq!(render(&found.request_headers[0].1), "a.com");
-        render(&found.sign_in.unwrap())
+        let auth = accepted(&[("auth-url", "http://web:2/"), ("auth-signin", url), snippet]).external_auth.unwrap();
+        assert_eq!(render(&auth.request_headers[0].1), "a.com");
+        render(&auth.sign_in.unwrap())
     };
+
     assert_eq!(sign_in("https://$host/start"), "https://a.com/start?rd=https://a.com%2Fx");
     assert_eq!(sign_in("https://b.com/?word=1"), "https://b.com/?word=1&rd=https://a.com%2Fx");
     assert_eq!(sign_in("https://b.com/?rd=$escaped_request_uri"), "https://b.com/?rd=%2Fx");
@@ -252,6 +258,7 @@ fn source_ranges_reject_everyone_if_another_service_may_hide_the_client() {
         let spec = json!({ "selector": { "app": app }, "externalTrafficPolicy": policy });
         json!({ "kind": "Service", "metadata": { "name": name, "namespace": namespace }, "spec": spec })
     };
+
     let own = service("proxy", "proxy", "gateway", "Local");
     for (services, denied) in [
         (vec![own.clone(), service("proxy", "second", "gateway", "Cluster")], true),
@@ -270,15 +277,16 @@ fn backends_are_verified_only_on_request() {
     let tls = |annotations: &[(&str, &str)]| plan_annotations(annotations).table.backends[0].tls.clone();
     assert!(tls(&[("backend-protocol", "GRPC")]).is_none());
     assert!(tls(&[("backend-protocol", "https")]).unwrap().verification.is_none());
-    let found = tls(&[
+
+    let verified = tls(&[
         ("backend-protocol", "GRPCS"),
         ("proxy-ssl-secret", "default/pki"),
         ("proxy-ssl-verify", "on"),
         ("proxy-ssl-name", "a.com"),
     ]);
-    let found = found.unwrap();
-    assert_eq!(found.verification.as_ref().unwrap().names, [SubjectAltName::Dns("a.com".to_owned())]);
-    assert!(found.identity.is_some() && found.server_name.is_none());
+    let verified = verified.unwrap();
+    assert_eq!(verified.verification.as_ref().unwrap().names, [SubjectAltName::Dns("a.com".to_owned())]);
+    assert!(verified.identity.is_some() && verified.server_name.is_none());
 }
 
 #[test]

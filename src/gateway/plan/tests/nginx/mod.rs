@@ -35,6 +35,7 @@ fn ingress(name: &str, path: &str, annotations: &[(&str, &str)]) -> Value {
 fn plan_objects(objects: &[Value]) -> Plan {
     let objects: Vec<String> = objects.iter().map(|object| serde_yaml::to_string(object).unwrap()).collect();
     let mut cache = cache_from_yaml(&format!("{BASE_OBJECTS}{NGINX_CLASS}---\n{}", objects.join("---\n")));
+
     let generated = rcgen::generate_simple_self_signed(vec!["a.com".to_owned()]).unwrap();
     let pem = generated.cert.pem();
     let key = generated.signing_key.serialize_pem();
@@ -44,6 +45,7 @@ fn plan_objects(objects: &[Value]) -> Plan {
         ("cleartext", vec![("auth", "ann:hunter2")]),
         ("pki", vec![("ca.crt", pem.as_str()), ("tls.crt", pem.as_str()), ("tls.key", key.as_str())]),
     ];
+
     for (name, data) in secrets {
         let data: Map<String, Value> =
             data.into_iter().map(|(key, value)| (key.to_owned(), json!(STANDARD.encode(value)))).collect();
@@ -52,6 +54,7 @@ fn plan_objects(objects: &[Value]) -> Plan {
             cache.secrets.insert(NamespacedName::new(namespace, name), Arc::new(secret));
         }
     }
+
     Plan::new(&cache, &Settings { has_system_cas: true, ..settings() }, now())
 }
 

@@ -14,11 +14,12 @@ fn rewrites_as_ingress_nginx_does() {
         ("/", "/", "/a", Some("/a")),
     ] {
         let plan = plan_objects(&[ingress("a", path, &[("rewrite-target", target)])]);
-        let found = route(&plan, &format!("a.com{request}")).map(|route| {
+        let actual = route(&plan, &format!("a.com{request}")).map(|route| {
             route.rewrite.path.as_ref().map_or_else(|| request.to_owned(), |change| change.apply(request, 0))
         });
-        assert_eq!(found.as_deref(), expected, "{path} to {target}: {request}");
+        assert_eq!(actual.as_deref(), expected, "{path} to {target}: {request}");
     }
+
     let plan = plan_objects(&[ingress("a", "/old/(.*)", &[("rewrite-target", "https://b.com/new/$1")])]);
     let redirect = route(&plan, "a.com/old/x").unwrap().redirect.as_ref().unwrap();
     assert_eq!(redirect.location("http", "a.com", 80, "/old/x", 0, None), "https://b.com/new/x");
@@ -54,10 +55,12 @@ fn only_the_class_nginx_has_the_defaults_of_ingress_nginx() {
         object["spec"]["ingressClassName"] = json!(class);
         object["spec"]["tls"] = json!([{ "hosts": ["a.com"], "secretName": secret }]);
         let certificate = json!({ "kind": "Secret", "metadata": { "name": "a.com", "namespace": "default" } });
+
         let plan = plan_objects(&[object, certificate]);
-        let found = policies(&plan, "a.com/app");
-        (found.https_redirect.is_some(), found.hsts.is_some(), route(&plan, "a.com/app.js").is_some())
+        let applied = policies(&plan, "a.com/app");
+        (applied.https_redirect.is_some(), applied.hsts.is_some(), route(&plan, "a.com/app.js").is_some())
     };
+
     assert_eq!(behaviour("ours", "a.com", &[]), (false, false, false));
     assert_eq!(behaviour("ours", "a.com", &[("ssl-redirect", "true")]), (true, false, false));
     assert_eq!(behaviour("ours", "gone", &[("force-ssl-redirect", "true")]), (true, false, false));
@@ -91,8 +94,9 @@ fn an_open_expression_yields_to_a_restricted_path_below_its_start() {
             ingress("open", open, &[("use-regex", "true")]),
             ingress("restricted", restricted, &[("whitelist-source-range", "192.0.2.1")]),
         ]);
-        let found = route(&plan, &format!("a.com{request}")).unwrap();
-        assert_eq!(found.name, format!("Ingress default/{expected}"), "{open} {request}");
+
+        let matched = route(&plan, &format!("a.com{request}")).unwrap();
+        assert_eq!(matched.name, format!("Ingress default/{expected}"), "{open} {request}");
     }
 }
 

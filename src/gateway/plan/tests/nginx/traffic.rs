@@ -6,7 +6,7 @@ use std::time::Duration;
 
 #[test]
 fn reads_sizes_timeouts_limits_and_redirects() {
-    let found = accepted(&[
+    let policies = accepted(&[
         ("proxy-body-size", "8M"),
         ("proxy-read-timeout", "600"),
         ("limit-rps", "10"),
@@ -14,10 +14,12 @@ fn reads_sizes_timeouts_limits_and_redirects() {
         ("permanent-redirect", "https://b.com$request_uri"),
         ("permanent-redirect-code", "308"),
     ]);
-    assert_eq!(found.max_body_bytes, Some(8 << 20));
-    assert_eq!((found.timeouts.read, found.timeouts.send), (Some(Duration::from_secs(600)), None));
-    let limits = found.limits.unwrap();
-    let redirect = found.url_redirect.unwrap();
+
+    assert_eq!(policies.max_body_bytes, Some(8 << 20));
+    assert_eq!((policies.timeouts.read, policies.timeouts.send), (Some(Duration::from_secs(600)), None));
+
+    let limits = policies.limits.unwrap();
+    let redirect = policies.url_redirect.unwrap();
     assert_eq!(limits.rates, [Rate { requests: 10, period: Duration::from_secs(1), burst: 50 }]);
     assert_eq!(limits.exempt.len(), 1);
     assert_eq!((render(&redirect.location).as_str(), redirect.status.as_u16()), ("https://b.com/x", 308));
@@ -25,7 +27,7 @@ fn reads_sizes_timeouts_limits_and_redirects() {
 
 #[test]
 fn reads_cors_and_affinity() {
-    let found = accepted(&[
+    let policies = accepted(&[
         ("enable-cors", "true"),
         ("cors-allow-origin", "https://B.com, https://*.c.com:8443"),
         ("affinity", "cookie"),
@@ -33,18 +35,20 @@ fn reads_cors_and_affinity() {
         ("session-cookie-expires", "60"),
         ("session-cookie-samesite", "lax"),
     ]);
-    let cors = found.cors.unwrap();
+
+    let cors = policies.cors.unwrap();
     assert_eq!(cors.origins, ["https://b.com", "https://*.c.com:8443"]);
     assert!(cors.credentials && cors.methods.iter().any(|method| method == "PATCH"));
-    let Some(Affinity::Cookie { name, attributes }) = found.affinity else { unreachable!("a cookie") };
+
+    let Some(Affinity::Cookie { name, attributes }) = policies.affinity else { unreachable!("a cookie") };
     assert_eq!(format!("{name}{attributes}"), "Route; Path=/; HttpOnly; Max-Age=60; SameSite=Lax");
 }
 
 #[test]
 fn annotations_that_turn_things_off_add_no_policy() {
     let plan = plan_annotations(&[("proxy-body-size", "0"), ("ssl-redirect", "false"), ("auth-type", "none")]);
-    let found = route(&plan, "a.com/").unwrap();
-    assert!(found.policies.is_none() && !found.denied && plan.warnings.is_empty());
+    let root_route = route(&plan, "a.com/").unwrap();
+    assert!(root_route.policies.is_none() && !root_route.denied && plan.warnings.is_empty());
 }
 
 #[test]
@@ -61,11 +65,16 @@ fn invalid_values_are_reported_and_have_no_effect() {
         &[("upstream-hash-by", "$unknown")],
         &[("backend-protocol", "FCGI")],
     ];
+
     for annotations in table {
         let plan = plan_annotations(annotations);
         assert_eq!(reasons(&plan), ["AnnotationInvalid"], "{annotations:?}");
         assert!(plan.warnings[0].message.contains(annotations[0].0), "{:?}", plan.warnings);
-        let found = route(&plan, "a.com/").unwrap();
-        assert!(found.policies.is_none() && found.rewrite.path.is_none() && !found.denied, "{annotations:?}");
+
+        let root_route = route(&plan, "a.com/").unwrap();
+        assert!(
+            root_route.policies.is_none() && root_route.rewrite.path.is_none() && !root_route.denied,
+            "{annotations:?}"
+        );
     }
 }

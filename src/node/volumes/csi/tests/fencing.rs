@@ -155,14 +155,17 @@ async fn file_system_that_its_supervisor_missed_is_shut_down_before_the_unmount(
 async fn volume_is_not_mounted_from_the_cache_after_a_reboot() {
     let node = TestNode::new().await;
     drop(node.start_pod().await);
+
     let path = node.fixture.host.kubelet.root().join("pods/a/volumes/kubernetes.io~csi/pv/vol_data.json");
     let record = std::fs::read_to_string(&path).unwrap().replace(&node.drivers().boot_id, "earlier");
     std::fs::write(path, record).unwrap();
     assert!(node.report().fenced.is_empty());
+
     // The cached CSIDriver may be outdated too.
     node.fixture.put("storage.k8s.io/csidrivers", &json!({"metadata": {"name": NAME}, "spec": {}}));
     let error = node.mount("a", node.fenced(None)).await.unwrap_err();
     assert!(error.contains("waiting for a leader's fencing grant"), "{error}");
+
     let mount = node.mount("a", node.fenced(Some(1)));
     node.with_report(mount, || assert_eq!(node.driver.calls(), [""; 0])).await.unwrap();
     assert_eq!(node.driver.calls().len(), 2);

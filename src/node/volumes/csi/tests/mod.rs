@@ -91,6 +91,7 @@ impl Fixture {
         let cache = Arc::clone(&self.cache);
         let dir = self.dir.path().join(pod.metadata.uid.clone().unwrap());
         let tokens = tokens.clone();
+
         let task = tokio::task::spawn_blocking(move || {
             let downward = volumes_tests::downward_info();
             let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens, &fencing)?;
@@ -121,16 +122,19 @@ async fn driver_registers_and_is_removed_with_its_socket() {
     let watcher = fixture.watch_registrations();
     fixture.host.drivers.wait_for_initial_scan().await;
     assert!(fixture.host.drivers.csi_node().spec.drivers.is_empty());
+
     let (driver, serving) = FakeDriver::start(&fixture.host.kubelet);
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     let reported = serde_json::to_value(&fixture.host.drivers.csi_node().spec.drivers).unwrap();
     let expected = json!([{"name": NAME, "nodeID": "node-1", "allocatable": {"count": 5},
         "topologyKeys": ["topology.example.org/rack"]}]);
     assert_eq!(reported, expected);
+
     let (labels, ids) = fixture.host.drivers.labels();
     assert_eq!(labels, [("topology.example.org/rack".to_owned(), "r1".to_owned())].into());
     assert_eq!(ids, Some(format!("{{\"{NAME}\":\"node-1\"}}")));
     assert_eq!(driver.calls(), ["registered true"]);
+
     serving.abort();
     fixture.wait_until(|drivers| drivers.get(NAME).is_none()).await;
     watcher.abort();
@@ -143,32 +147,40 @@ async fn volume_is_unstaged_after_its_last_pod() {
     let watcher = fixture.watch_registrations();
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     driver.calls();
+
     fixture.volume("Filesystem");
     let first = pod("a", &claimed());
     let second = pod("b", &claimed());
+
     let path = fixture.set_up(&first, &IssuedCredentials::default()).await.unwrap();
     assert_eq!(path, fixture.host.kubelet.root().join("pods/a/volumes/kubernetes.io~csi/pv/mount"));
     fixture.set_up(&second, &IssuedCredentials::default()).await.unwrap();
     let expected = ["stage v1 mount", "publish v1 [\"b\"]"];
     assert_eq!(driver.calls(), [expected, expected].concat());
     assert_eq!(fixture.host.drivers.in_use(), [format!("kubernetes.io/csi/{NAME}^v1")]);
+
     // A restarted agent finds the records of the previous one.
     let restarted = Arc::new(VolumeHost::new(PathBuf::new(), fixture.host.kubelet.clone()));
     watcher.abort();
     let drivers = Arc::clone(&restarted.drivers);
     let watcher = tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() });
+
     restarted.drivers.tear_down_pod("a").await.unwrap();
     assert_eq!(driver.calls(), ["registered true", "unpublish v1"]);
+
     *driver.log.failing_call.lock() = Some("unstage");
     let error = restarted.drivers.tear_down_pod("b").await.unwrap_err().0;
     assert!(error.contains("volume \"pv\"") && error.ends_with("code = Unavailable desc = not now"), "{error}");
+
     *driver.log.failing_call.lock() = None;
     restarted.drivers.tear_down_pod("b").await.unwrap();
     assert_eq!(driver.calls(), ["unpublish v1", "unpublish v1", "unstage v1"]);
     assert!(!fixture.host.kubelet.root().join("pods/a").exists());
     assert!(restarted.drivers.in_use().is_empty());
+
     restarted.drivers.tear_down_pod("b").await.unwrap();
     assert!(driver.calls().is_empty());
+
     watcher.abort();
 }
 
@@ -179,18 +191,22 @@ async fn inline_volume_gets_pod_info_secrets_and_tokens() {
     let watcher = fixture.watch_registrations();
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     driver.calls();
+
     let inline = pod("a", &json!({"csi": {"driver": NAME, "nodePublishSecretRef": {"name": "s"}}}));
     let error = fixture.set_up(&inline, &IssuedCredentials::default()).await.unwrap_err();
     assert!(error.contains("volume mode \"Ephemeral\" not supported by driver"), "{error}");
+
     let spec = json!({"volumeLifecycleModes": ["Ephemeral"], "podInfoOnMount": true, "requiresRepublish": true,
         "serviceAccountTokenInSecrets": true, "tokenRequests": [{"audience": "vault"}]});
     fixture.put("storage.k8s.io/csidrivers", &json!({"metadata": {"name": NAME}, "spec": spec}));
     fixture.put("secrets", &json!({"metadata": {"name": "s", "namespace": "ns"}, "data": {"key": "aGlkZGVu"}}));
+
     let requests = crate::volumes::token_requests(&inline, &fixture.cache.read());
     assert_eq!(requests, [TokenRequest { audience: "vault".to_owned(), expiration_seconds: 3600 }]);
     let token = Token { text: "secret".to_owned(), issued_at: Default::default(), expires_at: Default::default() };
     let tokens =
         IssuedCredentials { tokens: [(requests[0].clone(), Ok(token))].into(), ..IssuedCredentials::default() };
+
     fixture.set_up(&inline, &tokens).await.unwrap();
     let calls = driver.calls();
     let publish_call = calls[0].clone();
@@ -198,13 +214,16 @@ async fn inline_volume_gets_pod_info_secrets_and_tokens() {
         calls.len() == 1 && publish_call.starts_with("publish csi-"),
         "an inline volume must not be staged: {calls:?}"
     );
+
     for expected in ["\"a\"", "\"ns\"", "\"sa\"", "\"true\"", "hidden", "vault", "secret"] {
         assert!(publish_call.contains(expected), "{expected}: {publish_call}");
     }
+
     let (reports, requeue) =
         maintain_volumes(&fixture.host.drivers, &FakePods::new(), &inline, None, &fixture.cache, &tokens).await;
     assert!(reports.is_empty() && requeue);
     assert_eq!(driver.calls(), [publish_call]);
+
     watcher.abort();
 }
 
@@ -215,12 +234,14 @@ async fn expands_volume_when_node_resize_is_pending() {
     let watcher = fixture.watch_registrations();
     fixture.wait_until(|drivers| drivers.get(NAME).is_some()).await;
     driver.calls();
+
     fixture.volume("Block");
     let mut pod = pod("a", &claimed());
     let container = json!({"name": "c", "volumeDevices": [{"name": "d", "devicePath": "/d"}]});
     Arc::make_mut(&mut pod).spec.as_mut().unwrap().containers = vec![serde_json::from_value(container).unwrap()];
     fixture.set_up(&pod, &IssuedCredentials::default()).await.unwrap();
     driver.calls();
+
     let idle = maintain_volumes(
         &fixture.host.drivers,
         &FakePods::new(),
@@ -231,6 +252,7 @@ async fn expands_volume_when_node_resize_is_pending() {
     )
     .await;
     assert_eq!(idle, (Vec::new(), false));
+
     fixture.put(
         "persistentvolumeclaims",
         &json!({"metadata": {"name": "data", "namespace": "ns", "uid": "c"}, "spec": {"volumeName": "pv"},
@@ -248,6 +270,7 @@ async fn expands_volume_when_node_resize_is_pending() {
     assert_eq!((reports[0].name.as_str(), reports[0].uid.as_str()), ("pv", "pv-uid"));
     assert_eq!((reports[0].capacity.as_str(), requeue), ("2Gi", false));
     assert_eq!(driver.calls(), ["expand v1 2147483648"]);
+
     watcher.abort();
 }
 
@@ -258,6 +281,7 @@ fn a_pod_waits_until_its_volume_is_attached() {
     let pod = pod("a", &claimed());
     let waits = || waiting_for(&pod, &fixture.cache.read()).is_some();
     assert!(!waits());
+
     let attachment = |status: Value| {
         fixture.put(
             "storage.k8s.io/volumeattachments",
@@ -265,10 +289,13 @@ fn a_pod_waits_until_its_volume_is_attached() {
             "spec": {"attacher": NAME, "nodeName": "n1", "source": {"persistentVolumeName": "pv"}}}),
         );
     };
+
     attachment(json!({"attached": false}));
     assert!(waits());
+
     attachment(json!({"attached": false, "attachError": {"message": "no room"}}));
     assert!(!waits(), "an attach error must be reported, not awaited");
+
     attachment(json!({"attached": false}));
     let spec = json!({"metadata": {"name": NAME}, "spec": {"attachRequired": false}});
     fixture.put("storage.k8s.io/csidrivers", &spec);

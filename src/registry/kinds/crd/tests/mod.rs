@@ -21,6 +21,7 @@ fn crd(change: impl FnOnce(&mut Value)) -> Value {
             }],
         },
     });
+
     change(&mut object);
     object
 }
@@ -80,6 +81,7 @@ fn invalid_crds_get_upstream_errors() {
             "spec.scope: Unsupported value: \"World\": supported values: \"Cluster\", \"Namespaced\"",
         ),
     ];
+
     for (change, expected) in cases {
         let causes = kind().validate(&created(change));
         let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();

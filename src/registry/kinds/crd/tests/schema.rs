@@ -25,6 +25,7 @@ fn check(errors: &str, expected: &str) {
 #[test]
 fn schema_must_be_structural() {
     let keyed = "type: array, x-kubernetes-list-type: map, x-kubernetes-list-map-keys: [a]";
+
     for (field, expected) in [
         (r"{type: string, pattern: '^[\w-.]{1,1000}\Q.\E$'}", ""),
         ("{x-kubernetes-int-or-string: true, allOf: [{anyOf: [{type: integer}, {type: string}]}, {pattern: a}]}", ""),
@@ -47,6 +48,7 @@ fn schema_must_be_structural() {
     ] {
         check(&field_errors(field), expected);
     }
+
     assert_eq!(schema::validate_root(&yaml("{x-kubernetes-preserve-unknown-fields: true}"), "", true), []);
 }
 
@@ -74,6 +76,7 @@ fn rejects_invalid_rules() {
     ] {
         check(&with_rule(schema, rule), expected);
     }
+
     let unkeyed =
         "{type: array, maxItems: 3, items: {type: integer, x-kubernetes-validations: [{rule: self == oldSelf}]}}";
     check(&field_errors(unkeyed), "uncorrelatable portion of the schema within .properties[f]");
@@ -83,6 +86,7 @@ fn rejects_invalid_rules() {
 fn rejects_expensive_rules_unless_values_are_bounded() {
     let pairs = "self.all(s, self.exists(t, t == s))";
     let search = "self.all(s, s.matches('^a'))";
+
     for (schema, rule, expected) in [
         ("items: {type: integer}", "self.all(s, s > 1)", ""),
         ("items: {type: integer}", pairs, "by factor of more than 100x"),
@@ -94,6 +98,7 @@ fn rejects_expensive_rules_unless_values_are_bounded() {
     ] {
         check(&with_rule(&format!("type: array, {schema}"), &format!("rule: {rule:?}")), expected);
     }
+
     let each = |limit: &str| {
         let rules = "x-kubernetes-validations: [{rule: self.contains('a')}]";
         field_errors(&format!("{{type: array, items: {{type: string, {limit} {rules}}}}}"))

@@ -13,6 +13,7 @@ fn autoscaler_defaults_to_cpu_utilization() {
     let created =
         create(&yaml(&format!("{{{HEAD}, spec: {{{target_ref}, maxReplicas: 5, behavior: {{scaleUp: {{}}}}}}}}")))
             .unwrap();
+
     assert_eq!(created.int("spec.minReplicas"), Some(1));
     let target = created.list("spec.metrics")[0].at("resource.target");
     assert_eq!(*target, json!({ "type": "Utilization", "averageUtilization": 80 }));
@@ -25,11 +26,13 @@ fn autoscaler_defaults_to_cpu_utilization() {
         !created.has("spec.behavior.scaleDown.stabilizationWindowSeconds"),
         "the controller applies its own default"
     );
+
     let mut status = created.clone();
     set(&mut status, "status.currentReplicas", 3);
     set(&mut status, "spec.maxReplicas", 9);
     let status = update(&status, &created, Some(Subresource::Status)).unwrap();
     assert_eq!((status.int("spec.maxReplicas"), status.int("status.currentReplicas")), (Some(5), Some(3)));
+
     let mut invalid = status.clone();
     set(&mut invalid, "status.currentReplicas", -1);
     let causes = update(&invalid, &status, Some(Subresource::Status)).unwrap_err();
@@ -50,6 +53,7 @@ fn invalid_autoscalers_get_upstream_errors() {
             "spec.metrics: Forbidden: scaling to zero needs an Object or External metric",
         ],
     );
+
     let metrics = "[{type: Resource, resource: {name: cpu, target: {type: Utilization}}}, \
         {type: Pods, resource: {name: cpu, target: {type: AverageValue, averageValue: 0}}}, \
         {type: ContainerResource, containerResource: {name: cpu, container: '', target: {type: Utilization, averageUtilization: 0}}}]";

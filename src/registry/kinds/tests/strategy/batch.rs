@@ -23,6 +23,7 @@ spec:
 #[test]
 fn stateful_set_defaults_and_mutable_fields() {
     let created = create(&yaml(STATEFUL_SET)).unwrap();
+
     let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
@@ -42,6 +43,7 @@ fn stateful_set_defaults_and_mutable_fields() {
             }],
         })
     );
+
     for (path, value, allowed) in [
         ("spec.replicas", json!(3), true),
         ("spec.ordinals", json!({ "start": 2 }), true),
@@ -54,6 +56,7 @@ fn stateful_set_defaults_and_mutable_fields() {
     ] {
         let mut changed = created.clone();
         set(&mut changed, path, value);
+
         let result = update(&changed, &created, None);
         assert_eq!(result.is_ok(), allowed, "{path}: {result:?}");
         if let Err(causes) = result {
@@ -82,6 +85,7 @@ fn invalid_stateful_sets_get_upstream_errors() {
             .map(|cause| format!("{}: {}", cause.field, cause.message))
             .collect::<Vec<_>>()
     };
+
     assert_eq!(
         with("spec.podManagementPolicy", json!("Random")),
         ["spec.podManagementPolicy: Invalid value: \"Random\": must be 'OrderedReady' or 'Parallel'"]
@@ -114,6 +118,7 @@ fn job(spec: &str) -> Value {
 #[test]
 fn job_gets_upstream_defaults_and_generated_selector() {
     let created = create(&job("")).unwrap();
+
     let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
@@ -124,12 +129,14 @@ fn job_gets_upstream_defaults_and_generated_selector() {
             "selector": { "matchLabels": { "batch.kubernetes.io/controller-uid": "u1" } },
         })
     );
+
     let labels = json!({
         "batch.kubernetes.io/controller-uid": "u1", "controller-uid": "u1", "batch.kubernetes.io/job-name": "sum",
         "job-name": "sum",
     });
     assert_eq!(created.at("spec.template.metadata.labels"), &labels);
     assert_eq!(created.at("metadata.labels"), &labels);
+
     assert!(!create(&job("parallelism: 2,")).unwrap().has("spec.completions"), "a work queue");
     let per_index = create(&job("completionMode: Indexed, completions: 2, backoffLimitPerIndex: 1,")).unwrap();
     assert_eq!(per_index.int("spec.backoffLimit"), Some(i32::MAX.into()));
@@ -175,9 +182,10 @@ fn invalid_jobs_get_upstream_errors() {
         ),
     ] {
         let causes = create(&job(spec)).unwrap_err();
-        let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-        assert!(found.iter().any(|found| found.starts_with(expected)), "{spec}\n{found:#?}\n{expected}");
+        let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+        assert!(messages.iter().any(|message| message.starts_with(expected)), "{spec}\n{messages:#?}\n{expected}");
     }
+
     assert_rejected(
         "{apiVersion: batch/v1, kind: Job, metadata: {name: j, namespace: default}, spec: {template: {spec: {containers: [{name: c, image: x}]}}}}",
         &["spec.template.spec.restartPolicy: Required value: valid values: \"OnFailure\", \"Never\""],
@@ -187,6 +195,7 @@ fn invalid_jobs_get_upstream_errors() {
 #[test]
 fn job_spec_is_mostly_immutable() {
     let created = create(&job("completionMode: Indexed, completions: 3, parallelism: 3,")).unwrap();
+
     for (changes, allowed) in [
         (vec![("spec.parallelism", json!(1))], true),
         (vec![("spec.completions", json!(5))], false),
@@ -199,11 +208,13 @@ fn job_spec_is_mostly_immutable() {
         changes.iter().for_each(|(path, value)| set(&mut changed, path, value.clone()));
         assert_eq!(update(&changed, &created, None).is_ok(), allowed, "{changes:?}");
     }
+
     let suspended = create(&job("suspend: true,")).unwrap();
     let mut moved = suspended.clone();
     set(&mut moved, "spec.template.spec.nodeSelector", json!({ "a": "b" }));
     set(&mut moved, "spec.suspend", false);
     assert!(update(&moved, &suspended, None).is_ok(), "a suspended job may change its node selector");
+
     let resources = json!({ "requests": { "cpu": "2" }, "limits": { "cpu": "2" } });
     let with_resources = |job: &Value, name: &str| {
         let mut changed = job.clone();
@@ -211,6 +222,7 @@ fn job_spec_is_mostly_immutable() {
         changed["spec"]["template"]["spec"]["containers"][0]["name"] = name.into();
         changed
     };
+
     assert!(
         update(&with_resources(&suspended, "c"), &suspended, None).is_ok(),
         "a suspended job may change its resources"
@@ -219,14 +231,17 @@ fn job_spec_is_mostly_immutable() {
         update(&with_resources(&suspended, "d"), &suspended, None).is_err(),
         "other container fields are immutable"
     );
+
     let mut busy = suspended.clone();
     set(&mut busy, "status", json!({ "startTime": "2026-01-01T00:00:00Z", "active": 1 }));
     assert!(
         update(&with_resources(&busy, "c"), &busy, None).is_err(),
         "resources are immutable while pods are still active"
     );
+
     let running = create(&job("")).unwrap();
     assert!(update(&with_resources(&running, "c"), &running, None).is_err());
+
     let mut invalid = running.clone();
     set(&mut invalid, "status", json!({ "completionTime": "2026-01-01T00:00:00Z" }));
     let causes = update(&invalid, &running, Some(Subresource::Status)).unwrap_err();
@@ -241,13 +256,16 @@ fn claim_and_volume_defaults_and_validation() {
     .unwrap();
     assert_eq!((claim.text("status.phase"), claim.text("spec.volumeMode")), ("Pending", "Filesystem"));
     assert_eq!(claim.at("metadata.finalizers"), &json!(["kubernetes.io/pvc-protection"]));
+
     let mut bound = claim.clone();
     set(&mut bound, "spec.volumeName", "pv");
     set(&mut bound, "spec.storageClassName", "fast");
     let bound = update(&bound, &claim, None).unwrap();
+
     let mut status = bound.clone();
     set(&mut status, "status", json!({ "phase": "Bound", "capacity": { "storage": "1Gi" } }));
     let bound = update(&status, &bound, Some(Subresource::Status)).unwrap();
+
     for (path, value, allowed) in [
         ("spec.volumeName", json!("other"), false),
         ("spec.resources.requests.storage", json!("2Gi"), true),
@@ -257,6 +275,7 @@ fn claim_and_volume_defaults_and_validation() {
         set(&mut changed, path, value);
         assert_eq!(update(&changed, &bound, None).is_ok(), allowed, "{path}");
     }
+
     assert_rejected(
         "{apiVersion: v1, kind: PersistentVolume, metadata: {name: v}, spec: {accessModes: [Sometimes], capacity: {storage: 1Gi}, local: {path: /data}}}",
         &[
@@ -264,6 +283,7 @@ fn claim_and_volume_defaults_and_validation() {
             "spec.nodeAffinity: Required value: Local volume requires node affinity",
         ],
     );
+
     assert_rejected(
         "{apiVersion: storage.k8s.io/v1, kind: StorageClass, metadata: {name: s}, volumeBindingMode: Never}",
         &["provisioner: Required value", "volumeBindingMode: Unsupported value: \"Never\""],

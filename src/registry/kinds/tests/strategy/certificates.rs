@@ -39,6 +39,7 @@ fn trust_bundle_needs_unique_cas_and_signer_prefix() {
             "spec": {"signerName": signer, "trustBundle": anchors},
         })
     };
+
     for (name, signer, anchors, expected) in [
         ("roots", "", format!("Ours:\n{anchor}").replace('\n', "\r\n"), ""),
         ("x.io:a:roots", "x.io/a", anchor.clone(), ""),

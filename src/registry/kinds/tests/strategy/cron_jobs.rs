@@ -19,6 +19,7 @@ spec:
 #[test]
 fn cron_job_gets_upstream_defaults() {
     let created = create(&yaml(CRON)).unwrap();
+
     let mut spec = created["spec"].clone();
     let template = spec.as_object_mut().unwrap().remove("jobTemplate").unwrap();
     assert_eq!(
@@ -30,6 +31,7 @@ fn cron_job_gets_upstream_defaults() {
     );
     assert_eq!(template["spec"].as_object().unwrap().len(), 1, "jobs are defaulted only when they are created");
     assert_eq!(template.text("spec.template.spec.dnsPolicy"), "ClusterFirst");
+
     let mut changed = created.clone();
     set(&mut changed, "spec.suspend", true);
     assert_eq!(update(&changed, &created, None).unwrap()["metadata"]["generation"], 2);
@@ -78,8 +80,9 @@ fn invalid_cron_jobs_get_upstream_errors() {
     ] {
         let mut object = yaml(CRON);
         set(&mut object, path, value);
+
         let causes = create(&object).unwrap_err();
-        let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-        assert_eq!(found, [expected]);
+        let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+        assert_eq!(messages, [expected]);
     }
 }

@@ -19,6 +19,7 @@ spec:
 #[test]
 fn daemon_set_defaults_and_template_generation() {
     let created = create(&yaml(DAEMON_SET)).unwrap();
+
     let mut spec = created["spec"].clone();
     spec.as_object_mut().unwrap().remove("template");
     assert_eq!(
@@ -28,25 +29,30 @@ fn daemon_set_defaults_and_template_generation() {
             "updateStrategy": { "type": "RollingUpdate", "rollingUpdate": { "maxSurge": 0, "maxUnavailable": 1 } },
         })
     );
+
     let generations = |object: &Value| {
         let template = &object["metadata"]["annotations"]["deprecated.daemonset.template.generation"];
         (object.int("metadata.generation").unwrap(), template.as_str().unwrap().to_owned())
     };
     assert_eq!(generations(&created), (1, "1".to_owned()));
+
     let mut changed = created.clone();
     set(&mut changed, "spec.minReadySeconds", 5);
     let changed = update(&changed, &created, None).unwrap();
     assert_eq!(generations(&changed), (2, "1".to_owned()));
+
     let mut image = changed.clone();
     set(&mut image, "spec.template.spec.containers", json!([{ "name": "c", "image": "agent:2" }]));
     set(&mut image, "metadata.annotations", json!({ "own": "x" }));
     let image = update(&image, &changed, None).unwrap();
     assert_eq!(generations(&image), (3, "2".to_owned()));
     assert_eq!(image["metadata"]["annotations"]["own"], "x");
+
     let mut status = image.clone();
     set(&mut status, "status.conditions", json!([{ "type": "StatusUpdate", "status": "True" }]));
     let status = update(&status, &image, Some(Subresource::Status)).unwrap();
     assert_eq!((generations(&status), status.list("status.conditions").len()), ((3, "2".to_owned()), 1));
+
     let mut invalid = image.clone();
     set(&mut invalid, "status.numberReady", -1);
     assert_eq!(update(&invalid, &image, Some(Subresource::Status)).unwrap_err()[0].field, "status.numberReady");
@@ -55,6 +61,7 @@ fn daemon_set_defaults_and_template_generation() {
 #[test]
 fn invalid_daemon_sets_get_upstream_errors() {
     let rolling = |amounts: Value| json!({ "type": "RollingUpdate", "rollingUpdate": amounts });
+
     for (path, value, expected) in [
         (
             "spec.updateStrategy",
@@ -80,8 +87,9 @@ fn invalid_daemon_sets_get_upstream_errors() {
     ] {
         let mut object = yaml(DAEMON_SET);
         set(&mut object, path, value);
+
         let causes = create(&object).unwrap_err();
-        let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-        assert_eq!(found, [expected]);
+        let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+        assert_eq!(messages, [expected]);
     }
 }

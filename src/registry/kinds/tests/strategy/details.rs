@@ -36,10 +36,12 @@ fn rejects_unrunnable_pods() {
     ] {
         assert_rejected(&pod(container, spec), &[&format!("spec.containers[0].{expected}")]);
     }
+
     assert_rejected(
         &pod("", "dnsConfig: {searches: [., _a.b., 'a b']}"),
         &["spec.dnsConfig.searches[2]: Invalid value"],
     );
+
     let created = create(&yaml(&pod("", "schedulerName: My_Own, terminationGracePeriodSeconds: -5"))).unwrap();
     assert_eq!(created.int("spec.terminationGracePeriodSeconds"), Some(1));
 }

@@ -123,9 +123,9 @@ impl Generator {
     fn value(&mut self, shape: &Shape, depth: usize) -> Value {
         match shape {
             Shape::Struct(index) => {
-                let found = registry::definitions().get(*index).unwrap();
+                let definition = registry::definitions().get(*index).unwrap();
                 let mut out = Map::new();
-                for field in found.fields.as_slice() {
+                for field in definition.fields.as_slice() {
                     if field.required || self.below(depth + 2) < 2 {
                         out.insert(field.name.to_owned(), self.value(&field.shape, depth + 1));
                     }
@@ -159,11 +159,13 @@ fn exercise_strategy(strategy: &dyn Strategy, generator: &mut Generator) {
         strategy.default(&mut object);
         object
     };
+
     let time = RequestTime { now: NOW.to_owned() };
     let mut old = generate();
     let new = generate();
     strategy.prepare_create(&mut old, &time);
     managed_fields::update(strategy, &mut old, None, "a", "", NOW);
+
     for object in [&old, &new] {
         let _ = (meta_validation::validate(object, info), strategy.validate(object), strategy.warnings(object));
         let _ = (strategy.fields(object), strategy.index(object), strategy.deletion_grace(object));
@@ -171,6 +173,7 @@ fn exercise_strategy(strategy: &dyn Strategy, generator: &mut Generator) {
         let _ = Selector::from_json(object.at("spec.selector")).map(|selector| selector.matches_object(object));
         let _ = (raftsman_api::pod::qos_class(object.at("spec")), Selector::format_json(object.at("spec.selector")));
     }
+
     for subresource in [None, Some(Subresource::Status)] {
         let mut changed = new.clone();
         strategy.prepare_update(&mut changed, &old, subresource);
@@ -178,6 +181,7 @@ fn exercise_strategy(strategy: &dyn Strategy, generator: &mut Generator) {
         let _ = strategy.validate_update(&old, &changed, subresource);
         managed_fields::update(strategy, &mut changed, Some(&old), "b", subresource.map_or("", Subresource::path), NOW);
     }
+
     let options = managed_fields::ApplyOptions { manager: "c", subresource: "", force: true, now: NOW };
     let _ = managed_fields::apply(strategy, Some(&old), &new, &options);
 }
@@ -200,6 +204,7 @@ fn strategies_survive_extreme_values() {
 fn admission_survives_extreme_values() {
     use crate::pod_security::{Level, LevelVersion, violations};
     use crate::{limits, quota};
+
     let now = NOW.parse().unwrap();
     for seed in 1..200_u64 {
         let mut generator = Generator(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15));
@@ -207,6 +212,7 @@ fn admission_survives_extreme_values() {
         let mut amounts = || json!({"cpu": generator.pick(QUANTITIES), "memory": generator.pick(QUANTITIES), "storage": generator.pick(QUANTITIES)});
         let mut container = || json!({"name": "c", "resources": {"requests": amounts(), "limits": amounts()}});
         pod["spec"]["containers"] = json!([container(), container(), {"name": "plain"}]);
+
         let claim = json!({"spec": {"resources": {"requests": amounts()}}});
         let items = ["Pod", "Container", "PersistentVolumeClaim"].map(|kind| {
             json!({
@@ -215,16 +221,19 @@ fn admission_survives_extreme_values() {
             })
         });
         let range = serde_json::from_value(json!({ "limits": items })).unwrap();
+
         let old = pod.clone();
         limits::apply_defaults(&range, &mut pod);
         let _ = (limits::check_pod(&range, &pod), limits::check_claim(&range, &claim));
         let _ = violations(LevelVersion { level: Level::Restricted, minor: None }, &pod);
+
         let names = ["pods", "requests.cpu", "limits.memory", "requests.storage"];
         let mut counts = || names.iter().map(|name| (*name, generator.pick(QUANTITIES))).collect::<Value>();
         let read = |counts: Value| quota::parse_resources(&serde_json::from_value(counts).unwrap());
         let hard = counts();
         let rules = quota::Rules::from_spec(&serde_json::from_value(json!({ "hard": hard })).unwrap());
         let quotas = [quota::Quota { name: "q".to_owned(), rules, hard: read(hard), used: read(counts()) }];
+
         for (plural, new, old) in
             [("pods", &pod, None), ("pods", &pod, Some(&old)), ("persistentvolumeclaims", &claim, None)]
         {

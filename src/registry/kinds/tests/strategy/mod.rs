@@ -40,12 +40,15 @@ pub fn create(object: &Value) -> Result<Value, Vec<Cause>> {
     let strategy = strategy(object);
     let decoded = strategy.decode(object.clone())?;
     assert!(decoded.unknown.is_empty(), "{:?}", decoded.unknown);
+
     let mut object = decoded.object;
     strategy.default(&mut object);
     strategy.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
+
     let mut again = object.clone();
     strategy.default(&mut again);
     assert_eq!(again, object, "defaults are idempotent");
+
     let mut causes = meta_validation::validate(&object, strategy.info());
     causes.extend(strategy.validate(&object));
     if causes.is_empty() { Ok(object) } else { Err(causes) }
@@ -65,9 +68,9 @@ pub fn update(object: &Value, old: &Value, subresource: Option<Subresource>) -> 
 #[track_caller]
 pub fn assert_rejected(object: &str, expected: &[&str]) {
     let causes = create(&yaml(object)).expect_err("the object should be rejected");
-    let found: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-    assert_eq!(found.len(), expected.len(), "{found:#?}");
-    for (found, expected) in found.iter().zip(expected) {
-        assert!(found.starts_with(expected), "found    {found}\nexpected {expected}");
+    let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+    assert_eq!(messages.len(), expected.len(), "{messages:#?}");
+    for (actual, expected) in messages.iter().zip(expected) {
+        assert!(actual.starts_with(expected), "actual   {actual}\nexpected {expected}");
     }
 }

@@ -11,10 +11,12 @@ fn invalid_ingresses_get_upstream_errors() {
     ))
     .unwrap();
     assert_eq!((&created["status"], created.int("metadata.generation")), (&json!({ "loadBalancer": {} }), Some(1)));
+
     assert_rejected(
         "{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: i, namespace: d}, spec: {}}",
         &["spec: Invalid value: null: either `defaultBackend` or `rules` must be specified"],
     );
+
     assert_rejected(
         "
 apiVersion: networking.k8s.io/v1
@@ -56,9 +58,11 @@ fn ingress_class_controller_is_immutable() {
     ))
     .unwrap();
     assert_eq!(class.text("spec.parameters.scope"), "Cluster");
+
     let mut other = class.clone();
     set(&mut other, "spec.controller", "x.io/d");
     assert_eq!(update(&other, &class, None).unwrap_err()[0].field, "spec.controller");
+
     assert_rejected(
         "{apiVersion: networking.k8s.io/v1, kind: IngressClass, metadata: {name: c}, spec: {controller: x, parameters: {kind: A, scope: Namespace}}}",
         &[
@@ -83,6 +87,7 @@ fn network_policy_defaults_and_validation() {
         })
     );
     assert!(super::strategy(&created).warnings(&created).is_empty());
+
     assert_rejected(
         "
 apiVersion: networking.k8s.io/v1
@@ -116,6 +121,7 @@ fn service_cidr_may_only_add_the_other_family() {
             "spec": { "cidrs": cidrs },
         })
     };
+
     let single_stack = create(&with(json!(["10.96.0.0/16"]))).unwrap();
     let dual_stack = json!(["10.96.0.0/16", "fd00::/112"]);
     for (cidrs, allowed) in
@@ -125,6 +131,7 @@ fn service_cidr_may_only_add_the_other_family() {
         set(&mut changed, "spec.cidrs", cidrs.clone());
         assert_eq!(update(&changed, &single_stack, None).is_ok(), allowed, "{cidrs}");
     }
+
     for (cidrs, expected) in [
         (json!([]), "at least one CIDR required"),
         (json!(["fd00:0::/64"]), "must be in canonical form (\"fd00::/64\")"),

@@ -71,6 +71,7 @@ fn warns_only_about_problematic_objects() {
         let object = create(&yaml(text)).unwrap();
         super::strategy(&object).warnings(&object)
     };
+
     for (object, expected) in [
         (
             "{apiVersion: v1, kind: ReplicationController, metadata: {name: a.b, namespace: d}, spec: {selector: {a: b}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: c, image: x}]}}}}",
@@ -81,9 +82,10 @@ fn warns_only_about_problematic_objects() {
             "tls: failed to find any PEM data in certificate input",
         ),
     ] {
-        let found = warnings(object);
-        assert!(found.len() == 1 && found[0].starts_with(expected), "{object}: {found:?}");
+        let actual = warnings(object);
+        assert!(actual.len() == 1 && actual[0].starts_with(expected), "{object}: {actual:?}");
     }
+
     for object in [
         "{apiVersion: v1, kind: Namespace, metadata: {name: m}}",
         "{apiVersion: v1, kind: Secret, metadata: {name: s, namespace: d, annotations: {kubernetes.io/service-account.name: a}}, type: kubernetes.io/service-account-token}",
@@ -116,13 +118,15 @@ fn every_kind_resolves_by_all_its_names() {
         let info = strategy.info();
         assert!(raftsman_apimachinery::schema::Shape::Any != *registry::shape(info), "{} has a shape", info.kind);
         for name in [info.plural, info.singular, info.kind].iter().chain(info.short_names) {
-            let found = registry::by_name_or_short(name).unwrap().info();
-            assert_eq!(found.kind, info.kind, "{name}");
+            let resolved = registry::by_name_or_short(name).unwrap().info();
+            assert_eq!(resolved.kind, info.kind, "{name}");
         }
+
         assert!(registry::by_name_or_short(&info.qualified_resource()).is_some());
         let object = json!({ "metadata": { "name": "x", "creationTimestamp": NOW } });
         assert_eq!(strategy.cells(&object, NOW).len(), strategy.columns().len(), "{}", info.kind);
     }
+
     assert!(registry::by_name_or_short("no-such-kind").is_none());
     assert_eq!(registry::by_name_or_short("deploy.v1.apps").unwrap().info().kind, "Deployment");
     assert!(registry::by_name_or_short("deploy.v2.apps").is_none());
@@ -139,6 +143,7 @@ fn update_and_delete_semantics_match_upstream() {
         conditional_update.extend((!kind.unconditional_update()).then_some(name));
         created.extend(kind.creates_on_update().then_some(name));
     }
+
     assert_eq!(
         returns_deleted.join(" "),
         "namespaces serviceaccounts pods podtemplates services persistentvolumeclaims persistentvolumes storageclasses \
@@ -163,6 +168,7 @@ fn invalid_storage_objects_get_upstream_errors() {
         "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: c, namespace: d}, spec: {accessModes: [ReadWriteOnce], storageClassName: A_B, resources: {requests: {storage: 1Gi}}}}",
         &["spec.storageClassName: Invalid value: \"A_B\": a lowercase RFC 1123 subdomain must"],
     );
+
     assert_rejected(
         "{apiVersion: v1, kind: PersistentVolume, metadata: {name: v}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi, cpu: 1}, persistentVolumeReclaimPolicy: Recycle, hostPath: {path: /}}}",
         &[
@@ -170,6 +176,7 @@ fn invalid_storage_objects_get_upstream_errors() {
             "spec.persistentVolumeReclaimPolicy: Forbidden: may not be 'recycle' for a hostPath mount of '/'",
         ],
     );
+
     assert_rejected(
         "{apiVersion: v1, kind: Namespace, metadata: {name: a.b}}",
         &["metadata.name: Invalid value: \"a.b\": must not contain dots"],

@@ -23,12 +23,14 @@ fn resize_changes_only_resources() {
     let mut pod = yaml(POD);
     pod["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}, "limits": {"cpu": "1"}});
     let old = create(&pod).unwrap();
+
     let resized = |resources: serde_json::Value| {
         let mut new = old.clone();
         new["spec"]["containers"][0]["resources"] = resources;
         new["spec"]["containers"][0]["image"] = "other".into();
         update(&new, &old, Some(Subresource::Resize))
     };
+
     let grown = resized(json!({"requests": {"cpu": "200m"}, "limits": {"cpu": "1"}})).unwrap();
     let container = &grown["spec"]["containers"][0];
     assert_eq!(
@@ -36,6 +38,7 @@ fn resize_changes_only_resources() {
         (&json!("200m"), &json!(2))
     );
     assert_eq!(container["image"], old["spec"]["containers"][0]["image"]);
+
     let errors = |resources| {
         resized(resources)
             .unwrap_err()
@@ -44,6 +47,7 @@ fn resize_changes_only_resources() {
             .collect::<Vec<_>>()
             .join("\n")
     };
+
     assert!(errors(json!({})).contains("Pod QOS Class may not change as a result of resizing"));
     let without = errors(json!({"requests": {"cpu": "100m"}}));
     assert!(

@@ -57,6 +57,7 @@ fn pod_gets_upstream_defaults() {
             ],
         })
     );
+
     assert_eq!(pod["status"], json!({ "phase": "Pending", "qosClass": "Guaranteed" }));
     assert_eq!(pod["metadata"]["creationTimestamp"], NOW);
     assert_eq!(pod["metadata"]["generation"], 1);
@@ -93,11 +94,12 @@ spec:
 ",
     );
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
-    let found: Vec<(String, String)> =
+
+    let errors: Vec<(String, String)> =
         strategy.decode(pod).unwrap_err().into_iter().map(|cause| (cause.field, cause.message)).collect();
-    let found: Vec<(&str, &str)> = found.iter().map(|(field, message)| (field.as_str(), message.as_str())).collect();
+    let errors: Vec<(&str, &str)> = errors.iter().map(|(field, message)| (field.as_str(), message.as_str())).collect();
     assert_eq!(
-        found,
+        errors,
         [
             ("metadata.labels.a", "Invalid value: 1: must be a string, not a number"),
             ("spec.activeDeadlineSeconds", "Invalid value: 1.5: must be a 64-bit integer, not a number"),
@@ -108,6 +110,7 @@ spec:
             ("spec.containers[0].tty", "Invalid value: \"maybe\": must be a boolean (true or false), not a string"),
         ]
     );
+
     let mut pod = yaml(POD);
     pod["spec"]["containers"][0]["imagee"] = "x".into();
     pod["metadata"]["colour"] = "red".into();
@@ -126,6 +129,7 @@ fn decoding_omits_empty_fields_like_upstream() {
         "spec": { "containers": [{ "name": "", "image": "i", "env": [], "securityContext": {} }], "volumes": [], "nodeName": "" },
         "status": {},
     }));
+
     assert_eq!(
         decoded.unwrap().object,
         json!({
@@ -306,6 +310,7 @@ spec:
 ",
     ))
     .unwrap();
+
     assert_eq!(pod["spec"]["resources"]["requests"], json!({ "cpu": "700m", "memory": "1Gi" }));
     assert_eq!(pod["status"]["qosClass"], "Burstable");
 }
@@ -383,8 +388,10 @@ fn grace_period_applies_only_to_active_scheduled_pods() {
     let strategy = registry::by_resource("", "v1", "pods").unwrap();
     let mut pod = create(&yaml(POD)).unwrap();
     assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Immediate);
+
     pod["spec"]["nodeName"] = "n1".into();
     assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Seconds(30));
+
     for (period, grace) in
         [(7, DeletionGrace::Seconds(7)), (0, DeletionGrace::Seconds(0)), (-5, DeletionGrace::Seconds(1))]
     {
@@ -392,6 +399,7 @@ fn grace_period_applies_only_to_active_scheduled_pods() {
         assert_eq!(strategy.deletion_grace(&pod), grace);
     }
     assert_eq!(strategy.index(&pod), [("pod-node", "n1".to_owned()), ("pod-orphan", "default".to_owned())]);
+
     pod["status"]["phase"] = "Failed".into();
     assert_eq!(strategy.deletion_grace(&pod), DeletionGrace::Immediate);
     let fields = strategy.fields(&pod);
@@ -441,9 +449,11 @@ fn null_list_items_and_quantities_are_zero_values() {
 #[test]
 fn ephemeral_containers_can_only_be_added_after_create() {
     let debugger = json!([{"name": "look", "image": "busybox", "targetContainerName": "c"}]);
+
     let mut early = yaml(POD);
     early["spec"]["ephemeralContainers"] = debugger.clone();
     assert_eq!(create(&early).unwrap_err()[0].field, "spec.ephemeralContainers");
+
     let old = create(&yaml(POD)).unwrap();
     let with = |list: serde_json::Value| {
         let mut pod = old.clone();
@@ -451,17 +461,20 @@ fn ephemeral_containers_can_only_be_added_after_create() {
         pod
     };
     let subresource = Some(Subresource::EphemeralContainers);
+
     let with_debugger = update(&with(debugger), &old, subresource).unwrap();
     assert_eq!(
         (&with_debugger["metadata"]["generation"], &with_debugger["spec"]["containers"]),
         (&json!(2), &old["spec"]["containers"])
     );
+
     for (list, field) in [
         (json!([]), "spec.ephemeralContainers"),
         (json!([{"name": "look", "image": "other", "targetContainerName": "c"}]), "spec.ephemeralContainers"),
     ] {
         assert_eq!(update(&with(list), &with_debugger, subresource).unwrap_err()[0].field, field);
     }
+
     for (list, field) in [
         (json!([{"name": "c", "image": "a"}]), "spec.ephemeralContainers[0].name"),
         (json!([{"name": "x", "image": "a", "ports": [{"containerPort": 1}]}]), "spec.ephemeralContainers[0].ports"),

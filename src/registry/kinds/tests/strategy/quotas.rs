@@ -40,15 +40,18 @@ fn quota_scopes_are_immutable_and_status_is_separate() {
     ))
     .unwrap();
     assert_eq!(quota["status"], json!({}));
+
     let mut status = quota.clone();
     set(&mut status, "status", json!({ "hard": { "pods": "5" }, "used": { "pods": "1" } }));
     set(&mut status, "spec.hard.pods", "9");
     let counted = update(&status, &quota, Some(Subresource::Status)).unwrap();
     assert_eq!((counted.text("status.used.pods"), counted.text("spec.hard.pods")), ("1", "5"));
+
     let mut rescoped = counted.clone();
     let classes = json!([{ "scopeName": "PriorityClass", "operator": "Exists" }]);
     set(&mut rescoped, "spec.scopeSelector.matchExpressions", classes);
     assert_eq!(update(&rescoped, &counted, None).unwrap()["status"], counted["status"]);
+
     set(&mut status, "spec.scopes", json!(["NotTerminating"]));
     let causes = update(&status, &counted, None).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: [\"NotTerminating\"]: field is immutable");
@@ -60,9 +63,11 @@ fn limit_range_defaults_and_validation() {
         "{apiVersion: v1, kind: LimitRange, metadata: {name: l, namespace: d}, spec: {limits: [{type: Container, max: {cpu: 2}, min: {cpu: 100m, memory: 1Mi}, default: {memory: 1Gi}}]}}",
     ))
     .unwrap();
+
     let limit = &limits.list("spec.limits")[0];
     assert_eq!(limit["default"], json!({ "cpu": "2", "memory": "1Gi" }));
     assert_eq!(limit["defaultRequest"], json!({ "cpu": "2", "memory": "1Gi" }));
+
     assert_rejected(
         "
 apiVersion: v1
@@ -97,11 +102,14 @@ fn runtime_class_handler_is_immutable() {
         "{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {name: r}, handler: runc, scheduling: {nodeSelector: {beta.kubernetes.io/os: linux}}}",
     ))
     .unwrap();
+
     let warnings = super::strategy(&class).warnings(&class);
     assert_eq!(warnings, ["scheduling.nodeSelector: deprecated since v1.14; use \"kubernetes.io/os\" instead"]);
+
     let mut other = class.clone();
     other["handler"] = "kata".into();
     assert_eq!(update(&other, &class, None).unwrap_err()[0].message, "Invalid value: \"kata\": field is immutable");
+
     assert_rejected(
         "
 apiVersion: node.k8s.io/v1

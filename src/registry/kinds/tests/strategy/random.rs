@@ -69,9 +69,11 @@ fn check_strategy(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestC
     let Ok(decoded) = strategy.decode(manifest.clone()) else {
         return Ok(());
     };
+
     let mut object = decoded.object;
     strategy.default(&mut object);
     strategy.prepare_create(&mut object, &RequestTime { now: NOW.to_owned() });
+
     let _ = meta_validation::validate(&object, strategy.info());
     for cause in strategy.validate(&object) {
         prop_assert!(
@@ -80,11 +82,14 @@ fn check_strategy(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestC
             cause
         );
     }
+
     let again = strategy.decode(object.clone()).unwrap();
     prop_assert_eq!(&again.object, &object, "decoding a defaulted object must not change it");
     prop_assert!(again.unknown.is_empty());
+
     prop_assert_eq!(strategy.cells(&object, NOW).len(), strategy.columns().len());
     let _ = (strategy.fields(&object), strategy.index(&object), strategy.deletion_grace(&object));
+
     managed_fields::update(strategy, &mut object, None, "m", "", NOW);
     let mut new = object.clone();
     strategy.prepare_update(&mut new, &object, None);
@@ -92,6 +97,7 @@ fn check_strategy(strategy: &dyn Strategy, manifest: &Value) -> Result<(), TestC
     prop_assert_eq!(&new, &object, "a no-op update must not change the object");
     let causes = strategy.validate_update(&new, &object, None);
     prop_assert!(causes.is_empty(), "{causes:?}");
+
     Ok(())
 }
 
@@ -112,14 +118,17 @@ proptest! {
         let api = object.text("apiVersion").to_owned();
         let (group, version) = api.split_once('/').unwrap_or(("", &api));
         let strategy = &**registry::by_kind(group, version, object.text("kind")).unwrap();
+
         let mut change = object.clone();
         replace(&mut change, &mut position, &new);
+
         let shape = registry::shape(strategy.info());
         let _ = patch::json(&object, &change);
         let _ = patch::merge(&object, &change);
         if let Ok(patched) = patch::strategic(registry::definitions(), shape, &object, &change) {
             check_strategy(strategy, &patched)?;
         }
+
         let options = managed_fields::ApplyOptions { manager: "m", subresource: "", force: true, now: NOW };
         let _ = managed_fields::validate_config(strategy, &change);
         let _ = managed_fields::apply(strategy, Some(&object), &change, &options);

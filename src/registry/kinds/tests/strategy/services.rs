@@ -23,6 +23,7 @@ fn service_gets_upstream_defaults_and_keeps_allocations() {
             "selector": { "app": "web" }, "sessionAffinity": "None", "type": "NodePort",
         })
     );
+
     let mut old = service.clone();
     old["spec"]["clusterIP"] = "10.96.0.7".into();
     old["spec"]["clusterIPs"] = json!(["10.96.0.7"]);
@@ -31,10 +32,12 @@ fn service_gets_upstream_defaults_and_keeps_allocations() {
     let kept = update(&new, &old, None).unwrap();
     assert_eq!(kept["spec"]["clusterIP"], "10.96.0.7");
     assert_eq!(kept["spec"]["ports"][0]["nodePort"], 30001);
+
     new["spec"]["type"] = "ClusterIP".into();
     new["spec"]["ports"][0]["nodePort"] = 30001.into();
     let cluster_ip = update(&new, &old, None).unwrap();
     assert!(!cluster_ip["spec"]["ports"][0].has("nodePort"));
+
     new["spec"]["clusterIP"] = "10.96.0.8".into();
     let causes = update(&new, &old, None).unwrap_err();
     assert_eq!(causes[0].message, "Invalid value: [\"10.96.0.8\"]: may not change once set");
@@ -49,6 +52,7 @@ fn invalid_services_get_upstream_errors() {
             "spec.ports: Required value",
         ],
     );
+
     assert_rejected(
         "
 apiVersion: v1
@@ -69,6 +73,7 @@ spec:
             "spec.ports[1]: Duplicate value: {\"port\":80,\"protocol\":\"TCP\"}",
         ],
     );
+
     let with = |spec: &str| {
         format!(
             "{{apiVersion: v1, kind: Service, metadata: {{name: x, namespace: default}}, spec: {{ports: [{{port: 80}}], {spec}}}}}"
@@ -82,6 +87,7 @@ spec:
             "spec.ipFamilyPolicy: Unsupported value: \"Foo\": supported values: \"PreferDualStack\", \"RequireDualStack\", \"SingleStack\"",
         ],
     );
+
     for (spec, expected) in [
         (
             "ipFamilies: [IPv6], clusterIP: 10.96.0.7",
@@ -94,6 +100,7 @@ spec:
     ] {
         assert_rejected(&with(spec), &[expected]);
     }
+
     assert_rejected(
         "
 apiVersion: v1

@@ -68,6 +68,7 @@ spec:
             "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: 0: may not be 0 when `maxSurge` is 0",
         ],
     );
+
     assert_rejected(
         "
 apiVersion: apps/v1
@@ -81,6 +82,7 @@ spec:
             "spec.template.metadata.labels: Invalid value: {\"app\":\"web\"}: `selector` does not match template `labels`",
         ],
     );
+
     assert_rejected(
         "{apiVersion: v1, kind: ReplicationController, metadata: {name: x, namespace: default}, spec: {replicas: 2}}",
         &["spec.selector: Required value", "spec.template: Required value"],
@@ -99,6 +101,7 @@ spec:
 ",
     ))
     .unwrap();
+
     assert_eq!(controller["spec"]["selector"], json!({ "app": "myweb" }));
     assert_eq!(controller["metadata"]["labels"], json!({ "app": "myweb" }));
     assert_eq!(controller["spec"]["replicas"], 1);
