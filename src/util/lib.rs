@@ -1,15 +1,18 @@
 //! Small helpers that several crates share and that know nothing of Kubernetes: atomic file writes, TLS and HTTP clients,
-//! the metrics registry, log output, the panic guard, connection slots, a fair queue, write coalescing, task spawning and
-//! the binary's version.
+//! the metrics registry, log output, error chains, the panic guard, connection slots, a fair queue, locks by key, write
+//! coalescing, a seeded random number generator, task spawning and the binary's version.
 
 pub mod atomic_file;
 pub mod coalesce;
 pub mod connection_slots;
+pub mod error;
 pub mod fair_queue;
 pub mod http1;
+pub mod keyed_locks;
 pub mod log_writer;
 pub mod metrics;
 pub mod panic_guard;
+pub mod splitmix;
 pub mod task;
 pub mod tls;
 pub mod version;
