@@ -8,7 +8,7 @@ use crate::ca::{ca_params, set_period};
 use crate::certificate::verify_issued;
 use crate::csr::with_certificate;
 use crate::identity::{issue_time, serial_number};
-use crate::{CaKeys, CertificateInfo, PkiError};
+use crate::{CaKeys, CertificateError, CertificateInfo, PkiError};
 use raftsman_util::tls::parse_certificates;
 use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
@@ -63,16 +63,17 @@ impl CaCertificate {
 
     /// The same subject and key with a later end, so that everything it has signed stays valid.
     fn extended(&self, key: &KeyPair, now: i64) -> Result<Self, PkiError> {
-        let failed = |reason: String| PkiError::Certificate { subject: "the CA".to_owned(), reason };
         let mut params = ca_params(&self.info.common_name, self.info.generation);
         // Masters that extend it on the same day choose the same end.
         set_period(&mut params, self.info.not_before, (now + EXTENSION) / DAY * DAY);
         params.serial_number = Some(serial_number(self.info.not_after * 1000, &self.info.public_key).into());
-        let pem = params.self_signed(key).map_err(|error| failed(error.to_string()))?.pem();
+        let pem = params.self_signed(key).map_err(ca_error)?.pem();
+
         let subject = |pem: &str| with_certificate(pem, |certificate| certificate.subject().as_raw().to_vec());
         if subject(&pem)? != subject(&self.pem)? {
-            return Err(failed("raftsman did not create it; replace it with `raftsman pki rotate-ca`".to_owned()));
+            return Err(ca_error(CertificateError::ForeignCa));
         }
+
         Self::parse(pem)
     }
 }
@@ -88,7 +89,7 @@ impl CaBundle {
     /// # Errors
     /// The text is malformed or has no certificate.
     pub fn parse(text: &str) -> Result<Self, PkiError> {
-        Self::from_certificates(split(text)?).ok_or_else(|| invalid("no CERTIFICATE section found"))
+        Self::from_certificates(split(text)?).ok_or_else(|| ca_error(CertificateError::NoCertificateSection))
     }
 
     fn from_certificates(all: impl IntoIterator<Item = CaCertificate>) -> Option<Self> {
@@ -219,12 +220,13 @@ impl fmt::Display for CaBundle {
 }
 
 fn split(text: &str) -> Result<Vec<CaCertificate>, PkiError> {
-    let all = parse_certificates(text.as_bytes()).map_err(|error| invalid(&error.to_string()))?;
+    let all = parse_certificates(text.as_bytes()).map_err(ca_error)?;
+
     let format = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
     let encode = |der: &[u8]| pem::encode_config(&pem::Pem::new("CERTIFICATE", der), format);
     all.iter().map(|der| CaCertificate::parse(encode(der))).collect()
 }
 
-fn invalid(reason: &str) -> PkiError {
-    PkiError::Certificate { subject: "the CA".to_owned(), reason: reason.to_owned() }
+fn ca_error(source: impl Into<CertificateError>) -> PkiError {
+    PkiError::certificate("the CA", source)
 }

@@ -3,28 +3,18 @@
 use crate::certificate::{GENERATION_PREFIX, verify_issued};
 use crate::identity::serial_number;
 use crate::profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
-use crate::{CaBundle, CaCertificate, CaKeys, CertificateInfo};
+use crate::{CaBundle, CaCertificate, CaKeys, CertificateError, CertificateInfo, PkiError};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     PublicKeyData,
 };
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 const CA_VALIDITY_DAYS: i64 = 10 * 365;
 /// The OID of X.520 organizationName. A second organization must use the raw OID, because rcgen keeps one value per
 /// named type.
 const ORGANIZATION_OID: [u64; 4] = [2, 5, 4, 10];
-
-#[derive(Debug, thiserror::Error)]
-pub enum PkiError {
-    /// A certificate could not be created or parsed.
-    #[error("certificate for {subject}: {reason}")]
-    Certificate { subject: String, reason: String },
-    /// A file could not be read or written.
-    #[error("{path}: {reason}")]
-    File { path: PathBuf, reason: String },
-}
 
 /// A PEM certificate and its private key.
 #[derive(Clone)]
@@ -66,9 +56,9 @@ impl CertificateAuthority {
         let bundle = CaBundle::parse(&crate::files::read(&dir.join("ca.crt"))?)?;
         let keys = CaKeys::read(dir)?;
         if !keys.contains(bundle.signer()) {
-            let reason = "it does not hold the key of the first certificate in ca.crt".to_owned();
-            return Err(PkiError::File { path: dir.join("ca.key"), reason });
+            return Err(PkiError::MissingCaKey { path: dir.join("ca.key") });
         }
+
         // A CA that cannot be extended signs until its end.
         let bundle = bundle.extended(&keys, jiff::Timestamp::now().as_second()).unwrap_or(bundle);
         Ok(Self::new(bundle, keys, crate::files::read(&dir.join("sa.key"))?))
@@ -137,7 +127,7 @@ impl CertificateAuthority {
 
     pub(crate) fn host_params(subject: &str, host: &HostProfile) -> Result<CertificateParams, PkiError> {
         let mut params =
-            CertificateParams::new(host.subject_alt_names()).map_err(|error| certificate_error(subject, &error))?;
+            CertificateParams::new(host.subject_alt_names()).map_err(|error| PkiError::certificate(subject, error))?;
         set_validity(&mut params, HOST_VALIDITY_DAYS);
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         Ok(params)
@@ -205,7 +195,7 @@ impl CertificateAuthority {
         common_name: &str,
         organizations: &[&str],
     ) -> Result<Credentials, PkiError> {
-        let key = KeyPair::generate().map_err(|error| certificate_error(subject, &error))?;
+        let key = KeyPair::generate().map_err(|error| PkiError::certificate(subject, error))?;
         let certificate = self.issue(subject, params, common_name, organizations, &key)?;
         Ok(Credentials { certificate, key: key.serialize_pem() })
     }
@@ -219,7 +209,7 @@ impl CertificateAuthority {
         organizations: &[&str],
         key: &impl PublicKeyData,
     ) -> Result<String, PkiError> {
-        let failed = |error: rcgen::Error| certificate_error(subject, &error);
+        let failed = |error: rcgen::Error| PkiError::certificate(subject, error);
 
         let mut name = rcgen::DistinguishedName::new();
         for (at, organization) in organizations.iter().enumerate() {
@@ -232,8 +222,7 @@ impl CertificateAuthority {
         let now = jiff::Timestamp::now();
         let ca_end = self.signer.info.not_after;
         if ca_end < now.as_second() {
-            let reason = "the cluster's CA has expired, or this machine's clock is wrong".to_owned();
-            return Err(PkiError::Certificate { subject: subject.to_owned(), reason });
+            return Err(PkiError::certificate(subject, CertificateError::CaExpired));
         }
 
         let not_before = params.not_before.unix_timestamp();
@@ -259,7 +248,7 @@ impl CertificateAuthority {
 ///
 /// The system has no source of randomness.
 pub fn generate_ca(common_name: &str, generation: u32) -> Result<(CaBundle, CaKeys), PkiError> {
-    let failed = |error: rcgen::Error| certificate_error(common_name, &error);
+    let failed = |error: rcgen::Error| PkiError::certificate(common_name, error);
     let key = KeyPair::generate().map_err(failed)?;
     let mut params = ca_params(common_name, generation);
     set_validity(&mut params, CA_VALIDITY_DAYS);
@@ -285,7 +274,7 @@ pub(crate) fn ca_params(common_name: &str, generation: u32) -> CertificateParams
 ///
 /// The system has no source of randomness.
 pub fn generate_token_key() -> Result<String, PkiError> {
-    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| certificate_error("service accounts", &error))
+    KeyPair::generate().map(|key| key.serialize_pem()).map_err(|error| PkiError::certificate("service accounts", error))
 }
 
 fn client_params() -> CertificateParams {
@@ -301,10 +290,6 @@ pub(crate) fn set_period(params: &mut CertificateParams, not_before: i64, not_af
         |seconds: i64| rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(u64::try_from(seconds).unwrap_or(0));
     params.not_before = time(not_before);
     params.not_after = time(not_after);
-}
-
-fn certificate_error(subject: &str, error: &rcgen::Error) -> PkiError {
-    PkiError::Certificate { subject: subject.to_owned(), reason: error.to_string() }
 }
 
 /// Valid from yesterday, to tolerate clock skew, until `days` days from now. Both ends are rounded down to midnight

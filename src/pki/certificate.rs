@@ -2,7 +2,7 @@
 
 use crate::csr::with_certificate;
 use crate::identity::ip_address;
-use crate::{HOST_VALIDITY_DAYS, HostIdentity, PkiError};
+use crate::{CertificateError, HOST_VALIDITY_DAYS, HostIdentity, PkiError};
 use raftsman_util::tls::{ClientVerifier, parse_certificates};
 use rustls::pki_types::UnixTime;
 use rustls::server::danger::ClientCertVerifier as _;
@@ -95,16 +95,16 @@ pub(crate) fn verify_issued(ca: &str, certificate: &str) -> Result<CertificateIn
     let info = CertificateInfo::parse(certificate)?;
     match verify_chain(ca, certificate, info.not_after) {
         Ok(()) => Ok(info),
-        Err(reason) => Err(PkiError::Certificate { subject: format!("{:?}", info.common_name), reason }),
+        Err(error) => Err(PkiError::certificate(format!("{:?}", info.common_name), error)),
     }
 }
 
 /// Verifies a client certificate against a CA bundle, both PEM, at a time in Unix seconds.
-pub(crate) fn verify_chain(ca: &str, certificate: &str, at: i64) -> Result<(), String> {
-    let verifier = ClientVerifier::from_pem(ca.as_bytes()).map_err(|error| error.to_string())?;
-    let chain = parse_certificates(certificate.as_bytes()).map_err(|error| error.to_string())?;
-    let (leaf, intermediates) = chain.split_first().ok_or("no certificate found")?;
+pub(crate) fn verify_chain(ca: &str, certificate: &str, at: i64) -> Result<(), CertificateError> {
+    let verifier = ClientVerifier::from_pem(ca.as_bytes())?.ignore_root_validity();
+    let chain = parse_certificates(certificate.as_bytes())?;
+    let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::EmptyChain)?;
+
     let at = UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(at).unwrap_or_default()));
-    let verified = verifier.ignore_root_validity().verify_client_cert(leaf, intermediates, at);
-    verified.map(drop).map_err(|error| format!("not valid for this cluster's CA: {error}"))
+    verifier.verify_client_cert(leaf, intermediates, at).map(drop).map_err(CertificateError::Untrusted)
 }

@@ -3,9 +3,9 @@
 //! Servers and clients hold a [`HostCredentials`] and read the current value for each new connection. Open connections
 //! keep the certificate of their handshake.
 
-use crate::PkiError;
 use crate::certificate::verify_chain;
 use crate::host_tls::{host_client_config, host_server_config};
+use crate::{CertificateError, PkiError};
 use parking_lot::Mutex;
 use raftsman_config::Pki;
 use raftsman_util::tls::Identity;
@@ -40,8 +40,9 @@ impl Pems {
 
     /// Checks that the key belongs to the certificate, and that the certificate is valid now and issued by a trusted CA.
     pub(crate) fn check(&self) -> Result<(), PkiError> {
-        let invalid = |reason: String| PkiError::Certificate { subject: "this host".to_owned(), reason };
-        self.grpc_server_config().map_err(|error| invalid(format!("unusable with host.key and ca.crt: {error}")))?;
+        let invalid = |error: CertificateError| PkiError::certificate("this host", error);
+
+        self.grpc_server_config().map_err(CertificateError::Unusable).map_err(invalid)?;
         verify_chain(&self.ca, &self.certificate, jiff::Timestamp::now().as_second()).map_err(invalid)
     }
 

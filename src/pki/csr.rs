@@ -1,6 +1,6 @@
 //! Host keys, certificate signing requests (CSRs) and CA public key pins.
 
-use crate::PkiError;
+use crate::{CertificateError, CsrError, PkiError};
 use raftsman_util::tls::parse_certificates;
 use rcgen::{
     CertificateParams, CertificateSigningRequestParams, KeyPair, PublicKeyData, SanType, SubjectPublicKeyInfo,
@@ -24,7 +24,7 @@ impl HostKey {
     ///
     /// [`PkiError::Certificate`].
     pub fn generate(name: &str) -> Result<Self, PkiError> {
-        Self::from_key_pair(name, &KeyPair::generate().map_err(|error| certificate_error(name, &error))?)
+        Self::from_key_pair(name, &KeyPair::generate().map_err(|error| host_error(name, error))?)
     }
 
     /// Creates a CSR for an existing PEM key.
@@ -33,20 +33,19 @@ impl HostKey {
     ///
     /// [`PkiError::Certificate`] if the key is malformed.
     pub fn with_key(name: &str, key: &str) -> Result<Self, PkiError> {
-        Self::from_key_pair(name, &KeyPair::from_pem(key).map_err(|error| certificate_error(name, &error))?)
+        Self::from_key_pair(name, &KeyPair::from_pem(key).map_err(|error| host_error(name, error))?)
     }
 
     fn from_key_pair(name: &str, key: &KeyPair) -> Result<Self, PkiError> {
         // The master decides the certificate's contents. The CSR only carries the public key and proves possession.
-        let request =
-            CertificateParams::default().serialize_request(key).map_err(|error| certificate_error(name, &error))?;
-        let request = request.pem().map_err(|error| certificate_error(name, &error))?;
+        let request = CertificateParams::default().serialize_request(key).map_err(|error| host_error(name, error))?;
+        let request = request.pem().map_err(|error| host_error(name, error))?;
         Ok(Self { key: key.serialize_pem(), request })
     }
 }
 
-fn certificate_error(name: &str, error: &rcgen::Error) -> PkiError {
-    PkiError::Certificate { subject: format!("host {name}"), reason: error.to_string() }
+fn host_error(name: &str, error: rcgen::Error) -> PkiError {
+    PkiError::certificate(format!("host {name}"), error)
 }
 
 /// What a certificate takes from a CSR whose signature is valid.
@@ -55,23 +54,24 @@ pub(crate) struct VerifiedRequest {
     pub subject_alt_names: Vec<SanType>,
 }
 
+impl VerifiedRequest {
+    fn from_pem(request: &str) -> Result<Self, CsrError> {
+        let der = pem::parse(request)?.into_contents();
+        let (_, parsed) = X509CertificationRequest::from_der(&der)?;
+
+        // rcgen would infer the curve from the signature's hash, but OpenSSL signs with SHA-256 on every curve.
+        let public_key = SubjectPublicKeyInfo::from_der(parsed.certification_request_info.subject_pki.raw)
+            .map_err(|_| CsrError::UnsupportedKey)?;
+
+        let verified =
+            CertificateSigningRequestParams::from_der(&der.as_slice().into()).map_err(CsrError::Verification)?;
+        Ok(Self { public_key, subject_alt_names: verified.params.subject_alt_names })
+    }
+}
+
 /// Parses a CSR and verifies its signature.
 pub(crate) fn parse_and_verify(subject: &str, request: &str) -> Result<VerifiedRequest, PkiError> {
-    let invalid = |error: &dyn std::fmt::Display| PkiError::Certificate {
-        subject: subject.to_owned(),
-        reason: format!("invalid CSR: {error}"),
-    };
-
-    let der = pem::parse(request).map_err(|error| invalid(&error))?.into_contents();
-    let (_, parsed) = X509CertificationRequest::from_der(&der).map_err(|error| invalid(&error))?;
-
-    // rcgen would infer the curve from the signature's hash, but OpenSSL signs with SHA-256 on every curve.
-    let public_key = SubjectPublicKeyInfo::from_der(parsed.certification_request_info.subject_pki.raw)
-        .map_err(|_| invalid(&"unsupported key type; use RSA, Ed25519, P-256 or P-384"))?;
-
-    let verified =
-        CertificateSigningRequestParams::from_der(&der.as_slice().into()).map_err(|error| invalid(&error))?;
-    Ok(VerifiedRequest { public_key, subject_alt_names: verified.params.subject_alt_names })
+    VerifiedRequest::from_pem(request).map_err(|error| PkiError::certificate(subject, error))
 }
 
 /// The hex SHA-256 of a CSR's public key, which identifies a host across retries.
@@ -98,11 +98,7 @@ pub fn pin(certificate: &str) -> Result<String, PkiError> {
 /// # Errors
 /// The certificate cannot be read.
 pub fn pin_der(certificate: &[u8]) -> Result<String, PkiError> {
-    let failed = |error: &dyn std::fmt::Display| PkiError::Certificate {
-        subject: "a certificate".to_owned(),
-        reason: error.to_string(),
-    };
-    let (_, certificate) = X509Certificate::from_der(certificate).map_err(|error| failed(&error))?;
+    let (_, certificate) = X509Certificate::from_der(certificate).map_err(unreadable)?;
     Ok(to_hex(&Sha256::digest(certificate.public_key().raw)))
 }
 
@@ -122,11 +118,16 @@ pub fn days_left(certificate: &str, now_seconds: i64) -> Result<i64, PkiError> {
 /// The text is decoded as for TLS. A decoder that also takes sections with other labels would read one certificate while
 /// another is verified or trusted.
 pub(crate) fn with_certificate<T>(pem: &str, inspect: impl FnOnce(&X509Certificate<'_>) -> T) -> Result<T, PkiError> {
-    let failed = |reason: String| PkiError::Certificate { subject: "a certificate".to_owned(), reason };
-    let chain = parse_certificates(pem.as_bytes()).map_err(|error| failed(error.to_string()))?;
-    let first = chain.first().ok_or_else(|| failed("no CERTIFICATE section found".to_owned()))?;
-    let (_, certificate) = X509Certificate::from_der(first.as_ref()).map_err(|error| failed(error.to_string()))?;
+    let chain = parse_certificates(pem.as_bytes()).map_err(unreadable)?;
+    let first = chain.first().ok_or_else(|| unreadable(CertificateError::NoCertificateSection))?;
+    let (_, certificate) = X509Certificate::from_der(first.as_ref()).map_err(unreadable)?;
+
     Ok(inspect(&certificate))
+}
+
+/// The error for a certificate whose subject is not known.
+fn unreadable(source: impl Into<CertificateError>) -> PkiError {
+    PkiError::certificate("a certificate", source)
 }
 
 fn to_hex(bytes: &[u8]) -> String {

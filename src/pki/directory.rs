@@ -65,14 +65,16 @@ impl PkiDirectory {
 
     async fn replace_file(&self, name: &str, text: String, previous: &Pems, next: Pems) -> Result<(), PkiError> {
         let _locked = self.writing.lock().await;
+
         let path = self.pki.dir.join(name);
         if Pems::read(&self.pki)? != *previous {
-            let reason = "the files in this directory differ from those in use; not overwriting them".to_owned();
-            return Err(PkiError::File { path, reason });
+            return Err(PkiError::ChangedOnDisk { path });
         }
+
         let file = path.clone();
         let written = tokio::task::spawn_blocking(move || crate::write_public(&file, &text)).await;
-        written.map_err(|error| PkiError::File { path, reason: error.to_string() })??;
+        written.map_err(|error| PkiError::file(&path, io::Error::other(error)))??;
+
         self.credentials.replace(next);
         Ok(())
     }

@@ -5,7 +5,7 @@ use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::path::Path;
 
 pub(crate) fn read(path: &Path) -> Result<String, PkiError> {
-    std::fs::read_to_string(path).map_err(|error| PkiError::File { path: path.to_owned(), reason: error.to_string() })
+    std::fs::read_to_string(path).map_err(|error| PkiError::file(path, error))
 }
 
 /// Writes a file that only its owner may read.
@@ -19,10 +19,11 @@ pub fn write_public(path: &Path, content: &str) -> Result<(), PkiError> {
 }
 
 fn write(path: &Path, content: &str, mode: u32) -> Result<(), PkiError> {
-    let failed = |error: std::io::Error| PkiError::File { path: path.to_owned(), reason: error.to_string() };
+    let failed = |error: std::io::Error| PkiError::file(path, error);
     if let Some(parent) = path.parent() {
         std::fs::create_dir_all(parent).map_err(failed)?;
     }
+
     // Losing a key in a power loss would also lose the data that it protects.
     atomic_file::write(path, content.as_bytes(), mode, Durability::Durable).map_err(failed)
 }

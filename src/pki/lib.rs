@@ -11,6 +11,7 @@ mod credentials;
 mod csr;
 mod diagnose;
 mod directory;
+mod error;
 mod files;
 mod guard;
 mod host_tls;
@@ -24,12 +25,13 @@ mod rotation;
 mod signer;
 
 pub use bundle::{CaBundle, CaCertificate, Phase, Position};
-pub use ca::{CertificateAuthority, Credentials, PkiError, generate_ca, generate_token_key};
+pub use ca::{CertificateAuthority, Credentials, generate_ca, generate_token_key};
 pub use certificate::{CertificateInfo, issuer_generation};
 pub use credentials::{Derived, HostCredentials, Pems};
 pub use csr::{HostKey, csr_key_hash, days_left, pin, pin_der};
 pub use diagnose::diagnose;
 pub use directory::PkiDirectory;
+pub use error::{CertificateError, CsrError, PkiError};
 pub use files::{write_private, write_public};
 pub use guard::RetirementGuard;
 pub use host_tls::host_client_config;
@@ -40,7 +42,7 @@ pub use profile::{CLIENT_VALIDITY_DAYS, HOST_VALIDITY_DAYS, HostProfile};
 pub use renewal::{NODE_RENEWAL_PATH, RENEWAL_ORDERS, RenewalOrder, RenewalRequest, RenewalResponse, VerifiedHost};
 pub use revocation::{MEMBER_RECORDS, REVOCATIONS, Rejection, Revocation, RevocationList};
 pub use rotation::{CA_RECORDS, CaRecord, ConnectionTimes, HOST_TRUST_ANNOTATION, HostTrust, UserConnections};
-pub use signer::Signer;
+pub use signer::{Signer, SignerViolation};
 
 #[cfg(test)]
 mod tests;

@@ -7,7 +7,8 @@ use crate::ca::set_period;
 use crate::certificate::verify_issued;
 use crate::identity::serial_number;
 use crate::{
-    CertificateAuthority, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostKey, HostProfile, Pems, PkiError,
+    CertificateAuthority, CertificateError, CertificateInfo, HOST_VALIDITY_DAYS, HostIdentity, HostKey, HostProfile,
+    Pems, PkiError,
 };
 use rcgen::{PublicKeyData as _, SubjectPublicKeyInfo};
 use serde::{Deserialize, Serialize};
@@ -72,12 +73,14 @@ impl VerifiedHost {
     }
 
     fn new(certificate: CertificateInfo, request: &str) -> Result<Self, PkiError> {
-        let invalid = |reason: &str| PkiError::Certificate { subject: "the host".to_owned(), reason: reason.into() };
-        let identity = certificate.host.clone().ok_or_else(|| invalid("it is not a host certificate"))?;
+        let invalid = |error: CertificateError| PkiError::certificate("the host", error);
+        let identity = certificate.host.clone().ok_or_else(|| invalid(CertificateError::NotAHost))?;
+
         let key = crate::csr::parse_and_verify("the host", request)?.public_key;
         if key.der_bytes() != certificate.public_key.as_slice() {
-            return Err(invalid("the CSR is not signed with the certificate's key"));
+            return Err(invalid(CertificateError::KeyMismatch));
         }
+
         Ok(Self { identity, certificate, key })
     }
 

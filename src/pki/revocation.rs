@@ -51,14 +51,17 @@ struct MemberRecord {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Rejection {
     /// The certificate was not issued for this role.
-    #[error("the certificate of {0} does not grant the {1} role")]
-    WrongRole(String, &'static str),
+    #[error("the certificate of {host} does not grant the {} role", role_name(*.role))]
+    WrongRole { host: String, role: Role },
     /// No member has this name any more.
-    #[error("master {0} was removed from this cluster")]
-    Removed(String),
+    #[error("master {host} was removed from this cluster")]
+    Removed { host: String },
     /// A [`Revocation`] covers it.
-    #[error("this certificate of {1} {0} was revoked; join again, or issue a new one with `raftsman pki issue`")]
-    Revoked(String, &'static str),
+    #[error(
+        "this certificate of {} {host} was revoked; join again, or issue a new one with `raftsman pki issue`",
+        role_name(*.role)
+    )]
+    Revoked { host: String, role: Role },
 }
 
 /// A copy of [`REVOCATIONS`] and [`MEMBER_RECORDS`], or of the records that concern one host.
@@ -102,7 +105,7 @@ impl RevocationList {
     /// The reason why it does not.
     pub fn check(&self, host: &HostIdentity, role: Role) -> Result<(), Rejection> {
         if !host.roles.contains(&role) {
-            return Err(Rejection::WrongRole(host.name.clone(), role_name(role)));
+            return Err(Rejection::WrongRole { host: host.name.clone(), role });
         }
 
         if role == Role::Master {
@@ -114,13 +117,13 @@ impl RevocationList {
                 return Ok(());
             }
             if current.is_empty() {
-                return Err(Rejection::Removed(host.name.clone()));
+                return Err(Rejection::Removed { host: host.name.clone() });
             }
         }
 
         match self.revocations.get(&Revocation::key(role, &host.name)) {
             Some(revocation) if host.issued_at <= revocation.issued_until => {
-                Err(Rejection::Revoked(host.name.clone(), role_name(role)))
+                Err(Rejection::Revoked { host: host.name.clone(), role })
             }
             _ => Ok(()),
         }
@@ -146,7 +149,7 @@ mod tests {
     fn a_revocation_covers_one_role_of_older_certificates() {
         let mut list = RevocationList::default();
         list.put(REVOCATIONS, "node.h", br#"{"issuedUntil": 100}"#);
-        assert!(matches!(list.check(&host(100), Role::Node), Err(Rejection::Revoked(..))));
+        assert!(matches!(list.check(&host(100), Role::Node), Err(Rejection::Revoked { .. })));
         assert_eq!(list.check(&host(101), Role::Node), Ok(()));
         assert_eq!(list.check(&host(100), Role::Master), Ok(()));
         list.put(REVOCATIONS, "node.h", b"damaged");
@@ -161,14 +164,14 @@ mod tests {
         list.put(MEMBER_RECORDS, "4", br#"{"name": "h", "wants": "gone", "replaces": 2}"#);
         assert_eq!(list.check(&host(1), Role::Master), Ok(()));
         list.put(MEMBER_RECORDS, "2", br#"{"name": "h", "wants": "gone"}"#);
-        assert_eq!(list.check(&host(1), Role::Master), Err(Rejection::Removed("h".to_owned())));
+        assert_eq!(list.check(&host(1), Role::Master), Err(Rejection::Removed { host: "h".to_owned() }));
     }
 
     #[test]
     fn a_removed_master_stays_out_when_another_host_takes_its_name() {
         let mut list = RevocationList::default();
         list.put(MEMBER_RECORDS, "2", br#"{"name": "h", "wants": "gone"}"#);
-        assert_eq!(list.check(&host(1), Role::Master), Err(Rejection::Removed("h".to_owned())));
+        assert_eq!(list.check(&host(1), Role::Master), Err(Rejection::Removed { host: "h".to_owned() }));
         assert_eq!(list.check(&host(1), Role::Node), Ok(()), "its node was not removed");
 
         list.put(MEMBER_RECORDS, "4", br#"{"name": "h", "wants": "voter"}"#);

@@ -1,19 +1,46 @@
 //! The built-in Kubernetes signers for approved CertificateSigningRequests.
 
-use crate::{CertificateAuthority, PkiError};
+use crate::{CertificateAuthority, CertificateError, MASTERS_GROUP, NODES_GROUP, PkiError};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};
 use std::time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer;
+use x509_parser::x509::AttributeTypeAndValue;
 
 const MAX_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 /// Certificates are backdated to tolerate clock skew.
 const BACKDATE_PERIOD: Duration = Duration::from_secs(5 * 60);
-/// The group by which masters authenticate each other. Only joining grants it.
-const MASTERS_GROUP: &str = "raftsman:masters";
 /// The most organizations that the CA can write into one certificate.
 const MAX_GROUPS: usize = 2;
+
+const DIGITAL_SIGNATURE: &str = "digital signature";
+const KEY_ENCIPHERMENT: &str = "key encipherment";
+
+/// The rule of a [`Signer`] that a request violates.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum SignerViolation {
+    #[error("usages must be {required:?} and may be {DIGITAL_SIGNATURE:?} and {KEY_ENCIPHERMENT:?}")]
+    Usages { required: &'static str },
+    #[error("the subject has no common name")]
+    NoCommonName,
+    #[error("the subject names more than {MAX_GROUPS} organizations")]
+    TooManyGroups,
+    #[error("{MASTERS_GROUP} is for masters, which get it by joining")]
+    MasterIdentity,
+    #[error("use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed")]
+    SystemMasters,
+    #[error("subject organization is not system:nodes")]
+    NotNodesGroup,
+    #[error("subject common name does not begin with system:node:")]
+    NotNodeName,
+    #[error("DNS and IP subjectAltNames are not allowed")]
+    UnexpectedAltNames,
+    #[error("DNS or IP subjectAltName is required")]
+    NoAltNames,
+    #[error("only DNS and IP subjectAltNames are allowed")]
+    UnsupportedAltName,
+}
 
 /// A built-in signer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,6 +56,12 @@ pub enum Signer {
 struct Subject {
     name: String,
     groups: Vec<String>,
+}
+
+impl Subject {
+    fn is_in_group(&self, name: &str) -> bool {
+        self.groups.iter().any(|group| group == name)
+    }
 }
 
 impl Signer {
@@ -56,10 +89,10 @@ impl Signer {
         ttl: Option<Duration>,
         now: Duration,
     ) -> Result<String, PkiError> {
-        let subject = parse_subject(request).map_err(csr_error)?;
+        let subject = parse_subject(request).map_err(request_error)?;
         let csr = crate::csr::parse_and_verify(&subject.name, request)?;
         let names = csr.subject_alt_names;
-        self.check(&subject, &names, usages).map_err(csr_error)?;
+        self.check(&subject, &names, usages).map_err(request_error)?;
 
         let mut params = CertificateParams::default();
         params.subject_alt_names = names;
@@ -72,7 +105,7 @@ impl Signer {
             Self::Client | Self::NodeClient => ExtendedKeyUsagePurpose::ClientAuth,
         }];
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        if usages.contains(&"key encipherment") {
+        if usages.contains(&KEY_ENCIPHERMENT) {
             params.key_usages.push(KeyUsagePurpose::KeyEncipherment);
         }
 
@@ -80,60 +113,60 @@ impl Signer {
         ca.issue(&subject.name, params, &subject.name, &groups, &csr.public_key)
     }
 
-    fn check(self, subject: &Subject, names: &[SanType], usages: &[&str]) -> Result<(), String> {
-        let purpose = if self == Self::NodeServing { "server auth" } else { "client auth" };
-        let known = ["digital signature", "key encipherment", purpose];
-        if !usages.contains(&purpose) || usages.iter().any(|usage| !known.contains(usage)) {
-            return Err(format!("usages must be {purpose:?} and may be {:?} and {:?}", known[0], known[1]));
+    fn check(self, subject: &Subject, names: &[SanType], usages: &[&str]) -> Result<(), SignerViolation> {
+        let required = if self == Self::NodeServing { "server auth" } else { "client auth" };
+        let allowed = [DIGITAL_SIGNATURE, KEY_ENCIPHERMENT, required];
+        if !usages.contains(&required) || usages.iter().any(|usage| !allowed.contains(usage)) {
+            return Err(SignerViolation::Usages { required });
         }
 
         if subject.name.is_empty() {
-            return Err("the subject has no common name".to_owned());
+            return Err(SignerViolation::NoCommonName);
         }
-        let within_limit = subject.groups.len() <= MAX_GROUPS;
-        if !within_limit {
-            return Err(format!("the subject names more than {MAX_GROUPS} organizations"));
+        if subject.groups.len() > MAX_GROUPS {
+            return Err(SignerViolation::TooManyGroups);
         }
-        if subject.groups.iter().any(|group| group == MASTERS_GROUP) || subject.name.starts_with("raftsman:master:") {
-            return Err(format!("{MASTERS_GROUP} is for masters, which get it by joining"));
+        if subject.is_in_group(MASTERS_GROUP) || subject.name.starts_with("raftsman:master:") {
+            return Err(SignerViolation::MasterIdentity);
         }
 
         if self == Self::Client {
-            let allowed = subject.groups.iter().all(|group| group != "system:masters");
-            let message = "use of kubernetes.io/kube-apiserver-client signer with system:masters group is not allowed";
-            return if allowed { Ok(()) } else { Err(message.to_owned()) };
+            return if subject.is_in_group("system:masters") { Err(SignerViolation::SystemMasters) } else { Ok(()) };
         }
 
-        if subject.groups != ["system:nodes"] {
-            return Err("subject organization is not system:nodes".to_owned());
+        if subject.groups != [NODES_GROUP] {
+            return Err(SignerViolation::NotNodesGroup);
         }
         if !subject.name.starts_with("system:node:") {
-            return Err("subject common name does not begin with system:node:".to_owned());
+            return Err(SignerViolation::NotNodeName);
         }
 
         let has_other_sans = names.iter().any(|name| !matches!(name, SanType::DnsName(_) | SanType::IpAddress(_)));
         match self {
-            Self::NodeClient if !names.is_empty() => Err("DNS and IP subjectAltNames are not allowed".to_owned()),
-            Self::NodeServing if names.is_empty() => Err("DNS or IP subjectAltName is required".to_owned()),
-            _ if has_other_sans => Err("only DNS and IP subjectAltNames are allowed".to_owned()),
+            Self::NodeClient if !names.is_empty() => Err(SignerViolation::UnexpectedAltNames),
+            Self::NodeServing if names.is_empty() => Err(SignerViolation::NoAltNames),
+            _ if has_other_sans => Err(SignerViolation::UnsupportedAltName),
             _ => Ok(()),
         }
     }
 }
 
-fn csr_error(reason: String) -> PkiError {
-    PkiError::Certificate { subject: "the request".to_owned(), reason }
+fn request_error(source: impl Into<CertificateError>) -> PkiError {
+    PkiError::certificate("the request", source)
 }
 
 /// Parses the common name and all organizations; rcgen keeps only one organization.
-fn parse_subject(request: &str) -> Result<Subject, String> {
-    let (_, pem) = parse_x509_pem(request.as_bytes()).map_err(|error| error.to_string())?;
-    let (_, request) = X509CertificationRequest::from_der(&pem.contents).map_err(|error| error.to_string())?;
+fn parse_subject(request: &str) -> Result<Subject, CertificateError> {
+    let (_, pem) = parse_x509_pem(request.as_bytes()).map_err(CertificateError::SubjectPem)?;
+    let (_, request) = X509CertificationRequest::from_der(&pem.contents)?;
     let subject = &request.certification_request_info.subject;
-    let text = |part: &x509_parser::x509::AttributeTypeAndValue<'_>| part.as_str().map(str::to_owned);
-    let name = subject.iter_common_name().next().map(text).transpose().map_err(|error| error.to_string())?;
-    let groups: Result<Vec<String>, _> = subject.iter_organization().map(text).collect();
-    Ok(Subject { name: name.unwrap_or_default(), groups: groups.map_err(|error| error.to_string())? })
+
+    let text =
+        |part: &AttributeTypeAndValue<'_>| part.as_str().map(str::to_owned).map_err(CertificateError::SubjectName);
+    let name = subject.iter_common_name().next().map(text).transpose()?.unwrap_or_default();
+    let groups = subject.iter_organization().map(text).collect::<Result<_, _>>()?;
+
+    Ok(Subject { name, groups })
 }
 
 #[cfg(test)]
