@@ -92,18 +92,27 @@ impl<'de> Deserialize<'de> for NameServer {
     }
 }
 
+/// Why the value of the DNS ConfigMap was rejected.
+#[derive(Debug, thiserror::Error)]
+pub enum DnsConfigError {
+    #[error(transparent)]
+    Yaml(#[from] serde_yaml::Error),
+    #[error("{}", .problems.join("; "))]
+    Invalid { problems: Vec<String> },
+}
+
 impl DnsConfig {
     pub fn is_empty(&self) -> bool {
         *self == Self::default()
     }
 
     /// Parses and validates the ConfigMap's value.
-    pub fn from_yaml(text: &str) -> Result<Self, String> {
+    pub fn from_yaml(text: &str) -> Result<Self, DnsConfigError> {
         // An empty value means the defaults.
-        let config: Option<Self> = serde_yaml::from_str(text).map_err(|error| error.to_string())?;
-        let config = config.unwrap_or_default();
+        let config = serde_yaml::from_str::<Option<Self>>(text)?.unwrap_or_default();
+
         let problems = config.validate("");
-        if problems.is_empty() { Ok(config) } else { Err(problems.join("; ")) }
+        if problems.is_empty() { Ok(config) } else { Err(DnsConfigError::Invalid { problems }) }
     }
 
     /// Returns validation errors, with `prefix` before each field name.
@@ -163,7 +172,7 @@ mod tests {
             ("hosts: { a.example: [] }", "hosts: a.example has no address"),
             ("cache: { minSeconds: 60 }", "minSeconds 60"),
         ] {
-            let error = DnsConfig::from_yaml(text).unwrap_err();
+            let error = DnsConfig::from_yaml(text).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }

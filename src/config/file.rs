@@ -3,7 +3,7 @@
 use raftsman_apimachinery::yaml;
 use serde::Deserialize as _;
 use serde::de::{DeserializeOwned, Error as _};
-use serde_yaml::{Deserializer, Value};
+use serde_yaml::{Deserializer, Location, Value};
 use std::path::Path;
 
 /// Configuration path of an installed host.
@@ -14,14 +14,19 @@ pub const DEFAULT_CONFIG: &str = "/etc/raftsman/config.yaml";
 pub enum ConfigFileError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
-    #[error("{0}")]
-    Encoding(String),
+    #[error(transparent)]
+    Encoding(#[from] yaml::EncodingError),
     #[error(transparent)]
     NoBreakSpace(yaml::ParseError),
     #[error("is a Markdown code block; remove the lines that start with ```")]
     CodeFence,
+    /// `prefix` is the parser's path of the mapping, with its separator; empty at the top level.
+    #[error("{prefix}duplicate field `{field}` at lines {first_line} and {second_line}; merge the two into one")]
+    DuplicateField { prefix: String, field: String, first_line: usize, second_line: usize },
+    /// A duplicate field whose lines were not found, as in a flow mapping. The parser's error is not a `source`, because
+    /// it would be printed again after the advice.
     #[error("{0}; merge the two into one")]
-    DuplicateField(String),
+    UnlocatedDuplicateField(serde_yaml::Error),
     #[error(transparent)]
     Yaml(serde_yaml::Error),
 }
@@ -39,15 +44,34 @@ pub fn read_config_file<T: DeserializeOwned>(path: &Path) -> Result<T, ConfigFil
 /// # Errors
 /// Fails with the position and reason if they do not parse as `T`.
 pub(crate) fn parse_config<T: DeserializeOwned>(contents: &[u8]) -> Result<T, ConfigFileError> {
-    let text = yaml::decode_text(contents).map_err(ConfigFileError::Encoding)?;
-    parse_document(&text).map_err(|error| match yaml::find_no_break_space(&text) {
-        Some(hint) => ConfigFileError::NoBreakSpace(hint),
-        None if text.trim_start().starts_with("```") => ConfigFileError::CodeFence,
-        None => match describe_duplicate(&text, &error) {
-            Some(duplicate) => ConfigFileError::DuplicateField(duplicate),
-            None => ConfigFileError::Yaml(error),
+    let text = yaml::decode_text(contents)?;
+    parse_document(&text).map_err(|error| diagnose(&text, error))
+}
+
+/// Recognizes the common mistakes that the parser's error does not explain.
+fn diagnose(text: &str, error: serde_yaml::Error) -> ConfigFileError {
+    if let Some(hint) = yaml::find_no_break_space(text) {
+        return ConfigFileError::NoBreakSpace(hint);
+    }
+    if text.trim_start().starts_with("```") {
+        return ConfigFileError::CodeFence;
+    }
+
+    // The parser's errors have no kinds, so only the text identifies a duplicate.
+    let message = error.to_string();
+    let Some((prefix, rest)) = message.split_once("duplicate field `") else { return ConfigFileError::Yaml(error) };
+    let Some((field, _)) = rest.split_once('`') else { return ConfigFileError::Yaml(error) };
+
+    let mut lines = lines_with_field(text, field, error.location());
+    match (lines.next(), lines.next()) {
+        (Some(first_line), Some(second_line)) => ConfigFileError::DuplicateField {
+            prefix: prefix.to_owned(),
+            field: field.to_owned(),
+            first_line,
+            second_line,
         },
-    })
+        _ => ConfigFileError::UnlocatedDuplicateField(error),
+    }
 }
 
 /// Parses the only document that is not empty, and resolves its merge keys (`<<`).
@@ -87,26 +111,21 @@ fn has_merge_key(value: &Value) -> bool {
     }
 }
 
-/// If `error` is about a duplicate field, adds the lines of both occurrences. The parser only reports where their
-/// mapping starts.
-fn describe_duplicate(text: &str, error: &serde_yaml::Error) -> Option<String> {
-    let message = error.to_string();
-    let (path, rest) = message.split_once("duplicate field `")?;
-    let (field, _) = rest.split_once('`')?;
+/// The numbers of the lines that set `field`, from the start of a mapping on and at its indentation. The parser only
+/// reports where the mapping with a duplicate starts.
+fn lines_with_field(text: &str, field: &str, mapping: Option<Location>) -> impl Iterator<Item = usize> {
+    let start = mapping.as_ref().map_or(1, Location::line);
+    let column = mapping.as_ref().map_or(1, Location::column);
 
-    let (start, column) = error.location().map_or((1, 1), |location| (location.line(), location.column()));
-    let is_field = |line: &str| {
+    let is_field = move |line: &str| {
         let key = line.trim_start_matches([' ', '-']);
         line.len() - key.len() + 1 == column && key.split_once(':').is_some_and(|(key, _)| key.trim_end() == field)
     };
-    let mut lines = (1_usize..).zip(text.lines()).filter(|(number, line)| *number >= start && is_field(line));
 
-    Some(match (lines.next(), lines.next()) {
-        (Some((first, _)), Some((second, _))) => {
-            format!("{path}duplicate field `{field}` at lines {first} and {second}")
-        }
-        _ => message.clone(),
-    })
+    (1_usize..)
+        .zip(text.lines())
+        .filter(move |(number, line)| *number >= start && is_field(line))
+        .map(|(number, _)| number)
 }
 
 #[cfg(test)]

@@ -37,7 +37,7 @@ pub use cloud::{AwsConfig, CloudConfig};
 pub use cluster::{
     ClusterFile, ClusterFileError, GatewayClasses, HostEntry, HostFile, HostSshConfig, ProxyConfig, SshConfig,
 };
-pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, NameServer};
+pub use dns::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsCacheConfig, DnsConfig, DnsConfigError, NameServer};
 pub use encryption::EncryptionConfig;
 pub use families::PerFamily;
 pub use file::{ConfigFileError, DEFAULT_CONFIG, read_config_file};

@@ -18,17 +18,18 @@ pub fn bucket_of(resource: &str, namespace: &str, name: &str) -> u32 {
     bytes.fold(0x811c_9dc5_u32, |hash, byte| (hash ^ u32::from(byte)).wrapping_mul(0x0100_0193)) % BUCKETS
 }
 
-/// A batch that cannot be decoded, with the cause.
-#[derive(Debug)]
-pub struct InvalidBatch(String);
-
-impl std::fmt::Display for InvalidBatch {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the master sent an invalid batch: {}", self.0)
-    }
+/// Why a batch cannot be decoded.
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidBatch {
+    #[error("the master sent an invalid batch: {size} bytes exceed the limit of {MAX_SIZE}")]
+    TooLarge { size: usize },
+    #[error("the master sent an invalid batch: {0}")]
+    Compression(#[from] lz4_flex::block::DecompressError),
+    #[error("the master sent an invalid batch: expected {expected} bytes, found {actual}")]
+    WrongSize { expected: usize, actual: usize },
+    #[error("the master sent an invalid batch: {0}")]
+    Protobuf(#[from] prost::DecodeError),
 }
-
-impl std::error::Error for InvalidBatch {}
 
 /// Decompresses and decodes a batch.
 ///
@@ -37,13 +38,15 @@ impl std::error::Error for InvalidBatch {}
 pub fn decode(batch: &Batch) -> Result<BatchContent, InvalidBatch> {
     let size = batch.size as usize;
     if size > MAX_SIZE {
-        return Err(InvalidBatch(format!("{size} bytes exceed the limit of {MAX_SIZE}")));
+        return Err(InvalidBatch::TooLarge { size });
     }
-    let raw = lz4_flex::block::decompress(&batch.lz4, size).map_err(|error| InvalidBatch(error.to_string()))?;
+
+    let raw = lz4_flex::block::decompress(&batch.lz4, size)?;
     if raw.len() != size {
-        return Err(InvalidBatch(format!("expected {size} bytes, found {}", raw.len())));
+        return Err(InvalidBatch::WrongSize { expected: size, actual: raw.len() });
     }
-    BatchContent::decode(bytes::Bytes::from(raw)).map_err(|error| InvalidBatch(error.to_string()))
+
+    Ok(BatchContent::decode(bytes::Bytes::from(raw))?)
 }
 
 /// A change to one object.

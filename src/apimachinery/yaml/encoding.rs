@@ -7,12 +7,22 @@ const NO_BREAK_SPACE: char = '\u{a0}';
 pub(super) const NO_BREAK_SPACE_MESSAGE: &str =
     "found a no-break space, which YAML does not treat as whitespace: use an ordinary space";
 
+/// A file is not text in a supported encoding.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum EncodingError {
+    /// `line` is 1-based.
+    #[error("line {line}: a character that is not UTF-8: save the file as UTF-8")]
+    Utf8 { line: usize },
+    #[error("the file has a UTF-16 byte order mark but is not valid UTF-16: save the file as UTF-8")]
+    Utf16,
+}
+
 /// Decodes a file as UTF-8, or as UTF-16 as Windows shells write it, with any line endings.
 ///
 /// # Errors
 ///
-/// The encoding is invalid. For UTF-8 the message names the line.
-pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
+/// The encoding is invalid.
+pub fn decode_text(bytes: &[u8]) -> Result<String, EncodingError> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes)?,
         [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes)?,
@@ -20,7 +30,7 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
             let bytes = bytes.strip_prefix(b"\xef\xbb\xbf").unwrap_or(bytes);
             std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
                 let line = bytes.iter().take(error.valid_up_to()).filter(|byte| **byte == b'\n').count() + 1;
-                format!("line {line}: a character that is not UTF-8: save the file as UTF-8")
+                EncodingError::Utf8 { line }
             })?
         }
     };
@@ -29,12 +39,12 @@ pub fn decode_text(bytes: &[u8]) -> Result<String, String> {
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+fn decode_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, EncodingError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
     match text {
         Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err("the file has a UTF-16 byte order mark but is not valid UTF-16: save the file as UTF-8".to_owned()),
+        _ => Err(EncodingError::Utf16),
     }
 }
 
@@ -71,8 +81,8 @@ mod tests {
         assert_eq!(decode_text(b"a: 1\rb: 2\r").unwrap(), "a: 1\nb: 2\n");
         assert_eq!(decode_text(b"a: 1\r\nb: 2\r\n").unwrap(), "a: 1\r\nb: 2\r\n");
 
-        assert!(decode_text(b"a: 1\nb: \xfc\n").unwrap_err().starts_with("line 2: a character that is not UTF-8"));
-        assert!(decode_text(b"\xff\xfea").unwrap_err().contains("UTF-16"));
+        assert_eq!(decode_text(b"a: 1\nb: \xfc\n"), Err(EncodingError::Utf8 { line: 2 }));
+        assert_eq!(decode_text(b"\xff\xfea"), Err(EncodingError::Utf16));
     }
 
     #[test]

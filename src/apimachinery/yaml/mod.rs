@@ -5,7 +5,7 @@ mod read;
 mod scalar;
 mod write;
 
-pub use encoding::{decode_text, find_no_break_space};
+pub use encoding::{EncodingError, decode_text, find_no_break_space};
 pub use read::{AliasBudget, ParseError, read, read_leniently};
 pub use scalar::{Scalar, resolve};
 pub use write::write;

@@ -16,17 +16,21 @@ const VALUE_COST: usize = "0,".len();
 const KEY_COST: usize = "\"\":".len();
 
 /// A decoding error and its position in the body.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 #[error("at byte {offset}: {kind}")]
 pub struct CborError {
     pub offset: usize,
+    #[source]
     pub kind: CborErrorKind,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum CborErrorKind {
-    #[error("{0}")]
-    Malformed(String),
+    /// Boxed, so that the result of decoding each value stays small.
+    #[error(transparent)]
+    Malformed(Box<minicbor::decode::Error>),
+    #[error("invalid initial byte")]
+    InitialByte,
     #[error("{0} is not allowed in an object")]
     Unsupported(&'static str),
     #[error("the string is not UTF-8; binary data needs tag 22")]
@@ -47,7 +51,7 @@ pub enum CborErrorKind {
 
 impl From<minicbor::decode::Error> for CborErrorKind {
     fn from(error: minicbor::decode::Error) -> Self {
-        Self::Malformed(error.to_string())
+        Self::Malformed(Box::new(error))
     }
 }
 
@@ -119,9 +123,7 @@ impl Reader<'_> {
             Type::Undefined | Type::Simple => {
                 return Err(CborErrorKind::Unsupported("a simple value other than true, false or null"));
             }
-            Type::Tag | Type::Break | Type::Unknown(_) => {
-                return Err(CborErrorKind::Malformed("invalid initial byte".to_owned()));
-            }
+            Type::Tag | Type::Break | Type::Unknown(_) => return Err(CborErrorKind::InitialByte),
         })
     }
 

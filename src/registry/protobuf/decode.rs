@@ -44,8 +44,9 @@ impl Decoder {
         self.value(shape, Wire::Bytes(bytes))
     }
 
-    pub(super) fn error(&self, error: FieldError) -> ProtobufError {
-        ProtobufError::At(if self.path.is_empty() { "the object".to_owned() } else { self.path.clone() }, error)
+    pub(super) fn error(&self, source: FieldError) -> ProtobufError {
+        let path = if self.path.is_empty() { "the object" } else { &self.path };
+        ProtobufError::Field { path: path.to_owned(), source }
     }
 
     /// Visits the fields of a message in order, stopping at the first error.
@@ -222,7 +223,7 @@ impl Decoder {
             (Shape::Any, Wire::Bytes(bytes)) => match self.first_field(bytes)? {
                 Some(Wire::Bytes(json)) if !json.is_empty() => {
                     self.charge(json.iter().filter(|byte| matches!(**byte, b',' | b'[' | b'{')).count())?;
-                    serde_json::from_slice(json).map_err(|error| self.error(FieldError::Json(error.to_string())))?
+                    serde_json::from_slice(json).map_err(|error| self.error(FieldError::Json(error)))?
                 }
                 _ => Value::Null,
             },

@@ -26,19 +26,18 @@ const PREFIX: &[u8] = b"k8s\0";
 const META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1";
 
 /// Why a body cannot be decoded.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum ProtobufError {
     #[error("missing the k8s\\0 prefix")]
     Prefix,
-    #[error("unknown kind {1:?} in {0:?}: send JSON instead")]
-    Kind(String, String),
-    /// The path of an invalid field, and its error.
-    #[error("{0}: {1}")]
-    At(String, FieldError),
+    #[error("unknown kind {kind:?} in {api_version:?}: send JSON instead")]
+    UnknownKind { api_version: String, kind: String },
+    #[error("{path}: {source}")]
+    Field { path: String, source: FieldError },
 }
 
 /// Why a field cannot be decoded.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum FieldError {
     /// A field is malformed or extends past the end of its message.
     #[error("the message ends within a field")]
@@ -57,7 +56,7 @@ pub enum FieldError {
     TooManyFields,
     /// Embedded JSON is invalid.
     #[error("invalid embedded JSON: {0}")]
-    Json(String),
+    Json(#[source] serde_json::Error),
 }
 
 /// Decodes a body into JSON.
@@ -76,7 +75,7 @@ pub fn decode_within(body: &[u8], max_fields: usize) -> Result<Value, ProtobufEr
     let mut version = String::new();
     let mut kind = String::new();
     let mut raw = &b""[..];
-    let truncated = || ProtobufError::At("the envelope".to_owned(), FieldError::Truncated);
+    let truncated = || ProtobufError::Field { path: "the envelope".to_owned(), source: FieldError::Truncated };
     while !unknown.is_empty() {
         match wire::field(&mut unknown).ok_or_else(truncated)? {
             (1, Wire::Bytes(mut meta)) => {
@@ -94,7 +93,7 @@ pub fn decode_within(body: &[u8], max_fields: usize) -> Result<Value, ProtobufEr
     }
 
     let Some(shape) = shape(&version, &kind) else {
-        return Err(ProtobufError::Kind(version, kind));
+        return Err(ProtobufError::UnknownKind { api_version: version, kind });
     };
 
     let mut value = Decoder::within(max_fields).object(shape, raw)?;

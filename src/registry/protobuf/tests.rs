@@ -108,11 +108,9 @@ fn chunked_list_matches_the_encoded_list() {
 
 #[test]
 fn errors_name_the_field_path() {
-    assert_eq!(decode(b"{}"), Err(ProtobufError::Prefix));
-    assert_eq!(
-        decode(&wrap_in_envelope("v9", "Thing", b"")),
-        Err(ProtobufError::Kind("v9".to_owned(), "Thing".to_owned()))
-    );
+    assert!(matches!(decode(b"{}"), Err(ProtobufError::Prefix)));
+    let unknown_kind = decode(&wrap_in_envelope("v9", "Thing", b"")).unwrap_err();
+    assert_eq!(unknown_kind.to_string(), r#"unknown kind "Thing" in "v9": send JSON instead"#);
 
     let pod = |container: &[u8]| {
         let containers = [field(2, &field(1, b"a")), field(2, container)].concat();
@@ -269,5 +267,5 @@ fn nesting_depth_is_limited() {
     }
 
     let error = Decoder::default().object(shape, &message).unwrap_err();
-    assert!(matches!(error, ProtobufError::At(_, FieldError::Depth)), "{error}");
+    assert!(matches!(error, ProtobufError::Field { source: FieldError::Depth, .. }), "{error}");
 }

@@ -105,7 +105,7 @@ impl Kind for CertificateSigningRequest {
         let spec = &object.spec;
         let mut causes = Vec::new();
         if let Err(error) = pem::validate_request(&spec.request.0) {
-            causes.push(Cause::invalid("spec.request", json!(spec.request), error));
+            causes.push(Cause::invalid("spec.request", json!(spec.request), error.to_string()));
         }
         let usages = spec.usages.as_deref().unwrap_or_default();
         if usages.is_empty() {
@@ -139,7 +139,7 @@ impl Kind for CertificateSigningRequest {
         if let Some(certificate) = &status.certificate
             && let Err(error) = pem::validate_certificates(&certificate.0)
         {
-            causes.push(Cause::invalid("status.certificate", "<certificate data>", error));
+            causes.push(Cause::invalid("status.certificate", "<certificate data>", error.to_string()));
         }
         causes
     }
