@@ -1,4 +1,4 @@
-//! Pod helpers shared by several crates: resource totals, QoS class, sidecars and host ports.
+//! Pod helpers shared by several crates: resource totals, QoS class and sidecars.
 
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;
@@ -127,23 +127,6 @@ pub fn qos_class(spec: &Value) -> &'static str {
         ["cpu", "memory"].iter().all(|name| limits.contains_key(*name) && requests.get(*name) == limits.get(*name))
     });
     if guaranteed { "Guaranteed" } else { "Burstable" }
-}
-
-/// All host ports of a pod's containers, as (`hostIP`, protocol, port).
-pub fn host_ports(spec: &Value) -> Vec<(String, String, i64)> {
-    let ports = spec
-        .list("containers")
-        .iter()
-        .chain(spec.list("initContainers").iter().filter(|container| is_sidecar(container)))
-        .flat_map(|container| container.list("ports"));
-
-    ports
-        .filter_map(|port| {
-            let number = port.int("hostPort").filter(|number| *number > 0)?;
-            let protocol = if port.text("protocol").is_empty() { "TCP" } else { port.text("protocol") };
-            Some((port.text("hostIP").to_owned(), protocol.to_owned(), number))
-        })
-        .collect()
 }
 
 #[cfg(test)]

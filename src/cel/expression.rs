@@ -1,7 +1,6 @@
 //! A compiled expression.
 
 use super::budget::{Budget, EvalError};
-use super::environment::Environment;
 use super::evaluate::{EvalResult, Evaluator};
 use super::inputs::Inputs;
 use super::json;
@@ -29,10 +28,12 @@ pub(super) struct Compiled {
 }
 
 impl Expression {
-    /// Compiles `text` with these variables declared as `dyn`. The error lists the issues and their positions in
-    /// upstream's wording.
-    pub fn compile(text: &str, variables: &[&str]) -> Result<Self, String> {
-        let environment = variables.iter().fold(Environment::new(), |all, name| all.with_variable(name, Type::Dyn));
+    /// Compiles `text` with these variables declared as `dyn`.
+    #[cfg(test)]
+    pub(super) fn compile(text: &str, variables: &[&str]) -> Result<Self, String> {
+        let empty = super::Environment::new();
+        let environment = variables.iter().fold(empty, |all, name| all.with_variable(name, Type::Dyn));
+
         environment.compile(text)
     }
 

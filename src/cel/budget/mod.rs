@@ -22,13 +22,6 @@ pub enum EvalError {
     OutOfBudget,
 }
 
-impl EvalError {
-    /// Whether evaluation of the whole request must stop.
-    pub fn is_fatal(&self) -> bool {
-        !matches!(self, Self::Failed(_))
-    }
-}
-
 /// The remaining cost budget.
 #[derive(Debug, Clone)]
 pub struct Budget {

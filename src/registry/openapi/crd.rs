@@ -36,7 +36,7 @@ pub fn crd_documents(kinds: &[CrdKind], version: &str) -> Vec<Document> {
         let mut all = Map::new();
         let mut schemas = Map::new();
         for (kind, crd) in kinds {
-            paths::add(&mut all, &format!("/{path}"), &**kind, true);
+            paths::add(&mut all, &format!("/{path}"), &**kind);
             schemas.extend(kind_and_list_schemas(kind.info(), crd));
         }
         let all = Value::Object(all);

@@ -36,21 +36,21 @@ pub(super) fn hash(text: &str) -> String {
 }
 
 /// Builds the documents of all built-in kinds. This is slow, so cache the result. `version` is the server version
-/// (`v1.36.0`); `server_side_apply` advertises apply patches.
-pub fn documents(version: &str, server_side_apply: bool) -> Vec<Document> {
+/// (`v1.36.0`).
+pub fn documents(version: &str) -> Vec<Document> {
     let kinds = registry::all().iter().map(|strategy| strategy.info()).chain(REVIEWS);
     let paths: BTreeSet<String> = kinds.map(group_version_path).collect();
     let schemas = SchemaBuilder::new();
     paths
         .into_iter()
         .map(|path| {
-            let value = document(&schemas, &path, version, server_side_apply);
+            let value = document(&schemas, &path, version);
             Document { hash: hash(&value.to_string()), path, value }
         })
         .collect()
 }
 
-fn document(schemas: &SchemaBuilder, at: &str, version: &str, server_side_apply: bool) -> Value {
+fn document(schemas: &SchemaBuilder, at: &str, version: &str) -> Value {
     let kinds: Vec<&dyn Strategy> = registry::all()
         .iter()
         .map(|strategy| &**strategy)
@@ -59,7 +59,7 @@ fn document(schemas: &SchemaBuilder, at: &str, version: &str, server_side_apply:
 
     let mut all = Map::new();
     for strategy in &kinds {
-        paths::add(&mut all, &format!("/{at}"), *strategy, server_side_apply);
+        paths::add(&mut all, &format!("/{at}"), *strategy);
     }
     for review in REVIEWS.iter().filter(|review| group_version_path(review) == at) {
         paths::add_review(&mut all, &format!("/{at}"), review);
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     fn apps() -> Value {
-        documents("v1.36.0", false).into_iter().find(|document| document.path == "apis/apps/v1").unwrap().value
+        documents("v1.36.0").into_iter().find(|document| document.path == "apis/apps/v1").unwrap().value
     }
 
     #[test]
@@ -109,7 +109,7 @@ mod tests {
             }
         }
 
-        for document in documents("v1.36.0", true) {
+        for document in documents("v1.36.0") {
             let mut all_references = Vec::new();
             references(&document.value, &mut all_references);
             assert!(!all_references.is_empty());
@@ -177,12 +177,12 @@ mod tests {
         assert!(names.contains(&"fieldValidation") && names.contains(&"dryRun"), "{names:?}");
         let content = patch["requestBody"]["content"].as_object().unwrap();
         assert!(content.contains_key("application/strategic-merge-patch+json"));
-        assert!(!content.contains_key("application/apply-patch+yaml"));
+        assert!(content.contains_key("application/apply-patch+yaml"));
     }
 
     #[test]
     fn reviews_have_paths_and_schemas() {
-        let all = documents("v1.36.0", true);
+        let all = documents("v1.36.0");
         let authorization = &all.iter().find(|document| document.path == "apis/authorization.k8s.io/v1").unwrap().value;
         let local =
             &authorization["paths"]["/apis/authorization.k8s.io/v1/namespaces/{namespace}/localsubjectaccessreviews"];
@@ -192,10 +192,10 @@ mod tests {
 
     #[test]
     fn the_index_changes_with_the_contents() {
-        let one = index(&documents("v1.36.0", false));
-        let two = index(&documents("v1.36.0", true));
+        let one = index(&documents("v1.36.0"));
+        let two = index(&documents("v1.36.1"));
         assert!(one["paths"]["api/v1"]["serverRelativeURL"].as_str().unwrap().starts_with("/openapi/v3/api/v1?hash="));
         assert_ne!(one, two);
-        assert_eq!(one, index(&documents("v1.36.0", false)));
+        assert_eq!(one, index(&documents("v1.36.0")));
     }
 }

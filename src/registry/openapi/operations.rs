@@ -19,7 +19,6 @@ pub(super) struct OperationBuilder<'a> {
     pub name: String,
     /// The subject of descriptions: `status of the specified Pod`.
     pub subject: String,
-    pub server_side_apply: bool,
     /// Whether strategic merge patch is supported. False for custom resources.
     pub merges_lists: bool,
     /// Whether a delete returns the object instead of a Status.
@@ -131,17 +130,12 @@ impl OperationBuilder<'_> {
         if self.merges_lists {
             types.push("application/strategic-merge-patch+json");
         }
-
-        let mut queries = vec![WRITE];
-        if self.server_side_apply {
-            types.push("application/apply-patch+yaml");
-            queries.push(FORCE);
-        }
+        types.push("application/apply-patch+yaml");
 
         let description = format!("partially update {}", self.subject);
         let operation =
             self.operation("patch", &format!("patch*{}", self.name), &[200, 201], &self.definition, description);
-        with_body(with_query_params(operation, &queries), &types, &format!("{META}.Patch"), true)
+        with_body(with_query_params(operation, &[WRITE, FORCE]), &types, &format!("{META}.Patch"), true)
     }
 
     pub fn delete(&self) -> Value {

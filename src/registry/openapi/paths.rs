@@ -24,7 +24,7 @@ fn path_item(path_parameters: &[Value], operations: Vec<(&str, Value)>) -> Value
 }
 
 /// Adds a kind's paths below `base` (`/apis/apps/v1`).
-pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strategy, server_side_apply: bool) {
+pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strategy) {
     let info = kind.info();
     let builder = |name: String| OperationBuilder {
         info,
@@ -32,7 +32,6 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
         definition: info.schema_name(),
         name,
         subject: format!("the specified {}", info.kind),
-        server_side_apply,
         merges_lists: matches!(kind.schema(), Schema::BuiltIn(_)),
         returns_deleted: kind.returns_deleted(),
     };
@@ -87,7 +86,6 @@ pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &Kind
         definition: info.schema_name(),
         name: format!("{scope}{}", info.kind),
         subject: String::new(),
-        server_side_apply: false,
         merges_lists: false,
         returns_deleted: false,
     };

@@ -142,7 +142,7 @@ mod tests {
     use super::*;
 
     fn v2_document() -> Value {
-        swagger(&documents("v1.36.0", true), "v1.36.0")
+        swagger(&documents("v1.36.0"), "v1.36.0")
     }
 
     #[test]

@@ -81,10 +81,6 @@ impl Registry {
 
 /// Metrics with fixed values, for a registry that serves one scrape.
 impl Registry {
-    pub fn const_counter(&mut self, name: &'static str, help: &'static str, value: u64) {
-        self.register(name, help, ConstCounter::new(value));
-    }
-
     pub fn const_gauge(&mut self, name: &'static str, help: &'static str, value: impl GaugeValue) {
         self.register(name, help, ConstGauge::new(value));
     }

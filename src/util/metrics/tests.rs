@@ -11,7 +11,6 @@ fn names_and_help_texts_are_served_as_declared() {
     registry.counter("a_total", "With a period.").inc();
     registry.counter("attempts", "Without a suffix").inc_by(2);
     registry.gauge("b_total", "A gauge.").set(-3);
-    registry.const_counter("c_total", "Fixed.", 4);
     registry.const_gauge("d", "Large.", u64::MAX);
     let _: Family<[&str; 1], Gauge> = registry.gauge_family("e", "Empty.", ["label"]);
 
@@ -27,9 +26,6 @@ fn names_and_help_texts_are_served_as_declared() {
             "# HELP b_total A gauge.",
             "# TYPE b_total gauge",
             "b_total -3",
-            "# HELP c_total Fixed.",
-            "# TYPE c_total counter",
-            "c_total 4",
             "# HELP d Large.",
             "# TYPE d gauge",
             "d 18446744073709551615",

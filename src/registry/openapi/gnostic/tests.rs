@@ -108,7 +108,7 @@ fn without_empty_lists(value: &mut Value) {
 
 #[test]
 fn document_round_trips() {
-    let mut document = swagger(&documents("v1.36.0", true), "v1.36.0");
+    let mut document = swagger(&documents("v1.36.0"), "v1.36.0");
     let read = read(&DOCUMENT, &to_protobuf(&document));
     without_empty_lists(&mut document);
     for section in ["paths", "definitions"] {
