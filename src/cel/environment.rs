@@ -27,31 +27,38 @@ impl<'s> Environment<'s> {
         self
     }
 
-    /// For admission policies and match conditions: `object`, `oldObject`, `request`, `namespaceObject`, and optionally
-    /// `params` and `authorizer`.
-    pub fn for_admission(params: bool, authorizer: bool) -> Self {
-        Self::for_typed_admission(Type::Dyn, params.then_some(Type::Dyn), authorizer)
+    /// For admission policies and match conditions: `object`, `oldObject`, `request` and `namespaceObject`.
+    pub fn for_admission() -> Self {
+        Self::for_typed_admission(Type::Dyn, None)
     }
 
     /// Like [`Self::for_admission`], with known object and parameter types.
-    pub fn for_typed_admission(object: Type<'s>, params: Option<Type<'s>>, authorizer: bool) -> Self {
-        let mut environment = Self::new()
+    pub fn for_typed_admission(object: Type<'s>, params: Option<Type<'s>>) -> Self {
+        let environment = Self::new()
             .with_variable("object", object.clone())
             .with_variable("oldObject", object)
             .with_variable("request", request_type())
             .with_variable("namespaceObject", namespace_type());
 
-        if let Some(params) = params {
-            environment = environment.with_variable("params", params);
+        match params {
+            Some(params) => environment.with_variable("params", params),
+            None => environment,
         }
-        if authorizer {
-            let named = |name: &str| Type::Named(format!("kubernetes.authorization.{name}").into());
-            environment = environment
-                .with_variable("authorizer", named("Authorizer"))
-                .with_variable("authorizer.requestResource", named("ResourceCheck"));
-        }
+    }
 
-        environment
+    /// Declares `params` if the policy has a `paramKind`.
+    #[must_use]
+    pub fn with_params_if(self, has_params: bool) -> Self {
+        if has_params { self.with_variable("params", Type::Dyn) } else { self }
+    }
+
+    /// Declares `authorizer` and `authorizer.requestResource`.
+    #[must_use]
+    pub fn with_authorizer(self) -> Self {
+        let named = |name: &str| Type::Named(format!("kubernetes.authorization.{name}").into());
+
+        self.with_variable("authorizer", named("Authorizer"))
+            .with_variable("authorizer.requestResource", named("ResourceCheck"))
     }
 
     /// For JWT claim validation rules and mappings: `claims`.

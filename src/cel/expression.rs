@@ -60,11 +60,6 @@ impl Expression {
         })
     }
 
-    /// The statically known result type.
-    pub fn result_type(&self) -> &Type<'static> {
-        &self.0.result
-    }
-
     /// Checks that the result has one of these types: `bool` for conditions, `string` for messages, `Object` and
     /// `list(JSONPatch)` for mutations. `dyn` matches none of them. The error uses upstream's wording.
     pub fn check_result_type(&self, types: &[&str]) -> Result<(), String> {

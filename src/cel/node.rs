@@ -26,11 +26,11 @@ pub(super) enum Node {
     Or(Vec<Node>),
     /// `a ? b : c`
     If(Box<[Node; 3]>),
-    /// The flag marks optional items: `[?a]`.
-    List(Vec<(Node, bool)>),
-    Map(Vec<(Node, Node, bool)>),
-    /// An object literal.
-    Construct(Text<'static>, Vec<(Text<'static>, Node, bool)>),
+    List(Vec<Element>),
+    /// Keys and their values.
+    Map(Vec<(Node, Element)>),
+    /// An object literal: its type name, and its fields by name.
+    Construct(Text<'static>, Vec<(Text<'static>, Element)>),
     Call(Call),
     /// `a.or(b)`, `a.orValue(b)`: the second is evaluated only if the first has no value.
     OptionalOr {
@@ -63,9 +63,9 @@ impl Node {
                 Self::And(all) | Self::Or(all) => all.iter().any(within),
                 Self::If(parts) => parts.iter().any(within),
                 Self::Bind(parts) => parts.iter().any(within),
-                Self::List(items) => items.iter().any(|(item, _)| within(item)),
-                Self::Map(entries) => entries.iter().any(|(key, value, _)| within(key) || within(value)),
-                Self::Construct(_, fields) => fields.iter().any(|(_, value, _)| within(value)),
+                Self::List(items) => items.iter().any(|item| within(&item.value)),
+                Self::Map(entries) => entries.iter().any(|(key, element)| within(key) || within(&element.value)),
+                Self::Construct(_, fields) => fields.iter().any(|(_, element)| within(&element.value)),
                 Self::Call(call) => call.arguments.iter().any(within),
                 Self::OptionalOr { optional, other: second, .. } | Self::OptionalMap { optional, body: second, .. } => {
                     within(optional) || within(second)
@@ -77,10 +77,26 @@ impl Node {
     }
 }
 
+/// An item of a list literal, or a value in a map or object literal.
+pub(super) struct Element {
+    pub value: Node,
+    /// Marked with `?`: the element is left out if its value is an empty optional.
+    pub is_optional: bool,
+}
+
+/// How a function is called.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum CallStyle {
+    /// `size(a)`, and all operators.
+    Global,
+    /// `a.size()`
+    Member,
+}
+
 /// A function call. The receiver, if any, is the first argument.
 pub(super) struct Call {
     pub function: &'static Function,
-    pub is_member: bool,
+    pub style: CallStyle,
     pub arguments: Vec<Node>,
     pub argument_types: Vec<Type<'static>>,
     pub result_type: Type<'static>,

@@ -80,8 +80,8 @@ fn estimate_depth(text: &str) -> usize {
     while let Some(next) = rest.chars().next() {
         let after = &rest[next.len_utf8()..];
         rest = match next {
-            '\'' | '"' => skip_string(rest, false),
-            'r' | 'R' if after.starts_with(['\'', '"']) => skip_string(after, true),
+            '\'' | '"' => skip_string(rest, Escapes::Interpreted),
+            'r' | 'R' if after.starts_with(['\'', '"']) => skip_string(after, Escapes::Raw),
             '/' if after.starts_with('/') => after.split_once('\n').map_or("", |(_, rest)| rest),
             _ if next.is_ascii_alphanumeric() || next == '_' => {
                 let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
@@ -137,8 +137,16 @@ fn add_link(levels: &mut [Level]) {
     }
 }
 
+/// The meaning of backslashes in a string literal.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Escapes {
+    Interpreted,
+    /// `r'…'`
+    Raw,
+}
+
 /// Returns the text after the string literal that `text` starts with.
-fn skip_string(text: &str, raw: bool) -> &str {
+fn skip_string(text: &str, escapes: Escapes) -> &str {
     let quote = if text.starts_with("'''") || text.starts_with("\"\"\"") { &text[..3] } else { &text[..1] };
     let mut rest = &text[quote.len()..];
     while let Some(next) = rest.chars().next() {
@@ -147,7 +155,7 @@ fn skip_string(text: &str, raw: bool) -> &str {
         }
 
         rest = &rest[next.len_utf8()..];
-        if next == '\\' && !raw {
+        if next == '\\' && escapes == Escapes::Interpreted {
             rest = rest.chars().next().map_or("", |escaped| &rest[escaped.len_utf8()..]);
         }
     }

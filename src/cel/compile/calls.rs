@@ -2,7 +2,7 @@
 
 use super::{Compiler, Typed, placeholder};
 use crate::library::{self, Function, check_format};
-use crate::node::{Call, Node};
+use crate::node::{Call, CallStyle, Node};
 use crate::pattern::Pattern;
 use crate::time::OffsetTime;
 use crate::types::Type;
@@ -42,7 +42,7 @@ impl<'s> Compiler<'_, 's> {
     fn negation(&mut self, id: u64, operand: &IdedExpr, depth: usize) -> Typed<'s> {
         let (operand, kind) = self.node(operand, depth);
         if !matches!(kind, Type::Bool | Type::Dyn | Type::Unresolved) {
-            self.report_no_overload(id, operators::LOGICAL_NOT, false, &[kind]);
+            self.report_no_overload(id, operators::LOGICAL_NOT, CallStyle::Global, &[kind]);
         }
         (Node::Not(Box::new(operand)), Type::Bool)
     }
@@ -64,7 +64,7 @@ impl<'s> Compiler<'_, 's> {
         let (yes, yes_type) = self.node(yes, depth);
         let (no, no_type) = self.node(no, depth);
         let kind = yes_type.join(&no_type).unwrap_or_else(|| {
-            self.report_no_overload(id, operators::CONDITIONAL, false, &[Type::Bool, yes_type, no_type]);
+            self.report_no_overload(id, operators::CONDITIONAL, CallStyle::Global, &[Type::Bool, yes_type, no_type]);
             Type::Dyn
         });
         (Node::If(Box::new([condition, yes, no])), kind)
@@ -82,7 +82,7 @@ impl<'s> Compiler<'_, 's> {
             let (variable, kind) = self.composite_variable(id, name.inner(), depth);
             let call = Call {
                 function,
-                is_member: false,
+                style: CallStyle::Global,
                 arguments: vec![variable],
                 argument_types: vec![kind.to_static()],
                 result_type: Type::optional(kind.to_static()),
@@ -100,6 +100,7 @@ impl<'s> Compiler<'_, 's> {
         let path = call.target.as_deref().and_then(|target| self.dotted_path(target));
         let namespaced = path.and_then(|path| library::find(&format!("{path}.{name}")));
         let receiver = call.target.as_deref().filter(|_| namespaced.is_none());
+        let style = if receiver.is_some() { CallStyle::Member } else { CallStyle::Global };
 
         let mixed = self.allow_mixed_items;
         self.allow_mixed_items |= name == "format";
@@ -115,9 +116,9 @@ impl<'s> Compiler<'_, 's> {
         let Some(function) = namespaced.or_else(|| library::find(name)) else {
             return self.undeclared(id, name);
         };
-        self.check_literal_arguments(function.name, &call.args, receiver.is_some());
+        self.check_literal_arguments(function.name, &call.args, style);
         self.check_format_call(id, function.name, call);
-        let kind = self.result_type(id, function, receiver.is_some(), &kinds);
+        let kind = self.result_type(id, function, style, &kinds);
 
         if matches!(function.name, "or" | "orValue")
             && let (Some(other), Some(optional)) = (arguments.pop(), arguments.pop())
@@ -129,7 +130,7 @@ impl<'s> Compiler<'_, 's> {
 
         let call = Call {
             function,
-            is_member: receiver.is_some(),
+            style,
             arguments,
             argument_types: kinds.iter().map(Type::to_static).collect(),
             result_type: kind.to_static(),
@@ -138,10 +139,10 @@ impl<'s> Compiler<'_, 's> {
     }
 
     /// Resolves overloads and returns the result type.
-    fn result_type(&mut self, id: u64, function: &Function, member: bool, kinds: &[Type<'s>]) -> Type<'s> {
+    fn result_type(&mut self, id: u64, function: &Function, style: CallStyle, kinds: &[Type<'s>]) -> Type<'s> {
         let mut return_type: Option<Type<'s>> = None;
         for overload in &function.overloads {
-            if overload.is_member != member || overload.parameters.len() != kinds.len() {
+            if overload.style != style || overload.parameters.len() != kinds.len() {
                 continue;
             }
 
@@ -157,15 +158,15 @@ impl<'s> Compiler<'_, 's> {
         }
 
         return_type.unwrap_or_else(|| {
-            self.report_no_overload(id, function.name, member, kinds);
+            self.report_no_overload(id, function.name, style, kinds);
             Type::Dyn
         })
     }
 
-    fn report_no_overload(&mut self, id: u64, name: &str, member: bool, kinds: &[Type<'s>]) {
+    fn report_no_overload(&mut self, id: u64, name: &str, style: CallStyle, kinds: &[Type<'s>]) {
         let kinds: Vec<String> = kinds.iter().map(ToString::to_string).collect();
         let signature = match kinds.split_first() {
-            Some((receiver, rest)) if member => format!("{receiver}.({})", rest.join(", ")),
+            Some((receiver, rest)) if style == CallStyle::Member => format!("{receiver}.({})", rest.join(", ")),
             _ => format!("({})", kinds.join(", ")),
         };
         self.report(id, format!("found no matching overload for '{name}' applied to '{signature}'"));
@@ -176,16 +177,16 @@ impl<'s> Compiler<'_, 's> {
         let target = call.target.as_ref().map(|target| &target.expr);
         if let ("format", Some(Expr::Literal(LiteralValue::String(text))), [IdedExpr { expr: Expr::List(list), .. }]) =
             (function, target, &*call.args)
-            && let Err((at, error)) = check_format(text.inner(), &self.last_item_types)
+            && let Err(issue) = check_format(text.inner(), &self.last_item_types)
         {
-            let item = at.and_then(|at| list.elements.get(at));
-            self.report(item.map_or(id, |item| item.id), error);
+            let item = issue.argument.and_then(|at| list.elements.get(at));
+            self.report(item.map_or(id, |item| item.id), issue.message);
         }
     }
 
     /// Validates literal regular expressions, durations and timestamps at compile time.
-    fn check_literal_arguments(&mut self, function: &str, arguments: &[IdedExpr], member: bool) {
-        let at = usize::from(!member && function == "matches");
+    fn check_literal_arguments(&mut self, function: &str, arguments: &[IdedExpr], style: CallStyle) {
+        let at = usize::from(style == CallStyle::Global && function == "matches");
         let Some(IdedExpr { id, expr: Expr::Literal(LiteralValue::String(text)) }) = arguments.get(at) else {
             return;
         };

@@ -8,7 +8,7 @@ use super::environment::Environment;
 use super::escape::unescape;
 use super::expression::{Compiled, Expression};
 use super::issue::{Issue, format_issues};
-use super::node::Node;
+use super::node::{Element, Node};
 use super::parse::{MAX_EXPRESSION_DEPTH, parse, too_deep_message};
 use super::pattern::Pattern;
 use super::types::Type;
@@ -279,7 +279,7 @@ impl<'s> Compiler<'_, 's> {
             let next = self.unwrap_optional(item.id, next, optional);
             kind = self.join_element_types(item.id, &kind, &next);
             kinds.push(next);
-            items.push((node, optional));
+            items.push(Element { value: node, is_optional: optional });
         }
 
         self.last_item_types = kinds;
@@ -297,7 +297,7 @@ impl<'s> Compiler<'_, 's> {
             let (value, next) = self.node(&entry.value, depth);
             let next = self.unwrap_optional(entry.value.id, next, entry.optional);
             values = self.join_element_types(entry.value.id, &values, &next);
-            entries.push((key, value, entry.optional));
+            entries.push((key, Element { value, is_optional: entry.optional }));
         }
 
         (Node::Map(entries), Type::Map(keys.into(), values.into()))
@@ -321,7 +321,7 @@ impl<'s> Compiler<'_, 's> {
             if name == JSON_PATCH {
                 self.check_json_patch_field(entry.id, &field.field, &kind);
             }
-            fields.push((field.field.clone().into(), value, field.optional));
+            fields.push((field.field.clone().into(), Element { value, is_optional: field.optional }));
         }
 
         (Node::Construct(name.to_owned().into(), fields), Type::Named(name.into()))

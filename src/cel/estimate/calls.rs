@@ -2,7 +2,7 @@
 
 use super::origin::{Origin, Step};
 use super::{EntrySizes, Estimate, Estimator, LIST_COST, Size, total};
-use crate::node::{Call, Node};
+use crate::node::{Call, CallStyle, Node};
 use crate::types::Type;
 use crate::value::Value;
 
@@ -126,7 +126,7 @@ fn function_work(call: &Call, arguments: &[Argument<'_, '_>]) -> Work {
 
     operator_work(name, arguments)
         .or_else(|| list_work(name, arguments))
-        .or_else(|| string_work(name, arguments).filter(|_| call.is_member))
+        .or_else(|| string_work(name, arguments).filter(|_| call.style == CallStyle::Member))
         .or_else(|| conversion_work(name, arguments))
         .unwrap_or(Work::costing(1))
 }

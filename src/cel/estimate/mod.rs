@@ -7,7 +7,7 @@ mod calls;
 mod origin;
 
 use super::expression::Expression;
-use super::node::{Comprehension, ComprehensionKind, Node};
+use super::node::{Comprehension, ComprehensionKind, Element, Node};
 use super::schema::Schema;
 use super::value::Value;
 use origin::{Origin, Step};
@@ -106,7 +106,7 @@ impl<'s> Estimator<'s> {
             Node::List(items) => self.list(items),
             Node::Map(entries) => self.map(entries),
             Node::Construct(_, fields) => {
-                let cost = self.cost_of(fields.iter().map(|(_, value, _)| value));
+                let cost = self.cost_of(fields.iter().map(|(_, element)| &element.value));
                 Estimate::computed(cost.saturating_add(OBJECT_COST), None)
             }
             Node::Call(call) => self.call(call),
@@ -152,17 +152,17 @@ impl<'s> Estimator<'s> {
         }
     }
 
-    fn list(&mut self, items: &[(Node, bool)]) -> Estimate<'s> {
-        let items: Vec<Estimate<'s>> = items.iter().map(|(item, _)| self.node(item)).collect();
+    fn list(&mut self, items: &[Element]) -> Estimate<'s> {
+        let items: Vec<Estimate<'s>> = items.iter().map(|item| self.node(&item.value)).collect();
         let cost = total(items.iter().map(|item| item.cost)).saturating_add(LIST_COST);
         let entries = EntrySizes::of_list(largest(items.iter().map(|item| item.size)));
 
         Estimate { entries: Some(entries), ..Estimate::computed(cost, Some(items.len() as u64)) }
     }
 
-    fn map(&mut self, entries: &[(Node, Node, bool)]) -> Estimate<'s> {
-        let keys: Vec<Estimate<'s>> = entries.iter().map(|(key, ..)| self.node(key)).collect();
-        let values: Vec<Estimate<'s>> = entries.iter().map(|(_, value, _)| self.node(value)).collect();
+    fn map(&mut self, entries: &[(Node, Element)]) -> Estimate<'s> {
+        let keys: Vec<Estimate<'s>> = entries.iter().map(|(key, _)| self.node(key)).collect();
+        let values: Vec<Estimate<'s>> = entries.iter().map(|(_, element)| self.node(&element.value)).collect();
 
         let cost = total(keys.iter().chain(&values).map(|part| part.cost)).saturating_add(MAP_COST);
         let sizes = EntrySizes {

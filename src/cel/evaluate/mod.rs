@@ -3,7 +3,7 @@
 use super::budget::{Budget, EvalError};
 use super::constructed::Constructed;
 use super::inputs::Inputs;
-use super::node::{Call, CompositeVariable, Comprehension, ComprehensionKind, Node};
+use super::node::{Call, CompositeVariable, Comprehension, ComprehensionKind, Element, Node};
 use super::operators::{invalid_list_index, order};
 use super::pattern::Pattern;
 use super::text::Text;
@@ -76,8 +76,8 @@ impl<'w, 'a> Evaluator<'w, 'a> {
             Node::SelectOptional(operand, name) => self.select_optional(operand, name),
             Node::Has(operand, name) => self.has(operand, name),
             Node::Not(operand) => self.evaluate_bool(operand).map(|boolean| Value::Bool(!boolean)),
-            Node::And(terms) => self.short_circuit(terms, false),
-            Node::Or(terms) => self.short_circuit(terms, true),
+            Node::And(terms) => self.short_circuit_on(false, terms),
+            Node::Or(terms) => self.short_circuit_on(true, terms),
             Node::If(parts) => self.condition(parts),
             Node::List(items) => self.list(items),
             Node::Map(entries) => self.map(entries),
@@ -187,7 +187,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
     }
 
     /// The first term that equals `decisive` determines the result, even if an earlier term failed.
-    fn short_circuit(&mut self, terms: &[Node], decisive: bool) -> EvalResult<'a> {
+    fn short_circuit_on(&mut self, decisive: bool, terms: &[Node]) -> EvalResult<'a> {
         let mut first_error = None;
         for term in terms {
             match self.evaluate_bool(term) {
@@ -205,34 +205,34 @@ impl<'w, 'a> Evaluator<'w, 'a> {
     }
 
     /// Evaluates an element of a literal. `None` if it is optional (`?x`) and has no value.
-    fn optional_element(&mut self, node: &Node, optional: bool) -> Result<Option<Value<'a>>, EvalError> {
-        match self.evaluate(node)? {
-            Value::Optional(value) if optional => Ok(value.map(|value| Value::clone(&value))),
-            _ if optional => Err(EvalError::Failed("no such overload".into())),
+    fn element(&mut self, element: &Element) -> Result<Option<Value<'a>>, EvalError> {
+        match self.evaluate(&element.value)? {
+            Value::Optional(value) if element.is_optional => Ok(value.map(|value| Value::clone(&value))),
+            _ if element.is_optional => Err(EvalError::Failed("no such overload".into())),
             value => Ok(Some(value)),
         }
     }
 
-    fn list(&mut self, items: &[(Node, bool)]) -> EvalResult<'a> {
+    fn list(&mut self, items: &[Element]) -> EvalResult<'a> {
         self.budget.spend(10)?;
         let mut out = Vec::with_capacity(items.len());
-        for (item, optional) in items {
-            out.extend(self.optional_element(item, *optional)?);
+        for item in items {
+            out.extend(self.element(item)?);
         }
         Ok(Value::list(out))
     }
 
-    fn map(&mut self, entries: &[(Node, Node, bool)]) -> EvalResult<'a> {
+    fn map(&mut self, entries: &[(Node, Element)]) -> EvalResult<'a> {
         self.budget.spend(30)?;
 
         let mut out = BTreeMap::new();
-        for (key, value, optional) in entries {
+        for (key, element) in entries {
             let key = self.evaluate(key)?;
             self.charge_long_string(&key)?;
             let Some(key) = Key::from_value(&key) else {
                 return failed(format!("unsupported key type: {}", key.type_name()));
             };
-            if let Some(value) = self.optional_element(value, *optional)? {
+            if let Some(value) = self.element(element)? {
                 out.insert(key, value);
             }
         }
@@ -240,11 +240,11 @@ impl<'w, 'a> Evaluator<'w, 'a> {
         Ok(Value::Map(Map::Built(Arc::new(out))))
     }
 
-    fn construct(&mut self, name: &Text<'static>, fields: &[(Text<'static>, Node, bool)]) -> EvalResult<'a> {
+    fn construct(&mut self, name: &Text<'static>, fields: &[(Text<'static>, Element)]) -> EvalResult<'a> {
         self.budget.spend(40)?;
         let mut out = BTreeMap::new();
-        for (name, value, optional) in fields {
-            if let Some(value) = self.optional_element(value, *optional)? {
+        for (name, element) in fields {
+            if let Some(value) = self.element(element)? {
                 out.insert(name.clone(), value);
             }
         }
@@ -262,7 +262,7 @@ impl<'w, 'a> Evaluator<'w, 'a> {
             arguments.iter().try_for_each(|argument| self.charge_long_string(argument))?;
         }
 
-        let returned = call.function.run(self, call.is_member, &arguments);
+        let returned = call.function.run(self, call.style, &arguments);
         self.charge_bytes(returned)
     }
 

@@ -218,34 +218,39 @@ fn range<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eval
     Ok(Value::list((0..*end).map(Value::Int).collect()))
 }
 
-/// Whether any of `items` is in `list` (if `contained`) or missing from it (otherwise).
-fn any_with_membership<'a>(
-    evaluator: &mut Evaluator<'_, 'a>,
-    list: &List<'a>,
-    items: &List<'a>,
-    contained: bool,
-) -> Result<bool, EvalError> {
+/// Whether every one of `items` is in `list`.
+fn contains_all<'a>(evaluator: &mut Evaluator<'_, 'a>, list: &List<'a>, items: &List<'a>) -> Result<bool, EvalError> {
     for item in items.iter() {
-        if operators::contains(evaluator.budget, list, &item)? == contained {
+        if !operators::contains(evaluator.budget, list, &item)? {
+            return Ok(false);
+        }
+    }
+
+    Ok(true)
+}
+
+/// Whether at least one of `items` is in `list`.
+fn contains_any<'a>(evaluator: &mut Evaluator<'_, 'a>, list: &List<'a>, items: &List<'a>) -> Result<bool, EvalError> {
+    for item in items.iter() {
+        if operators::contains(evaluator.budget, list, &item)? {
             return Ok(true);
         }
     }
+
     Ok(false)
 }
 
 fn contains<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
-    Ok(Value::Bool(!any_with_membership(evaluator, list, items, false)?))
+    Ok(Value::Bool(contains_all(evaluator, list, items)?))
 }
 
 fn equivalent<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
-    Ok(Value::Bool(
-        !any_with_membership(evaluator, list, items, false)? && !any_with_membership(evaluator, items, list, false)?,
-    ))
+    Ok(Value::Bool(contains_all(evaluator, list, items)? && contains_all(evaluator, items, list)?))
 }
 
 fn intersects<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> EvalResult<'a> {
     let [Value::List(list), Value::List(items)] = arguments else { return no_such_overload() };
-    Ok(Value::Bool(any_with_membership(evaluator, list, items, true)?))
+    Ok(Value::Bool(contains_any(evaluator, list, items)?))
 }

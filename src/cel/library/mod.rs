@@ -21,9 +21,11 @@ pub(super) use opaque::Opaque;
 pub(super) use printf::check as check_format;
 
 use super::evaluate::{EvalResult, Evaluator, no_such_overload};
+use super::node::CallStyle;
 use super::operators;
 use super::types::Type;
 use super::value::Value;
+use signature::Signature;
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
@@ -39,7 +41,7 @@ pub(super) struct Function {
 
 /// One signature of a function. The receiver of a member function is its first argument.
 pub(super) struct Overload {
-    pub is_member: bool,
+    pub style: CallStyle,
     pub parameters: Vec<Type<'static>>,
     pub result: Type<'static>,
     run: NativeFn,
@@ -50,11 +52,10 @@ impl Function {
     pub fn run<'a>(
         &self,
         evaluator: &mut Evaluator<'_, 'a>,
-        is_member: bool,
+        style: CallStyle,
         arguments: &[Value<'a>],
     ) -> EvalResult<'a> {
-        let same_arity =
-            |overload: &&Overload| overload.is_member == is_member && overload.parameters.len() == arguments.len();
+        let same_arity = |overload: &&Overload| overload.style == style && overload.parameters.len() == arguments.len();
         let types_match = |overload: &&Overload| {
             overload.parameters.iter().zip(arguments).all(|(parameter, value)| value_has_type(parameter, value))
         };
@@ -97,9 +98,9 @@ static FUNCTIONS: LazyLock<HashMap<&'static str, Function>> = LazyLock::new(|| {
     let mut functions = HashMap::new();
     for (signatures, run) in declarations() {
         for text in *signatures {
-            let Some((name, is_member, parameters, result)) = signature::parse(text) else { continue };
+            let Some(Signature { name, style, parameters, result }) = signature::parse(text) else { continue };
             let function = functions.entry(name).or_insert_with(|| Function { name, overloads: Vec::new() });
-            function.overloads.push(Overload { is_member, parameters, result, run: *run });
+            function.overloads.push(Overload { style, parameters, result, run: *run });
         }
     }
     functions

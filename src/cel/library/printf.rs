@@ -63,28 +63,36 @@ fn format<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eva
     Ok(Value::text(out))
 }
 
-/// Type-checks a format string. The error has the index of the offending argument, if any.
-pub(crate) fn check(text: &str, kinds: &[Type<'_>]) -> Result<(), (Option<usize>, String)> {
+/// A format string that is malformed or does not fit its arguments.
+pub(crate) struct FormatIssue {
+    /// The index of the offending argument, if there is one.
+    pub argument: Option<usize>,
+    pub message: String,
+}
+
+/// Type-checks a format string.
+pub(crate) fn check(text: &str, kinds: &[Type<'_>]) -> Result<(), FormatIssue> {
     let mut mismatch = None;
     let parsed = parse_format(text, kinds.len(), |part| {
         if let Part::Clause { at, clause, .. } = part
             && let Some(kind) = kinds.get(at).filter(|kind| mismatch.is_none() && !clause_accepts(clause, kind))
         {
             let name = if let Type::Optional(_) = kind { "optional_type".to_owned() } else { kind.to_string() };
-            mismatch = Some((Some(at), wrong_type_message(clause, &name)));
+            mismatch = Some(FormatIssue { argument: Some(at), message: wrong_type_message(clause, &name) });
         }
         Ok(())
     });
 
-    match (mismatch, parsed) {
-        (Some(mismatch), _) => Err(mismatch),
-        (None, Err(error)) => Err((None, error.to_string())),
+    let message = match (mismatch, parsed) {
+        (Some(mismatch), _) => return Err(mismatch),
+        (None, Err(error)) => error.to_string(),
         (None, Ok(count)) if count < kinds.len() => {
-            let actual = kinds.len();
-            Err((None, format!("too many arguments supplied to string.format (expected {count}, got {actual})")))
+            format!("too many arguments supplied to string.format (expected {count}, got {})", kinds.len())
         }
-        _ => Ok(()),
-    }
+        (None, Ok(_)) => return Ok(()),
+    };
+
+    Err(FormatIssue { argument: None, message })
 }
 
 fn clause_accepts(clause: char, kind: &Type<'_>) -> bool {

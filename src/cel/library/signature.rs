@@ -1,5 +1,6 @@
 //! Parser for function signatures: `list(A).indexOf(A) int`, `jsonpatch.escapeKey(string) string`.
 
+use crate::node::CallStyle;
 use crate::types::Type;
 use std::sync::Arc;
 
@@ -18,8 +19,13 @@ const OPAQUE_TYPES: &[(&str, &str)] = &[
     ("Decision", "kubernetes.authorization.Decision"),
 ];
 
-/// Name, whether it is a member function, parameter types, result type.
-pub(super) type Signature = (&'static str, bool, Vec<Type<'static>>, Type<'static>);
+pub(super) struct Signature {
+    pub name: &'static str,
+    pub style: CallStyle,
+    /// The receiver of a member function comes first.
+    pub parameters: Vec<Type<'static>>,
+    pub result: Type<'static>,
+}
 
 pub(super) fn parse(text: &'static str) -> Option<Signature> {
     let mut open = Vec::new();
@@ -42,12 +48,14 @@ pub(super) fn parse(text: &'static str) -> Option<Signature> {
 
 fn from_parts(head: &'static str, arguments: &str, result: &str) -> Option<Signature> {
     let receiver = head.rsplit_once('.').and_then(|(receiver, name)| Some((name, parse_type(receiver)?)));
-    let is_member = receiver.is_some();
+    let style = if receiver.is_some() { CallStyle::Member } else { CallStyle::Global };
+
     let (name, mut parameters) = receiver.map_or((head, Vec::new()), |(name, receiver)| (name, vec![receiver]));
     for argument in split_arguments(arguments) {
         parameters.push(parse_type(argument)?);
     }
-    Some((name, is_member, parameters, parse_type(result)?))
+
+    Some(Signature { name, style, parameters, result: parse_type(result)? })
 }
 
 /// Splits at commas outside of parentheses.

@@ -47,7 +47,7 @@ impl Url {
 
         let (scheme, rest) = split_scheme(text)?;
         let (rest, fragment) = rest.split_once('#').unwrap_or((rest, ""));
-        unescape(fragment, false)?;
+        unescape(fragment, Plus::Literal)?;
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
 
         let mut url = Self {
@@ -75,7 +75,7 @@ impl Url {
             url.host = parse_host(authority)?;
         }
 
-        let decoded = unescape(path, false)?;
+        let decoded = unescape(path, Plus::Literal)?;
         url.path = if path.bytes().all(|byte| is_path_safe(byte) || b"!'()*[]%".contains(&byte)) {
             path.to_owned()
         } else {
@@ -139,7 +139,7 @@ fn parse_host(authority: &str) -> Result<String, String> {
 
     match host.chars().find(|ch| ch.is_ascii() && !is_host_char(*ch as u8)) {
         Some(ch) => Err(format!("invalid character {} in host name", quote(&ch.to_string()))),
-        None => unescape(host, false),
+        None => unescape(host, Plus::Literal),
     }
 }
 
@@ -160,7 +160,15 @@ fn escape(text: &str) -> String {
     out
 }
 
-fn unescape(text: &str, is_query: bool) -> Result<String, String> {
+/// The meaning of `+` in a component of a URL.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Plus {
+    Literal,
+    /// In the query.
+    Space,
+}
+
+fn unescape(text: &str, plus: Plus) -> Result<String, String> {
     let mut out = Vec::with_capacity(text.len());
     let mut bytes = text.bytes().enumerate();
     while let Some((at, byte)) = bytes.next() {
@@ -177,7 +185,7 @@ fn unescape(text: &str, is_query: bool) -> Result<String, String> {
                 out.push(value);
                 bytes.nth(1);
             }
-            b'+' if is_query => out.push(b' '),
+            b'+' if plus == Plus::Space => out.push(b' '),
             _ => out.push(byte),
         }
     }
@@ -211,7 +219,7 @@ fn query<'a>(evaluator: &mut Evaluator<'_, 'a>, arguments: &[Value<'a>]) -> Eval
     let mut out: BTreeMap<String, Vec<Value<'a>>> = BTreeMap::new();
     for pair in url.query.split('&').filter(|pair| !pair.is_empty() && !pair.contains(';')) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        if let (Ok(name), Ok(value)) = (unescape(name, true), unescape(value, true)) {
+        if let (Ok(name), Ok(value)) = (unescape(name, Plus::Space), unescape(value, Plus::Space)) {
             out.entry(name).or_default().push(Value::text(value));
         }
     }

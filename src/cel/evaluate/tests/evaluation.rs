@@ -295,7 +295,7 @@ impl Authorizer for FakeAuthorizer {
 fn authorizer_checks() {
     let evaluate = |text: &str| {
         let request = Check { resource: "pods".to_owned(), namespace: "here".to_owned(), ..Check::default() };
-        let expression = Environment::for_admission(false, true).compile(text).unwrap();
+        let expression = Environment::for_admission().with_authorizer().compile(text).unwrap();
         expression.evaluate(&Inputs::new().with_authorizer(&FakeAuthorizer, request), &mut Budget::for_request())
     };
 
@@ -395,7 +395,7 @@ fn reports_used_variables_and_result_type() {
         Expression::compile("self.a >= oldSelf.a && [1].all(self2, self2 > 0)", &["self", "oldSelf", "self2"]).unwrap();
     assert!(rule.uses("self") && rule.uses("oldSelf") && !rule.uses("self2"));
 
-    let mut environment = Environment::for_admission(true, false);
+    let mut environment = Environment::for_admission().with_params_if(true);
     environment.define("limit", "params.limit").unwrap();
     assert!(environment.compile("variables.limit > 1").unwrap().uses("params"));
 
@@ -408,7 +408,7 @@ fn reports_used_variables_and_result_type() {
         ("[1].map(x, string(x))", "list(string)"),
         ("optional.none().orValue(true)", "bool"),
     ] {
-        assert_eq!(environment.compile(text).unwrap().result_type().to_string(), kind, "{text}");
+        assert_eq!(environment.compile(text).unwrap().compiled().result.to_string(), kind, "{text}");
     }
 
     let check_type = |text: &str, types: &[&str]| environment.compile(text).unwrap().check_result_type(types);

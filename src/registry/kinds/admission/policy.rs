@@ -92,15 +92,13 @@ impl Kind for ValidatingAdmissionPolicy {
 
         let mut causes = supported("spec.failurePolicy", &spec.failure_policy, FAILURE_POLICIES);
         causes.extend(validate_params_and_constraints(&spec.param_kind, &spec.match_constraints));
-        let has_params = spec.param_kind.is_some();
-        causes.extend(rules::validate_match_conditions(
-            spec.match_conditions.as_deref(),
-            "spec.matchConditions",
-            has_params,
-        ));
-        let mut environment = Environment::for_admission(has_params, true);
+
+        let mut message_environment = Environment::for_admission().with_params_if(spec.param_kind.is_some());
+        let mut environment = message_environment.clone().with_authorizer();
+        let match_conditions = spec.match_conditions.as_deref();
+        causes.extend(rules::validate_match_conditions(match_conditions, "spec.matchConditions", &environment));
+
         causes.extend(define_variables(&mut environment, spec.variables.as_deref()));
-        let mut message_environment = Environment::for_admission(has_params, false);
         define_variables(&mut message_environment, spec.variables.as_deref());
         causes.extend(validate_validations(&spec, &environment, &message_environment));
         causes.extend(validate_audit_annotations(spec.audit_annotations.as_deref(), name, &environment));
@@ -148,15 +146,11 @@ impl Kind for MutatingAdmissionPolicy {
         let constraints = spec.match_constraints.iter();
         causes.extend(constraints.flat_map(|constraints| rules::forbid_delete(constraints, "spec.matchConstraints")));
 
-        let has_params = spec.param_kind.is_some();
-        causes.extend(rules::validate_match_conditions(
-            spec.match_conditions.as_deref(),
-            "spec.matchConditions",
-            has_params,
-        ));
+        let mut environment = Environment::for_admission().with_params_if(spec.param_kind.is_some()).with_authorizer();
+        let match_conditions = spec.match_conditions.as_deref();
+        causes.extend(rules::validate_match_conditions(match_conditions, "spec.matchConditions", &environment));
 
         // Variables cannot construct `Object` or `JSONPatch`.
-        let mut environment = Environment::for_admission(has_params, true);
         causes.extend(define_variables(&mut environment, spec.variables.as_deref()));
         let environment = environment.with_mutations();
 

@@ -191,9 +191,12 @@ fn validate_resources(resources: &[String], path: &str) -> Vec<Cause> {
     causes
 }
 
-/// Validates `matchConditions`. They may use `has_params` if `has_params` is set.
-pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &str, has_params: bool) -> Vec<Cause> {
-    let environment = Environment::for_admission(has_params, true);
+/// Validates `matchConditions`. They are evaluated before a policy's variables, so `environment` must not define those.
+pub fn validate_match_conditions(
+    conditions: Option<&[MatchCondition]>,
+    path: &str,
+    environment: &Environment<'_>,
+) -> Vec<Cause> {
     let conditions = conditions.unwrap_or_default();
 
     let mut causes = Vec::new();
@@ -209,7 +212,7 @@ pub fn validate_match_conditions(conditions: Option<&[MatchCondition]>, path: &s
         if text.is_empty() {
             causes.push(Cause::required(expression_path, ""));
         } else {
-            causes.extend(expressions::check(&environment, text, &["bool"], &expression_path));
+            causes.extend(expressions::check(environment, text, &["bool"], &expression_path));
         }
 
         let name = condition.name.as_str();

@@ -10,6 +10,7 @@ use raftsman_apimachinery::cause::invalid_each;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::{At, list_mut, set_default};
+use raftsman_cel::Environment;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
@@ -184,7 +185,13 @@ fn validate_webhook(hook: &admission::ValidatingWebhook, path: &str) -> Vec<Caus
     }
 
     causes.extend(validate_client_config(&hook.client_config, &at("clientConfig")));
-    causes.extend(rules::validate_match_conditions(hook.match_conditions.as_deref(), &at("matchConditions"), false));
+
+    let environment = Environment::for_admission().with_authorizer();
+    causes.extend(rules::validate_match_conditions(
+        hook.match_conditions.as_deref(),
+        &at("matchConditions"),
+        &environment,
+    ));
 
     causes
 }
