@@ -2,7 +2,7 @@
 
 use super::column::PrinterColumn;
 use super::{CustomKind, Structural};
-use crate::kind::{KindInfo, Strategy, Subresource, intern, intern_all};
+use crate::kind::{KindInfo, ScalePaths, Strategy, Subresource, intern, intern_all};
 use raftsman_api::version::Priority;
 use raftsman_apimachinery::jsonpath::Template;
 use raftsman_apimachinery::meta;
@@ -80,8 +80,13 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         .map(|field| field.text("jsonPath"))
         .map(|path| (intern(path.trim_start_matches('.')), Template::parse_path(path).ok()))
         .collect();
-    let scale_paths = ["specReplicasPath", "statusReplicasPath", "labelSelectorPath"]
-        .map(|field| version.at("subresources.scale").text(field).trim_start_matches('.').to_owned());
+
+    let scale_path = |field: &str| version.at("subresources.scale").text(field).trim_start_matches('.').to_owned();
+    let scale_paths = ScalePaths {
+        spec_replicas: scale_path("specReplicasPath"),
+        status_replicas: scale_path("statusReplicasPath"),
+        selector: scale_path("labelSelectorPath"),
+    };
 
     CustomKind {
         info,
@@ -93,9 +98,9 @@ fn build_kind(crd: &Value, version: &Value, storage: Option<Arc<CustomKind>>, cr
         selectable_names: selectable.iter().map(|(name, _)| *name).collect(),
         selectable,
         scale_paths,
-        converter: (crd.text("spec.conversion.strategy") == "Webhook")
+        conversion_webhook: (crd.text("spec.conversion.strategy") == "Webhook")
             .then(|| crd.at("spec.conversion.webhook").clone()),
-        deprecation: version.flag("deprecated").then(|| deprecation_warning(crd, version)),
+        deprecation_warning: version.flag("deprecated").then(|| deprecation_warning(crd, version)),
         list_kind: match names.text("listKind") {
             "" => format!("{}List", names.text("kind")),
             explicit => explicit.to_owned(),

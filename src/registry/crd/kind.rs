@@ -3,7 +3,10 @@
 use super::column::PrinterColumn;
 use super::rules::{self, RuleSet};
 use super::{Structural, normalize, validator};
-use crate::kind::{Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, server_metadata};
+use crate::kind::{
+    ChangeCauses, Decoded, DeletionGrace, KindInfo, RequestTime, ScalePaths, Schema, Strategy, Subresource,
+    server_metadata,
+};
 use crate::meta_validation;
 use raftsman_apimachinery::jsonpath::Template;
 use raftsman_apimachinery::status::Cause;
@@ -25,14 +28,13 @@ pub struct CustomKind {
     /// Selectable fields and their JSONPaths.
     pub(super) selectable: Vec<(&'static str, Option<Template>)>,
     pub(super) selectable_names: Vec<&'static str>,
-    /// See [`Strategy::scale_paths`].
-    pub(super) scale_paths: [String; 3],
+    pub(super) scale_paths: ScalePaths,
     /// The storage version, unless it is this one.
     pub(super) storage: Option<Arc<CustomKind>>,
-    /// See [`Strategy::converter`].
-    pub(super) converter: Option<Value>,
-    /// See [`Strategy::deprecation`].
-    pub(super) deprecation: Option<String>,
+    /// See [`Strategy::conversion_webhook`].
+    pub(super) conversion_webhook: Option<Value>,
+    /// See [`Strategy::deprecation_warning`].
+    pub(super) deprecation_warning: Option<String>,
     /// See [`Strategy::list_kind`].
     pub(super) list_kind: String,
     /// The CRD's revision. Objects written after it already conform to the schema.
@@ -51,7 +53,7 @@ impl CustomKind {
         let start = json.windows(KEY.len()).position(|window| window == KEY);
         let value = start.and_then(|start| json.get(start + KEY.len()..)).unwrap_or_default();
         let mut parts = [self.info.group, "/", self.info.version, "\""].into_iter();
-        parts.try_fold(value, |rest, subresource| rest.strip_prefix(subresource.as_bytes())).is_some()
+        parts.try_fold(value, |rest, part| rest.strip_prefix(part.as_bytes())).is_some()
     }
 
     /// Whether stored JSON lacks a status that has a default. A create removes the status after defaulting, so the default
@@ -112,7 +114,7 @@ impl CustomKind {
             Some(Cause::invalid(format!(".{path}"), value.clone(), detail))
         };
 
-        let [spec_replicas, status_replicas, selector] = self.scale_paths();
+        let ScalePaths { spec_replicas, status_replicas, selector } = &self.scale_paths;
         let causes = [
             check(spec_replicas, is_replica_count, "should be a non-negative integer"),
             check(status_replicas, is_replica_count, "should be a non-negative integer"),
@@ -187,7 +189,7 @@ impl Strategy for CustomKind {
     }
 
     fn deprecation_warning(&self) -> Option<&str> {
-        self.deprecation.as_deref()
+        self.deprecation_warning.as_deref()
     }
 
     fn list_kind(&self) -> String {
@@ -195,14 +197,14 @@ impl Strategy for CustomKind {
     }
 
     fn conversion_webhook(&self) -> Option<&Value> {
-        self.converter.as_ref()
+        self.conversion_webhook.as_ref()
     }
 
     fn to_stored(&self, mut object: Value) -> Value {
         let Some(storage) = &self.storage else { return object };
         let version = storage.info.api_version();
         // Only the webhook can change the version. A delete writes the stored object back in the version that it has.
-        if self.converter.is_some() && object.text("apiVersion") != version {
+        if self.conversion_webhook.is_some() && object.text("apiVersion") != version {
             return object;
         }
         set(&mut object, "apiVersion", version);
@@ -315,26 +317,21 @@ impl Strategy for CustomKind {
         causes
     }
 
-    fn validate_change(
-        &self,
-        object: &Value,
-        old: &Value,
-        subresource: Option<Subresource>,
-    ) -> (Vec<Cause>, Vec<Cause>) {
+    fn validate_change(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> ChangeCauses {
         // Skip validation if only metadata changed, so that finalizers can be removed even after the schema became
         // stricter.
         if content(object).eq(content(old)) {
-            return (Vec::new(), self.validate_update(object, old, subresource));
+            return ChangeCauses { object: Vec::new(), update: self.validate_update(object, old, subresource) };
         }
 
         let mut causes = self.validate_schema(object, Some(old), subresource);
         if !rules::may_run_after(&causes) {
             causes.extend(self.schema.has_rules.then(rules_skipped));
-            return (causes, meta_validation::validate_update(object, old));
+            return ChangeCauses { object: causes, update: meta_validation::validate_update(object, old) };
         }
 
         causes.extend(self.validate_rules(object, Some(old), RuleSet::Plain));
-        (causes, self.validate_update(object, old, subresource))
+        ChangeCauses { object: causes, update: self.validate_update(object, old, subresource) }
     }
 
     fn tolerated_causes(&self, _: &Value) -> Vec<Cause> {
@@ -356,8 +353,8 @@ impl Strategy for CustomKind {
         finalizer_warnings(object, old.list("metadata.finalizers"))
     }
 
-    fn scale_paths(&self) -> [&str; 3] {
-        self.scale_paths.each_ref().map(String::as_str)
+    fn scale_paths(&self) -> ScalePaths<&str> {
+        self.scale_paths.as_deref()
     }
 
     fn orphans_by_default(&self) -> bool {

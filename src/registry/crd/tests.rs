@@ -267,10 +267,10 @@ fn rejected_fields(properties: &Value, spec: Value, old: Option<&Value>) -> Vec<
     let causes = match old.cloned().map(object) {
         None => kind.validate(&new),
         Some(old) => {
-            let (mut causes, changed) = kind.validate_change(&new, &old, None);
+            let mut causes = kind.validate_change(&new, &old, None);
             let tolerated = kind.tolerated_causes(&old);
-            causes.retain(|cause| !tolerated.contains(cause));
-            [causes, changed].concat()
+            causes.object.retain(|cause| !tolerated.contains(cause));
+            [causes.object, causes.update].concat()
         }
     };
 
@@ -448,11 +448,11 @@ fn scalar_above_a_scale_field_is_not_taken_for_its_value() {
         // An earlier release may have stored it.
         let mut updated = stored.clone();
         updated["status"] = json!({});
-        assert_eq!(kind.validate_change(&updated, &stored, None).0, []);
+        assert_eq!(kind.validate_change(&updated, &stored, None).object, []);
     }
 
     let valid = object(json!({ "want": 1, "have": 1, "by": "a=b" }));
-    let (causes, _) = kind.validate_change(&object(json!(1)), &valid, None);
+    let causes = kind.validate_change(&object(json!(1)), &valid, None).object;
     assert!(causes.iter().any(|cause| cause.field == ".spec.want"), "{causes:?}");
 }
 

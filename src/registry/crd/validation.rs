@@ -13,8 +13,8 @@ pub struct ValueValidation {
     pub(super) enum_values: Vec<Value>,
     format: String,
     pattern: Option<SchemaPattern>,
-    min: Option<(Number, bool)>,
-    max: Option<(Number, bool)>,
+    min: Option<Bound>,
+    max: Option<Bound>,
     multiple_of: Option<Number>,
     /// Size bounds: characters of a string, items of a list, properties of an object.
     pub(super) length: SizeRange,
@@ -24,6 +24,13 @@ pub struct ValueValidation {
     pub(super) any_of: Vec<Structural>,
     pub(super) one_of: Vec<Structural>,
     pub(super) not: Option<Box<Structural>>,
+}
+
+/// A `minimum` or `maximum`.
+#[derive(Debug, Clone)]
+struct Bound {
+    limit: Number,
+    is_exclusive: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -47,7 +54,9 @@ impl ValueValidation {
     pub(super) fn from_json(json: &Value) -> Self {
         let list = |field: &str| json.list(field).iter().map(Structural::from_json).collect();
         let number = |field: &str| json.get(field).and_then(Value::as_number).cloned();
-        let bound = |field: &str, exclusive: &str| number(field).map(|bound| (bound, json.flag(exclusive)));
+        let bound = |field: &str, exclusive: &str| {
+            number(field).map(|limit| Bound { limit, is_exclusive: json.flag(exclusive) })
+        };
         let pattern = Some(json.text("pattern")).filter(|pattern| !pattern.is_empty());
 
         Self {
@@ -208,17 +217,17 @@ fn validate_number(validation: &ValueValidation, number: &Number) -> Vec<String>
     let mut out = Vec::new();
     let value = number.as_f64().unwrap_or_default();
 
-    if let Some((max, exclusive)) = &validation.max {
+    if let Some(Bound { limit: max, is_exclusive }) = &validation.max {
         let bound = max.as_f64().unwrap_or(f64::MAX);
-        if value > bound || *exclusive && value >= bound {
-            out.push(format!("should be less than {}{max}", if *exclusive { "" } else { "or equal to " }));
+        if value > bound || *is_exclusive && value >= bound {
+            out.push(format!("should be less than {}{max}", if *is_exclusive { "" } else { "or equal to " }));
         }
     }
 
-    if let Some((min, exclusive)) = &validation.min {
+    if let Some(Bound { limit: min, is_exclusive }) = &validation.min {
         let bound = min.as_f64().unwrap_or(f64::MIN);
-        if value < bound || *exclusive && value <= bound {
-            out.push(format!("should be greater than {}{min}", if *exclusive { "" } else { "or equal to " }));
+        if value < bound || *is_exclusive && value <= bound {
+            out.push(format!("should be greater than {}{min}", if *is_exclusive { "" } else { "or equal to " }));
         }
     }
 

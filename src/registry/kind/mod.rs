@@ -9,6 +9,6 @@ mod validation_cache;
 
 pub use info::{Column, KindInfo, Subresource};
 pub use intern::{intern, intern_all};
-pub use strategy::{Decoded, DeletionGrace, RequestTime, Schema, Strategy};
+pub use strategy::{ChangeCauses, Decoded, DeletionGrace, RequestTime, ScalePaths, Schema, Strategy};
 pub use typed::{Kind, Typed};
 pub(crate) use validation_cache::{CacheKey, validate_cached};

@@ -32,6 +32,46 @@ pub enum Schema<'a> {
     Custom(&'a Structural),
 }
 
+/// The result of [`Strategy::validate_change`].
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct ChangeCauses {
+    /// Of [`Strategy::validate`]. May omit the [`Strategy::tolerated_causes`] of the old object.
+    pub object: Vec<Cause>,
+    /// Of [`Strategy::validate_update`].
+    pub update: Vec<Cause>,
+}
+
+/// The dotted paths of the fields behind `/scale`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ScalePaths<S = String> {
+    /// The desired number of replicas.
+    pub spec_replicas: S,
+    /// The current number of replicas.
+    pub status_replicas: S,
+    /// Empty if a CRD declares none.
+    pub selector: S,
+}
+
+impl ScalePaths {
+    pub fn as_deref(&self) -> ScalePaths<&str> {
+        ScalePaths {
+            spec_replicas: &self.spec_replicas,
+            status_replicas: &self.status_replicas,
+            selector: &self.selector,
+        }
+    }
+}
+
+impl ScalePaths<&str> {
+    pub fn into_owned(self) -> ScalePaths {
+        ScalePaths {
+            spec_replicas: self.spec_replicas.to_owned(),
+            status_replicas: self.status_replicas.to_owned(),
+            selector: self.selector.to_owned(),
+        }
+    }
+}
+
 /// The behavior of one kind in one version. All methods are synchronous and pure.
 pub trait Strategy: Send + Sync + 'static {
     fn info(&self) -> &KindInfo;
@@ -94,14 +134,8 @@ pub trait Strategy: Send + Sync + 'static {
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause>;
 
     /// Runs [`Strategy::validate`] and [`Strategy::validate_update`] together, so that the object is decoded only once.
-    /// The first list may omit [`Strategy::tolerated_causes`] of `old`.
-    fn validate_change(
-        &self,
-        object: &Value,
-        old: &Value,
-        subresource: Option<Subresource>,
-    ) -> (Vec<Cause>, Vec<Cause>) {
-        (self.validate(object), self.validate_update(object, old, subresource))
+    fn validate_change(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> ChangeCauses {
+        ChangeCauses { object: self.validate(object), update: self.validate_update(object, old, subresource) }
     }
 
     /// Rules of an update that bind only clients. raftsman's own controllers, of earlier releases too, may break them.
@@ -138,9 +172,8 @@ pub trait Strategy: Send + Sync + 'static {
         path
     }
 
-    /// The paths behind `/scale`: desired replicas, current replicas and selector.
-    fn scale_paths(&self) -> [&str; 3] {
-        ["spec.replicas", "status.replicas", "spec.selector"]
+    fn scale_paths(&self) -> ScalePaths<&str> {
+        ScalePaths { spec_replicas: "spec.replicas", status_replicas: "status.replicas", selector: "spec.selector" }
     }
 
     /// Updates an object that is about to be deleted.

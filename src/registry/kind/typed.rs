@@ -1,8 +1,8 @@
 //! Built-in kinds: the [`Kind`] trait for what is specific to each, and the [`Strategy`] that they all share.
 
 use crate::kind::{
-    CacheKey, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource, server_metadata,
-    validate_cached,
+    CacheKey, ChangeCauses, Column, Decoded, DeletionGrace, KindInfo, RequestTime, Schema, Strategy, Subresource,
+    server_metadata, validate_cached,
 };
 use crate::meta_validation;
 use crate::registry;
@@ -314,38 +314,35 @@ impl<K: Kind> Strategy for Typed<K> {
     }
 
     fn validate_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {
-        self.validate_change(object, old, subresource).1
+        self.validate_change(object, old, subresource).update
     }
 
-    fn validate_change(
-        &self,
-        object: &Value,
-        old: &Value,
-        subresource: Option<Subresource>,
-    ) -> (Vec<Cause>, Vec<Cause>) {
+    fn validate_change(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> ChangeCauses {
         let mut update_causes = meta_validation::validate_update(object, old);
         if subresource == Some(Subresource::Status) && matches!(K::INFO.group, "" | "apps") {
             update_causes.extend(negative_counts(object.at("status"), old.at("status")));
         }
 
         if K::is_trivial_update(object, old, subresource) {
-            return (Vec::new(), update_causes);
+            return ChangeCauses { object: Vec::new(), update: update_causes };
         }
 
-        match (typed::<K::Object>(object), typed::<K::Object>(old)) {
+        let object_causes = match (typed::<K::Object>(object), typed::<K::Object>(old)) {
             (Ok(object), Ok(old)) => {
                 update_causes.extend(K::validate_update(&object, &old, subresource));
-                (K::validate_updated(&object, &old, subresource), update_causes)
+                K::validate_updated(&object, &old, subresource)
             }
             (Ok(object), Err(causes)) => {
                 update_causes.extend(causes);
-                (K::validate(&object), update_causes)
+                K::validate(&object)
             }
             (Err(causes), _) => {
                 update_causes.extend(causes.iter().cloned());
-                (causes, update_causes)
+                causes
             }
-        }
+        };
+
+        ChangeCauses { object: object_causes, update: update_causes }
     }
 
     fn validate_client_update(&self, object: &Value, old: &Value, subresource: Option<Subresource>) -> Vec<Cause> {

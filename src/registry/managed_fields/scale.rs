@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 /// Upstream tracks the fields of the Scale, and then translates them. A Scale whose replicas have no manager is not tracked,
 /// and one with zero replicas omits the field.
 pub(super) fn recorded_change(kind: &dyn Strategy, scaled: &Value, entries: &[Entry], change: Change) -> Change {
-    let [path, ..] = kind.scale_paths();
+    let path = kind.scale_paths().spec_replicas;
     let tree = path.rsplit('.').fold(leaf(), |child, name| json!({ format!("f:{name}"): child }));
     let replicas = FieldSet::parse(tree).unwrap_or_default();
 

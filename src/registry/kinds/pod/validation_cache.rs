@@ -227,9 +227,9 @@ mod tests {
                 new["status"] = json!({ "podIP": ip });
                 let typed_new = typed(&new).unwrap();
                 for subresource in [None, Some(Subresource::Status)] {
-                    let (causes, update_causes) = kind.validate_change(&new, &old, subresource);
-                    prop_assert_eq!(untolerated(causes), untolerated(Pod::validate(&typed_new)));
-                    prop_assert_eq!(update_causes, Pod::validate_update(&typed_new, &typed_old, subresource));
+                    let causes = kind.validate_change(&new, &old, subresource);
+                    prop_assert_eq!(untolerated(causes.object), untolerated(Pod::validate(&typed_new)));
+                    prop_assert_eq!(causes.update, Pod::validate_update(&typed_new, &typed_old, subresource));
                 }
             }
         }
