@@ -14,6 +14,7 @@ pub const AUTO_UPDATE_ANNOTATION: &str = "apf.kubernetes.io/autoupdate-spec";
 pub const EXEMPT: &str = "exempt";
 /// The priority level and schema for requests that match no other schema.
 pub const CATCH_ALL: &str = "catch-all";
+const MANDATORY_NAMES: [&str; 2] = [EXEMPT, CATCH_ALL];
 
 /// An object that every cluster has.
 #[derive(Debug, Clone, PartialEq)]
@@ -26,14 +27,23 @@ pub struct BootstrapObject {
     pub object: Value,
 }
 
-/// Name, nominal concurrency shares, lendable percent, queues, hand size.
-const SUGGESTED_LEVELS: &[(&str, i32, i32, i32, i32)] = &[
-    ("system", 30, 33, 64, 6),
-    ("node-high", 40, 25, 64, 6),
-    ("leader-election", 10, 0, 16, 4),
-    ("workload-high", 40, 50, 128, 6),
-    ("workload-low", 100, 90, 128, 6),
-    ("global-default", 20, 50, 128, 6),
+/// A priority level that queues the requests beyond its share.
+struct SuggestedLevel {
+    name: &'static str,
+    /// Nominal concurrency shares.
+    shares: i32,
+    lendable_percent: i32,
+    queues: i32,
+    hand_size: i32,
+}
+
+const SUGGESTED_LEVELS: &[SuggestedLevel] = &[
+    SuggestedLevel { name: "system", shares: 30, lendable_percent: 33, queues: 64, hand_size: 6 },
+    SuggestedLevel { name: "node-high", shares: 40, lendable_percent: 25, queues: 64, hand_size: 6 },
+    SuggestedLevel { name: "leader-election", shares: 10, lendable_percent: 0, queues: 16, hand_size: 4 },
+    SuggestedLevel { name: "workload-high", shares: 40, lendable_percent: 50, queues: 128, hand_size: 6 },
+    SuggestedLevel { name: "workload-low", shares: 100, lendable_percent: 90, queues: 128, hand_size: 6 },
+    SuggestedLevel { name: "global-default", shares: 20, lendable_percent: 50, queues: 128, hand_size: 6 },
 ];
 
 /// The requests that a schema matches.
@@ -45,71 +55,110 @@ enum RuleScope {
     Nodes,
 }
 
-/// Name, priority level, matching precedence, distinguisher method, subjects, scope.
-type SuggestedSchema = (&'static str, &'static str, i32, &'static str, &'static [&'static str], RuleScope);
+struct SuggestedSchema {
+    name: &'static str,
+    level: &'static str,
+    precedence: i32,
+    /// The distinguisher method.
+    method: Option<&'static str>,
+    /// In the syntax of [`subject`].
+    subjects: &'static [&'static str],
+    scope: RuleScope,
+}
 
 const ALL_USERS: &[&str] = &["Group:system:unauthenticated", "Group:system:authenticated"];
 const KUBE_SYSTEM_SERVICE_ACCOUNTS: &str = "ServiceAccount:kube-system:*";
 
 const SUGGESTED_SCHEMAS: &[SuggestedSchema] = &[
-    ("probes", EXEMPT, 2, "", ALL_USERS, RuleScope::Probes),
-    (
-        "system-leader-election",
-        "leader-election",
-        100,
-        "ByUser",
-        &["User:system:kube-controller-manager", "User:system:kube-scheduler", KUBE_SYSTEM_SERVICE_ACCOUNTS],
-        RuleScope::Leases,
-    ),
-    ("system-node-high", "node-high", 400, "ByUser", &["Group:system:nodes"], RuleScope::Nodes),
-    ("system-nodes", "system", 500, "ByUser", &["Group:system:nodes"], RuleScope::Everything),
-    (
-        "kube-controller-manager",
-        "workload-high",
-        800,
-        "ByNamespace",
-        &["User:system:kube-controller-manager"],
-        RuleScope::Everything,
-    ),
-    ("kube-scheduler", "workload-high", 800, "ByNamespace", &["User:system:kube-scheduler"], RuleScope::Everything),
-    (
-        "kube-system-service-accounts",
-        "workload-high",
-        900,
-        "ByNamespace",
-        &[KUBE_SYSTEM_SERVICE_ACCOUNTS],
-        RuleScope::Everything,
-    ),
-    ("service-accounts", "workload-low", 9000, "ByUser", &["Group:system:serviceaccounts"], RuleScope::Everything),
-    ("global-default", "global-default", 9900, "ByUser", ALL_USERS, RuleScope::Everything),
+    SuggestedSchema {
+        name: "probes",
+        level: EXEMPT,
+        precedence: 2,
+        method: None,
+        subjects: ALL_USERS,
+        scope: RuleScope::Probes,
+    },
+    SuggestedSchema {
+        name: "system-leader-election",
+        level: "leader-election",
+        precedence: 100,
+        method: Some("ByUser"),
+        subjects: &["User:system:kube-controller-manager", "User:system:kube-scheduler", KUBE_SYSTEM_SERVICE_ACCOUNTS],
+        scope: RuleScope::Leases,
+    },
+    SuggestedSchema {
+        name: "system-node-high",
+        level: "node-high",
+        precedence: 400,
+        method: Some("ByUser"),
+        subjects: &["Group:system:nodes"],
+        scope: RuleScope::Nodes,
+    },
+    SuggestedSchema {
+        name: "system-nodes",
+        level: "system",
+        precedence: 500,
+        method: Some("ByUser"),
+        subjects: &["Group:system:nodes"],
+        scope: RuleScope::Everything,
+    },
+    SuggestedSchema {
+        name: "kube-controller-manager",
+        level: "workload-high",
+        precedence: 800,
+        method: Some("ByNamespace"),
+        subjects: &["User:system:kube-controller-manager"],
+        scope: RuleScope::Everything,
+    },
+    SuggestedSchema {
+        name: "kube-scheduler",
+        level: "workload-high",
+        precedence: 800,
+        method: Some("ByNamespace"),
+        subjects: &["User:system:kube-scheduler"],
+        scope: RuleScope::Everything,
+    },
+    SuggestedSchema {
+        name: "kube-system-service-accounts",
+        level: "workload-high",
+        precedence: 900,
+        method: Some("ByNamespace"),
+        subjects: &[KUBE_SYSTEM_SERVICE_ACCOUNTS],
+        scope: RuleScope::Everything,
+    },
+    SuggestedSchema {
+        name: "service-accounts",
+        level: "workload-low",
+        precedence: 9000,
+        method: Some("ByUser"),
+        subjects: &["Group:system:serviceaccounts"],
+        scope: RuleScope::Everything,
+    },
+    SuggestedSchema {
+        name: "global-default",
+        level: "global-default",
+        precedence: 9900,
+        method: Some("ByUser"),
+        subjects: ALL_USERS,
+        scope: RuleScope::Everything,
+    },
 ];
 
 /// All bootstrap objects, in dependency order.
 pub fn bootstrap_objects() -> Vec<BootstrapObject> {
-    let mandatory_level_entry = |name| (name, true, mandatory_level(name).unwrap_or_default());
-    let levels = SUGGESTED_LEVELS.iter().map(|(name, shares, lendable, queues, hand_size)| {
-        let queuing = json!({ "queues": queues, "handSize": hand_size, "queueLengthLimit": 50 });
-        let limited = json!({
-            "nominalConcurrencyShares": shares, "lendablePercent": lendable,
-            "limitResponse": { "type": "Queue", "queuing": queuing },
-        });
-        (*name, false, json!({ "type": "Limited", "limited": limited }))
-    });
+    let level = |name, spec| bootstrap_object(PRIORITY_LEVELS, "PriorityLevelConfiguration", name, spec);
+    let schema = |name, spec| bootstrap_object(FLOW_SCHEMAS, "FlowSchema", name, spec);
 
-    let mandatory_schema_entry = |name| (name, true, mandatory_schema(name).unwrap_or_default());
-    let schemas = SUGGESTED_SCHEMAS.iter().map(|schema| (schema.0, false, suggested_schema(*schema)));
+    let mut objects = Vec::new();
+    objects.extend(MANDATORY_NAMES.map(|name| level(name, mandatory_level(name).unwrap_or_default())));
+    objects.extend(SUGGESTED_LEVELS.iter().map(|suggested| level(suggested.name, suggested.spec())));
+    objects.extend(MANDATORY_NAMES.map(|name| schema(name, mandatory_schema(name).unwrap_or_default())));
+    objects.extend(SUGGESTED_SCHEMAS.iter().map(|suggested| schema(suggested.name, suggested.spec())));
 
-    let levels = [mandatory_level_entry(EXEMPT), mandatory_level_entry(CATCH_ALL)].into_iter().chain(levels);
-    let schemas = [mandatory_schema_entry(EXEMPT), mandatory_schema_entry(CATCH_ALL)].into_iter().chain(schemas);
-    let levels = levels.map(|entry| bootstrap_object(PRIORITY_LEVELS, "PriorityLevelConfiguration", entry));
-    levels.chain(schemas.map(|entry| bootstrap_object(FLOW_SCHEMAS, "FlowSchema", entry))).collect()
+    objects
 }
 
-fn bootstrap_object(
-    resource: &'static str,
-    kind: &str,
-    (name, mandatory, mut spec): (&'static str, bool, Value),
-) -> BootstrapObject {
+fn bootstrap_object(resource: &'static str, kind: &str, name: &'static str, mut spec: Value) -> BootstrapObject {
     if spec["type"] == "Exempt" {
         // Initial values of the fields that an administrator may change.
         spec["exempt"] = json!({ "nominalConcurrencyShares": 0, "lendablePercent": 0 });
@@ -121,19 +170,35 @@ fn bootstrap_object(
         "spec": spec,
     });
 
-    BootstrapObject { resource, name, mandatory, object }
+    BootstrapObject { resource, name, mandatory: MANDATORY_NAMES.contains(&name), object }
 }
 
-fn suggested_schema((_, level, precedence, method, subjects, scope): SuggestedSchema) -> Value {
-    let subjects: Vec<Value> = subjects.iter().filter_map(|text| subject(text)).collect();
-    let mut spec = json!({
-        "priorityLevelConfiguration": { "name": level }, "matchingPrecedence": precedence,
-        "rules": [rule(&subjects, scope)],
-    });
-    if !method.is_empty() {
-        spec["distinguisherMethod"] = json!({ "type": method });
+impl SuggestedLevel {
+    fn spec(&self) -> Value {
+        let queuing = json!({ "queues": self.queues, "handSize": self.hand_size, "queueLengthLimit": 50 });
+        let limited = json!({
+            "nominalConcurrencyShares": self.shares, "lendablePercent": self.lendable_percent,
+            "limitResponse": { "type": "Queue", "queuing": queuing },
+        });
+
+        json!({ "type": "Limited", "limited": limited })
     }
-    spec
+}
+
+impl SuggestedSchema {
+    fn spec(&self) -> Value {
+        let subjects: Vec<Value> = self.subjects.iter().filter_map(|text| subject(text)).collect();
+        let mut spec = json!({
+            "priorityLevelConfiguration": { "name": self.level }, "matchingPrecedence": self.precedence,
+            "rules": [rule(&subjects, self.scope)],
+        });
+
+        if let Some(method) = self.method {
+            spec["distinguisherMethod"] = json!({ "type": method });
+        }
+
+        spec
+    }
 }
 
 /// `Group:system:nodes`, `ServiceAccount:NAMESPACE:NAME`.

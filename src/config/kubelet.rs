@@ -2,8 +2,9 @@
 //! shutdown and the kubelet API.
 
 use crate::NetworkConfig;
-use raftsman_apimachinery::duration;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_apimachinery::sysctl::SysctlNamespace;
+use raftsman_apimachinery::{duration, format};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -140,6 +141,14 @@ pub struct ImageGcPolicy {
     pub max_age: Option<Duration>,
 }
 
+/// How long pods have to terminate when the machine shuts down.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShutdownGracePeriods {
+    pub ordinary: Duration,
+    /// For critical pods, which terminate after the ordinary ones.
+    pub critical: Duration,
+}
+
 fn is_zero(number: &u32) -> bool {
     *number == 0
 }
@@ -237,16 +246,17 @@ impl KubeletConfig {
         }
     }
 
-    /// The shutdown grace periods of ordinary pods and, after them, of critical pods. `None` disables graceful node
-    /// shutdown.
-    pub fn shutdown_grace_periods(&self) -> Option<(Duration, Duration)> {
+    /// `None` disables graceful node shutdown.
+    pub fn shutdown_grace_periods(&self) -> Option<ShutdownGracePeriods> {
         let parse = |text: &Option<String>| text.as_deref().and_then(duration::parse);
         let (total, default_critical) = match parse(&self.shutdown_grace_period) {
             Some(total) => (total, Duration::ZERO),
             None => (DEFAULT_SHUTDOWN_GRACE_PERIOD, DEFAULT_CRITICAL_SHUTDOWN_GRACE_PERIOD),
         };
         let critical = parse(&self.shutdown_grace_period_critical_pods).unwrap_or(default_critical);
-        (!total.is_zero()).then(|| (total.saturating_sub(critical), critical.min(total)))
+
+        (!total.is_zero())
+            .then(|| ShutdownGracePeriods { ordinary: total.saturating_sub(critical), critical: critical.min(total) })
     }
 
     /// Checks that a node's subnet of each pod CIDR has an address for each of `maxPods` pods.
@@ -268,6 +278,16 @@ impl KubeletConfig {
     pub fn validate(&self) -> Vec<String> {
         let mut problems = Vec::new();
 
+        self.validate_reserved(&mut problems);
+        self.validate_eviction(&mut problems);
+        self.validate_durations(&mut problems);
+        self.validate_pods(&mut problems);
+        self.validate_images(&mut problems);
+
+        problems
+    }
+
+    fn validate_reserved(&self, problems: &mut Vec<String>) {
         for (field, amounts) in [("systemReserved", &self.system_reserved), ("kubeReserved", &self.kube_reserved)] {
             let invalid =
                 amounts.iter().filter(|(_, text)| text.parse::<Quantity>().map_or(true, Quantity::is_negative));
@@ -275,7 +295,9 @@ impl KubeletConfig {
                 invalid.map(|(name, text)| format!("kubelet.{field}.{name}: {text:?} is not a valid quantity")),
             );
         }
+    }
 
+    fn validate_eviction(&self, problems: &mut Vec<String>) {
         let thresholds = [
             ("evictionHard", self.eviction_hard.as_ref()),
             ("evictionSoft", Some(&self.eviction_soft)),
@@ -299,7 +321,9 @@ impl KubeletConfig {
                     .push(format!("kubelet.evictionSoftGracePeriod.{signal}: a duration such as 1m30s is required"));
             }
         }
+    }
 
+    fn validate_durations(&self, problems: &mut Vec<String>) {
         let durations = [
             ("evictionPressureTransitionPeriod", &self.eviction_pressure_transition_period),
             ("shutdownGracePeriod", &self.shutdown_grace_period),
@@ -312,9 +336,10 @@ impl KubeletConfig {
                 problems.push(format!("kubelet.{field}: {text:?} is not a duration such as 1m30s"));
             }
         }
+    }
 
-        let handlers =
-            self.runtime_handlers.iter().filter(|name| !raftsman_apimachinery::format::dns_label(name).is_empty());
+    fn validate_pods(&self, problems: &mut Vec<String>) {
+        let handlers = self.runtime_handlers.iter().filter(|name| !format::dns_label(name).is_empty());
         problems.extend(handlers.map(|name| format!("kubelet.runtimeHandlers: {name:?} is not a valid DNS label")));
 
         if self.max_pods == Some(0) {
@@ -323,15 +348,15 @@ impl KubeletConfig {
 
         for pattern in self.allowed_unsafe_sysctls.iter().flatten() {
             let name = pattern.strip_suffix('*').unwrap_or(pattern);
-            if name.contains('*')
-                || raftsman_apimachinery::sysctl::sysctl_host_namespace(&Default::default(), name).is_none()
-            {
+            if name.contains('*') || SysctlNamespace::of(name).is_none() {
                 problems.push(format!(
                     "kubelet.allowedUnsafeSysctls: {pattern:?} is not a namespaced sysctl or a prefix such as net.core.*"
                 ));
             }
         }
+    }
 
+    fn validate_images(&self, problems: &mut Vec<String>) {
         let images = self.image_gc_policy();
         if images.high > 100 || images.low >= images.high {
             problems.push(format!(
@@ -349,8 +374,6 @@ impl KubeletConfig {
         if self.serialize_image_pulls == Some(true) && self.max_parallel_image_pulls.is_some_and(|limit| limit > 1) {
             problems.push("kubelet.maxParallelImagePulls: cannot be more than 1 with serializeImagePulls".to_owned());
         }
-
-        problems
     }
 }
 
@@ -445,7 +468,7 @@ mod tests {
                 shutdown_grace_period_critical_pods: text(critical),
                 ..KubeletConfig::default()
             };
-            config.shutdown_grace_periods().map(|(ordinary, critical)| (ordinary.as_secs(), critical.as_secs()))
+            config.shutdown_grace_periods().map(|periods| (periods.ordinary.as_secs(), periods.critical.as_secs()))
         };
 
         assert_eq!(
@@ -455,6 +478,9 @@ mod tests {
         assert_eq!(periods("30s", ""), Some((30, 0)));
 
         let by_default = KubeletConfig::default().shutdown_grace_periods();
-        assert_eq!(by_default, Some((Duration::from_secs(90), Duration::from_secs(30))));
+        assert_eq!(
+            by_default,
+            Some(ShutdownGracePeriods { ordinary: Duration::from_secs(90), critical: Duration::from_secs(30) })
+        );
     }
 }

@@ -43,7 +43,7 @@ pub use families::PerFamily;
 pub use file::{ConfigFileError, DEFAULT_CONFIG, read_config_file};
 pub use host::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, MasterAddress, Pki, Ports, Role};
 pub use join::{CaResponse, JoinRequest, JoinResponse};
-pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, Threshold};
+pub use kubelet::{EVICTION_SIGNALS, ImageGcPolicy, KubeletConfig, ShutdownGracePeriods, Threshold};
 pub use lease_page::lease_page_path;
 pub use load_balancer::{AddressPool, AddressRange, LoadBalancerConfig};
 pub use log_sinks::{LogSink, LogSinkKind, LogSourceKind};

@@ -15,6 +15,19 @@ pub fn object_digest(resource: &str, namespace: &str, name: &str, revision: u64,
     hasher.finish()
 }
 
+#[derive(PartialEq, Eq, Hash)]
+struct Key {
+    resource: String,
+    namespace: String,
+    name: String,
+}
+
+impl Key {
+    fn new(resource: &str, namespace: &str, name: &str) -> Self {
+        Self { resource: resource.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+}
+
 struct Entry<T> {
     digest: u64,
     /// The current stream has sent or named the object.
@@ -24,7 +37,7 @@ struct Entry<T> {
 
 /// A value for each object that the node holds. Kept from one stream to the next.
 pub struct HeldObjects<T> {
-    objects: HashMap<(String, String, String), Entry<T>>,
+    objects: HashMap<Key, Entry<T>>,
     is_syncing: bool,
 }
 
@@ -49,11 +62,11 @@ impl<T: Clone> HeldObjects<T> {
             }
             Message::Put(put) => {
                 let digest = object_digest(&put.resource, &put.namespace, &put.name, put.revision, &put.json);
-                let key = (put.resource.clone(), put.namespace.clone(), put.name.clone());
+                let key = Key::new(&put.resource, &put.namespace, &put.name);
                 self.objects.insert(key, Entry { digest, is_confirmed: true, value: value_of(put) });
             }
             Message::Delete(delete) => {
-                self.objects.remove(&(delete.resource.clone(), delete.namespace.clone(), delete.name.clone()));
+                self.objects.remove(&Key::new(&delete.resource, &delete.namespace, &delete.name));
             }
             Message::Synced(_) if self.is_syncing => {
                 self.is_syncing = false;

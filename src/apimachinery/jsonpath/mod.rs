@@ -85,7 +85,7 @@ fn fail<T>(message: impl Into<String>) -> Result<T, JsonPathError> {
 impl Template {
     pub fn parse(text: &str) -> Result<Self, JsonPathError> {
         let mut rest = text;
-        let pieces = parse_pieces(&mut rest, false)?;
+        let pieces = parse_pieces(&mut rest, Until::EndOfText)?;
         Ok(Self(pieces))
     }
 
@@ -122,11 +122,19 @@ impl Template {
     }
 }
 
-fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathError> {
+/// What ends a sequence of pieces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Until {
+    EndOfText,
+    /// The `{end}` of a `{range …}`.
+    EndAction,
+}
+
+fn parse_pieces(rest: &mut &str, until: Until) -> Result<Vec<Piece>, JsonPathError> {
     let mut pieces = Vec::new();
     loop {
         let Some((text, action)) = rest.split_once('{') else {
-            if in_range {
+            if until == Until::EndAction {
                 return fail("{range …} without {end}");
             }
             if !rest.is_empty() {
@@ -144,11 +152,11 @@ fn parse_pieces(rest: &mut &str, in_range: bool) -> Result<Vec<Piece>, JsonPathE
         *rest = action.get(end + 1..).unwrap_or_default();
 
         if inner == "end" {
-            return if in_range { Ok(pieces) } else { fail("{end} without {range …}") };
+            return if until == Until::EndAction { Ok(pieces) } else { fail("{end} without {range …}") };
         }
         if let Some(path) = inner.strip_prefix("range ") {
             let path = parse_steps(path.trim())?;
-            pieces.push(Piece::Range(path, parse_pieces(rest, true)?));
+            pieces.push(Piece::Range(path, parse_pieces(rest, Until::EndAction)?));
         } else if inner.starts_with(['"', '\'']) {
             pieces.push(Piece::Text(unquote(inner)?));
         } else {

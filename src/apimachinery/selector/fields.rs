@@ -6,8 +6,8 @@ use std::fmt;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum FieldSelectorError {
     /// A term is not of the form `field=value`.
-    #[error("invalid field selector: '{0}'; can't understand '{1}'")]
-    Malformed(String, String),
+    #[error("invalid field selector: '{selector}'; can't understand '{term}'")]
+    Malformed { selector: String, term: String },
     /// The kind does not support selecting on this field.
     #[error("field label not supported: {0}")]
     NotSupported(String),
@@ -16,8 +16,34 @@ pub enum FieldSelectorError {
 /// A conjunction of field terms. The default matches everything.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct FieldSelector {
-    /// Field, `true` for `=` or `false` for `!=`, and value.
-    terms: Vec<(String, bool, String)>,
+    terms: Vec<Term>,
+}
+
+/// `field=value` or `field!=value`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Term {
+    field: String,
+    is_negated: bool,
+    value: String,
+}
+
+impl Term {
+    fn parse(text: &str) -> Option<Self> {
+        let (left, right) = text.split_at(text.find('=')?);
+        let negated_field = left.strip_suffix('!');
+        let value = right.strip_prefix("==").or_else(|| right.strip_prefix('=')).unwrap_or(right);
+
+        Some(Self {
+            field: negated_field.unwrap_or(left).trim().to_owned(),
+            is_negated: negated_field.is_some(),
+            value: unescape(value),
+        })
+    }
+
+    /// Whether the term requires `field` to have one particular value.
+    fn fixes(&self, field: &str) -> bool {
+        !self.is_negated && self.field == field
+    }
 }
 
 impl FieldSelector {
@@ -33,15 +59,16 @@ impl FieldSelector {
                 continue;
             }
 
-            let (field, equal, value) =
-                parse_term(&part).ok_or_else(|| FieldSelectorError::Malformed(text.to_owned(), part.clone()))?;
-            if !matches!(field.as_str(), "metadata.name" | "metadata.namespace")
-                && !selectable.contains(&field.as_str())
-            {
-                return Err(FieldSelectorError::NotSupported(field));
+            let Some(term) = Term::parse(&part) else {
+                return Err(FieldSelectorError::Malformed { selector: text.to_owned(), term: part });
+            };
+
+            let field = term.field.as_str();
+            if !matches!(field, "metadata.name" | "metadata.namespace") && !selectable.contains(&field) {
+                return Err(FieldSelectorError::NotSupported(term.field));
             }
 
-            terms.push((field, equal, value));
+            terms.push(term);
         }
 
         Ok(Self { terms })
@@ -50,27 +77,27 @@ impl FieldSelector {
     /// Splits the terms into those whose field satisfies `predicate` and the rest.
     #[must_use]
     pub fn partition(self, predicate: impl Fn(&str) -> bool) -> (Self, Self) {
-        let (matching, others) = self.terms.into_iter().partition(|(field, ..)| predicate(field));
+        let (matching, others) = self.terms.into_iter().partition(|term| predicate(&term.field));
         (Self { terms: matching }, Self { terms: others })
     }
 
     #[must_use]
     pub fn map_fields(mut self, name: impl Fn(&str) -> &str) -> Self {
-        for (field, ..) in &mut self.terms {
-            *field = name(field).to_owned();
+        for term in &mut self.terms {
+            term.field = name(&term.field).to_owned();
         }
         self
     }
 
     /// Matches an object, given a lookup of its fields. An absent field is treated as empty.
     pub fn matches<'a>(&self, field: impl Fn(&str) -> Option<&'a str>) -> bool {
-        self.terms.iter().all(|(path, equal, value)| (field(path).unwrap_or("") == value) == *equal)
+        self.terms.iter().all(|term| (field(&term.field).unwrap_or("") == term.value) != term.is_negated)
     }
 
     /// The value that `field` must equal, if any. Lets a caller look up one object instead of listing all.
     pub fn exact_match(&self, field: &str) -> Option<&str> {
-        let term = self.terms.iter().find(|(path, equal, _)| *equal && path == field)?;
-        Some(&term.2)
+        let term = self.terms.iter().find(|term| term.fixes(field))?;
+        Some(&term.value)
     }
 
     /// Whether the selector is empty and so matches everything.
@@ -81,8 +108,8 @@ impl FieldSelector {
 
 /// The value that a selector requires of `metadata.name`, regardless of kind.
 pub fn selected_name(text: &str) -> Option<String> {
-    let mut terms = split_terms(text).into_iter().filter_map(|part| parse_term(&part));
-    terms.find_map(|(field, equal, value)| (equal && field == "metadata.name").then_some(value))
+    let mut terms = split_terms(text).into_iter().filter_map(|part| Term::parse(&part));
+    terms.find(|term| term.fixes("metadata.name")).map(|term| term.value)
 }
 
 /// Splits at unescaped commas.
@@ -104,17 +131,6 @@ fn split_terms(text: &str) -> Vec<String> {
     parts
 }
 
-fn parse_term(part: &str) -> Option<(String, bool, String)> {
-    let at = part.find('=')?;
-    let (left, right) = part.split_at(at);
-    let (field, equal) = match left.strip_suffix('!') {
-        Some(field) => (field, false),
-        None => (left, true),
-    };
-    let value = right.strip_prefix("==").or_else(|| right.strip_prefix('=')).unwrap_or(right);
-    Some((field.trim().to_owned(), equal, unescape(value)))
-}
-
 fn unescape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     let mut chars = text.chars();
@@ -126,9 +142,9 @@ fn unescape(text: &str) -> String {
 
 impl fmt::Display for FieldSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (index, (field, equal, value)) in self.terms.iter().enumerate() {
+        for (index, Term { field, is_negated, value }) in self.terms.iter().enumerate() {
             let comma = if index > 0 { "," } else { "" };
-            let operator = if *equal { "=" } else { "!=" };
+            let operator = if *is_negated { "!=" } else { "=" };
             let value = value.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
             write!(f, "{comma}{field}{operator}{value}")?;
         }

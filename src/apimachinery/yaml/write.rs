@@ -13,14 +13,13 @@ const MAX_SIMPLE_KEY_LEN: usize = 128;
 /// another type are quoted.
 pub fn write(value: &Value) -> String {
     let mut out = String::new();
-    match value {
-        Value::Object(map) if !map.is_empty() => write_block(&mut out, value, 0, true),
-        Value::Array(items) if !items.is_empty() => write_block(&mut out, value, 0, true),
-        _ => {
-            write_scalar(&mut out, value, 2);
-            out.push('\n');
-        }
+    if is_block(value) {
+        write_block(&mut out, value, 0, Start::NewLine);
+    } else {
+        write_scalar(&mut out, value, 2);
+        out.push('\n');
     }
+
     out
 }
 
@@ -32,11 +31,18 @@ fn is_block(value: &Value) -> bool {
     }
 }
 
-/// Writes the lines of an object or list. `indent_first` is false if the first line continues the current one.
-fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: bool) {
-    let mut indent_first = indent_first;
+/// Where the first line of a block starts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Start {
+    NewLine,
+    /// After the dash of a list item, which is already indented.
+    AfterDash,
+}
+
+/// Writes the lines of an object or list.
+fn write_block(out: &mut String, value: &Value, indent: usize, mut start: Start) {
     let mut start_line = |out: &mut String| {
-        if std::mem::replace(&mut indent_first, true) {
+        if std::mem::replace(&mut start, Start::NewLine) == Start::NewLine {
             out.extend(std::iter::repeat_n(' ', indent));
         }
     };
@@ -55,7 +61,7 @@ fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: boo
 
                 if is_block(value) {
                     out.push('\n');
-                    write_block(out, value, if value.is_array() { indent } else { indent + 2 }, true);
+                    write_block(out, value, if value.is_array() { indent } else { indent + 2 }, Start::NewLine);
                 } else {
                     out.push(' ');
                     write_scalar(out, value, indent + 2);
@@ -68,7 +74,7 @@ fn write_block(out: &mut String, value: &Value, indent: usize, indent_first: boo
                 start_line(out);
                 out.push_str("- ");
                 if is_block(item) {
-                    write_block(out, item, indent + 2, false);
+                    write_block(out, item, indent + 2, Start::AfterDash);
                 } else {
                     write_scalar(out, item, indent + 2);
                     out.push('\n');

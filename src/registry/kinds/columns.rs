@@ -71,11 +71,18 @@ pub fn pairs(map: &Value) -> Value {
     or_none(&listed.join(","))
 }
 
-/// Returns the comma-separated container names and images of a pod spec.
-pub fn containers(spec: &Value) -> (Value, Value) {
+/// The cells of the Containers and Images columns, each a comma-separated list.
+pub struct ContainerCells {
+    pub names: Value,
+    pub images: Value,
+}
+
+/// The cells that describe the containers of a pod spec.
+pub fn containers(spec: &Value) -> ContainerCells {
     let join = |field: &str| {
         let listed: Vec<&str> = spec.list("containers").iter().map(|container| container.text(field)).collect();
         Value::from(listed.join(","))
     };
-    (join("name"), join("image"))
+
+    ContainerCells { names: join("name"), images: join("image") }
 }

@@ -1,7 +1,7 @@
 //! `batch/v1 CronJob`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, AGE, NAME, integer, or_none, text, wide};
+use crate::kinds::columns::{self, AGE, ContainerCells, NAME, integer, or_none, text, wide};
 use crate::kinds::template::{name_warning, nonnegative};
 use crate::kinds::{job, pod, workload};
 use jiff::tz::TimeZone;
@@ -126,7 +126,7 @@ impl Kind for CronJob {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at(POD_SPEC_PATH));
+        let ContainerCells { names, images } = columns::containers(object.at(POD_SPEC_PATH));
         let last = match object.text("status.lastScheduleTime") {
             "" => columns::NONE.into(),
             last => duration::age(last, now),

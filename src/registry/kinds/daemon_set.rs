@@ -1,7 +1,7 @@
 //! `apps/v1 DaemonSet`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, AGE, NAME, integer, text, wide};
+use crate::kinds::columns::{self, AGE, ContainerCells, NAME, integer, text, wide};
 use crate::kinds::template::{
     at_most_100_percent, default_template, int_or_percent, is_zero, label_selector, nonnegative, template_warnings,
     validate_template,
@@ -139,7 +139,7 @@ impl Kind for DaemonSet {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at("spec.template.spec"));
+        let ContainerCells { names, images } = columns::containers(object.at("spec.template.spec"));
         let count = |field: &str| Value::from(object.at("status").int(field).unwrap_or(0));
 
         vec![

@@ -1,7 +1,7 @@
 //! `v1 PodTemplate`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, NAME, text};
+use crate::kinds::columns::{self, ContainerCells, NAME, text};
 use crate::kinds::pod;
 use k8s_openapi::api::core::v1 as core;
 use raftsman_apimachinery::status::Cause;
@@ -62,7 +62,7 @@ impl Kind for PodTemplate {
     }
 
     fn cells(object: &Value, _now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at("template.spec"));
+        let ContainerCells { names, images } = columns::containers(object.at("template.spec"));
         vec![columns::name(object), names, images, columns::pairs(object.at("template.metadata.labels"))]
     }
 }

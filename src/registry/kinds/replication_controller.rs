@@ -1,7 +1,7 @@
 //! `v1 ReplicationController`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, AGE, NAME, integer, wide};
+use crate::kinds::columns::{self, AGE, ContainerCells, NAME, integer, wide};
 use crate::kinds::template::{default_template, nonnegative, validate_template, workload_warnings};
 use crate::kinds::workload;
 use k8s_openapi::api::core::v1 as core;
@@ -96,7 +96,7 @@ impl Kind for ReplicationController {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at("spec.template.spec"));
+        let ContainerCells { names, images } = columns::containers(object.at("spec.template.spec"));
         vec![
             columns::name(object),
             object.int("spec.replicas").unwrap_or(0).into(),

@@ -1,7 +1,7 @@
 //! `apps/v1 StatefulSet`.
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, AGE, NAME, text, wide};
+use crate::kinds::columns::{self, AGE, ContainerCells, NAME, text, wide};
 use crate::kinds::template::{
     at_most_100_percent, default_template, int_or_percent, is_zero, nonnegative, template_warnings,
 };
@@ -164,7 +164,7 @@ impl Kind for StatefulSet {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at("spec.template.spec"));
+        let ContainerCells { names, images } = columns::containers(object.at("spec.template.spec"));
         let count = |path: &str| object.int(path).unwrap_or(0);
         vec![
             columns::name(object),

@@ -18,7 +18,7 @@ pub(super) struct Change {
 }
 
 impl Change {
-    fn extend(&mut self, step: impl Fn() -> String, (set, removed): Nodes) {
+    fn extend(&mut self, step: impl Fn() -> String, Nodes { set, removed }: Nodes) {
         if let Some(set) = set {
             self.set.insert(step(), set);
         }
@@ -33,7 +33,11 @@ fn field_element(name: &str) -> String {
 }
 
 /// The set and removed subtrees at one path.
-type Nodes = (Option<Value>, Option<Value>);
+#[derive(Default)]
+struct Nodes {
+    set: Option<Value>,
+    removed: Option<Value>,
+}
 
 /// Compares the fields of two objects that are in `scope`.
 pub(super) fn compare(scope: Scope<'_>, old: &Value, new: &Value) -> Change {
@@ -46,10 +50,9 @@ pub(super) fn compare(scope: Scope<'_>, old: &Value, new: &Value) -> Change {
                     children.extend(|| field_element(name), compare_values(node, old, new));
                 }
             });
-            out.extend(
-                || field_element("metadata"),
-                (children.set.into_node(false), children.removed.into_node(false)),
-            );
+
+            let nodes = Nodes { set: children.set.into_children(), removed: children.removed.into_children() };
+            out.extend(|| field_element("metadata"), nodes);
         } else if scope.owns(name) {
             out.extend(|| field_element(name), compare_values(node, old, new));
         }
@@ -106,7 +109,7 @@ pub(super) fn is_null_or_empty(value: Option<&Value>) -> bool {
 
 fn compare_values(node: SchemaNode<'_>, old: Option<&Value>, new: Option<&Value>) -> Nodes {
     if old.is_some() && old == new {
-        return (None, None);
+        return Nodes::default();
     }
     if let (Some(old), Some(new)) = (old, new)
         && is_granular_map(node, old) != is_granular_map(node, new)
@@ -126,12 +129,13 @@ fn compare_values(node: SchemaNode<'_>, old: Option<&Value>, new: Option<&Value>
         }
         _ => {
             return match (old, new) {
-                (Some(old), Some(new)) => ((old != new).then(leaf), None),
-                (old, new) => (new.map(|_| leaf()), old.map(|_| leaf())),
+                (Some(old), Some(new)) => Nodes { set: (old != new).then(leaf), removed: None },
+                (old, new) => Nodes { set: new.map(|_| leaf()), removed: old.map(|_| leaf()) },
             };
         }
     }
-    (children.set.into_node(old.is_none()), children.removed.into_node(new.is_none()))
+
+    Nodes { set: children.set.into_node(old.is_none()), removed: children.removed.into_node(new.is_none()) }
 }
 
 fn has_fields(node: SchemaNode<'_>, value: Option<&Value>) -> bool {
@@ -149,7 +153,7 @@ fn compare_retyped(node: SchemaNode<'_>, old: &Value, new: &Value) -> Nodes {
         children.extend(|| field_element(name), compare_values(node, old, new));
     });
 
-    (children.set.into_node(true), children.removed.into_node(false))
+    Nodes { set: Some(children.set.into_member()), removed: children.removed.into_children() }
 }
 
 fn list(value: Option<&Value>) -> &[Value] {
@@ -179,9 +183,9 @@ fn compare_groups(node: SchemaNode<'_>, old: &[&Value], new: &[&Value]) -> Nodes
     let new_item = new.first().copied();
 
     match (old.len(), new.len()) {
-        (2.., 2..) => ((old != new).then(leaf), None),
-        (2.., _) => (compare_values(node, None, new_item).0, Some(leaf())),
-        (_, 2..) => (Some(leaf()), compare_values(node, old_item, None).1),
+        (2.., 2..) => Nodes { set: (old != new).then(leaf), removed: None },
+        (2.., _) => Nodes { set: compare_values(node, None, new_item).set, removed: Some(leaf()) },
+        (_, 2..) => Nodes { set: Some(leaf()), removed: compare_values(node, old_item, None).removed },
         _ => compare_values(node, old_item, new_item),
     }
 }

@@ -10,7 +10,7 @@ pub(super) fn config_fields(scope: Scope<'_>, config: &Value) -> FieldSet {
     let fields = |node: SchemaNode<'_>, map: &Map<String, Value>, owns: &dyn Fn(&str) -> bool| {
         let mut out = FieldSet::default();
         for (name, value) in map.iter().filter(|(name, _)| owns(name)) {
-            if let Some(children) = node.field(name).and_then(|inner| subtree(inner, node.declares(name), value)) {
+            if let Some(children) = field_subtree(node, name, value) {
                 out.insert(format!("f:{name}"), children);
             }
         }
@@ -23,7 +23,7 @@ pub(super) fn config_fields(scope: Scope<'_>, config: &Value) -> FieldSet {
 
     let mut out = fields(scope.root, map, &|name| name != "metadata" && scope.owns(name));
     if let (Some(node), Some(Value::Object(map))) = (scope.root.field("metadata"), map.get("metadata"))
-        && let Some(metadata) = fields(node, map, &|name| scope.owns_metadata(name)).into_node(false)
+        && let Some(metadata) = fields(node, map, &|name| scope.owns_metadata(name)).into_children()
     {
         out.insert("f:metadata".to_owned(), metadata);
     }
@@ -31,25 +31,35 @@ pub(super) fn config_fields(scope: Scope<'_>, config: &Value) -> FieldSet {
     out
 }
 
-/// Returns the paths at and below `node`. A declared struct field is not itself a member while it has children; map
-/// entries and list items are.
-fn subtree(node: SchemaNode<'_>, declared: bool, value: &Value) -> Option<Value> {
+/// Returns the paths at and below a field of `parent`. A declared struct field is not itself a member while it has
+/// children; map entries are.
+fn field_subtree(parent: SchemaNode<'_>, name: &str, value: &Value) -> Option<Value> {
+    match children_of(parent.field(name)?, value) {
+        None => Some(leaf()),
+        Some(children) if parent.declares(name) => children.into_children(),
+        Some(children) => Some(children.into_member()),
+    }
+}
+
+/// Returns the paths below `node`. `None` if its value is a leaf: atomic, or an empty map.
+fn children_of(node: SchemaNode<'_>, value: &Value) -> Option<FieldSet> {
     let mut children = FieldSet::default();
     match (node.granularity(value), value) {
         (Granularity::Fields, Value::Object(map)) if !map.is_empty() => {
             for (name, value) in map {
-                if let Some(child) = node.field(name).and_then(|inner| subtree(inner, node.declares(name), value)) {
+                if let Some(child) = field_subtree(node, name, value) {
                     children.insert(format!("f:{name}"), child);
                 }
             }
         }
         (Granularity::Items(keys), Value::Array(items)) => {
             for item in items {
-                children.insert(keys.path_element(item), subtree(node.item(), false, item).unwrap_or_else(leaf));
+                let child = children_of(node.item(), item).map_or_else(leaf, FieldSet::into_member);
+                children.insert(keys.path_element(item), child);
             }
         }
-        _ => return Some(leaf()),
+        _ => return None,
     }
 
-    children.into_node(!declared)
+    Some(children)
 }

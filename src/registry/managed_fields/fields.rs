@@ -40,12 +40,23 @@ impl FieldSet {
         self.0.insert(element, child);
     }
 
-    /// Converts the set into a tree node. Returns `None` if the path is not a member and has no children.
-    pub(super) fn into_node(mut self, is_member: bool) -> Option<Value> {
-        if is_member && !self.0.is_empty() {
+    /// Converts the set into the tree node of a path that is a member itself.
+    pub(super) fn into_member(mut self) -> Value {
+        if !self.0.is_empty() {
             self.0.insert(MEMBER_MARKER.to_owned(), leaf());
         }
-        (is_member || !self.0.is_empty()).then_some(Value::Object(self.0))
+
+        Value::Object(self.0)
+    }
+
+    /// Converts the set into the tree node of a path that is not a member itself. `None` if it has no children.
+    pub(super) fn into_children(self) -> Option<Value> {
+        (!self.0.is_empty()).then_some(Value::Object(self.0))
+    }
+
+    /// [`Self::into_member`] or [`Self::into_children`].
+    pub(super) fn into_node(self, is_member: bool) -> Option<Value> {
+        if is_member { Some(self.into_member()) } else { self.into_children() }
     }
 
     pub(super) fn root(&self) -> Subtree<'_> {

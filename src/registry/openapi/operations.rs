@@ -9,10 +9,28 @@ const MEDIA_TYPES: &[&str] = &["application/json", "application/vnd.kubernetes.p
 const WATCH_MEDIA_TYPES: &[&str] =
     &["application/json;stream=watch", "application/vnd.kubernetes.protobuf;stream=watch"];
 
+#[derive(Clone, Copy)]
+pub(super) struct GroupVersionKind<'a> {
+    group: &'a str,
+    version: &'a str,
+    kind: &'a str,
+}
+
+impl<'a> GroupVersionKind<'a> {
+    pub fn of(info: &KindInfo) -> Self {
+        Self { group: info.group, version: info.version, kind: info.kind }
+    }
+
+    /// A kind in version `v1` of its group.
+    pub fn v1(group: &'a str, kind: &'a str) -> Self {
+        Self { group, version: "v1", kind }
+    }
+}
+
 pub(super) struct OperationBuilder<'a> {
     pub info: &'a KindInfo,
-    /// Group, version and kind of request and response bodies.
-    pub gvk: [&'a str; 3],
+    /// The type of request and response bodies.
+    pub gvk: GroupVersionKind<'a>,
     /// Schema name of request and response bodies; empty for a byte stream.
     pub definition: String,
     /// The kind and subresource as they appear in operation IDs: `NamespacedPodStatus`.
@@ -80,14 +98,14 @@ impl OperationBuilder<'_> {
                 json!({ "description": description, "content": content(&types, response_definition) });
         }
 
-        let [body_group, body_version, kind] = self.gvk;
+        let gvk = self.gvk;
         json!({
             "operationId": id.replacen('*', &format!("{group}{version}"), 1),
             "tags": [format!("{tag}_{}", self.info.version)],
             "description": description,
             "responses": responses,
             "x-kubernetes-action": action,
-            "x-kubernetes-group-version-kind": { "group": body_group, "version": body_version, "kind": kind },
+            "x-kubernetes-group-version-kind": { "group": gvk.group, "version": gvk.version, "kind": gvk.kind },
         })
     }
 
@@ -115,14 +133,14 @@ impl OperationBuilder<'_> {
         };
         let id = format!("create*{}", self.name);
         let operation = self.operation("post", &id, &[200, 201, 202], &self.definition, description);
-        with_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition, true)
+        with_required_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition)
     }
 
     pub fn put(&self) -> Value {
         let description = format!("replace {}", self.subject);
         let operation =
             self.operation("put", &format!("replace*{}", self.name), &[200, 201], &self.definition, description);
-        with_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition, true)
+        with_required_body(with_query_params(operation, &[WRITE]), &["*/*"], &self.definition)
     }
 
     pub fn patch(&self) -> Value {
@@ -135,7 +153,7 @@ impl OperationBuilder<'_> {
         let description = format!("partially update {}", self.subject);
         let operation =
             self.operation("patch", &format!("patch*{}", self.name), &[200, 201], &self.definition, description);
-        with_body(with_query_params(operation, &[WRITE, FORCE]), &types, &format!("{META}.Patch"), true)
+        with_required_body(with_query_params(operation, &[WRITE, FORCE]), &types, &format!("{META}.Patch"))
     }
 
     pub fn delete(&self) -> Value {
@@ -143,14 +161,14 @@ impl OperationBuilder<'_> {
         let description = format!("delete {}", with_article(self.info.kind));
         let response_definition = if self.returns_deleted { self.definition.clone() } else { format!("{META}.Status") };
         let operation = self.operation("delete", &id, &[200, 202], &response_definition, description);
-        with_body(with_query_params(operation, &[DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
+        with_body(with_query_params(operation, &[DELETE]), &["*/*"], &format!("{META}.DeleteOptions"))
     }
 
     pub fn delete_collection(&self) -> Value {
         let id = format!("delete*Collection{}", self.name);
         let description = format!("delete collection of {}", self.info.kind);
         let operation = self.operation("deletecollection", &id, &[200], &format!("{META}.Status"), description);
-        with_body(with_query_params(operation, &[LIST, DELETE]), &["*/*"], &format!("{META}.DeleteOptions"), false)
+        with_body(with_query_params(operation, &[LIST, DELETE]), &["*/*"], &format!("{META}.DeleteOptions"))
     }
 
     pub fn connect(&self, method: &str) -> Value {
@@ -160,22 +178,42 @@ impl OperationBuilder<'_> {
     }
 }
 
-fn with_body(mut operation: Value, types: &[&str], definition: &str, required: bool) -> Value {
+fn with_body(mut operation: Value, types: &[&str], definition: &str) -> Value {
     operation["requestBody"] = json!({ "content": content(types, definition) });
-    if required {
-        operation["requestBody"]["required"] = true.into();
-    }
     operation
 }
 
-/// Name, type and description.
-type QueryParam = (&'static str, &'static str, &'static str);
+fn with_required_body(operation: Value, types: &[&str], definition: &str) -> Value {
+    let mut operation = with_body(operation, types, definition);
+    operation["requestBody"]["required"] = true.into();
+    operation
+}
+
+struct QueryParam {
+    name: &'static str,
+    schema_type: &'static str,
+    description: &'static str,
+}
+
+impl QueryParam {
+    const fn string(name: &'static str, description: &'static str) -> Self {
+        Self { name, schema_type: "string", description }
+    }
+
+    const fn integer(name: &'static str, description: &'static str) -> Self {
+        Self { name, schema_type: "integer", description }
+    }
+
+    const fn boolean(name: &'static str, description: &'static str) -> Self {
+        Self { name, schema_type: "boolean", description }
+    }
+}
 
 fn with_query_params(mut operation: Value, queries: &[&[QueryParam]]) -> Value {
-    let all = queries.iter().copied().flatten().map(|(name, kind, description)| {
+    let all = queries.iter().copied().flatten().map(|QueryParam { name, schema_type, description }| {
         json!({
             "name": name, "in": "query", "description": description,
-            "schema": { "type": kind, "uniqueItems": true },
+            "schema": { "type": schema_type, "uniqueItems": true },
         })
     });
     operation["parameters"] = all.collect();
@@ -183,36 +221,42 @@ fn with_query_params(mut operation: Value, queries: &[&[QueryParam]]) -> Value {
 }
 
 const WRITE: &[QueryParam] = &[
-    ("dryRun", "string", "If set to All, the request is processed but not persisted."),
-    ("fieldManager", "string", "The name of the actor making the changes, at most 128 printable characters."),
-    ("fieldValidation", "string", "How to handle unknown and duplicate fields: Ignore, Warn (the default) or Strict."),
+    QueryParam::string("dryRun", "If set to All, the request is processed but not persisted."),
+    QueryParam::string("fieldManager", "The name of the actor making the changes, at most 128 printable characters."),
+    QueryParam::string(
+        "fieldValidation",
+        "How to handle unknown and duplicate fields: Ignore, Warn (the default) or Strict.",
+    ),
 ];
 
-const FORCE: &[QueryParam] = &[("force", "boolean", "Force an apply request to take ownership of conflicting fields.")];
+const FORCE: &[QueryParam] =
+    &[QueryParam::boolean("force", "Force an apply request to take ownership of conflicting fields.")];
 
 const DELETE: &[QueryParam] = &[
-    ("dryRun", "string", "If set to All, the request is processed but not persisted."),
-    (
+    QueryParam::string("dryRun", "If set to All, the request is processed but not persisted."),
+    QueryParam::integer(
         "gracePeriodSeconds",
-        "integer",
         "Seconds before the object is deleted; 0 deletes immediately. The default depends on the kind.",
     ),
-    ("orphanDependents", "boolean", "Deprecated: use propagationPolicy."),
-    ("propagationPolicy", "string", "How dependents are garbage collected: Orphan, Background or Foreground."),
+    QueryParam::boolean("orphanDependents", "Deprecated: use propagationPolicy."),
+    QueryParam::string("propagationPolicy", "How dependents are garbage collected: Orphan, Background or Foreground."),
 ];
 
 const LIST: &[QueryParam] = &[
-    ("continue", "string", "The continue token from the previous page."),
-    ("fieldSelector", "string", "Selects objects by their fields."),
-    ("labelSelector", "string", "Selects objects by their labels."),
-    ("limit", "integer", "The maximum number of objects to return in one page."),
-    ("resourceVersion", "string", "The resource version to serve the request from; see resourceVersionMatch."),
-    ("resourceVersionMatch", "string", "How resourceVersion is applied: Exact or NotOlderThan."),
-    ("timeoutSeconds", "integer", "Timeout for the request, in seconds."),
+    QueryParam::string("continue", "The continue token from the previous page."),
+    QueryParam::string("fieldSelector", "Selects objects by their fields."),
+    QueryParam::string("labelSelector", "Selects objects by their labels."),
+    QueryParam::integer("limit", "The maximum number of objects to return in one page."),
+    QueryParam::string("resourceVersion", "The resource version to serve the request from; see resourceVersionMatch."),
+    QueryParam::string("resourceVersionMatch", "How resourceVersion is applied: Exact or NotOlderThan."),
+    QueryParam::integer("timeoutSeconds", "Timeout for the request, in seconds."),
 ];
 
 const WATCH: &[QueryParam] = &[
-    ("allowWatchBookmarks", "boolean", "Request watch events of type BOOKMARK."),
-    ("sendInitialEvents", "boolean", "Start the watch with events for the existing objects, followed by a bookmark."),
-    ("watch", "boolean", "Watch for changes and return them as a stream."),
+    QueryParam::boolean("allowWatchBookmarks", "Request watch events of type BOOKMARK."),
+    QueryParam::boolean(
+        "sendInitialEvents",
+        "Start the watch with events for the existing objects, followed by a bookmark.",
+    ),
+    QueryParam::boolean("watch", "Watch for changes and return them as a stream."),
 ];

@@ -1,6 +1,6 @@
 //! OpenAPI paths of every resource and subresource, with their operations.
 
-use super::operations::{OperationBuilder, capitalized};
+use super::operations::{GroupVersionKind, OperationBuilder, capitalized};
 use crate::kind::{KindInfo, Schema, Strategy, Subresource};
 use serde_json::{Map, Value, json};
 
@@ -28,7 +28,7 @@ pub(super) fn add(paths: &mut Map<String, Value>, base: &str, kind: &dyn Strateg
     let info = kind.info();
     let builder = |name: String| OperationBuilder {
         info,
-        gvk: [info.group, info.version, info.kind],
+        gvk: GroupVersionKind::of(info),
         definition: info.schema_name(),
         name,
         subject: format!("the specified {}", info.kind),
@@ -82,7 +82,7 @@ pub(super) fn add_review(paths: &mut Map<String, Value>, base: &str, info: &Kind
 
     let builder = OperationBuilder {
         info,
-        gvk: [info.group, info.version, info.kind],
+        gvk: GroupVersionKind::of(info),
         definition: info.schema_name(),
         name: format!("{scope}{}", info.kind),
         subject: String::new(),
@@ -101,16 +101,17 @@ fn namespace_parameter() -> Value {
 /// Returns the HTTP methods of a subresource with their operations.
 fn subresource_operations(subresource: Subresource, mut builder: OperationBuilder<'_>) -> Vec<(&'static str, Value)> {
     let other = match subresource {
-        Subresource::Scale => Some((["autoscaling", "v1", "Scale"], "io.k8s.api.autoscaling.v1.Scale")),
-        Subresource::Binding => Some((["", "v1", "Binding"], "io.k8s.api.core.v1.Binding")),
-        Subresource::Eviction => Some((["policy", "v1", "Eviction"], "io.k8s.api.policy.v1.Eviction")),
-        Subresource::Token => {
-            Some((["authentication.k8s.io", "v1", "TokenRequest"], "io.k8s.api.authentication.v1.TokenRequest"))
-        }
-        Subresource::Exec => Some((["", "v1", "PodExecOptions"], "")),
-        Subresource::Attach => Some((["", "v1", "PodAttachOptions"], "")),
-        Subresource::PortForward => Some((["", "v1", "PodPortForwardOptions"], "")),
-        Subresource::Proxy => Some((["", "v1", builder.info.proxy_options()], "")),
+        Subresource::Scale => Some((GroupVersionKind::v1("autoscaling", "Scale"), "io.k8s.api.autoscaling.v1.Scale")),
+        Subresource::Binding => Some((GroupVersionKind::v1("", "Binding"), "io.k8s.api.core.v1.Binding")),
+        Subresource::Eviction => Some((GroupVersionKind::v1("policy", "Eviction"), "io.k8s.api.policy.v1.Eviction")),
+        Subresource::Token => Some((
+            GroupVersionKind::v1("authentication.k8s.io", "TokenRequest"),
+            "io.k8s.api.authentication.v1.TokenRequest",
+        )),
+        Subresource::Exec => Some((GroupVersionKind::v1("", "PodExecOptions"), "")),
+        Subresource::Attach => Some((GroupVersionKind::v1("", "PodAttachOptions"), "")),
+        Subresource::PortForward => Some((GroupVersionKind::v1("", "PodPortForwardOptions"), "")),
+        Subresource::Proxy => Some((GroupVersionKind::v1("", builder.info.proxy_options()), "")),
         Subresource::Log => Some((builder.gvk, "")),
         _ => None,
     };

@@ -78,7 +78,7 @@ impl SchemaBuilder {
     }
 
     fn property(&self, owner: &str, package: &str, field: &FieldFacts) -> Value {
-        let mut out = type_schema(package, field.shape, &field.enum_values().collect::<Vec<_>>(), true);
+        let mut out = type_schema(package, field.shape, &field.enum_values().collect::<Vec<_>>(), Position::Field);
         if let Some(value) = field.attribute("default").and_then(|value| serde_json::from_str(value).ok()) {
             out["default"] = value;
         }
@@ -126,14 +126,22 @@ impl SchemaBuilder {
     }
 }
 
+/// Where a type occurs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Position {
+    Field,
+    /// A list item or a map value.
+    Element,
+}
+
 /// Returns the schema of a type expression. The enum `values` apply to the innermost type. List items and map values
 /// default to Go's zero values.
-fn type_schema(package: &str, type_expr: &str, values: &[&str], outermost: bool) -> Value {
+fn type_schema(package: &str, type_expr: &str, values: &[&str], position: Position) -> Value {
     if let Some(items) = type_expr.strip_prefix("[]") {
-        return json!({ "type": "array", "items": wrap_ref_in_all_of(type_schema(package, items, values, false)) });
+        return json!({ "type": "array", "items": wrap_ref_in_all_of(type_schema(package, items, values, Position::Element)) });
     }
     if let Some(entries) = type_expr.strip_prefix("{}") {
-        return json!({ "type": "object", "additionalProperties": wrap_ref_in_all_of(type_schema(package, entries, values, false)) });
+        return json!({ "type": "object", "additionalProperties": wrap_ref_in_all_of(type_schema(package, entries, values, Position::Element)) });
     }
 
     let mut out = match facts::reference(package, type_expr) {
@@ -141,7 +149,7 @@ fn type_schema(package: &str, type_expr: &str, values: &[&str], outermost: bool)
             let has_fields =
                 facts::index_of(&name).and_then(|index| facts::all().get(index)?.fields().next()).is_some();
             let mut out = json!({ "$ref": format!("{REF_PREFIX}{name}") });
-            if has_fields && !outermost {
+            if has_fields && position == Position::Element {
                 out["default"] = json!({});
             }
             return out;
@@ -156,7 +164,7 @@ fn type_schema(package: &str, type_expr: &str, values: &[&str], outermost: bool)
         },
     };
 
-    if let Some(map) = out.as_object_mut().filter(|_| outermost) {
+    if let Some(map) = out.as_object_mut().filter(|_| position == Position::Field) {
         map.remove("default");
     }
     if !values.is_empty() {

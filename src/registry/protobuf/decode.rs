@@ -1,6 +1,6 @@
 //! Decodes protobuf messages into the equivalent JSON.
 
-use super::encode::GO_ZERO_TIME;
+use super::encode::{GO_ZERO_TIME, Precision};
 use super::layout::{FieldOrder, Layout, Slot};
 use super::schema_union::SchemaOr;
 use super::wire::{self, Wire};
@@ -212,8 +212,8 @@ impl Decoder {
             (Shape::Int32, Wire::Varint(number)) => (number as i32).into(),
             (Shape::Int64, Wire::Varint(number)) => number.cast_signed().into(),
             (Shape::Number, Wire::Fixed64(bits)) => number(f64::from_bits(bits)),
-            (Shape::Time, Wire::Bytes(bytes)) => self.timestamp(bytes, false)?,
-            (Shape::MicroTime, Wire::Bytes(bytes)) => self.timestamp(bytes, true)?,
+            (Shape::Time, Wire::Bytes(bytes)) => self.timestamp(bytes, Precision::Seconds)?,
+            (Shape::MicroTime, Wire::Bytes(bytes)) => self.timestamp(bytes, Precision::Microseconds)?,
             (Shape::Quantity, Wire::Bytes(bytes)) => match self.first_field(bytes)? {
                 Some(wire) => self.text(wire)?.into(),
                 None => "0".into(),
@@ -256,7 +256,7 @@ impl Decoder {
         Ok(last)
     }
 
-    fn timestamp(&mut self, bytes: &[u8], micros: bool) -> Result<Value, ProtobufError> {
+    fn timestamp(&mut self, bytes: &[u8], precision: Precision) -> Result<Value, ProtobufError> {
         let mut seconds = 0;
         let mut nanos = 0;
         self.for_each_field(bytes, |_, number, wire| {
@@ -269,7 +269,7 @@ impl Decoder {
         })?;
 
         // A `Time` has only seconds; any nanoseconds are ignored.
-        let nanos = if micros { i32::try_from(nanos).unwrap_or(-1) } else { 0 };
+        let nanos = if precision == Precision::Microseconds { i32::try_from(nanos).unwrap_or(-1) } else { 0 };
 
         // An unset time is either empty or Go's zero time, the start of year 1.
         if bytes.is_empty() || seconds == GO_ZERO_TIME && nanos == 0 {
@@ -281,7 +281,11 @@ impl Decoder {
             .ok()
             .filter(|_| representable)
             .ok_or_else(|| self.error(FieldError::Time))?;
-        Ok(if micros { time::format_micros(at) } else { time::format_seconds(at) }.into())
+
+        Ok(match precision {
+            Precision::Seconds => time::format_seconds(at).into(),
+            Precision::Microseconds => time::format_micros(at).into(),
+        })
     }
 
     fn int_or_string(&mut self, bytes: &[u8]) -> Result<Value, ProtobufError> {

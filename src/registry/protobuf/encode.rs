@@ -1,9 +1,9 @@
 //! Encodes JSON as protobuf messages in one pass over the text, without building a value tree.
 
-use super::layout::Layout;
+use super::layout::{FieldNumber, Layout};
 use super::schema_union::{SchemaOr, UnionSeed};
 use super::wire::{kind, prefix_length, put_bytes, put_tag, put_varint};
-use super::writer::Writer;
+use super::writer::{Framing, Writer};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::schema::{Fields, Shape};
@@ -14,6 +14,13 @@ use std::fmt;
 
 /// Go's zero time (the start of year 1), in Unix seconds.
 pub(super) const GO_ZERO_TIME: i64 = -62_135_596_800;
+
+/// The precision of a `Time` and of a `MicroTime`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Precision {
+    Seconds,
+    Microseconds,
+}
 
 /// Encodes an object of the given type, byte for byte as upstream does.
 ///
@@ -34,17 +41,16 @@ impl Writer {
         &mut self,
         index: usize,
         mut map: A,
-        prefix: bool,
+        framing: Framing,
     ) -> Result<(), A::Error> {
         let layout = Layout::for_type(index).ok_or_else(|| A::Error::custom("unknown type"))?;
         let frame = self.begin(layout.numbers.len());
 
         while let Some(position) = map.next_key_seed(FieldName(layout.fields))? {
             let known = position.and_then(|position| {
-                let (number, wrapped) = (*layout.numbers.get(position)?)?;
-                Some((position, layout.fields.as_slice().get(position)?, number, wrapped))
+                Some((position, layout.fields.as_slice().get(position)?, (*layout.numbers.get(position)?)?))
             });
-            let Some((position, field, number, wrapped)) = known else {
+            let Some((position, field, FieldNumber { number, is_wrapped })) = known else {
                 map.next_value::<IgnoredAny>()?;
                 continue;
             };
@@ -54,7 +60,7 @@ impl Writer {
                 writer: self,
                 shape: &field.shape,
                 number,
-                wrapped,
+                wrapped: is_wrapped,
                 item: false,
                 or: SchemaOr::for_field(field),
             };
@@ -62,7 +68,7 @@ impl Writer {
             self.record_field(&frame, position, from);
         }
 
-        self.finish(&layout.order, &frame, prefix);
+        self.finish(&layout.order, &frame, framing);
         Ok(())
     }
 }
@@ -143,7 +149,7 @@ impl<'de> Visitor<'de> for Message<'_> {
 
     fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<(), A::Error> {
         match self.shape {
-            Shape::Struct(index) => self.writer.fields(*index, map, false),
+            Shape::Struct(index) => self.writer.fields(*index, map, Framing::Bare),
             _ => Err(A::Error::custom("a type without fields")),
         }
     }
@@ -181,14 +187,14 @@ impl<'a> Value<'a> {
         put_bytes(&mut self.writer.out, self.number, content);
     }
 
-    fn timestamp<E: Error>(self, text: &str, micros: bool) -> Result<(), E> {
+    fn timestamp<E: Error>(self, text: &str, precision: Precision) -> Result<(), E> {
         let at: jiff::Timestamp = text.parse().map_err(E::custom)?;
 
         let mut content = Vec::with_capacity(16);
         // For a time before 1970, the fraction counts forward from the preceding second.
         let seconds = at.as_nanosecond().div_euclid(1_000_000_000);
         let nanos = at.as_nanosecond().rem_euclid(1_000_000_000);
-        let nanos = if micros { nanos - nanos % 1000 } else { 0 };
+        let nanos = if precision == Precision::Microseconds { nanos - nanos % 1000 } else { 0 };
         if seconds != i128::from(GO_ZERO_TIME) || nanos != 0 {
             put_tag(&mut content, 1, kind::VARINT);
             put_varint(&mut content, i64::try_from(seconds).unwrap_or(GO_ZERO_TIME).cast_unsigned());
@@ -297,8 +303,8 @@ impl<'de> Visitor<'de> for Value<'_> {
                 STANDARD.decode_vec(text, &mut self.writer.out).map_err(E::custom)?;
                 prefix_length(&mut self.writer.out, start);
             }
-            Shape::Time => return self.timestamp(text, false),
-            Shape::MicroTime => return self.timestamp(text, true),
+            Shape::Time => return self.timestamp(text, Precision::Seconds),
+            Shape::MicroTime => return self.timestamp(text, Precision::Microseconds),
             Shape::Quantity => self.quantity(text),
             Shape::IntOrString => self.int_or_string(0, Some(text)),
             _ => return Err(self.type_error("a string")),
@@ -333,7 +339,7 @@ impl<'de> Visitor<'de> for Value<'_> {
         match shape {
             Shape::Struct(index) => {
                 put_tag(&mut writer.out, number, kind::BYTES);
-                writer.fields(*index, map, true)
+                writer.fields(*index, map, Framing::LengthPrefixed)
             }
             Shape::Map(shape) => {
                 while let Some(start) = map.next_key_seed(MapKey { writer: &mut *writer, number })? {

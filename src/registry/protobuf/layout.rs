@@ -18,12 +18,20 @@ pub(super) enum Slot {
     Embedded(FieldOrder),
 }
 
+#[derive(Debug, Clone, Copy)]
+pub(super) struct FieldNumber {
+    /// Within the message that holds the field.
+    pub number: u32,
+    /// Whether the field's list is wrapped in its own message.
+    pub is_wrapped: bool,
+}
+
 /// The wire layout of a struct type.
 #[derive(Debug)]
 pub(super) struct Layout {
     pub fields: &'static Fields,
-    /// By field position: the field's number within its message, and whether its list is wrapped in its own message.
-    pub numbers: Vec<Option<(u32, bool)>>,
+    /// By field position. `None` for a field that protobuf lacks.
+    pub numbers: Vec<Option<FieldNumber>>,
     pub order: FieldOrder,
 }
 
@@ -35,7 +43,12 @@ impl Layout {
         let definition = registry::definitions().get(index)?;
 
         Some(all.get(index)?.get_or_init(|| {
-            let number = |field: &Field| Some((field.facts.protobuf_numbers().last()?, field.facts.is_wrapped()));
+            let number = |field: &Field| {
+                Some(FieldNumber {
+                    number: field.facts.protobuf_numbers().last()?,
+                    is_wrapped: field.facts.is_wrapped(),
+                })
+            };
             let numbers = definition.fields.as_slice().iter().map(number).collect();
             Self { fields: &definition.fields, numbers, order: FieldOrder::new(definition) }
         }))

@@ -4,7 +4,7 @@
 use super::decode::Decoder;
 use super::encode::Value;
 use super::wire::{Wire, kind, prefix_length, put_bytes, put_tag};
-use super::writer::Writer;
+use super::writer::{Framing, Writer};
 use super::{FieldError, ProtobufError};
 use crate::registry;
 use raftsman_apimachinery::schema::{Field, Shape};
@@ -137,7 +137,7 @@ impl<'de> Visitor<'de> for UnionSeed<'_> {
             1
         };
         put_tag(&mut writer.out, number, kind::BYTES);
-        writer.fields(*index, map, true)?;
+        writer.fields(*index, map, Framing::LengthPrefixed)?;
 
         prefix_length(&mut writer.out, start);
         Ok(())

@@ -18,6 +18,15 @@ pub(super) struct StructFrame {
     spans: usize,
 }
 
+/// How the end of a struct is marked.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// A top-level message, which ends with its buffer.
+    Bare,
+    /// The value of a field, which starts with its length.
+    LengthPrefixed,
+}
+
 impl Writer {
     /// Creates a writer with capacity for `size` bytes.
     pub fn new(size: usize) -> Self {
@@ -39,15 +48,15 @@ impl Writer {
         }
     }
 
-    /// Closes a struct: sorts its fields by number and adds what Go writes for absent ones. With `prefix`, the length
-    /// is written first.
-    pub fn finish(&mut self, order: &FieldOrder, frame: &StructFrame, prefix: bool) {
+    /// Closes a struct: sorts its fields by number and adds what Go writes for absent ones.
+    pub fn finish(&mut self, order: &FieldOrder, frame: &StructFrame, framing: Framing) {
         let mut sorted = std::mem::take(&mut self.sorted);
         sorted.clear();
-        if prefix {
+        if framing == Framing::LengthPrefixed {
             put_varint(&mut sorted, self.size(order, frame) as u64);
         }
         self.sort(order, frame, &mut sorted);
+
         self.out.truncate(frame.start);
         self.out.extend_from_slice(&sorted);
         self.spans.truncate(frame.spans);

@@ -3,8 +3,9 @@
 use crate::kinds::pod;
 use crate::kinds::template::nonnegative;
 use k8s_openapi::api::autoscaling::v2::{
-    CrossVersionObjectReference, HPAScalingRules, HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus,
-    MetricIdentifier, MetricSpec, MetricTarget,
+    ContainerResourceMetricSource, CrossVersionObjectReference, ExternalMetricSource, HPAScalingRules,
+    HorizontalPodAutoscalerSpec, HorizontalPodAutoscalerStatus, MetricIdentifier, MetricSpec, MetricTarget,
+    ObjectMetricSource, PodsMetricSource,
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
 use raftsman_apimachinery::cause::invalid_each;
@@ -42,11 +43,12 @@ pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
         causes.push(Cause::invalid("spec.maxReplicas", max, "must be greater than or equal to `minReplicas`"));
     }
 
-    let allow_core_group = spec.scale_target_ref.kind == "ReplicationController";
-    causes.extend(validate_reference(&spec.scale_target_ref, "spec.scaleTargetRef", allow_core_group));
+    let is_core_kind = spec.scale_target_ref.kind == "ReplicationController";
+    let group = if is_core_kind { ApiGroup::Optional } else { ApiGroup::Required };
+    causes.extend(validate_reference(&spec.scale_target_ref, "spec.scaleTargetRef", group));
 
     for (index, metric) in spec.metrics.iter().flatten().enumerate() {
-        causes.extend(self::validate_metric(metric, &format!("spec.metrics[{index}]")));
+        causes.extend(validate_metric(metric, &format!("spec.metrics[{index}]")));
     }
     let has_podless_metric =
         spec.metrics.iter().flatten().any(|metric| matches!(metric.type_.as_str(), "Object" | "External"));
@@ -62,8 +64,14 @@ pub(super) fn spec(spec: &HorizontalPodAutoscalerSpec) -> Vec<Cause> {
     causes
 }
 
-/// Validates an object reference. With `allow_core_group`, `apiVersion` may omit the group.
-fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow_core_group: bool) -> Vec<Cause> {
+/// Whether the `apiVersion` of a reference must name a group, which excludes core kinds.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ApiGroup {
+    Required,
+    Optional,
+}
+
+fn validate_reference(reference: &CrossVersionObjectReference, path: &str, group: ApiGroup) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, value) in [("kind", &reference.kind), ("name", &reference.name)] {
         let at = format!("{path}.{field}");
@@ -75,9 +83,9 @@ fn validate_reference(reference: &CrossVersionObjectReference, path: &str, allow
     }
 
     let version = reference.api_version.as_deref().unwrap_or("");
-    let has_group = version.split_once('/').is_some_and(|(group, _)| !group.is_empty());
+    let has_group = version.split_once('/').is_some_and(|(name, _)| !name.is_empty());
     let detail = match version.matches('/').count() {
-        0 | 1 if !has_group && !allow_core_group => "apiVersion must specify API group".to_owned(),
+        0 | 1 if !has_group && group == ApiGroup::Required => "apiVersion must specify API group".to_owned(),
         0 | 1 => return causes,
         _ => format!("unexpected GroupVersion string: {version}"),
     };
@@ -97,6 +105,8 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         causes.push(Cause::not_supported(format!("{path}.type"), kind, SOURCES));
     }
 
+    causes.extend(validate_first_source(metric, path));
+
     let sources = [
         ("object", "Object", metric.object.is_some()),
         ("external", "External", metric.external.is_some()),
@@ -104,72 +114,6 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
         ("resource", "Resource", metric.resource.is_some()),
         ("containerResource", "ContainerResource", metric.container_resource.is_some()),
     ];
-
-    // If several sources are set, only the first is validated.
-    match sources.iter().find(|(_, _, is_set)| *is_set).map(|(field, _, _)| *field) {
-        Some("object") => causes.extend(metric.object.iter().flat_map(|source| {
-            let at = format!("{path}.object");
-            let mut causes = validate_reference(&source.described_object, &format!("{at}.describedObject"), true);
-            causes.extend(validate_identifier(&source.metric, &at));
-            causes.extend(validate_target(&source.target, &at));
-            causes.extend(require_value_or_average(
-                &source.target,
-                &at,
-                "must set either a target value or averageValue",
-            ));
-            causes
-        })),
-        Some("external") => causes.extend(metric.external.iter().flat_map(|source| {
-            let at = format!("{path}.external");
-            let mut causes = validate_identifier(&source.metric, &at);
-            causes.extend(validate_target(&source.target, &at));
-
-            let detail = "must set either a target value for metric or a per-pod target";
-            causes.extend(require_value_or_average(&source.target, &at, detail));
-            if source.target.value.is_some() && source.target.average_value.is_some() {
-                let detail = "may not set both a target value for metric and a per-pod target";
-                causes.push(Cause::forbidden(format!("{at}.target.value"), detail));
-            }
-
-            causes
-        })),
-        Some("pods") => causes.extend(metric.pods.iter().flat_map(|source| {
-            let at = format!("{path}.pods");
-            let mut causes = validate_identifier(&source.metric, &at);
-            causes.extend(validate_target(&source.target, &at));
-
-            if source.target.average_value.is_none() {
-                let detail = "must specify a positive target averageValue";
-                causes.push(Cause::required(format!("{at}.target.averageValue"), detail));
-            }
-
-            causes
-        })),
-        Some("resource") => causes.extend(
-            metric
-                .resource
-                .iter()
-                .flat_map(|source| validate_resource(&source.name, &source.target, &format!("{path}.resource"))),
-        ),
-        Some(_) => causes.extend(metric.container_resource.iter().flat_map(|source| {
-            let at = format!("{path}.containerResource");
-            let mut causes = validate_resource(&source.name, &source.target, &at);
-
-            if !source.name.is_empty() {
-                causes.extend(pod::resource_name(&source.name, &format!("{at}.name")));
-            }
-
-            if source.container.is_empty() {
-                causes.push(Cause::required(format!("{at}.container"), "must specify a container"));
-            } else {
-                let errors = format::dns_label(&source.container);
-                causes.extend(invalid_each(&format!("{at}.container"), &source.container, errors));
-            }
-
-            causes
-        })),
-        None => {}
-    }
 
     let has_one_source = sources.iter().filter(|(_, _, is_set)| *is_set).count() == 1;
     for (field, source_type, is_set) in sources {
@@ -180,6 +124,76 @@ fn validate_metric(metric: &MetricSpec, path: &str) -> Vec<Cause> {
             let detail = "must populate the given metric source only";
             causes.push(Cause::forbidden(format!("{path}.{field}"), detail));
         }
+    }
+
+    causes
+}
+
+/// If several sources are set, only the first is validated.
+fn validate_first_source(metric: &MetricSpec, path: &str) -> Vec<Cause> {
+    if let Some(source) = &metric.object {
+        validate_object_source(source, &format!("{path}.object"))
+    } else if let Some(source) = &metric.external {
+        validate_external_source(source, &format!("{path}.external"))
+    } else if let Some(source) = &metric.pods {
+        validate_pods_source(source, &format!("{path}.pods"))
+    } else if let Some(source) = &metric.resource {
+        validate_resource(&source.name, &source.target, &format!("{path}.resource"))
+    } else if let Some(source) = &metric.container_resource {
+        validate_container_source(source, &format!("{path}.containerResource"))
+    } else {
+        Vec::new()
+    }
+}
+
+fn validate_object_source(source: &ObjectMetricSource, path: &str) -> Vec<Cause> {
+    let mut causes =
+        validate_reference(&source.described_object, &format!("{path}.describedObject"), ApiGroup::Optional);
+    causes.extend(validate_identifier(&source.metric, path));
+    causes.extend(validate_target(&source.target, path));
+    causes.extend(require_value_or_average(&source.target, path, "must set either a target value or averageValue"));
+
+    causes
+}
+
+fn validate_external_source(source: &ExternalMetricSource, path: &str) -> Vec<Cause> {
+    let mut causes = validate_identifier(&source.metric, path);
+    causes.extend(validate_target(&source.target, path));
+
+    let detail = "must set either a target value for metric or a per-pod target";
+    causes.extend(require_value_or_average(&source.target, path, detail));
+    if source.target.value.is_some() && source.target.average_value.is_some() {
+        let detail = "may not set both a target value for metric and a per-pod target";
+        causes.push(Cause::forbidden(format!("{path}.target.value"), detail));
+    }
+
+    causes
+}
+
+fn validate_pods_source(source: &PodsMetricSource, path: &str) -> Vec<Cause> {
+    let mut causes = validate_identifier(&source.metric, path);
+    causes.extend(validate_target(&source.target, path));
+
+    if source.target.average_value.is_none() {
+        let detail = "must specify a positive target averageValue";
+        causes.push(Cause::required(format!("{path}.target.averageValue"), detail));
+    }
+
+    causes
+}
+
+fn validate_container_source(source: &ContainerResourceMetricSource, path: &str) -> Vec<Cause> {
+    let mut causes = validate_resource(&source.name, &source.target, path);
+
+    if !source.name.is_empty() {
+        causes.extend(pod::resource_name(&source.name, &format!("{path}.name")));
+    }
+
+    if source.container.is_empty() {
+        causes.push(Cause::required(format!("{path}.container"), "must specify a container"));
+    } else {
+        let errors = format::dns_label(&source.container);
+        causes.extend(invalid_each(&format!("{path}.container"), &source.container, errors));
     }
 
     causes

@@ -11,7 +11,7 @@ pub(super) use limits::warning as size_warning;
 pub(super) use validate::spec as validate_spec;
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
-use crate::kinds::columns::{self, AGE, NAME, text, wide};
+use crate::kinds::columns::{self, AGE, ContainerCells, NAME, text, wide};
 use crate::kinds::template::{default_template, workload_warnings};
 use crate::kinds::workload;
 use k8s_openapi::api::batch::v1 as batch;
@@ -131,7 +131,7 @@ impl Kind for Job {
     }
 
     fn cells(object: &Value, now: &str) -> Vec<Value> {
-        let (names, images) = columns::containers(object.at("spec.template.spec"));
+        let ContainerCells { names, images } = columns::containers(object.at("spec.template.spec"));
         vec![
             columns::name(object),
             format_status(object).into(),

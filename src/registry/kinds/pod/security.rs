@@ -6,7 +6,7 @@ use super::volume::validate_local_path;
 use crate::kinds::check::text;
 use k8s_openapi::api::core::v1::{AppArmorProfile, PodSpec, SeccompProfile, SecurityContext};
 use raftsman_apimachinery::status::Cause;
-use raftsman_apimachinery::sysctl::sysctl_host_namespace;
+use raftsman_apimachinery::sysctl::SysctlNamespace;
 use serde_json::json;
 use std::collections::HashSet;
 
@@ -167,7 +167,8 @@ fn validate_sysctls(spec: &PodSpec, path: &str) -> Vec<Cause> {
             causes.push(Cause::duplicate(&at, name));
         }
 
-        if let Some((field, true)) = sysctl_host_namespace(spec, name) {
+        if let Some(namespace) = SysctlNamespace::of(name).filter(|namespace| namespace.is_shared_with_host(spec)) {
+            let field = namespace.host_field();
             causes.push(Cause::invalid(&at, name, format!("may not be specified when '{field}' is true")));
         }
     }

@@ -6,7 +6,7 @@ use super::projection;
 use crate::kinds::check::{self, maybe_one_of, text};
 use crate::kinds::claim;
 use crate::kinds::resource_list::parse_quantity;
-use crate::kinds::volume::{validate_no_backsteps, validate_source};
+use crate::kinds::volume::{SourceOwner, validate_no_backsteps, validate_source};
 use k8s_openapi::api::core::v1::{EphemeralVolumeSource, KeyToPath, PodSpec, Volume};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_apimachinery::cause::invalid_each;
@@ -95,7 +95,7 @@ fn references_to_own_claims(volumes: &[Volume], pod_name: &str, path: &str) -> V
 
 fn validate_volume(volume: &Volume, pod: Option<&ObjectMeta>, path: &str) -> Vec<Cause> {
     let fields = json!(volume);
-    let mut causes = validate_source(&fields, path, false);
+    let mut causes = validate_source(&fields, path, SourceOwner::Pod);
 
     if let Some(iscsi) = volume.iscsi.as_ref().filter(|iscsi| iscsi.initiator_name.is_some())
         && volume.name.len() + 1 + iscsi.target_portal.len() > MAX_ISCSI_PORTAL_LEN

@@ -1,6 +1,6 @@
 //! `RoleBinding` and `ClusterRoleBinding`.
 
-use super::{GROUP, info};
+use super::{GROUP, Scope, info};
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text, wide};
 use k8s_openapi::api::rbac::v1 as rbac;
@@ -54,7 +54,7 @@ fn cells(object: &Value, now: &str) -> Vec<Value> {
 impl Kind for RoleBinding {
     type Object = rbac::RoleBinding;
 
-    const INFO: KindInfo = info("RoleBinding", "rolebindings", "rolebinding", true);
+    const INFO: KindInfo = info("RoleBinding", "rolebindings", "rolebinding", Scope::Namespace);
     const CREATES_ON_UPDATE: bool = true;
 
     const COLUMNS: &'static [Column] = &[
@@ -75,7 +75,7 @@ impl Kind for RoleBinding {
 
     fn validate(object: &rbac::RoleBinding) -> Vec<Cause> {
         let mut causes = validate_role_ref(&object.role_ref, &["Role", "ClusterRole"]);
-        causes.extend(validate_subjects(object.subjects.as_deref(), true));
+        causes.extend(validate_subjects(object.subjects.as_deref(), Scope::Namespace));
         causes
     }
 
@@ -91,7 +91,7 @@ impl Kind for RoleBinding {
 impl Kind for ClusterRoleBinding {
     type Object = rbac::ClusterRoleBinding;
 
-    const INFO: KindInfo = info("ClusterRoleBinding", "clusterrolebindings", "clusterrolebinding", false);
+    const INFO: KindInfo = info("ClusterRoleBinding", "clusterrolebindings", "clusterrolebinding", Scope::Cluster);
     const CREATES_ON_UPDATE: bool = true;
 
     const COLUMNS: &'static [Column] = &[
@@ -112,7 +112,7 @@ impl Kind for ClusterRoleBinding {
 
     fn validate(object: &rbac::ClusterRoleBinding) -> Vec<Cause> {
         let mut causes = validate_role_ref(&object.role_ref, &["ClusterRole"]);
-        causes.extend(validate_subjects(object.subjects.as_deref(), false));
+        causes.extend(validate_subjects(object.subjects.as_deref(), Scope::Cluster));
         causes
     }
 
@@ -148,7 +148,7 @@ fn validate_role_ref(role: &rbac::RoleRef, kinds: &[&str]) -> Vec<Cause> {
     causes
 }
 
-fn validate_subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Vec<Cause> {
+fn validate_subjects(subjects: Option<&[rbac::Subject]>, scope: Scope) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (at, subject) in subjects.unwrap_or_default().iter().enumerate() {
         let field = |name: &str| format!("subjects[{at}].{name}");
@@ -165,7 +165,7 @@ fn validate_subjects(subjects: Option<&[rbac::Subject]>, namespaced: bool) -> Ve
                 if !group.is_empty() {
                     causes.push(Cause::not_supported(field("apiGroup"), group, &[""]));
                 }
-                if !namespaced && subject.namespace.as_deref().unwrap_or("").is_empty() {
+                if scope == Scope::Cluster && subject.namespace.as_deref().unwrap_or("").is_empty() {
                     causes.push(Cause::required(field("namespace"), ""));
                 }
             }

@@ -13,7 +13,14 @@ use crate::kind::KindInfo;
 /// The RBAC API group.
 pub const GROUP: &str = "rbac.authorization.k8s.io";
 
-const fn info(kind: &'static str, plural: &'static str, singular: &'static str, namespaced: bool) -> KindInfo {
+/// Whether a role or binding applies to one namespace or to the whole cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Namespace,
+    Cluster,
+}
+
+const fn info(kind: &'static str, plural: &'static str, singular: &'static str, scope: Scope) -> KindInfo {
     KindInfo {
         group: GROUP,
         version: "v1",
@@ -22,7 +29,7 @@ const fn info(kind: &'static str, plural: &'static str, singular: &'static str, 
         singular,
         short_names: &[],
         categories: &[],
-        namespaced,
+        namespaced: matches!(scope, Scope::Namespace),
         subresources: &[],
         counts_generations: false,
     }

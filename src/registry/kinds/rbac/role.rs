@@ -1,6 +1,6 @@
 //! `Role` and `ClusterRole`.
 
-use super::info;
+use super::{Scope, info};
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, CREATED, NAME};
 use crate::kinds::template::label_selector;
@@ -23,12 +23,12 @@ fn cells(object: &Value) -> Vec<Value> {
 impl Kind for Role {
     type Object = rbac::Role;
 
-    const INFO: KindInfo = info("Role", "roles", "role", true);
+    const INFO: KindInfo = info("Role", "roles", "role", Scope::Namespace);
     const CREATES_ON_UPDATE: bool = true;
     const COLUMNS: &'static [Column] = COLUMNS;
 
     fn validate(object: &rbac::Role) -> Vec<Cause> {
-        validate_rules(object.rules.as_deref(), true)
+        validate_rules(object.rules.as_deref(), Scope::Namespace)
     }
 
     fn cells(object: &Value, _: &str) -> Vec<Value> {
@@ -39,12 +39,12 @@ impl Kind for Role {
 impl Kind for ClusterRole {
     type Object = rbac::ClusterRole;
 
-    const INFO: KindInfo = info("ClusterRole", "clusterroles", "clusterrole", false);
+    const INFO: KindInfo = info("ClusterRole", "clusterroles", "clusterrole", Scope::Cluster);
     const CREATES_ON_UPDATE: bool = true;
     const COLUMNS: &'static [Column] = COLUMNS;
 
     fn validate(object: &rbac::ClusterRole) -> Vec<Cause> {
-        let mut causes = validate_rules(object.rules.as_deref(), false);
+        let mut causes = validate_rules(object.rules.as_deref(), Scope::Cluster);
         if let Some(aggregation) = &object.aggregation_rule
             && aggregation.cluster_role_selectors.as_ref().is_none_or(Vec::is_empty)
         {
@@ -70,12 +70,12 @@ impl Kind for ClusterRole {
     }
 }
 
-fn validate_rules(rules: Option<&[rbac::PolicyRule]>, namespaced: bool) -> Vec<Cause> {
+fn validate_rules(rules: Option<&[rbac::PolicyRule]>, scope: Scope) -> Vec<Cause> {
     let each = rules.unwrap_or_default().iter().enumerate();
-    each.flat_map(|(at, rule)| validate_rule(rule, &format!("rules[{at}]"), namespaced)).collect()
+    each.flat_map(|(at, rule)| validate_rule(rule, &format!("rules[{at}]"), scope)).collect()
 }
 
-fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<Cause> {
+fn validate_rule(rule: &rbac::PolicyRule, path: &str, scope: Scope) -> Vec<Cause> {
     let empty = |list: &Option<Vec<String>>| list.as_ref().is_none_or(Vec::is_empty);
     let mut causes = Vec::new();
     if rule.verbs.is_empty() {
@@ -85,7 +85,7 @@ fn validate_rule(rule: &rbac::PolicyRule, path: &str, namespaced: bool) -> Vec<C
     if !empty(&rule.non_resource_urls) {
         let urls = rule.non_resource_urls.clone().unwrap_or_default();
         let field = format!("{path}.nonResourceURLs");
-        if namespaced {
+        if scope == Scope::Namespace {
             causes.push(Cause::invalid(field, urls, "namespaced rules cannot apply to non-resource URLs"));
         } else if !empty(&rule.api_groups) || !empty(&rule.resources) || !empty(&rule.resource_names) {
             let detail = "rules cannot apply to both regular resources and non-resource URLs";

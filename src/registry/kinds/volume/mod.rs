@@ -4,7 +4,7 @@ mod sources;
 mod spec;
 mod update;
 
-pub(crate) use sources::{default_source, validate_no_backsteps, validate_source};
+pub(crate) use sources::{SourceOwner, default_source, validate_no_backsteps, validate_source};
 pub(crate) use spec::validate_inline;
 
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};

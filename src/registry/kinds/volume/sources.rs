@@ -75,6 +75,27 @@ const MAX_QUOBYTE_TENANT_LEN: usize = 64;
 const HOST_PATH_TYPES: &[&str] =
     &["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
 
+/// The required fields of a reference to a Secret, in the referrer's namespace and in any namespace.
+const LOCAL_REFERENCE: &[&str] = &["name"];
+const FULL_REFERENCE: &[&str] = &["name", "namespace"];
+
+/// The kind of object that declares a volume source. Their sources, and some of the rules, differ.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SourceOwner {
+    Pod,
+    PersistentVolume,
+}
+
+impl SourceOwner {
+    /// The required fields of most references to Secrets. A PersistentVolume has no namespace of its own.
+    fn secret_reference(self) -> &'static [&'static str] {
+        match self {
+            Self::Pod => LOCAL_REFERENCE,
+            Self::PersistentVolume => FULL_REFERENCE,
+        }
+    }
+}
+
 /// Applies defaults to the source of `volume`.
 pub fn default_source(volume: &mut Value) {
     if volume.has("hostPath") {
@@ -114,19 +135,23 @@ pub(super) fn first_persistent_source(spec: &Value) -> Option<&'static str> {
     PERSISTENT_SOURCES.iter().copied().find(|name| spec.has(name))
 }
 
-/// Requires exactly one valid source. `persistent` is true for a PersistentVolume.
-pub fn validate_source(volume: &Value, path: &str, persistent: bool) -> Vec<Cause> {
-    let known_sources = if persistent { PERSISTENT_SOURCES } else { POD_SOURCES };
+/// Requires exactly one valid source.
+pub fn validate_source(volume: &Value, path: &str, owner: SourceOwner) -> Vec<Cause> {
+    let known_sources = match owner {
+        SourceOwner::Pod => POD_SOURCES,
+        SourceOwner::PersistentVolume => PERSISTENT_SOURCES,
+    };
+
     let mut given = known_sources.iter().copied().filter(|name| volume.has(name));
     let Some(first) = given.next() else {
         return vec![Cause::required(path, "must specify a volume type")];
     };
 
-    let mut causes = validate_named_source(volume, first, path, persistent);
+    let mut causes = validate_named_source(volume, first, path, owner);
     for name in given {
         // Upstream allows this source after another one.
-        if persistent && name == "flexVolume" {
-            causes.extend(validate_named_source(volume, name, path, persistent));
+        if owner == SourceOwner::PersistentVolume && name == "flexVolume" {
+            causes.extend(validate_named_source(volume, name, path, owner));
             continue;
         }
 
@@ -140,7 +165,7 @@ pub fn validate_source(volume: &Value, path: &str, persistent: bool) -> Vec<Caus
     causes
 }
 
-fn validate_named_source(volume: &Value, name: &str, volume_path: &str, persistent: bool) -> Vec<Cause> {
+fn validate_named_source(volume: &Value, name: &str, volume_path: &str, owner: SourceOwner) -> Vec<Cause> {
     let source = volume.at(name);
     let upstream_spelling = if name == "gcePersistentDisk" { "persistentDisk" } else { name };
     let path = format!("{volume_path}.{upstream_spelling}");
@@ -152,7 +177,7 @@ fn validate_named_source(volume: &Value, name: &str, volume_path: &str, persiste
         }
     }
 
-    causes.extend(validate_source_fields(name, source, &path, persistent));
+    causes.extend(validate_source_fields(name, source, &path, owner));
     causes
 }
 
@@ -180,7 +205,7 @@ fn required_fields(source: &str) -> &'static [&'static str] {
     }
 }
 
-fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
+fn validate_source_fields(name: &str, source: &Value, path: &str, owner: SourceOwner) -> Vec<Cause> {
     let at = |field: &str| format!("{path}.{field}");
 
     match name {
@@ -210,11 +235,11 @@ fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bo
         "nfs" if !source.text("path").starts_with('/') => {
             vec![Cause::invalid(at("path"), source.text("path"), "must be an absolute path")]
         }
-        "iscsi" => validate_iscsi(source, path, persistent),
+        "iscsi" => validate_iscsi(source, path, owner),
         "flocker" => validate_flocker(source, path),
         "quobyte" => validate_quobyte(source, path),
-        "cinder" => validate_secret_ref(source, "secretRef", path, persistent),
-        "storageos" => validate_storage_os(source, path, persistent),
+        "cinder" => validate_secret_ref(source, "secretRef", path, owner.secret_reference()),
+        "storageos" => validate_storage_os(source, path, owner),
         "fc" => validate_fibre_channel(source, path),
         "flexVolume" => {
             let keys = source.map("options").into_iter().flat_map(serde_json::Map::keys);
@@ -227,23 +252,22 @@ fn validate_source_fields(name: &str, source: &Value, path: &str, persistent: bo
             reserved.map(|key| Cause::invalid(format!("{path}.options[{key}]"), key.as_str(), detail)).collect()
         }
         "azureDisk" => validate_azure_disk(source, path),
-        "csi" => validate_csi(source, path, persistent),
+        "csi" => validate_csi(source, path, owner),
         _ => Vec::new(),
     }
 }
 
-/// Validates a secret reference. A PersistentVolume must also give the namespace.
-fn validate_secret_ref(source: &Value, field: &str, path: &str, persistent: bool) -> Vec<Cause> {
+/// Validates the reference to a Secret in `field`, if it is set.
+fn validate_secret_ref(source: &Value, field: &str, path: &str, required: &[&str]) -> Vec<Cause> {
     let reference = source.at(field);
-    let fields: &[&str] = if persistent { &["name", "namespace"] } else { &["name"] };
-    let missing = fields.iter().filter(|part| !reference.is_null() && reference.text(part).is_empty());
+    let missing = required.iter().filter(|part| !reference.is_null() && reference.text(part).is_empty());
     missing.map(|part| Cause::required(format!("{path}.{field}.{part}"), "")).collect()
 }
 
-fn validate_csi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
+fn validate_csi(source: &Value, path: &str, owner: SourceOwner) -> Vec<Cause> {
     let mut causes = validate_driver_name(source.text("driver"), &format!("{path}.driver"));
-    if !persistent {
-        causes.extend(validate_secret_ref(source, "nodePublishSecretRef", path, false));
+    if owner == SourceOwner::Pod {
+        causes.extend(validate_secret_ref(source, "nodePublishSecretRef", path, LOCAL_REFERENCE));
 
         let secret = source.text("nodePublishSecretRef.name");
         if !secret.is_empty() {
@@ -259,7 +283,7 @@ fn validate_csi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     for field in
         ["controllerPublishSecretRef", "controllerExpandSecretRef", "nodePublishSecretRef", "nodeExpandSecretRef"]
     {
-        causes.extend(validate_secret_ref(source, field, path, true));
+        causes.extend(validate_secret_ref(source, field, path, FULL_REFERENCE));
         let name = source.at(field).text("name");
         let namespace = source.at(field).text("namespace");
         if !name.is_empty() {
@@ -273,8 +297,8 @@ fn validate_csi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     causes
 }
 
-fn validate_storage_os(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
-    let mut causes = validate_secret_ref(source, "secretRef", path, persistent);
+fn validate_storage_os(source: &Value, path: &str, owner: SourceOwner) -> Vec<Cause> {
+    let mut causes = validate_secret_ref(source, "secretRef", path, owner.secret_reference());
     for field in ["volumeName", "volumeNamespace"] {
         let name = source.text(field);
         if !name.is_empty() {
@@ -372,7 +396,7 @@ fn is_iscsi_name(name: &str) -> bool {
     PATTERN.as_ref().is_some_and(|pattern| pattern.is_match(name))
 }
 
-fn validate_iscsi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
+fn validate_iscsi(source: &Value, path: &str, owner: SourceOwner) -> Vec<Cause> {
     let mut causes = Vec::new();
     for (field, shown) in [("iqn", "iqn"), ("initiatorName", "initiatorname")] {
         let name = source.text(field);
@@ -388,8 +412,8 @@ fn validate_iscsi(source: &Value, path: &str, persistent: bool) -> Vec<Cause> {
     if secured && !source.has("secretRef") {
         causes.push(Cause::required(format!("{path}.secretRef"), ""));
     }
-    if persistent {
-        causes.extend(validate_secret_ref(source, "secretRef", path, false));
+    if owner == SourceOwner::PersistentVolume {
+        causes.extend(validate_secret_ref(source, "secretRef", path, LOCAL_REFERENCE));
     }
     causes
 }
@@ -429,31 +453,31 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    fn errors(volume: Value, persistent: bool) -> Vec<String> {
-        let causes = validate_source(&volume, "v", persistent);
+    fn errors(volume: Value, owner: SourceOwner) -> Vec<String> {
+        let causes = validate_source(&volume, "v", owner);
         causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect()
     }
 
     #[test]
     fn requires_exactly_one_valid_source() {
-        assert_eq!(errors(json!({ "name": "x" }), false), ["v: Required value: must specify a volume type"]);
+        assert_eq!(errors(json!({ "name": "x" }), SourceOwner::Pod), ["v: Required value: must specify a volume type"]);
         assert_eq!(
-            errors(json!({ "hostPath": { "path": "/a" }, "nfs": { "server": "" } }), true),
+            errors(json!({ "hostPath": { "path": "/a" }, "nfs": { "server": "" } }), SourceOwner::PersistentVolume),
             ["v.nfs: Forbidden: may not specify more than 1 volume type"]
         );
         assert_eq!(
-            errors(json!({ "nfs": { "server": "", "path": "a" } }), true),
+            errors(json!({ "nfs": { "server": "", "path": "a" } }), SourceOwner::PersistentVolume),
             ["v.nfs.server: Required value", "v.nfs.path: Invalid value: \"a\": must be an absolute path"]
         );
         assert_eq!(
             errors(
                 json!({ "csi": { "driver": "a_b", "volumeHandle": "", "nodePublishSecretRef": { "name": "s" } } }),
-                true
+                SourceOwner::PersistentVolume
             )[1..],
             ["v.csi.volumeHandle: Required value", "v.csi.nodePublishSecretRef.namespace: Required value"]
         );
         assert_eq!(
-            errors(json!({ "fc": { "targetWWNs": ["a"], "lun": 256 } }), false),
+            errors(json!({ "fc": { "targetWWNs": ["a"], "lun": 256 } }), SourceOwner::Pod),
             ["v.fc.lun: Invalid value: 256: must be between 0 and 255, inclusive"]
         );
     }

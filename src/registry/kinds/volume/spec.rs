@@ -1,7 +1,7 @@
 //! Validation of a PersistentVolume spec, standalone or inline.
 
 use super::sources::first_persistent_source;
-use super::{check_access_modes, validate_positive, validate_source, validate_volume_mode};
+use super::{SourceOwner, check_access_modes, validate_positive, validate_source, validate_volume_mode};
 use crate::kinds::pod::node_selector;
 use k8s_openapi::api::core::v1::PersistentVolumeSpec;
 use raftsman_apimachinery::cause::invalid_each;
@@ -60,7 +60,7 @@ pub fn validate(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Caus
 
 fn validate_persistent_source(spec: &PersistentVolumeSpec, path: &str, name: &str) -> Vec<Cause> {
     let serialized = json!(spec);
-    let mut causes = validate_source(&serialized, path, true);
+    let mut causes = validate_source(&serialized, path, SourceOwner::PersistentVolume);
 
     match (first_persistent_source(&serialized), &spec.iscsi) {
         (Some("local"), _) if spec.node_affinity.is_none() => {

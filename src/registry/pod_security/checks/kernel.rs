@@ -17,18 +17,26 @@ fn forbidden_profile<'a>(owner: &'a Value, field: &str) -> Option<&'a str> {
     Some(profile.text("type")).filter(|kind| profile.is_object() && !ALLOWED_PROFILE_TYPES.contains(kind))
 }
 
-/// Returns whether the pod sets a forbidden profile, the containers that do, and the profile types.
-fn forbidden_profiles<'a>(pod: &'a Value, field: &str) -> (bool, Vec<&'a str>, BTreeSet<&'a str>) {
+/// The AppArmor or seccomp profiles of a pod that are not allowed.
+struct ForbiddenProfiles<'a> {
+    /// Who sets them, as the subject of a message. `None` if nobody does.
+    setters: Option<String>,
+    types: BTreeSet<&'a str>,
+}
+
+fn forbidden_profiles<'a>(pod: &'a Value, field: &str) -> ForbiddenProfiles<'a> {
     let spec = pod.at("spec");
-    let bad = container_names(pod, |container| forbidden_profile(container, field).is_some());
-    let kinds = containers(pod).chain([spec]).filter_map(|owner| forbidden_profile(owner, field)).collect();
-    (forbidden_profile(spec, field).is_some(), bad, kinds)
+    let is_set_by_pod = forbidden_profile(spec, field).is_some();
+    let names = container_names(pod, |container| forbidden_profile(container, field).is_some());
+    let types = containers(pod).chain([spec]).filter_map(|owner| forbidden_profile(owner, field)).collect();
+
+    ForbiddenProfiles { setters: setters(is_set_by_pod, &names), types }
 }
 
 pub(super) fn app_armor(pod: &Value, _: u64) -> Option<Violation> {
-    let (by_pod, by_containers, kinds) = forbidden_profiles(pod, "appArmorProfile");
-    let mut bad: Vec<String> = kinds.into_iter().map(str::to_owned).collect();
-    let mut subject = setters(by_pod, &by_containers);
+    let profiles = forbidden_profiles(pod, "appArmorProfile");
+    let mut bad: Vec<String> = profiles.types.into_iter().map(str::to_owned).collect();
+    let mut subject = profiles.setters;
 
     let annotations = pod.map("metadata.annotations").into_iter().flatten();
     let annotations = annotations.filter_map(|(key, value)| Some((key, value.as_str()?)));
@@ -57,9 +65,10 @@ pub(super) fn seccomp(pod: &Value, minor: u64) -> Option<Violation> {
     if minor < 19 {
         return seccomp_annotations(pod);
     }
-    let (by_pod, by_containers, kinds) = forbidden_profiles(pod, "seccompProfile");
-    let subject = setters(by_pod, &by_containers)?;
-    let detail = format!("{subject} must not set securityContext.seccompProfile.type to {}", quoted(kinds));
+
+    let ForbiddenProfiles { setters: subject, types } = forbidden_profiles(pod, "seccompProfile");
+    let detail = format!("{} must not set securityContext.seccompProfile.type to {}", subject?, quoted(types));
+
     Some(Violation { reason: "seccompProfile", detail })
 }
 
