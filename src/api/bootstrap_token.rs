@@ -1,5 +1,7 @@
 //! Bootstrap tokens (`bootstrap.kubernetes.io/token`): Secrets with which a joining host authenticates and verifies the
 //! cluster.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/auth/authenticator/token/bootstrap/bootstrap.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

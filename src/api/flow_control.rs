@@ -1,5 +1,7 @@
 //! API Priority and Fairness bootstrap configuration (`flowcontrol.apiserver.k8s.io/v1`): Kubernetes' mandatory and
 //! suggested FlowSchemas and priority levels.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/apis/flowcontrol/bootstrap/default.go`.
 
 use serde_json::{Value, json};
 

@@ -1,4 +1,6 @@
 //! Sets of Job completion indexes in Kubernetes' notation: `1,3-5,7` (`batch/v1 JobStatus.completedIndexes`).
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/indexed_job_utils.go`.
 
 use std::fmt;
 

@@ -1,5 +1,7 @@
 //! Node matching by `spec.nodeSelector` and required node affinity. The scheduler checks it before binding a pod; the
 //! node agent checks it before admitting a pod that was bound by another client.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/component-helpers/scheduling/corev1/nodeaffinity/nodeaffinity.go`.
 
 use k8s_openapi::api::core::v1::{Affinity, NodeSelectorRequirement, NodeSelectorTerm};
 use std::collections::BTreeMap;

@@ -1,4 +1,8 @@
 //! Pod helpers shared by several crates: resource totals, QoS class and sidecars.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/component-helpers/resource/helpers.go`
+//! - `pkg/apis/core/v1/helper/qos/qos.go`
 
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_apimachinery::value::At;

@@ -1,4 +1,6 @@
 //! The Secrets, ConfigMaps and PersistentVolumeClaims that a pod references.
+//!
+//! Mirrors Kubernetes' `pkg/api/v1/pod/util.go`.
 
 use k8s_openapi::api::core::v1::PodSpec;
 use std::collections::BTreeSet;

@@ -1,4 +1,6 @@
 //! Taints and tolerations.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/api/core/v1/toleration.go`.
 
 use k8s_openapi::api::core::v1::{Taint, Toleration};
 

@@ -1,4 +1,6 @@
 //! Field errors, with the same wording as upstream's `field.Error`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/validation/field/errors.go`.
 
 use crate::status::Cause;
 use serde_json::Value;

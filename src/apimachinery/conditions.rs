@@ -1,4 +1,6 @@
 //! Status conditions: shared helpers for the per-kind condition types.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/api/meta/conditions.go`.
 
 use crate::value::At;
 use k8s_openapi::api::apps::v1::{DeploymentCondition, ReplicaSetCondition};

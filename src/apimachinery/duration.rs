@@ -1,6 +1,8 @@
 //! Duration parsing, and age formatting as in `kubectl get`.
 //!
 //! Every syntax is a sequence of numbers with units. They differ in which signs, fractions and units they allow.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/duration/duration.go`.
 
 use crate::time;
 use std::time::Duration;

@@ -1,5 +1,9 @@
-//! Format validation for names, labels, keys, ports and addresses (apimachinery's `util/validation`). Each check
-//! returns error messages in upstream's wording.
+//! Format validation for names, labels, keys, ports and addresses. Each check returns error messages in upstream's
+//! wording.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apimachinery/pkg/util/validation/validation.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/api/validate/content/kube.go`
 
 use std::net::IpAddr;
 

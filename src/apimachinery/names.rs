@@ -1,4 +1,8 @@
 //! Name generation: `generateName` suffixes and template hashes.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/storage/names/generate.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/util/rand/rand.go`
 
 /// Upstream's alphabet for random suffixes: no vowels and no easily confused characters.
 pub const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";

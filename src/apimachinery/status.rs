@@ -1,4 +1,6 @@
 //! API errors (`meta/v1 Status`), with upstream's wording.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/api/errors/errors.go`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};

@@ -1,4 +1,6 @@
 //! Kernel namespaces of sysctls.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/component-helpers/node/util/sysctl/namespace.go`.
 
 use k8s_openapi::api::core::v1::PodSpec;
 

@@ -1,4 +1,8 @@
 //! Kubernetes timestamps: RFC 3339 in UTC, with second or microsecond precision.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/time.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/micro_time.go`
 
 use jiff::Timestamp;
 use std::time::SystemTime;

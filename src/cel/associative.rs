@@ -1,4 +1,8 @@
 //! Order-independent lists (`x-kubernetes-list-type` `set` and `map`): equality and concatenation.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/cel/common/valuesunstructured.go`
+//! - `staging/src/k8s.io/apiserver/pkg/cel/common/maplist.go`
 
 use super::budget::{Budget, EvalError};
 use super::operators::{contains, element_equals, values_equal};

@@ -1,4 +1,6 @@
 //! The CEL `authorizer` variable: `authorizer.group('').resource('pods').check('create').allowed()`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/authz.go`.
 
 use std::sync::Arc;
 

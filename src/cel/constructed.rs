@@ -1,5 +1,9 @@
 //! Object literals for mutating admission policies: `Object{spec: Object.spec{replicas: 3}}`, `JSONPatch{op: "add",
 //! …}`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/cel/mutation/dynamic/objects.go`
+//! - `staging/src/k8s.io/apiserver/pkg/cel/mutation/jsonpatch.go`
 
 use super::text::Text;
 use super::value::Value;

@@ -1,4 +1,6 @@
 //! The `device` variable of DRA device selectors.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go`.
 
 use super::library::Opaque;
 use super::value::{Key, Map, Value};

@@ -1,4 +1,8 @@
 //! CEL environments: the variables and features available to an expression.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/cel/environment/base.go`
+//! - `staging/src/k8s.io/apiserver/pkg/admission/plugin/cel/compile.go`
 
 use super::compile::compile;
 use super::expression::Expression;

@@ -1,4 +1,6 @@
 //! Kubernetes' escaping of field names that are not valid CEL identifiers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/escaping.go`.
 
 /// CEL keywords and reserved words.
 const RESERVED: &[&str] = &[

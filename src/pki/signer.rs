@@ -1,4 +1,8 @@
 //! The built-in Kubernetes signers for approved CertificateSigningRequests.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/controller/certificates/signer/signer.go`
+//! - `pkg/apis/certificates/helpers.go`
 
 use crate::{CertificateAuthority, CertificateError, MASTERS_GROUP, NODES_GROUP, PkiError};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType};

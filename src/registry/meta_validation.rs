@@ -1,4 +1,6 @@
 //! Validation of `metadata` (ObjectMeta), common to all kinds.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/api/validation/objectmeta.go`.
 
 use crate::kind::KindInfo;
 use crate::registry;

@@ -1,4 +1,8 @@
 //! MutatingAdmissionPolicy patches: applies the result of an expression to an object.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating/patch/smd.go`
+//! - `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating/patch/json_patch.go`
 
 use crate::crd::Structural;
 use crate::kind::{Schema, Strategy};

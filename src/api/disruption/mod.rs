@@ -1,5 +1,7 @@
 //! PodDisruptionBudget checks: whether a pod may be evicted, and the budget's resulting status. Pure logic, shared by
 //! the eviction subresource and the disruption controller.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/storage/eviction.go`.
 
 use crate::pod::{PodState, is_ready, is_terminal};
 use jiff::{SignedDuration, Timestamp};

@@ -1,5 +1,9 @@
 //! Kubernetes' JSONPath dialect (`-o jsonpath=…`, `--sort-by`, CRD printer columns): text, `{.a.b[0]['c']}`, `[*]`,
 //! `[1:3]`, `[0,2]`, `..a`, `[?(@.a=="b")]`, `{range …}…{end}` and `{"\n"}`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/client-go/util/jsonpath/parser.go`
+//! - `staging/src/k8s.io/client-go/util/jsonpath/jsonpath.go`
 
 use serde_json::Value;
 

@@ -1,4 +1,6 @@
 //! The three kinds of patches: JSON patch (RFC 6902), merge patch (RFC 7386), strategic merge patch.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go`.
 
 mod budget;
 mod operation;

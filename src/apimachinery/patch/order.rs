@@ -1,4 +1,6 @@
 //! Item order of lists merged by a strategic merge patch.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go`.
 
 use serde_json::Value;
 use std::collections::HashMap;

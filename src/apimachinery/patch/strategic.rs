@@ -1,7 +1,8 @@
 //! Strategic merge patch: lists are merged by their merge keys, as modified by `$` directives.
 //!
-//! Upstream's `strategicpatch`:
-//! <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
+//! See <https://kubernetes.io/docs/tasks/manage-kubernetes-objects/update-api-object-kubectl-patch/>.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/strategicpatch/patch.go`.
 
 use super::order::{interleave, is_subsequence, positions};
 use super::{PatchError, as_patch_object, check_depth, without_null_fields};

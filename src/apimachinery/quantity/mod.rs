@@ -1,4 +1,6 @@
 //! Resource quantities (`resource.Quantity`), stored exactly in nano-units and printed in upstream's canonical form.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/api/resource/quantity.go`.
 
 use std::cmp::Ordering;
 use std::fmt;

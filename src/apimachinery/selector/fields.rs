@@ -1,4 +1,6 @@
 //! Field selectors: `metadata.name=x,status.phase!=Failed`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/fields/selector.go`.
 
 use std::fmt;
 

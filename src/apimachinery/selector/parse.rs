@@ -1,4 +1,6 @@
 //! Label selector parser.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/labels/selector.go`.
 
 use super::{Operator, Requirement};
 use crate::format;

@@ -1,4 +1,6 @@
 //! Runtime cost limits, in upstream's units: about one per step, and one per ten bytes of text read or written.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/apis/cel/config.go`.
 
 use std::borrow::Cow;
 

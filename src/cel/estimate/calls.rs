@@ -1,4 +1,6 @@
-//! The estimated cost of functions and operators: cel-go's, and those of upstream's `apiserver/pkg/cel/library/cost.go`.
+//! The estimated cost of functions and operators: cel-go's, and those of the Kubernetes libraries.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/cost.go`.
 
 use super::origin::{Origin, Step};
 use super::{EntrySizes, Estimate, Estimator, LIST_COST, Size, total};

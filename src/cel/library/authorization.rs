@@ -1,4 +1,6 @@
 //! The authorizer library. A check costs so much that an expression can make at most two.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/authz.go`.
 
 use super::{Declaration, Opaque};
 use crate::authorizer::{Check, CheckBuilder, Stage};

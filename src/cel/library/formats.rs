@@ -1,4 +1,6 @@
 //! Named formats: `format.dns1123Label().validate(self.name)`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/format.go`.
 
 use super::urls::Url;
 use super::{Declaration, Opaque};

@@ -1,4 +1,6 @@
 //! The list and set libraries.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/lists.go`.
 
 use super::Declaration;
 use crate::budget::EvalError;

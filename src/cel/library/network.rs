@@ -1,4 +1,8 @@
 //! The IP and CIDR libraries: `cidr('10.0.0.0/8').containsIP('10.1.2.3')`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/cel/library/ip.go`
+//! - `staging/src/k8s.io/apiserver/pkg/cel/library/cidr.go`
 
 use super::{Declaration, Opaque};
 use crate::budget::EvalError;

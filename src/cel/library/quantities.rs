@@ -1,4 +1,6 @@
 //! The quantity library: `quantity('1.5Gi')`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/quantity.go`.
 
 use super::{Declaration, Opaque};
 use crate::evaluate::{EvalResult, Evaluator, failed, no_such_overload};

@@ -1,4 +1,6 @@
 //! The regex library.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/regex.go`.
 
 use super::Declaration;
 use crate::evaluate::{EvalResult, Evaluator, no_such_overload};

@@ -1,4 +1,6 @@
 //! Semantic versions: `semver('1.2.3').isLessThan(semver('2.0.0'))`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/semverlib.go`.
 
 use super::{Declaration, Opaque};
 use crate::budget::EvalError;

@@ -1,4 +1,6 @@
 //! The URL library. Parses like Go's `net/url`, which, unlike the WHATWG standard, does not normalize.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/urls.go`.
 
 use super::{Declaration, Opaque};
 use crate::evaluate::{EvalResult, Evaluator, failed, no_such_overload};

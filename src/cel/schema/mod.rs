@@ -1,4 +1,6 @@
 //! The view of a schema that CEL needs.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/common/adaptor.go`.
 
 /// The CEL type of a schema's values.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! Authentication methods besides client certificates and service account tokens. Uses upstream's
 //! AuthenticationConfiguration format, so existing files work unchanged.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/apis/apiserver/v1/types.go`.
 
 #[cfg(test)]
 mod tests;

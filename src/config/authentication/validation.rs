@@ -1,4 +1,6 @@
 //! Validation of an AuthenticationConfiguration, following upstream's rules.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/apis/apiserver/validation/validation.go`.
 
 use super::{AuthenticationConfig, ClaimMappings, JwtAuthenticator, TokenIssuer};
 use raftsman_apimachinery::format::dns_subdomain;

@@ -1,4 +1,6 @@
 //! Decodes CBOR to the equivalent JSON.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/runtime/serializer/cbor/internal/modes/decode.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};

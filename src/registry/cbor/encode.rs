@@ -1,4 +1,6 @@
 //! Encodes JSON as CBOR. Only the schemas of built-in kinds distinguish binary data from text.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/runtime/serializer/cbor/internal/modes/encode.go`.
 
 use crate::registry;
 use base64::Engine as _;

@@ -1,6 +1,8 @@
 //! CBOR (RFC 8949) as Kubernetes uses it: the JSON data model, with every string encoded as a byte string, and binary
 //! data unencoded under the "expected base64" tag. Unlike protobuf it needs no schema, so it works for custom resources
 //! too.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/runtime/serializer/cbor/cbor.go`.
 
 mod decode;
 mod encode;

@@ -1,4 +1,7 @@
 //! A CRD's `additionalPrinterColumns`.
+//!
+//! Mirrors Kubernetes'
+//! `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/tableconvertor/tableconvertor.go`.
 
 use crate::kinds::columns::{AGE, NAME};
 use raftsman_apimachinery::duration;

@@ -1,4 +1,6 @@
-//! Validation of a schema's defaults when the CRD is written (upstream's `defaulting/validation.go`).
+//! Validation of a schema's defaults when the CRD is written.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/validation.go`.
 
 use super::rules::{self, RuleSet};
 use super::validator::validate_changes;

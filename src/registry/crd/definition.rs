@@ -1,4 +1,6 @@
 //! Builds the served kinds from a CustomResourceDefinition.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go`.
 
 use super::column::PrinterColumn;
 use super::{CustomKind, Structural};

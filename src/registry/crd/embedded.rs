@@ -1,4 +1,6 @@
-//! Validation of an `x-kubernetes-embedded-resource` (upstream's `objectmeta/validation.go`).
+//! Validation of an `x-kubernetes-embedded-resource`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/objectmeta/validation.go`.
 
 use crate::meta_validation;
 use raftsman_apimachinery::bounds::child_path;

@@ -1,4 +1,6 @@
 //! The syntax of a rule's `fieldPath`: `.spec.a` or `.spec['a.b']`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go`.
 
 use super::Structural;
 use raftsman_apimachinery::bounds::child_path;

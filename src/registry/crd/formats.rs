@@ -1,4 +1,6 @@
 //! Validation of OpenAPI string formats.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/validation/formats.go`.
 
 use super::Type;
 use raftsman_apimachinery::{duration, format};

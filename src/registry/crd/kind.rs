@@ -1,4 +1,9 @@
 //! The [`Strategy`] of one version of a custom resource.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/strategy.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/status_strategy.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresource/validator.go`
 
 use super::column::PrinterColumn;
 use super::rules::{self, RuleSet};

@@ -1,4 +1,9 @@
 //! Pruning and defaulting of custom resources by their structural schema, before validation.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/pruning/algorithm.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/defaulting/algorithm.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/objectmeta/algorithm.go`
 
 use super::Structural;
 use super::structural::object_meta_shape;

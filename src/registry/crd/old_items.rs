@@ -1,4 +1,6 @@
 //! Correlates list items with their previous values in an update. Only items of `map` lists can be correlated.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/maplist.go`.
 
 use super::Structural;
 use raftsman_apimachinery::schema::ListKind;

@@ -1,4 +1,8 @@
 //! Compiles a schema's `x-kubernetes-validations` when the CRD is written, and limits their estimated cost.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/compilation.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`
 
 use super::rules::Rule;
 use super::{Structural, sizes};

@@ -1,4 +1,6 @@
 //! Evaluation of CEL validation rules (`x-kubernetes-validations`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go`.
 
 use super::old_items::{OldItems, is_unchanged};
 use super::{Structural, Type, field_path, sizes};

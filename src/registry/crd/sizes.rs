@@ -1,4 +1,6 @@
 //! Size bounds of a schema's values within one request, as upstream computes them to estimate rule costs.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/common/schemas.go`.
 
 use super::Structural;
 use raftsman_cel::{Kind, Schema as _};

@@ -1,4 +1,8 @@
 //! The structural schema of a custom resource, parsed from `JSONSchemaProps`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/structural.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/convert.go`
 
 use super::normalize::normalize_numbers;
 use super::rules::Rule;

@@ -1,4 +1,9 @@
 //! Validates a custom resource against its schema: values, embedded resources and the uniqueness of list items.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/validation/validation.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/validation/ratcheting.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/listtype/validation.go`
 
 use super::old_items::{OldItems, is_unchanged};
 use super::validation::{ValueValidation, validate_keywords};

@@ -1,4 +1,8 @@
-//! The metadata that only the server writes (upstream's `rest/create.go` and `rest/update.go`).
+//! The metadata that only the server writes.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/registry/rest/create.go`
+//! - `staging/src/k8s.io/apiserver/pkg/registry/rest/update.go`
 
 use super::{RequestTime, Subresource};
 use raftsman_apimachinery::value::{At, copy, remove, set};

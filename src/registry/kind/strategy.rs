@@ -1,5 +1,10 @@
 //! [`Strategy`]: the per-kind behavior of the API server. A new kind needs one implementation and one line in the
 //! registry.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiserver/pkg/registry/rest/create.go`
+//! - `staging/src/k8s.io/apiserver/pkg/registry/rest/update.go`
+//! - `staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go`
 
 use crate::crd::Structural;
 use crate::kind::{KindInfo, Subresource};

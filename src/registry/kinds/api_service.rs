@@ -1,4 +1,9 @@
 //! `apiregistration.k8s.io/v1 APIService`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `staging/src/k8s.io/kube-aggregator/pkg/registry/apiservice/strategy.go`
+//! - defaults: `staging/src/k8s.io/kube-aggregator/pkg/apis/apiregistration/v1/defaults.go`
+//! - validation: `staging/src/k8s.io/kube-aggregator/pkg/apis/apiregistration/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{ALL_BUT_STATUS, service_reference, text as text_of};

@@ -1,4 +1,6 @@
 //! Printer columns and cells shared by many kinds.
+//!
+//! Mirrors Kubernetes' `pkg/printers/internalversion/printers.go`.
 
 use crate::kind::Column;
 use raftsman_apimachinery::duration;

@@ -1,4 +1,8 @@
 //! `apps/v1 ControllerRevision`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/apps/controllerrevision/strategy.go`
+//! - validation: `pkg/apis/apps/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};

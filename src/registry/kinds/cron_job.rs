@@ -1,4 +1,9 @@
 //! `batch/v1 CronJob`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/batch/cronjob/strategy.go`
+//! - defaults: `pkg/apis/batch/v1/defaults.go`
+//! - validation: `pkg/apis/batch/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, ContainerCells, NAME, integer, or_none, text, wide};

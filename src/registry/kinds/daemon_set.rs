@@ -1,4 +1,9 @@
 //! `apps/v1 DaemonSet`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/apps/daemonset/strategy.go`
+//! - defaults: `pkg/apis/apps/v1/defaults.go`
+//! - validation: `pkg/apis/apps/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, ContainerCells, NAME, integer, text, wide};

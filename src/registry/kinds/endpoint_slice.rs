@@ -1,4 +1,9 @@
 //! `discovery.k8s.io/v1 EndpointSlice`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/discovery/endpointslice/strategy.go`
+//! - defaults: `pkg/apis/discovery/v1/defaults.go`
+//! - validation: `pkg/apis/discovery/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};

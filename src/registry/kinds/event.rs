@@ -1,4 +1,8 @@
 //! `v1 Event`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/event/strategy.go`
+//! - validation: `pkg/apis/core/validation/events.go`
 
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, text, wide};

@@ -1,4 +1,9 @@
 //! `events.k8s.io/v1 Event`. Stored as a `v1 Event`, which has the same fields under older names.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/event/strategy.go`
+//! - validation: `pkg/apis/core/validation/events.go`
+//! - conversion: `pkg/apis/events/v1/conversion.go`
 
 use super::check::text;
 use super::event::{self, Event};

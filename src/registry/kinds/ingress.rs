@@ -1,4 +1,8 @@
 //! `networking.k8s.io/v1 Ingress`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/networking/ingress/strategy.go`
+//! - validation: `pkg/apis/networking/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{path_segment, port, text as text_of};

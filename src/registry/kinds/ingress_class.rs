@@ -1,4 +1,9 @@
 //! `networking.k8s.io/v1 IngressClass`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/networking/ingressclass/strategy.go`
+//! - defaults: `pkg/apis/networking/v1/defaults.go`
+//! - validation: `pkg/apis/networking/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{path_segment, text as text_of};

@@ -1,4 +1,8 @@
 //! `networking.k8s.io/v1 IPAddress`: an address allocated to a Service.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/networking/ipaddress/strategy.go`
+//! - validation: `pkg/apis/networking/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text};

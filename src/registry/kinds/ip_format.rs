@@ -1,5 +1,7 @@
-//! IP addresses and CIDRs in API fields (upstream `apimachinery/pkg/util/validation/ip.go`). A form that parsers
-//! interpret in different ways, with leading zeros or mapped from IPv4, is invalid.
+//! IP addresses and CIDRs in API fields. A form that parsers interpret in different ways, with leading zeros or mapped
+//! from IPv4, is invalid.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go`.
 
 use raftsman_apimachinery::format;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,4 +1,6 @@
 //! Warnings for IP addresses and CIDRs in non-canonical form, with upstream's wording.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/validation/ip.go`.
 
 use crate::kinds::ip_format;
 use raftsman_apimachinery::value::At;

@@ -1,4 +1,6 @@
 //! Deprecated node labels.
+//!
+//! Mirrors Kubernetes' `pkg/api/node/util.go`.
 
 const DEPRECATED: &[(&str, &str)] = &[
     ("beta.kubernetes.io/arch", "deprecated since v1.14; use \"kubernetes.io/arch\" instead"),

@@ -1,4 +1,8 @@
 //! `coordination.k8s.io/v1 Lease`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/coordination/lease/strategy.go`
+//! - validation: `pkg/apis/coordination/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};

@@ -1,4 +1,9 @@
 //! `v1 LimitRange`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/limitrange/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo};
 use crate::kinds::columns::{self, CREATED, NAME};

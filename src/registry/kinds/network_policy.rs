@@ -1,4 +1,9 @@
 //! `networking.k8s.io/v1 NetworkPolicy`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/networking/networkpolicy/strategy.go`
+//! - defaults: `pkg/apis/networking/v1/defaults.go`
+//! - validation: `pkg/apis/networking/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{port, supported};

@@ -1,4 +1,9 @@
 //! `v1 Node`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/node/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, or_none, text, wide};

@@ -1,4 +1,8 @@
 //! `policy/v1 PodDisruptionBudget`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/policy/poddisruptionbudget/strategy.go`
+//! - validation: `pkg/apis/policy/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check;

@@ -1,4 +1,9 @@
 //! `scheduling.k8s.io/v1 PriorityClass`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/scheduling/priorityclass/strategy.go`
+//! - defaults: `pkg/apis/scheduling/v1/defaults.go`
+//! - validation: `pkg/apis/scheduling/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, boolean, integer, text};

@@ -1,4 +1,6 @@
 //! Resource lists (`ResourceList`): validation of resource names and quantities.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::format;

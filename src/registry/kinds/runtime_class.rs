@@ -1,4 +1,8 @@
 //! `node.k8s.io/v1 RuntimeClass`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/node/runtimeclass/strategy.go`
+//! - validation: `pkg/apis/node/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};

@@ -1,4 +1,9 @@
 //! `v1 Secret`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/secret/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 use super::config_map::MAX_DATA_SIZE;
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,8 @@
 //! `v1 ServiceAccount`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/serviceaccount/strategy.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, AGE, NAME, text};

@@ -1,4 +1,8 @@
 //! `networking.k8s.io/v1 ServiceCIDR`: the ranges from which Service IPs are allocated.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/networking/servicecidr/strategy.go`
+//! - validation: `pkg/apis/networking/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::ALL_BUT_STATUS;

@@ -1,4 +1,9 @@
 //! `storage.k8s.io/v1 StorageClass`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/storageclass/strategy.go`
+//! - defaults: `pkg/apis/storage/v1/defaults.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::check::{maybe_one_of, one_of};

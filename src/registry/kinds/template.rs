@@ -1,4 +1,9 @@
 //! Defaulting and validation of pod templates and selectors, shared by the workload kinds.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/apis/core/validation/validation.go`
+//! - `pkg/apis/apps/validation/validation.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/apis/meta/v1/validation/validation.go`
 
 use crate::kinds::pod;
 use k8s_openapi::api::core::v1::PodTemplateSpec;

@@ -1,4 +1,8 @@
 //! `certificates.k8s.io/v1beta1 ClusterTrustBundle`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/certificates/clustertrustbundle/strategy.go`
+//! - validation: `pkg/apis/certificates/validation/validation.go`
 
 use crate::kind::{Column, Kind, KindInfo, Subresource};
 use crate::kinds::columns::{self, NAME, or_none, text};

@@ -1,5 +1,6 @@
-//! Selectors, status counts and warnings of the kinds that run pods from a template (upstream
-//! `pkg/apis/apps/validation/validation.go`).
+//! Selectors, status counts and warnings of the kinds that run pods from a template.
+//!
+//! Mirrors Kubernetes' `pkg/apis/apps/validation/validation.go`.
 
 use crate::kind::Subresource;
 use crate::kinds::ratchet::added_causes;

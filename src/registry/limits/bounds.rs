@@ -1,4 +1,6 @@
 //! Checks requests and limits against the bounds of a LimitRange.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/limitranger/admission.go`.
 
 use k8s_openapi::api::core::v1::LimitRangeItem;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;

@@ -1,5 +1,7 @@
 //! LimitRanger: applies container defaults and enforces the min, max and limit-to-request ratio of containers, pods and
 //! PVCs.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/limitranger/admission.go`.
 
 mod bounds;
 #[cfg(test)]

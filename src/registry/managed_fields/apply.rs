@@ -1,4 +1,8 @@
 //! Server-side apply: merges a manager's configuration into the live object.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/structuredmerge.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/conflict.go`
 
 use super::compare::{compare, compare_with_empty};
 use super::config_fields::config_fields;

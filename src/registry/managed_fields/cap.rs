@@ -1,4 +1,6 @@
 //! Caps the number of `managedFields` entries, so that many one-time managers cannot bloat an object.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/capmanagers.go`.
 
 use super::entry::{Entry, Operation};
 

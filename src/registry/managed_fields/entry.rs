@@ -1,4 +1,6 @@
 //! The entries of `metadata.managedFields`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/managedfields.go`.
 
 use super::FieldSet;
 use raftsman_apimachinery::value::At;

@@ -1,4 +1,8 @@
 //! Migration from client-side to server-side apply: fields in the last-applied annotation belong to kubectl.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/lastappliedmanager.go`
+//! - `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/lastappliedupdater.go`
 
 use super::FieldSet;
 use super::compare::compare;

@@ -2,6 +2,8 @@
 //!
 //! An [`update`] takes ownership of the fields it changes. An [`apply`] owns the fields in its configuration, and
 //! conflicts if it would change fields of other managers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/fieldmanager.go`.
 
 mod apply;
 mod cap;

@@ -1,4 +1,6 @@
-//! Ownership of the replicas after an update through the `scale` subresource (upstream's `scalehandler.go`).
+//! Ownership of the replicas after an update through the `scale` subresource.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/scalehandler.go`.
 
 use super::FieldSet;
 use super::compare::Change;

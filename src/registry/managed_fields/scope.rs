@@ -1,4 +1,6 @@
 //! The fields that a write to an object or subresource can own.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/stripmeta.go`.
 
 use super::schema_node::SchemaNode;
 use crate::kind::Strategy;

@@ -1,4 +1,6 @@
 //! OpenAPI v3 documents for CRDs.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/openapi/builder/builder.go`.
 
 use super::Document;
 use super::document::{group_version_path, hash};

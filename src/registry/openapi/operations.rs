@@ -1,4 +1,6 @@
 //! OpenAPI operations: the parameters, request body and responses of each method.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/installer.go`.
 
 use crate::kind::KindInfo;
 use serde_json::{Map, Value, json};

@@ -1,4 +1,6 @@
 //! OpenAPI paths of every resource and subresource, with their operations.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/installer.go`.
 
 use super::operations::{GroupVersionKind, OperationBuilder, capitalized};
 use crate::kind::{KindInfo, Schema, Strategy, Subresource};

@@ -1,4 +1,6 @@
 //! Warnings about existing pods when a namespace's enforce level is tightened.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/pod-security-admission/admission/admission.go`.
 
 use super::{LevelVersion, violations};
 use serde_json::Value;

@@ -1,4 +1,6 @@
 //! Pod Security Standards, selected by namespace labels (Pod Security Admission).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/pod-security-admission/admission/admission.go`.
 
 mod checks;
 mod existing;

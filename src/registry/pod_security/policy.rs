@@ -1,4 +1,6 @@
 //! Parses the Pod Security policy from namespace labels.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/pod-security-admission/api/helpers.go`.
 
 use raftsman_apimachinery::status::Cause;
 use std::fmt;

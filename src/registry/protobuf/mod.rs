@@ -2,6 +2,8 @@
 //!
 //! A body is `k8s\0` followed by a `runtime.Unknown`: the kind and the message's bytes. Objects are stored as JSON.
 //! Conversion in both directions is driven by the type table, so it covers every built-in kind.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/runtime/serializer/protobuf/protobuf.go`.
 
 mod decode;
 mod encode;

@@ -1,5 +1,7 @@
 //! The union types of a CRD schema (`JSONSchemaPropsOrArray`, `JSONSchemaPropsOrBool`, `JSONSchemaPropsOrStringArray`).
 //! Protobuf has a field for each variant, while JSON has only the value.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1/marshal.go`.
 
 use super::decode::Decoder;
 use super::encode::Value;

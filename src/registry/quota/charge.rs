@@ -1,4 +1,6 @@
 //! Quota admission: checks a write against its quotas and computes their new usage.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go`.
 
 use super::{Evaluator, Rules, add};
 use jiff::Timestamp;

@@ -1,4 +1,6 @@
 //! Quota usage of a PersistentVolumeClaim, in total and per storage class.
+//!
+//! Mirrors Kubernetes' `pkg/quota/v1/evaluator/core/persistent_volume_claims.go`.
 
 use super::parse_quantity;
 use super::rules::selects;

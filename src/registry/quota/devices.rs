@@ -1,4 +1,6 @@
 //! Quota usage of a ResourceClaim: devices per device class.
+//!
+//! Mirrors Kubernetes' `pkg/quota/v1/evaluator/core/resource_claims.go`.
 
 use raftsman_api::pod::Resources;
 use raftsman_apimachinery::quantity::Quantity;

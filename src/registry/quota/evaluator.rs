@@ -1,4 +1,8 @@
 //! Quota evaluators: how the objects of one kind are counted.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/quota/v1/evaluator/core/registry.go`
+//! - `staging/src/k8s.io/apiserver/pkg/quota/v1/generic/evaluator.go`
 
 use super::{claims, devices, pods, services};
 use jiff::Timestamp;

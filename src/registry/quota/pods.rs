@@ -1,4 +1,6 @@
 //! Quota usage of a pod.
+//!
+//! Mirrors Kubernetes' `pkg/quota/v1/evaluator/core/pods.go`.
 
 use super::parse_quantity;
 use super::rules::selects;

@@ -1,4 +1,6 @@
 //! Which resources and objects a quota tracks.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/quota/v1/generic/evaluator.go`.
 
 use super::Evaluator;
 use super::evaluator::is_counted;

@@ -1,4 +1,6 @@
 //! Quota usage of a Service.
+//!
+//! Mirrors Kubernetes' `pkg/quota/v1/evaluator/core/services.go`.
 
 use raftsman_api::pod::Resources;
 use raftsman_apimachinery::quantity::Quantity;

@@ -1,4 +1,6 @@
 //! Label selectors.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/labels/selector.go`.
 
 use super::parse::{self, SelectorError};
 use crate::value::At;

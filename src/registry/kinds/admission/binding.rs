@@ -1,5 +1,11 @@
 //! `ValidatingAdmissionPolicyBinding` and `MutatingAdmissionPolicyBinding`: the resources that a policy applies to, and
 //! its parameters.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/admissionregistration/validatingadmissionpolicybinding/strategy.go`
+//! - strategy: `pkg/registry/admissionregistration/mutatingadmissionpolicybinding/strategy.go`
+//! - defaults: `pkg/apis/admissionregistration/v1/defaults.go`
+//! - validation: `pkg/apis/admissionregistration/validation/validation.go`
 
 use super::{info, reserved_name_warnings, rules};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -2,6 +2,8 @@
 //!
 //! Only the syntax of client-go's `util/jsonpath` is checked. It allows more than can be evaluated, such as the leading word in
 //! `spec.validations[0]`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/util/jsonpath/parser.go`.
 
 use raftsman_apimachinery::status::Cause;
 use regex::Regex;

@@ -1,4 +1,10 @@
 //! `ValidatingAdmissionPolicy` and `MutatingAdmissionPolicy`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/admissionregistration/validatingadmissionpolicy/strategy.go`
+//! - strategy: `pkg/registry/admissionregistration/mutatingadmissionpolicy/strategy.go`
+//! - defaults: `pkg/apis/admissionregistration/v1/defaults.go`
+//! - validation: `pkg/apis/admissionregistration/validation/validation.go`
 
 use super::{FAILURE_POLICIES, REINVOCATION_POLICIES, field_ref, info, param_kind_cell, reserved_name_warnings, rules};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,6 @@
 //! Defaulting and validation of the rules and conditions that match admission requests.
+//!
+//! Mirrors Kubernetes' `pkg/apis/admissionregistration/validation/validation.go`.
 
 use super::MATCH_POLICIES;
 use crate::kinds::check::{one_of, supported};

@@ -1,4 +1,10 @@
 //! `ValidatingWebhookConfiguration` and `MutatingWebhookConfiguration`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/admissionregistration/validatingwebhookconfiguration/strategy.go`
+//! - strategy: `pkg/registry/admissionregistration/mutatingwebhookconfiguration/strategy.go`
+//! - defaults: `pkg/apis/admissionregistration/v1/defaults.go`
+//! - validation: `pkg/apis/admissionregistration/validation/validation.go`
 
 use super::{FAILURE_POLICIES, MATCH_POLICIES, REINVOCATION_POLICIES, info, reserved_name_warnings, rules};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

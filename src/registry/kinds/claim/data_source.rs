@@ -1,4 +1,6 @@
-//! `dataSource` and its successor `dataSourceRef`. Mirrors `pkg/api/persistentvolumeclaim/util.go`.
+//! `dataSource` and its successor `dataSourceRef`.
+//!
+//! Mirrors Kubernetes' `pkg/api/persistentvolumeclaim/util.go`.
 
 use k8s_openapi::api::core::v1::PersistentVolumeClaimSpec;
 use raftsman_apimachinery::cause::invalid_each;

@@ -1,4 +1,9 @@
 //! `v1 PersistentVolumeClaim`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/persistentvolumeclaim/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 mod data_source;
 mod update;

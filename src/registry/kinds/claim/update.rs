@@ -1,4 +1,7 @@
-//! The fields of a PersistentVolumeClaim that an update may not change. Mirrors `ValidatePersistentVolumeClaimUpdate`.
+//! The fields of a PersistentVolumeClaim that an update may not change (upstream
+//! `ValidatePersistentVolumeClaimUpdate`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::resource_list::parse_quantity;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimSpec};

@@ -1,4 +1,6 @@
 //! Resolves the `fieldPath` of a rule and the `jsonPath` of a selectable field (upstream's `ValidFieldPath`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/cel/validation.go`.
 
 use crate::crd::split_field_path;
 use raftsman_apimachinery::value::At;

@@ -1,5 +1,9 @@
 //! Logical junctors (`allOf`, `anyOf`, `oneOf`, `not`): in a structural schema they may validate values but not define
 //! structure.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/validation.go`
+//! - `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/complete.go`
 
 use super::schema::{
     EMBEDDED_RESOURCE, INT_OR_STRING, LIST_MAP_KEYS, LIST_TYPE, MAP_TYPE, MAX_CAUSES, PRESERVE_UNKNOWN_FIELDS,

@@ -1,5 +1,7 @@
 //! The checks of single keywords, which apply to every schema, also inside junctors (upstream's
 //! `ValidateCustomResourceDefinitionOpenAPISchema`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`.
 
 use super::field_path::{self, Notation};
 use super::lists;

@@ -1,4 +1,6 @@
 //! Validation of `x-kubernetes-list-type` and `x-kubernetes-list-map-keys`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`.
 
 use super::schema::{LIST_MAP_KEYS, LIST_TYPE, MAP_TYPE, MAX_CAUSES, require_type};
 use raftsman_apimachinery::status::Cause;

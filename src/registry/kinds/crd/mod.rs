@@ -1,4 +1,9 @@
 //! `apiextensions.k8s.io/v1 CustomResourceDefinition`. [`crate::crd`] applies its schema to custom resources.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresourcedefinition/strategy.go`
+//! - defaults: `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/v1/defaults.go`
+//! - validation: `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`
 
 mod field_path;
 mod junctors;

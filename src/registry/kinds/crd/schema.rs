@@ -1,4 +1,6 @@
 //! Validation of a version's schema. Each step relies on the one before it: structure, defaults, then rules.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`.
 
 use super::keywords::{self, KeywordReport};
 use super::structure;

@@ -1,4 +1,6 @@
-//! Structural schema validation: every field has its type specified exactly once (upstream's `schema/validation.go`).
+//! Structural schema validation: every field has its type specified exactly once.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/schema/validation.go`.
 
 use super::junctors;
 use super::schema::{EMBEDDED_RESOURCE, INT_OR_STRING, MAX_CAUSES, PRESERVE_UNKNOWN_FIELDS, require_type};

@@ -1,4 +1,6 @@
 //! CRD validation, except for the schemas.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apis/apiextensions/validation/validation.go`.
 
 use super::field_path::{self, Notation};
 use super::{is_established, schema};

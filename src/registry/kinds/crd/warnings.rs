@@ -1,4 +1,6 @@
 //! Warnings for a valid CRD.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/registry/customresourcedefinition/strategy.go`.
 
 use super::subschemas::all_subschemas;
 use crate::crd::{Type, is_known_format};

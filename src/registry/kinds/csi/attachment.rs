@@ -1,4 +1,8 @@
 //! `VolumeAttachment`: a request that a CSI driver attach a volume to a node.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/volumeattachment/strategy.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use super::{info, validate_driver_name, with_status};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,8 @@
 //! `VolumeAttributesClass`: volume attributes that a CSI driver can modify while the volume is in use.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/volumeattributesclass/strategy.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use super::info;
 use crate::kind::{Column, Kind, KindInfo, Subresource};

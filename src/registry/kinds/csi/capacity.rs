@@ -1,4 +1,8 @@
 //! `CSIStorageCapacity`: the capacity that a CSI driver has available for a storage class.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/csistoragecapacity/strategy.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use super::info;
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,9 @@
 //! `CSIDriver`: how the cluster must interact with a CSI driver.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/csidriver/strategy.go`
+//! - defaults: `pkg/apis/storage/v1/defaults.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use super::info;
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,8 @@
 //! `CSINode`: the CSI drivers installed on a node.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/storage/csinode/strategy.go`
+//! - validation: `pkg/apis/storage/validation/validation.go`
 
 use super::{info, validate_driver_name};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,6 @@
 //! Validation of a ResourceClaim's status: its allocation, its consumers and the device status that drivers report.
+//!
+//! Mirrors Kubernetes' `pkg/apis/resource/validation/validation.go`.
 
 use super::request::{self, RequestNames};
 use super::{MAX_CONFIGS, MAX_REQUESTS, names, validate_items, validate_set};

@@ -1,4 +1,6 @@
 //! Validation of capacity request policies: how much of a shared device's capacity a claim may request.
+//!
+//! Mirrors Kubernetes' `pkg/apis/resource/validation/validation.go`.
 
 use crate::kinds::resource_list::parse_quantity;
 use k8s_openapi::api::resource::v1 as resource;

@@ -1,4 +1,10 @@
 //! `ResourceClaim` and `ResourceClaimTemplate`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/resource/resourceclaim/strategy.go`
+//! - strategy: `pkg/registry/resource/resourceclaimtemplate/strategy.go`
+//! - defaults: `pkg/apis/resource/v1/defaults.go`
+//! - validation: `pkg/apis/resource/validation/validation.go`
 
 use super::{allocation, info, request};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

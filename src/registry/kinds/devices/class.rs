@@ -1,4 +1,8 @@
 //! `DeviceClass`: selectors and configuration for a category of devices.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/resource/deviceclass/strategy.go`
+//! - validation: `pkg/apis/resource/validation/validation.go`
 
 use super::{MAX_CONFIGS, MAX_SELECTORS, info, request, validate_items, warnings};
 use crate::kind::{Column, Kind, KindInfo};

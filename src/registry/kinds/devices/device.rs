@@ -1,4 +1,6 @@
 //! Validation of a device in a ResourceSlice.
+//!
+//! Mirrors Kubernetes' `pkg/apis/resource/validation/validation.go`.
 
 use super::slice::{NodeSelection, validate_counters};
 use super::{capacity, names, request, validate_items, validate_set};

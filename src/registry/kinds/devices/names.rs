@@ -1,4 +1,6 @@
 //! Validation of device, pool, attribute and capacity names.
+//!
+//! Mirrors Kubernetes' `pkg/apis/resource/validation/validation.go`.
 
 use crate::kinds::csi::validate_driver_name;
 use raftsman_apimachinery::cause::invalid_each;

@@ -1,4 +1,8 @@
 //! Defaulting and validation of a ResourceClaim's spec.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/apis/resource/validation/validation.go`
+//! - `pkg/apis/resource/v1/defaults.go`
 
 use super::{MAX_CONFIGS, MAX_REQUESTS, MAX_SELECTORS, names, validate_items, validate_set};
 use crate::kinds::check::{maybe_one_of, one_of, subdomain, text};

@@ -1,4 +1,9 @@
 //! `ResourceSlice`: a subset of the devices that a driver publishes.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/resource/resourceslice/strategy.go`
+//! - defaults: `pkg/apis/resource/v1/defaults.go`
+//! - validation: `pkg/apis/resource/validation/validation.go`
 
 use super::{alpha_fields, device, info, names, validate_items, validate_set, warnings};
 use crate::kind::{Column, Kind, KindInfo, RequestTime, Subresource};

@@ -1,4 +1,9 @@
 //! `PriorityLevelConfiguration`: the concurrency share and queuing of a priority level.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/flowcontrol/prioritylevelconfiguration/strategy.go`
+//! - defaults: `pkg/apis/flowcontrol/v1/defaults.go`
+//! - validation: `pkg/apis/flowcontrol/validation/validation.go`
 
 use super::{STATUS_PRESERVED_FIELDS, info, validate_condition_types};
 use crate::kind::{Column, Kind, KindInfo};

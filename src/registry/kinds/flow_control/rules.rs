@@ -1,4 +1,6 @@
 //! Validation of FlowSchema rules: subjects, resource rules and non-resource rules.
+//!
+//! Mirrors Kubernetes' `pkg/apis/flowcontrol/validation/validation.go`.
 
 use k8s_openapi::api::flowcontrol::v1::{
     NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule, ServiceAccountSubject, Subject,

@@ -1,4 +1,9 @@
 //! `FlowSchema`: assigns requests to a priority level.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/flowcontrol/flowschema/strategy.go`
+//! - defaults: `pkg/apis/flowcontrol/v1/defaults.go`
+//! - validation: `pkg/apis/flowcontrol/validation/validation.go`
 
 use super::{STATUS_PRESERVED_FIELDS, info, rules, validate_condition_types};
 use crate::kind::{Column, Kind, KindInfo};

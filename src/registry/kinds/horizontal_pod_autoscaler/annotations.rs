@@ -1,5 +1,7 @@
-//! The annotations in which `autoscaling/v1` carries the fields that only v2 has (upstream
-//! `pkg/apis/autoscaling/annotations.go`). Their text is what Go's encoder writes, because clients compare it.
+//! The annotations in which `autoscaling/v1` carries the fields that only v2 has. Their text is what Go's encoder
+//! writes, because clients compare it.
+//!
+//! Mirrors Kubernetes' `pkg/apis/autoscaling/annotations.go`.
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{at_mut, ensure, remove};

@@ -1,4 +1,9 @@
 //! `autoscaling/v2 HorizontalPodAutoscaler`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/autoscaling/horizontalpodautoscaler/strategy.go`
+//! - defaults: `pkg/apis/autoscaling/v2/defaults.go`
+//! - validation: `pkg/apis/autoscaling/validation/validation.go`
 
 mod annotations;
 mod printer;

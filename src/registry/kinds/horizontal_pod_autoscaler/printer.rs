@@ -1,4 +1,6 @@
 //! The Targets column of `kubectl get hpa`.
+//!
+//! Mirrors Kubernetes' `pkg/printers/internalversion/printers.go`.
 
 use crate::kinds::columns::NONE;
 use raftsman_apimachinery::value::At;

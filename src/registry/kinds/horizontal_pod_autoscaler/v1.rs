@@ -1,5 +1,9 @@
 //! `autoscaling/v1 HorizontalPodAutoscaler`, stored as `autoscaling/v2`. v1 has fields only for CPU utilization; the
 //! other v2 fields round-trip through annotations.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/apis/autoscaling/v1/conversion.go`
+//! - `pkg/apis/autoscaling/v1/defaults.go`
 
 use super::HorizontalPodAutoscaler as Stored;
 use super::annotations::{self, BEHAVIOR, CONDITIONS, CURRENT_METRICS, METRICS};

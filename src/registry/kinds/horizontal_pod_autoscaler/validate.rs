@@ -1,4 +1,6 @@
 //! HorizontalPodAutoscaler validation.
+//!
+//! Mirrors Kubernetes' `pkg/apis/autoscaling/validation/validation.go`.
 
 use crate::kinds::pod;
 use crate::kinds::template::nonnegative;

@@ -1,4 +1,6 @@
 //! The notation for sets of completion indexes, parsed as strictly as upstream's `validateIndexesFormat`.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum IndexError {

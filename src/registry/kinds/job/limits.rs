@@ -1,4 +1,6 @@
-//! Limits on a Job spec that earlier releases did not enforce (upstream `pkg/apis/batch/validation/validation.go`).
+//! Limits on a Job spec that earlier releases did not enforce.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::indexes::parse_ranges;
 use super::validate::is_indexed;

@@ -1,4 +1,9 @@
 //! `batch/v1 Job`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/batch/job/strategy.go`
+//! - defaults: `pkg/apis/batch/v1/defaults.go`
+//! - validation: `pkg/apis/batch/validation/validation.go`
 
 mod indexes;
 mod limits;

@@ -1,4 +1,6 @@
 //! Validation of a Job's pod failure, success and pod replacement policies.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::validate::is_indexed;
 use k8s_openapi::api::batch::v1::{

@@ -1,5 +1,7 @@
 //! Validation of Job status updates. Whichever controller writes the status (see `spec.managedBy`), clients rely on a
 //! finished Job staying finished and on counters never decreasing. Only fields that the update changes are checked.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::indexes::{first_shared_index, parse_ranges};
 use super::validate::is_indexed;

@@ -1,4 +1,6 @@
 //! Validation of Job spec updates.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::status::has_condition;
 use super::validate::is_indexed;

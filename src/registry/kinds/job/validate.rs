@@ -1,4 +1,6 @@
 //! Job validation.
+//!
+//! Mirrors Kubernetes' `pkg/apis/batch/validation/validation.go`.
 
 use super::{NAME_LABELS, UID_LABELS, limits, policies};
 use crate::kinds::pod::new_rules;

@@ -1,4 +1,6 @@
 //! Validation of node and pod affinity.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::label_keys;
 use super::new_rules::mark_all;

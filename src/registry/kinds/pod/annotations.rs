@@ -1,4 +1,6 @@
 //! Validation of the annotations that Kubernetes defines for pods (upstream `ValidatePodSpecificAnnotations`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::{self, PodContainer};
 use super::new_rules::{mark, mark_all};

@@ -1,5 +1,7 @@
 //! AppArmor profile annotations. They are immutable, because nodes read them at every container start
 //! while Pod Security checks them only on create.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::annotations::{Annotations, differing_field};
 use super::container::{self, PodContainer};

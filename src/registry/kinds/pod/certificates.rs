@@ -1,4 +1,6 @@
 //! Validation of `clusterTrustBundle` and `podCertificate` projections.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::volume::validate_file_path;
 use crate::kinds::pod_certificate_request::{allowed_lifetimes, validate_user_annotations};

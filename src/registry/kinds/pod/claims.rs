@@ -1,4 +1,6 @@
 //! Validation of a pod's `resourceClaims` and of the references to them.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::annotations::MIRROR;
 use super::container::PodContainer;

@@ -1,4 +1,6 @@
 //! Container validation.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::mark;
 use super::volume::Volumes;

@@ -1,7 +1,9 @@
-//! Defaults of pods and pod templates (upstream `pkg/apis/core/v1/defaults.go`).
+//! Defaults of pods and pod templates.
 //!
 //! They include the zero values that Go writes for omitted fields, because the write path must keep both out of stored
 //! templates in the same way.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/v1/defaults.go`.
 
 use super::image::{default_pull_policy, earlier_pull_policy};
 use super::resources::{is_cpu_or_memory, is_huge_pages};

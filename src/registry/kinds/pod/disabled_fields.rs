@@ -1,5 +1,6 @@
-//! Fields behind feature gates that are off in Kubernetes 1.36 (upstream `pkg/api/pod/util.go`). They are dropped, unless the
-//! stored object has them.
+//! Fields behind feature gates that are off in Kubernetes 1.36. They are dropped, unless the stored object has them.
+//!
+//! Mirrors Kubernetes' `pkg/api/pod/util.go`.
 
 use raftsman_apimachinery::value::{At, list_mut, remove};
 use serde_json::{Map, Value};

@@ -1,4 +1,6 @@
 //! Validation of references to a pod's own fields and resources, in environment variables and in files.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::{mark, mark_all};
 use crate::kinds::check::text;

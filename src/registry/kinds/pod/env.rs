@@ -1,4 +1,6 @@
 //! Validation of environment variables.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PodContainer;
 use super::downward_api::{validate_env_field, validate_env_resource};

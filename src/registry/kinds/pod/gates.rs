@@ -1,4 +1,6 @@
 //! Pods with scheduling gates. Until the last gate is removed, a queue manager may restrict the nodes of such a pod.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use k8s_openapi::api::core::v1::{NodeAffinity, NodeSelectorRequirement, NodeSelectorTerm, PodSpec};
 use raftsman_apimachinery::status::Cause;

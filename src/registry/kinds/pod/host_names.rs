@@ -1,4 +1,6 @@
 //! Validation of a pod's host name, host aliases and resolver configuration.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::{mark_all, mark_if_empty};
 use crate::kinds::check::{one_of, text};

@@ -1,4 +1,6 @@
-//! The default pull policy of an image, which upstream derives from a parsed reference (`pkg/util/parsers`).
+//! The default pull policy of an image, which upstream derives from a parsed reference.
+//!
+//! Mirrors Kubernetes' `pkg/util/parsers/parsers.go`.
 
 use regex::Regex;
 use std::sync::LazyLock;

@@ -1,5 +1,9 @@
 //! `matchLabelKeys` and `mismatchLabelKeys`, which add a pod's own labels to the selector of an affinity term or a topology
 //! spread constraint.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/registry/core/pod/strategy.go`
+//! - `pkg/apis/core/validation/validation.go`
 
 use super::new_rules::{mark, mark_all};
 use k8s_openapi::api::core::v1::{PodAffinityTerm, TopologySpreadConstraint};

@@ -1,4 +1,6 @@
 //! Validation of a container's volume mounts and volume devices.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::optional_enum;
 use super::volume::{Volumes, validate_local_path};

@@ -1,5 +1,7 @@
 //! Validation of `spec.os`, and of the fields that only one operating system has. All nodes run Linux, and ignore
 //! `windowsOptions`.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PodContainer;
 use super::new_rules::mark_all;

@@ -1,4 +1,6 @@
 //! Warnings for overlapping file paths within a volume, in upstream's wording.
+//!
+//! Mirrors Kubernetes' `pkg/api/pod/warnings.go`.
 
 use raftsman_apimachinery::value::At;
 use serde_json::Value;

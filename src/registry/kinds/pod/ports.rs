@@ -1,4 +1,6 @@
 //! Warnings for conflicting container ports, in upstream's wording.
+//!
+//! Mirrors Kubernetes' `pkg/api/pod/warnings.go`.
 
 use raftsman_apimachinery::value::At;
 use serde_json::Value;

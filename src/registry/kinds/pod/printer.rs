@@ -1,4 +1,6 @@
 //! The columns of `kubectl get pods` (upstream `printPod`).
+//!
+//! Mirrors Kubernetes' `pkg/printers/internalversion/printers.go`.
 
 use crate::kind::Column;
 use crate::kinds::columns::{AGE, NAME, age, name, or_none, text, wide};

@@ -1,4 +1,6 @@
 //! Validation of probes and lifecycle hooks.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::template::nonnegative;
 use k8s_openapi::api::core::v1::{Container, Probe};

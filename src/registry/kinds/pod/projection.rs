@@ -1,4 +1,6 @@
 //! Validation of downward API and projected volumes.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::certificates::{validate_pod_certificate, validate_trust_bundle};
 use super::downward_api::{validate_file_field, validate_file_resource};

@@ -1,4 +1,6 @@
 //! In-place pod resize: the `resize` subresource (upstream `ValidatePodResize`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::os;
 use super::update::WHOLE_POD;

@@ -1,4 +1,6 @@
 //! Validation of resource requests and limits.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::{in_place_of, mark};
 use super::os;

@@ -1,4 +1,6 @@
 //! A container's `restartPolicy` and `restartPolicyRules`.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::optional_enum;
 use crate::kinds::check::text;

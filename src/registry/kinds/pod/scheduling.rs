@@ -1,4 +1,6 @@
 //! Validation of a pod's node selector, tolerations, topology spread constraints and scheduling gates.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::label_keys;
 use super::new_rules::optional_enum;

@@ -1,4 +1,6 @@
 //! Validation of pod and container security contexts.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::app_armor::MAX_PROFILE_NAME_BYTES;
 use super::new_rules::{mark, mark_all, optional_enum};

@@ -1,4 +1,6 @@
 //! Validation of the spec of a pod or pod template (upstream `ValidatePodSpec`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::{mark_if_empty, optional_enum};
 use super::{

@@ -1,4 +1,6 @@
 //! Validation of pod updates (upstream `ValidatePodUpdate`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::{annotations, gates, resize, status};
 use crate::kind::Subresource;

@@ -1,4 +1,6 @@
 //! Warnings for pod fields that are valid but deprecated or probably mistaken, in upstream's wording.
+//!
+//! Mirrors Kubernetes' `pkg/api/pod/warnings.go`.
 
 use super::app_armor::profile_field;
 use super::overlaps::overlap_warnings;

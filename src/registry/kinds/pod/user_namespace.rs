@@ -1,4 +1,6 @@
 //! Fields that are forbidden in a pod with its own user namespace (`hostUsers: false`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PodContainer;
 use crate::kinds::check::forbid_set;

@@ -1,4 +1,6 @@
 //! Validation of pods and pod templates: their spec, together with their annotations.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::new_rules::{mark, mark_all};
 use super::{annotations, container, spec};

@@ -1,4 +1,6 @@
 //! Validation of a pod's volumes.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::container::PULL_POLICIES;
 use super::new_rules::{mark, mark_all, unmark};

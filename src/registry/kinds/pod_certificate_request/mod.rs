@@ -1,4 +1,8 @@
 //! `certificates.k8s.io/v1beta1 PodCertificateRequest`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/certificates/podcertificaterequest/strategy.go`
+//! - validation: `pkg/apis/certificates/validation/validation.go`
 
 mod status;
 mod stub;

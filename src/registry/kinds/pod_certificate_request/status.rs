@@ -1,5 +1,7 @@
 //! Validation of a PodCertificateRequest's status: the signer may set it only once, and an issued certificate must
 //! match the request.
+//!
+//! Mirrors Kubernetes' `pkg/apis/certificates/validation/validation.go`.
 
 use super::{DAY, HOUR, stub};
 use crate::kinds::check;

@@ -1,4 +1,6 @@
 //! Validation of `stubPKCS10Request`, which carries the public key and proves possession of the private key.
+//!
+//! Mirrors Kubernetes' `pkg/apis/certificates/validation/validation.go`.
 
 use crate::kinds::signing_request::has_valid_signature;
 use raftsman_apimachinery::status::Cause;

@@ -1,4 +1,10 @@
 //! `RoleBinding` and `ClusterRoleBinding`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/rbac/rolebinding/strategy.go`
+//! - strategy: `pkg/registry/rbac/clusterrolebinding/strategy.go`
+//! - defaults: `pkg/apis/rbac/v1/defaults.go`
+//! - validation: `pkg/apis/rbac/validation/validation.go`
 
 use super::{GROUP, Scope, info};
 use crate::kind::{Column, Kind, KindInfo, Subresource};

@@ -1,4 +1,9 @@
 //! `Role` and `ClusterRole`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/rbac/role/strategy.go`
+//! - strategy: `pkg/registry/rbac/clusterrole/strategy.go`
+//! - validation: `pkg/apis/rbac/validation/validation.go`
 
 use super::{Scope, info};
 use crate::kind::{Column, Kind, KindInfo};

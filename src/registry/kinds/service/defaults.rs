@@ -1,4 +1,8 @@
 //! Service defaulting, and the carry-over of allocated IPs and ports across updates.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `pkg/apis/core/v1/defaults.go`
+//! - `pkg/registry/core/service/storage/storage.go`
 
 use raftsman_apimachinery::value::{At, copy, list_mut, remove, set, set_default};
 use serde_json::{Value, json};

@@ -1,4 +1,9 @@
 //! `v1 Service`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/core/service/strategy.go`
+//! - defaults: `pkg/apis/core/v1/defaults.go`
+//! - validation: `pkg/apis/core/validation/validation.go`
 
 mod defaults;
 mod validate;

@@ -1,4 +1,6 @@
 //! Validation of Services and Service updates.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::check::text;
 use crate::kinds::ip_format;

@@ -1,4 +1,6 @@
 //! Warnings for Service fields that are valid but deprecated or without effect.
+//!
+//! Mirrors Kubernetes' `pkg/api/service/warnings.go`.
 
 use super::validate::{TOPOLOGY_HINTS_ANNOTATION, TOPOLOGY_MODE_ANNOTATION};
 use crate::kinds::ip_warnings;

@@ -1,5 +1,7 @@
 //! CertificateSigningRequest conditions: `Approved` and `Denied`, which are set through `/approval` and are final, and
 //! those of the signer.
+//!
+//! Mirrors Kubernetes' `pkg/apis/certificates/validation/validation.go`.
 
 use crate::kind::Subresource;
 use k8s_openapi::api::certificates::v1::{

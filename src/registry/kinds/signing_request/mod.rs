@@ -1,4 +1,8 @@
 //! `certificates.k8s.io/v1 CertificateSigningRequest`.
+//!
+//! Mirrors these files of Kubernetes:
+//! - strategy: `pkg/registry/certificates/certificates/strategy.go`
+//! - validation: `pkg/apis/certificates/validation/validation.go`
 
 mod conditions;
 mod pem;

@@ -1,4 +1,6 @@
 //! Validation of PEM-encoded certificate requests and certificates.
+//!
+//! Mirrors Kubernetes' `pkg/apis/certificates/validation/validation.go`.
 
 use p521::ecdsa::signature::Verifier as _;
 use p521::ecdsa::{Signature, VerifyingKey};

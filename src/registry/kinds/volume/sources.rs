@@ -1,5 +1,6 @@
-//! Defaulting and validation of volume sources, for pod volumes and PersistentVolumes. Mirrors
-//! `pkg/apis/core/validation/validation.go`.
+//! Defaulting and validation of volume sources, for pod volumes and PersistentVolumes.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::csi::validate_driver_name;
 use raftsman_apimachinery::cause::invalid_each;

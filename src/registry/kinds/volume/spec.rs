@@ -1,4 +1,6 @@
 //! Validation of a PersistentVolume spec, standalone or inline.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::sources::first_persistent_source;
 use super::{SourceOwner, check_access_modes, validate_positive, validate_source, validate_volume_mode};

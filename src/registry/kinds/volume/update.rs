@@ -1,4 +1,6 @@
-//! The fields of a PersistentVolume that an update may not change. Mirrors `ValidatePersistentVolumeUpdate`.
+//! The fields of a PersistentVolume that an update may not change (upstream `ValidatePersistentVolumeUpdate`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, VolumeNodeAffinity};
 use raftsman_apimachinery::cause::immutable;

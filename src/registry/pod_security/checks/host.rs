@@ -1,4 +1,10 @@
 //! Pod Security checks for host access: namespaces, ports, probe hosts and Windows HostProcess.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_hostNamespaces.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_hostPorts.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_hostProbesAndhostLifecycle.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_windowsHostProcess.go`
 
 use super::{Violation, container_names, containers, format_containers, plural, quoted, setters};
 use raftsman_apimachinery::value::At;

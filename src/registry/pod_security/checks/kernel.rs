@@ -1,4 +1,13 @@
 //! Pod Security checks for kernel hardening: AppArmor, SELinux, seccomp, procMount and sysctls.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_appArmorProfile.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_seLinuxOptions.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_seccompProfile_baseline.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_seccompProfile_restricted.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_procMount_baseline.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_procMount_restricted.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_sysctls.go`
 
 use super::{Violation, container_names, containers, format_containers, plural, quoted, setters};
 use raftsman_apimachinery::meta;

@@ -1,4 +1,8 @@
 //! The checks of each Pod Security level. A "pod" here is any value with metadata and a pod spec, including templates.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/pod-security-admission/policy/registry.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/checks.go`
 
 mod host;
 mod kernel;

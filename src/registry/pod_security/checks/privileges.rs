@@ -1,4 +1,12 @@
 //! Pod Security checks for process privileges: capabilities, privileged mode, escalation and user.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_capabilities_baseline.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_capabilities_restricted.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_privileged.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_allowPrivilegeEscalation.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_runAsNonRoot.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_runAsUser.go`
 
 use super::{Violation, container_names, containers, format_containers, quoted, setters};
 use raftsman_apimachinery::value::At;

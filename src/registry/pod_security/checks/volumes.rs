@@ -1,4 +1,8 @@
 //! Pod Security checks for volume types.
+//!
+//! Mirrors these files of Kubernetes:
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_hostPathVolumes.go`
+//! - `staging/src/k8s.io/pod-security-admission/policy/check_restrictedVolumes.go`
 
 use super::{Violation, plural, quoted};
 use raftsman_apimachinery::value::At;

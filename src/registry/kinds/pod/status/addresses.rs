@@ -1,4 +1,6 @@
 //! The addresses of a pod and of its host.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::check::text;
 use crate::kinds::ip_warnings;

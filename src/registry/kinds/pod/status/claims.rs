@@ -1,4 +1,6 @@
 //! The ResourceClaims that were generated for a pod.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use crate::kinds::check::subdomain;
 use k8s_openapi::api::core::v1::{Container, PodExtendedResourceClaimStatus, PodSpec, PodStatus};

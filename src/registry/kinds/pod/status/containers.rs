@@ -1,4 +1,6 @@
 //! The statuses of a pod's containers.
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 use super::CONTAINER_LISTS;
 use crate::kinds::check::text;

@@ -1,4 +1,6 @@
 //! Updates of a pod's status (upstream `ValidatePodStatusUpdate`).
+//!
+//! Mirrors Kubernetes' `pkg/apis/core/validation/validation.go`.
 
 mod addresses;
 mod claims;
