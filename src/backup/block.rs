@@ -1,8 +1,8 @@
 //! Blocks: framing, checksum, compression and encryption.
 
-use crate::BackupError;
 use crate::encryption::Cipher;
 use crate::header::read_exact_or;
+use crate::{BackupError, Damage, Unwritable};
 use std::io::{Read, Write};
 
 /// An objects block is flushed when it reaches this size.
@@ -39,7 +39,7 @@ pub(crate) fn write(
     content: &[u8],
 ) -> Result<(), BackupError> {
     if content.len() > MAX_BLOCK_BYTES / 2 {
-        return Err(BackupError::Unwritable(format!("a block of {} bytes", content.len())));
+        return Err(BackupError::Unwritable(Unwritable::LargeBlock { bytes: content.len() }));
     }
 
     let mut compressed = lz4_flex::compress_prepend_size(content);
@@ -64,14 +64,14 @@ impl RawBlock {
     /// Reads the next block and verifies its checksum.
     pub(crate) fn read(input: &mut impl Read, number: u64) -> Result<Self, BackupError> {
         let truncated = || BackupError::Truncated { block: number };
-        let corrupt = |reason: &str| BackupError::Corrupt { block: number, what: reason.into() };
+        let corrupt = |damage| BackupError::corrupt(number, damage);
 
         let mut head = [0; 5];
         read_exact_or(input, &mut head, truncated())?;
         let length = u32::from_le_bytes([head[1], head[2], head[3], head[4]]) as usize;
-        let kind = BlockKind::from_byte(head[0]).ok_or_else(|| corrupt("unknown block kind"))?;
+        let kind = BlockKind::from_byte(head[0]).ok_or_else(|| corrupt(Damage::UnknownBlockKind))?;
         if length > MAX_BLOCK_BYTES {
-            return Err(corrupt("block is too large"));
+            return Err(corrupt(Damage::BlockTooLarge));
         }
 
         // Grow as data arrives, so that a corrupt length allocates nothing.
@@ -87,7 +87,7 @@ impl RawBlock {
         crc.update(&head);
         crc.update(&content);
         if crc.finalize().to_le_bytes() != stored {
-            return Err(corrupt("block checksum mismatch"));
+            return Err(corrupt(Damage::BlockChecksum));
         }
 
         Ok(Self { kind, content })
@@ -100,17 +100,16 @@ impl RawBlock {
             None => self.content,
         };
 
-        let corrupt = |reason: String| BackupError::Corrupt { block: number, what: reason };
-        let (size, rest) = lz4_flex::block::uncompressed_size(&compressed)
-            .map_err(|error| corrupt(format!("failed to decompress: {error}")))?;
+        let corrupt = |damage| BackupError::corrupt(number, damage);
+        let (size, rest) =
+            lz4_flex::block::uncompressed_size(&compressed).map_err(|error| corrupt(Damage::Compression(error)))?;
         if size > MAX_BLOCK_BYTES {
-            return Err(corrupt("block is too large".into()));
+            return Err(corrupt(Damage::BlockTooLarge));
         }
 
-        let content =
-            lz4_flex::decompress(rest, size).map_err(|error| corrupt(format!("failed to decompress: {error}")))?;
+        let content = lz4_flex::decompress(rest, size).map_err(|error| corrupt(Damage::Compression(error)))?;
         if content.len() != size {
-            return Err(corrupt("decompressed length mismatch".into()));
+            return Err(corrupt(Damage::DecompressedLength));
         }
 
         Ok((self.kind, content))

@@ -1,6 +1,6 @@
 //! Block encryption and key derivation. The crate documentation describes what is authenticated.
 
-use crate::{BackupError, Passphrase};
+use crate::{BackupError, Damage, Passphrase, PassphraseError, Unwritable};
 use argon2::{Algorithm, Argon2, Params, Version};
 use ring::aead::{Aad, CHACHA20_POLY1305, LessSafeKey, Nonce, UnboundKey};
 use ring::rand::{SecureRandom, SystemRandom};
@@ -42,13 +42,13 @@ impl FileKey {
     /// Derives a key with a fresh salt for a new file.
     pub(crate) fn generate(passphrase: &Passphrase) -> Result<(Self, KdfParams), BackupError> {
         let mut salt = [0; 16];
-        SystemRandom::new()
-            .fill(&mut salt)
-            .map_err(|_| BackupError::Passphrase("failed to generate a random salt".into()))?;
+        SystemRandom::new().fill(&mut salt).map_err(|_| PassphraseError::RandomSalt)?;
+
         let (memory_kib, passes) = if passphrase.is_generated { (Params::MIN_M_COST, 1) } else { (MEMORY_KIB, PASSES) };
         let mut kdf = KdfParams { salt, memory_kib, passes, lanes: LANES, verifier: Default::default() };
         let (key, verifier) = kdf.derive(passphrase)?;
         kdf.verifier = verifier;
+
         Ok((key, kdf))
     }
 
@@ -64,22 +64,20 @@ impl FileKey {
 }
 
 impl KdfParams {
-    fn derive(&self, passphrase: &Passphrase) -> Result<(FileKey, [u8; 16]), BackupError> {
-        let kdf_error =
-            |reason: &dyn std::fmt::Display| BackupError::Passphrase(format!("key derivation failed: {reason}"));
+    fn derive(&self, passphrase: &Passphrase) -> Result<(FileKey, [u8; 16]), PassphraseError> {
         if self.memory_kib > MAX_MEMORY_KIB || self.passes > MAX_PASSES || self.lanes > MAX_LANES {
-            return Err(kdf_error(&"the file's memory or time parameters exceed the limits"));
+            return Err(PassphraseError::ExcessiveParameters);
         }
 
         let params =
-            Params::new(self.memory_kib, self.passes, self.lanes, Some(64)).map_err(|error| kdf_error(&error))?;
+            Params::new(self.memory_kib, self.passes, self.lanes, Some(64)).map_err(PassphraseError::Argon2)?;
         let mut out = [0; 64];
         Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
             .hash_password_into(passphrase.bytes(), &self.salt, &mut out)
-            .map_err(|error| kdf_error(&error))?;
+            .map_err(PassphraseError::Argon2)?;
 
         let (key, rest) = out.split_at(32);
-        let key = UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| kdf_error(&"invalid key length"))?;
+        let key = UnboundKey::new(&CHACHA20_POLY1305, key).map_err(|_| PassphraseError::KeyLength)?;
         let mut verifier = [0; 16];
         verifier.copy_from_slice(&Sha256::digest(rest)[..16]);
 
@@ -99,15 +97,13 @@ impl Cipher {
     pub(crate) fn encrypt(&self, number: u64, kind: u8, content: &mut Vec<u8>) -> Result<(), BackupError> {
         self.key
             .seal_in_place_append_tag(nonce(number), Aad::from(self.aad(kind)), content)
-            .map_err(|_| BackupError::Unwritable(format!("block {number}")))
+            .map_err(|_| BackupError::Unwritable(Unwritable::EncryptedBlock { number }))
     }
 
     pub(crate) fn decrypt(&self, number: u64, kind: u8, mut content: Vec<u8>) -> Result<Vec<u8>, BackupError> {
         let plaintext = self.key.open_in_place(nonce(number), Aad::from(self.aad(kind)), &mut content);
-        let length = plaintext.map(|plaintext| plaintext.len()).map_err(|_| BackupError::Corrupt {
-            block: number,
-            what: "authentication failed: the block was modified, moved or encrypted with another key".into(),
-        })?;
+        let length = plaintext.map_err(|_| BackupError::corrupt(number, Damage::Authentication))?.len();
+
         content.truncate(length);
         Ok(content)
     }

@@ -1,5 +1,7 @@
 //! Backup errors.
 
+use lz4_flex::block::DecompressError;
+use raftsman_state::Key;
 use std::io;
 
 /// An error while reading or writing a backup.
@@ -32,23 +34,97 @@ pub enum BackupError {
         block: u64,
     },
     /// The content fails an integrity check.
-    #[error("the backup is damaged at block {block}: {what}")]
+    #[error("the backup is damaged at block {block}: {damage}")]
     Corrupt {
         /// 0-based; block 0 is the manifest.
         block: u64,
-        what: String,
+        #[source]
+        damage: Damage,
     },
     /// The backup is encrypted and no passphrase was given.
     #[error("the backup is encrypted: give its passphrase")]
     NeedsPassphrase,
     #[error("wrong passphrase for this backup")]
     WrongPassphrase,
-    /// The passphrase cannot be used.
     #[error("passphrase: {0}")]
-    Passphrase(String),
-    /// A value cannot be represented in this format.
+    Passphrase(#[from] PassphraseError),
     #[error("{0} cannot be written into a backup")]
-    Unwritable(String),
+    Unwritable(Unwritable),
+}
+
+/// The integrity check that a backup fails.
+#[derive(Debug, thiserror::Error)]
+pub enum Damage {
+    #[error("the header is too long")]
+    HeaderTooLong,
+    #[error("the header has a wrong checksum")]
+    HeaderChecksum,
+    #[error("the header cannot be decoded")]
+    HeaderEncoding,
+
+    #[error("unknown block kind")]
+    UnknownBlockKind,
+    #[error("block is too large")]
+    BlockTooLarge,
+    #[error("block checksum mismatch")]
+    BlockChecksum,
+    #[error("authentication failed: the block was modified, moved or encrypted with another key")]
+    Authentication,
+    #[error("failed to decompress: {0}")]
+    Compression(#[source] DecompressError),
+    #[error("decompressed length mismatch")]
+    DecompressedLength,
+    #[error("failed to decode the block: {0}")]
+    BlockEncoding(#[source] postcard::Error),
+    #[error("trailing bytes in the block")]
+    BytesAfterValue,
+
+    #[error("the first block is not the manifest")]
+    MissingManifest,
+    #[error("duplicate manifest")]
+    DuplicateManifest,
+    #[error("failed to decode an object: {0}")]
+    ObjectEncoding(#[source] postcard::Error),
+    #[error("{0}: resourceVersion offset is out of bounds")]
+    ResourceVersionOffset(Key),
+
+    #[error("file checksum mismatch")]
+    FileChecksum,
+    #[error("trailing data after the end block")]
+    DataAfterEnd,
+    #[error("the object counts do not match the contents")]
+    ObjectCounts,
+    #[error("the content read back differs from what was written")]
+    ReadBack,
+}
+
+/// No key can be made from a passphrase.
+#[derive(Debug, thiserror::Error)]
+pub enum PassphraseError {
+    #[error("must not be empty")]
+    Empty,
+    #[error("failed to generate a key")]
+    RandomKey,
+    #[error("failed to generate a random salt")]
+    RandomSalt,
+    #[error("key derivation failed: the file's memory or time parameters exceed the limits")]
+    ExcessiveParameters,
+    #[error("key derivation failed: {0}")]
+    Argon2(argon2::Error),
+    #[error("key derivation failed: invalid key length")]
+    KeyLength,
+}
+
+/// A value that the format cannot represent.
+#[derive(Debug, thiserror::Error)]
+pub enum Unwritable {
+    #[error("{name}: {source}")]
+    Value { name: String, source: postcard::Error },
+    #[error("a block of {bytes} bytes")]
+    LargeBlock { bytes: usize },
+    /// The cipher rejects the block.
+    #[error("block {number}")]
+    EncryptedBlock { number: u64 },
 }
 
 impl BackupError {
@@ -59,5 +135,13 @@ impl BackupError {
 
     pub(crate) fn io(what: &'static str) -> impl FnOnce(io::Error) -> Self {
         move |source| Self::Io { what, source }
+    }
+
+    pub(crate) fn corrupt(block: u64, damage: Damage) -> Self {
+        Self::Corrupt { block, damage }
+    }
+
+    pub(crate) fn unencodable(name: impl ToString, source: postcard::Error) -> Self {
+        Self::Unwritable(Unwritable::Value { name: name.to_string(), source })
     }
 }

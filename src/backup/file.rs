@@ -1,6 +1,6 @@
 //! Writes backup files atomically and verifies them.
 
-use crate::{BackupError, Manifest, Passphrase, Reader, Totals};
+use crate::{BackupError, Damage, Manifest, Passphrase, Reader, Totals};
 use raftsman_util::atomic_file::{AtomicFile, Durability, PRIVATE_MODE};
 use std::fs::File;
 use std::io::{BufReader, BufWriter};
@@ -42,10 +42,7 @@ pub fn write_file(
     let mut reader = Reader::open(BufReader::with_capacity(1 << 20, file), passphrase)?;
     let read_back = reader.drain()?;
     if read_back != totals {
-        return Err(BackupError::Corrupt {
-            block: 0,
-            what: "the content read back differs from what was written".into(),
-        });
+        return Err(BackupError::corrupt(0, Damage::ReadBack));
     }
 
     pending.commit(Durability::Durable).map_err(BackupError::io("move the backup file into place"))?;

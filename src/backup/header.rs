@@ -1,7 +1,7 @@
 //! The file header: magic, format version and encryption parameters.
 
-use crate::BackupError;
 use crate::encryption::KdfParams;
+use crate::{BackupError, Damage};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::io::{Read, Write};
@@ -22,7 +22,8 @@ pub(crate) struct Header {
 
 impl Header {
     fn encode(&self) -> Result<Vec<u8>, BackupError> {
-        let content = postcard::to_stdvec(self).map_err(|error| BackupError::Unwritable(format!("header: {error}")))?;
+        let content = postcard::to_stdvec(self).map_err(|error| BackupError::unencodable("header", error))?;
+
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&VERSION.to_le_bytes());
         out.extend_from_slice(&(content.len() as u16).to_le_bytes());
@@ -53,9 +54,9 @@ impl Header {
             return Err(BackupError::Version { found: version, supported: VERSION });
         }
 
-        let corrupt = |what: &str| BackupError::Corrupt { block: 0, what: format!("the header {what}") };
+        let corrupt = |damage| BackupError::corrupt(0, damage);
         if length > MAX_HEADER_BYTES {
-            return Err(corrupt("is too long"));
+            return Err(corrupt(Damage::HeaderTooLong));
         }
 
         let start = bytes.len();
@@ -63,10 +64,10 @@ impl Header {
         read_exact_or(input, &mut bytes[start..], BackupError::Truncated { block: 0 })?;
         let (head, sum) = bytes.split_at(bytes.len() - 4);
         if crc32fast::hash(head).to_le_bytes() != *sum {
-            return Err(corrupt("has a wrong checksum"));
+            return Err(corrupt(Damage::HeaderChecksum));
         }
 
-        let header = postcard::from_bytes(&head[start..]).map_err(|_| corrupt("cannot be decoded"))?;
+        let header = postcard::from_bytes(&head[start..]).map_err(|_| corrupt(Damage::HeaderEncoding))?;
         Ok((header, Sha256::digest(&bytes).into()))
     }
 }

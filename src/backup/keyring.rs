@@ -3,7 +3,7 @@
 //! Each key is derived from the master's key for encryption at rest, so a backup is as protected as the store. Earlier
 //! keys are retained, so that rotating that key leaves earlier backups readable.
 
-use crate::{BackupError, Passphrase};
+use crate::{BackupError, Passphrase, PassphraseError};
 use ring::rand::{SecureRandom, SystemRandom};
 use sha2::{Digest, Sha256};
 
@@ -52,10 +52,9 @@ impl Keyring {
         if let Some(key) = self.0.first() {
             return Ok(Passphrase::generated(key));
         }
+
         let mut secret = [0; 32];
-        SystemRandom::new()
-            .fill(&mut secret)
-            .map_err(|_| BackupError::Passphrase("failed to generate a key".into()))?;
+        SystemRandom::new().fill(&mut secret).map_err(|_| PassphraseError::RandomKey)?;
         self.0.push(derive(&secret));
         self.current()
     }

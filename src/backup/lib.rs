@@ -34,7 +34,7 @@ mod record;
 mod verify;
 mod writer;
 
-pub use error::BackupError;
+pub use error::{BackupError, Damage, PassphraseError, Unwritable};
 pub use file::{WrittenBackup, write_file};
 pub use header::is_backup;
 pub use keyring::Keyring;

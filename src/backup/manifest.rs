@@ -49,8 +49,4 @@ impl Manifest {
         let non_empty = view.tables().filter(|(_, table)| !table.is_empty());
         self.counts = non_empty.map(|(resource, table)| (resource.as_str().to_owned(), table.len() as u64)).collect();
     }
-
-    pub fn object_count(&self) -> u64 {
-        self.counts.values().sum()
-    }
 }

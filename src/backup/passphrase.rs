@@ -1,6 +1,6 @@
 //! The passphrase that encrypts a backup.
 
-use crate::BackupError;
+use crate::{BackupError, PassphraseError};
 
 /// A passphrase; never printed.
 #[derive(Clone, PartialEq, Eq)]
@@ -22,7 +22,7 @@ impl Passphrase {
             bytes.pop();
         }
         if bytes.is_empty() {
-            return Err(BackupError::Passphrase("must not be empty".into()));
+            return Err(PassphraseError::Empty.into());
         }
         Ok(Self { bytes, is_generated: false })
     }

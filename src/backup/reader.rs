@@ -4,7 +4,7 @@ use crate::block::{BlockKind, RawBlock};
 use crate::encryption::{Cipher, FileKey};
 use crate::hashing::{DIGEST_LEN, Hashing};
 use crate::header::{Header, read_exact_or};
-use crate::{BackupError, KeyFile, Manifest, Passphrase, Record, Totals};
+use crate::{BackupError, Damage, KeyFile, Manifest, Passphrase, Record, Totals};
 use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::io::Read;
@@ -20,7 +20,7 @@ pub enum Item {
 /// Streams a backup. Its items can be trusted only after the end has been reached without an error.
 pub struct Reader<R> {
     input: Hashing<R>,
-    seal: Option<Cipher>,
+    cipher: Option<Cipher>,
     manifest: Manifest,
     block_number: u64,
     content: Vec<u8>,
@@ -47,12 +47,12 @@ impl<R: Read> Reader<R> {
 
         let (kind, content) = RawBlock::read(&mut input, 0)?.decode(cipher.as_ref(), 0)?;
         if kind != BlockKind::Manifest {
-            return Err(BackupError::Corrupt { block: 0, what: "the first block is not the manifest".into() });
+            return Err(BackupError::corrupt(0, Damage::MissingManifest));
         }
 
         Ok(Self {
             input,
-            seal: cipher,
+            cipher,
             manifest: decode(&content, 0)?,
             block_number: 1,
             content: Vec::new(),
@@ -68,7 +68,7 @@ impl<R: Read> Reader<R> {
     }
 
     pub fn is_encrypted(&self) -> bool {
-        self.seal.is_some()
+        self.cipher.is_some()
     }
 
     /// The totals read so far.
@@ -97,11 +97,11 @@ impl<R: Read> Reader<R> {
 
             let block_number = self.block_number;
             let (kind, content) =
-                RawBlock::read(&mut self.input, block_number)?.decode(self.seal.as_ref(), block_number)?;
+                RawBlock::read(&mut self.input, block_number)?.decode(self.cipher.as_ref(), block_number)?;
             self.block_number += 1;
 
             match kind {
-                BlockKind::Manifest => return Err(corrupt(block_number, "duplicate manifest")),
+                BlockKind::Manifest => return Err(BackupError::corrupt(block_number, Damage::DuplicateManifest)),
                 BlockKind::KeyFile => {
                     self.totals.keys += 1;
                     return Ok(Some(Item::Key(decode(&content, block_number)?)));
@@ -128,13 +128,10 @@ impl<R: Read> Reader<R> {
     fn next_record(&mut self) -> Result<Record, BackupError> {
         let rest = self.content.get(self.offset..).unwrap_or_default();
         let (record, left): (Record, &[u8]) = postcard::take_from_bytes(rest)
-            .map_err(|error| corrupt(self.block_number - 1, format!("failed to decode an object: {error}")))?;
+            .map_err(|error| BackupError::corrupt(self.block_number - 1, Damage::ObjectEncoding(error)))?;
         let length = rest.len() - left.len();
         if record.body.at.is_some_and(|offset| offset as usize > record.body.json.len()) {
-            return Err(corrupt(
-                self.block_number - 1,
-                format!("{}: resourceVersion offset is out of bounds", record.key),
-            ));
+            return Err(BackupError::corrupt(self.block_number - 1, Damage::ResourceVersionOffset(record.key)));
         }
 
         self.offset += length;
@@ -155,16 +152,16 @@ impl<R: Read> Reader<R> {
         let mut stored = [0; DIGEST_LEN];
         read_exact_or(&mut self.input, &mut stored, BackupError::Truncated { block: block_number + 1 })?;
         if computed != stored {
-            return Err(corrupt(block_number, "file checksum mismatch"));
+            return Err(BackupError::corrupt(block_number, Damage::FileChecksum));
         }
 
         let mut more = [0];
         if self.input.read(&mut more).map_err(BackupError::io("read the backup"))? != 0 {
-            return Err(corrupt(block_number, "trailing data after the end block"));
+            return Err(BackupError::corrupt(block_number, Damage::DataAfterEnd));
         }
 
         if *declared != self.totals || self.counts != self.manifest.counts {
-            return Err(corrupt(block_number, "the object counts do not match the contents"));
+            return Err(BackupError::corrupt(block_number, Damage::ObjectCounts));
         }
 
         Ok(())
@@ -174,11 +171,7 @@ impl<R: Read> Reader<R> {
 fn decode<T: DeserializeOwned>(content: &[u8], block_number: u64) -> Result<T, BackupError> {
     match postcard::take_from_bytes(content) {
         Ok((value, [])) => Ok(value),
-        Ok(_) => Err(corrupt(block_number, "trailing bytes in the block")),
-        Err(error) => Err(corrupt(block_number, format!("failed to decode the block: {error}"))),
+        Ok(_) => Err(BackupError::corrupt(block_number, Damage::BytesAfterValue)),
+        Err(error) => Err(BackupError::corrupt(block_number, Damage::BlockEncoding(error))),
     }
-}
-
-fn corrupt(block: u64, what: impl Into<String>) -> BackupError {
-    BackupError::Corrupt { block, what: what.into() }
 }

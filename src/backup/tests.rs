@@ -61,7 +61,7 @@ fn view_round_trips() {
     let (bytes, totals) = write_view(Vec::new(), manifest(), &view, &keys(), None).unwrap();
 
     let (manifest, items) = read(&bytes, None).unwrap();
-    assert_eq!((manifest.revision, manifest.object_count()), (6001, 5999));
+    assert_eq!((manifest.revision, manifest.counts.values().sum::<u64>()), (6001, 5999));
     assert_eq!(manifest.counts["secrets"], 2000);
     assert_eq!(manifest.keys, ["ca.key"]);
     assert_eq!((totals.objects, totals.keys), (5999, 1));
@@ -148,7 +148,7 @@ fn write_file_is_atomic() {
     // An aborted write keeps the old file and leaves no temporary file.
     let failed = write_file(&path, None, |mut out| {
         std::io::Write::write_all(&mut out, b"half").unwrap();
-        Err(BackupError::Unwritable("the rest".into()))
+        Err(BackupError::Unwritable(crate::Unwritable::EncryptedBlock { number: 1 }))
     });
     assert!(failed.is_err());
 

@@ -1,9 +1,9 @@
 //! Verifies the checksums of a backup without its passphrase.
 
-use crate::BackupError;
 use crate::block::{BlockKind, RawBlock};
 use crate::hashing::{DIGEST_LEN, Hashing};
 use crate::header::{Header, read_exact_or};
+use crate::{BackupError, Damage};
 use std::io::Read;
 
 /// The result of a checksum-only verification.
@@ -40,7 +40,7 @@ pub fn verify_checksums(input: impl Read) -> Result<FileSummary, BackupError> {
     let mut more = [0];
     let has_trailing_data = input.read(&mut more).map_err(BackupError::io("read the backup"))? != 0;
     if computed != stored || has_trailing_data {
-        return Err(BackupError::Corrupt { block: blocks - 1, what: "file checksum mismatch".into() });
+        return Err(BackupError::corrupt(blocks - 1, Damage::FileChecksum));
     }
 
     Ok(FileSummary { encrypted: header.encryption.is_some(), blocks, bytes: input.bytes })

@@ -22,7 +22,7 @@ pub struct Totals {
 /// Writes a backup, which is complete only after [`Writer::finish`].
 pub struct Writer<W> {
     out: Hashing<W>,
-    seal: Option<Cipher>,
+    cipher: Option<Cipher>,
     block_number: u64,
     pending: Vec<u8>,
     totals: Totals,
@@ -36,17 +36,19 @@ impl<W: Write> Writer<W> {
     /// Writing or key derivation fails.
     pub fn begin(out: W, manifest: &Manifest, passphrase: Option<&Passphrase>) -> Result<Self, BackupError> {
         let mut out = Hashing::new(out);
-        let key = passphrase.map(FileKey::generate).transpose()?;
-        let (key, encryption) = key.map_or((None, None), |(key, encryption)| (Some(key), Some(encryption)));
-        let header = Header { encryption }.write(&mut out)?;
-        let cipher = key.map(|key| key.bind(header));
-        let mut this = Self { out, seal: cipher, block_number: 0, pending: Vec::new(), totals: Totals::default() };
-        this.write_block(BlockKind::Manifest, &encode("the manifest", manifest)?)?;
-        Ok(this)
+        let (key, encryption) = passphrase.map(FileKey::generate).transpose()?.unzip();
+
+        let header_digest = Header { encryption }.write(&mut out)?;
+        let cipher = key.map(|key| key.bind(header_digest));
+
+        let mut writer = Self { out, cipher, block_number: 0, pending: Vec::new(), totals: Totals::default() };
+        writer.write_block(BlockKind::Manifest, &encode("the manifest", manifest)?)?;
+
+        Ok(writer)
     }
 
     fn write_block(&mut self, kind: BlockKind, content: &[u8]) -> Result<(), BackupError> {
-        block::write(&mut self.out, self.seal.as_ref(), self.block_number, kind, content)?;
+        block::write(&mut self.out, self.cipher.as_ref(), self.block_number, kind, content)?;
         self.block_number += 1;
         Ok(())
     }
@@ -67,7 +69,8 @@ impl<W: Write> Writer<W> {
     pub fn add_object(&mut self, record: &Record) -> Result<(), BackupError> {
         let before = self.pending.len();
         self.pending = postcard::to_extend(record, std::mem::take(&mut self.pending))
-            .map_err(|error| BackupError::Unwritable(format!("{}: {error}", record.key)))?;
+            .map_err(|error| BackupError::unencodable(&record.key, error))?;
+
         self.totals.objects += 1;
         self.totals.bytes += (self.pending.len() - before) as u64;
         if self.pending.len() >= TARGET_BLOCK_BYTES { self.flush() } else { Ok(()) }
@@ -100,8 +103,8 @@ impl<W: Write> Writer<W> {
     }
 }
 
-fn encode<T: Serialize>(what: &str, value: &T) -> Result<Vec<u8>, BackupError> {
-    postcard::to_stdvec(value).map_err(|error| BackupError::Unwritable(format!("{what}: {error}")))
+fn encode<T: Serialize>(name: &str, value: &T) -> Result<Vec<u8>, BackupError> {
+    postcard::to_stdvec(value).map_err(|error| BackupError::unencodable(name, error))
 }
 
 /// Writes a complete backup of `view`, filling in the manifest's revision, epoch, counts and key names.

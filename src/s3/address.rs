@@ -1,6 +1,6 @@
 //! The URLs of a bucket and its objects.
 
-use crate::{Environment, S3Error};
+use crate::{Environment, S3Error, SettingsError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use raftsman_config::S3Config;
 use url::Url;
@@ -18,7 +18,7 @@ pub(crate) struct Address {
 }
 
 impl Address {
-    pub(crate) fn new(config: &S3Config, environment: Environment<'_>) -> Result<Self, S3Error> {
+    pub(crate) fn new(config: &S3Config, environment: Environment<'_>) -> Result<Self, SettingsError> {
         let or_environment = |value: &Option<String>, names: [&str; 2]| {
             value.clone().or_else(|| names.into_iter().find_map(environment))
         };
@@ -30,7 +30,7 @@ impl Address {
 
         let problems = config.problems();
         if !problems.is_empty() {
-            return Err(S3Error::Settings(problems.join("; ")));
+            return Err(SettingsError::Invalid(problems));
         }
 
         let region = config.region.unwrap_or_else(|| "us-east-1".to_owned());
@@ -39,14 +39,14 @@ impl Address {
         let path_style = config.path_style.unwrap_or(config.endpoint.is_some() || !is_dns_label);
         let endpoint = config.endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
 
-        let invalid = |error: url::ParseError| S3Error::Settings(format!("endpoint {endpoint}: {error}"));
+        let invalid = |source| SettingsError::Endpoint { endpoint: endpoint.clone(), source };
         let mut url = Url::parse(&endpoint).map_err(invalid)?;
         if path_style {
             let path = format!("{}/{}", url.path().trim_end_matches('/'), config.bucket);
             url.set_path(&path);
         } else {
             let Some(host) = url.domain().map(|domain| format!("{}.{domain}", config.bucket)) else {
-                return Err(S3Error::Settings(format!("endpoint {endpoint} is an IP address, which needs path style")));
+                return Err(SettingsError::NeedsPathStyle { endpoint });
             };
             url.set_host(Some(&host)).map_err(invalid)?;
         }
@@ -57,15 +57,14 @@ impl Address {
 
     /// The URL of an object, or of the bucket if `key` is empty.
     pub(crate) fn url(&self, key: &str, query: &[(&str, &str)]) -> Result<Url, S3Error> {
-        // URL parsers resolve these segments, which would address another object.
         if key.split('/').any(|segment| matches!(segment, "." | "..")) {
-            return Err(S3Error::Settings(format!("the key {key:?} has . or .. as a segment")));
+            return Err(S3Error::DotSegment(key.to_owned()));
         }
 
         let encode = |text: &str| utf8_percent_encode(text, ENCODED).to_string();
         let path: Vec<String> = key.split('/').map(encode).collect();
         let url = if key.is_empty() { self.base.clone() } else { format!("{}/{}", self.base, path.join("/")) };
-        let mut url = Url::parse(&url).map_err(|error| S3Error::Settings(format!("{url}: {error}")))?;
+        let mut url = Url::parse(&url).map_err(|source| S3Error::InvalidUrl { url, source })?;
 
         let query: Vec<String> = query.iter().map(|(name, value)| format!("{name}={}", encode(value))).collect();
         if !query.is_empty() {

@@ -1,7 +1,7 @@
 //! Signed requests to one bucket.
 
 use crate::address::Address;
-use crate::{Environment, S3Error, credentials, xml};
+use crate::{CaFileError, Environment, ResponseError, S3Error, SettingsError, credentials, text_file, xml};
 use aws_credential_types::Credentials;
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings, UriPathNormalizationMode,
@@ -9,7 +9,6 @@ use aws_sigv4::http_request::{
 };
 use aws_sigv4::sign::v4;
 use bytes::Bytes;
-use raftsman_apimachinery::yaml::decode_text;
 use raftsman_config::S3Config;
 use raftsman_util::tls::{self, Trust};
 use reqwest::{Client, Method, Response};
@@ -106,7 +105,7 @@ impl Bucket {
         let ca_file = config.ca_file.clone().or_else(|| environment("AWS_CA_BUNDLE").map(PathBuf::from));
         let bundle = ca_file.as_deref().map(read_ca_file).transpose()?;
         let trust = bundle.as_ref().map_or(Trust::System, |bundle| Trust::CaBundle(bundle.as_bytes()));
-        let tls = tls::client_config(trust, None, &[]).map_err(|error| S3Error::Settings(error.to_string()))?;
+        let tls = tls::client_config(trust, None, &[]).map_err(SettingsError::Tls)?;
 
         let client = Client::builder()
             .user_agent(concat!("raftsman/", env!("CARGO_PKG_VERSION")))
@@ -114,7 +113,7 @@ impl Bucket {
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls)
             .build()
-            .map_err(|error| S3Error::Settings(error.to_string()))?;
+            .map_err(SettingsError::HttpClient)?;
 
         Ok(Self { client, address, credentials, timeouts })
     }
@@ -129,17 +128,19 @@ impl Bucket {
         for _ in 0..MAX_LIST_PAGES {
             let mut query = vec![("list-type", "2"), ("prefix", prefix)];
             query.extend(token.as_deref().map(|token| ("continuation-token", token)));
-            let (page, next) = xml::listing(&self.call(Method::GET, "", &query, Bytes::new()).await?.body)?;
-            // Callers delete what they list, so do not rely on the store's filter.
-            objects.extend(page.into_iter().filter(|object| object.key.starts_with(prefix)));
+            let reply = self.call(Method::GET, "", &query, Bytes::new()).await?;
+            let page = xml::listing(&reply.body)?;
 
-            if next.is_none() {
+            // Callers delete what they list, so do not rely on the store's filter.
+            objects.extend(page.objects.into_iter().filter(|object| object.key.starts_with(prefix)));
+
+            if page.next_token.is_none() {
                 return Ok(objects);
             }
-            token = next;
+            token = page.next_token;
         }
 
-        Err(S3Error::InvalidResponse(format!("the listing has more than {MAX_LIST_PAGES} pages; use a longer prefix")))
+        Err(ResponseError::TooManyPages { max_pages: MAX_LIST_PAGES }.into())
     }
 
     /// Starts to download an object.
@@ -198,15 +199,14 @@ impl Bucket {
     }
 
     async fn within<T>(&self, timeout: Duration, work: impl Future<Output = Result<T, S3Error>>) -> Result<T, S3Error> {
-        tokio::time::timeout(timeout, work).await.unwrap_or_else(|_| {
-            let reason = format!("timed out after {timeout:?}");
-            Err(S3Error::Transport { endpoint: self.address.endpoint.clone(), reason })
-        })
+        let timed_out = |_| S3Error::Timeout { endpoint: self.address.endpoint.clone(), timeout };
+
+        tokio::time::timeout(timeout, work).await.map_err(timed_out)?
     }
 
     /// Sends one request. A response without a success status becomes an error.
     async fn send(&self, method: Method, url: &Url, body: Bytes) -> Result<Response, S3Error> {
-        let signature = self.sign(&method, url, &body).map_err(S3Error::Settings)?;
+        let signature = self.sign(&method, url, &body)?;
 
         let mut request = self.client.request(method.clone(), url.clone());
         for (name, value) in signature {
@@ -232,7 +232,7 @@ impl Bucket {
     }
 
     /// Returns the headers that authenticate a request.
-    fn sign(&self, method: &Method, url: &Url, body: &[u8]) -> Result<Vec<(&'static str, String)>, String> {
+    fn sign(&self, method: &Method, url: &Url, body: &[u8]) -> Result<Vec<(&'static str, String)>, S3Error> {
         let mut settings = SigningSettings::default();
         settings.percent_encoding_mode = PercentEncodingMode::Single;
         settings.payload_checksum_kind = PayloadChecksumKind::XAmzSha256;
@@ -246,12 +246,12 @@ impl Bucket {
             .time(SystemTime::now())
             .settings(settings)
             .build()
-            .map_err(|error| error.to_string())?
+            .map_err(S3Error::SigningParameters)?
             .into();
 
         let request =
             SignableRequest::new(method.as_str(), url.as_str(), std::iter::empty(), SignableBody::Bytes(body));
-        let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
+        let signed = request.and_then(|request| sign(request, &parameters)).map_err(S3Error::Signing)?;
 
         let (headers, _) = signed.into_parts().0.into_parts();
         Ok(headers.iter().map(|header| (header.name(), header.value().to_owned())).collect())
@@ -262,28 +262,24 @@ impl Bucket {
         while let Some(chunk) = response.chunk().await.map_err(|error| self.transport_error(error))? {
             body.extend_from_slice(&chunk);
             if body.len() > MAX_RESPONSE_BYTES {
-                return Err(S3Error::InvalidResponse(format!("it exceeds {MAX_RESPONSE_BYTES} bytes")));
+                return Err(ResponseError::TooLarge { max_bytes: MAX_RESPONSE_BYTES }.into());
             }
         }
         Ok(String::from_utf8_lossy(&body).into_owned())
     }
 
-    /// Reports the root cause, since the outer errors only say that a request failed.
     fn transport_error(&self, error: reqwest::Error) -> S3Error {
-        let error = error.without_url();
-        let mut cause: &dyn std::error::Error = &error;
-        while let Some(source) = cause.source() {
-            cause = source;
-        }
-        S3Error::Transport { endpoint: self.address.endpoint.clone(), reason: cause.to_string() }
+        S3Error::Transport { endpoint: self.address.endpoint.clone(), cause: error.without_url() }
     }
 }
 
-fn read_ca_file(path: &Path) -> Result<String, S3Error> {
-    let read = || -> Result<String, String> {
-        let text = decode_text(&std::fs::read(path).map_err(|error| error.to_string())?)?;
-        let roots = tls::root_store(text.as_bytes()).map_err(|error| error.to_string())?;
-        if roots.is_empty() { Err("it contains no PEM certificate".to_owned()) } else { Ok(text) }
+fn read_ca_file(path: &Path) -> Result<String, SettingsError> {
+    let read = || {
+        let bundle = text_file::read(path)?;
+        let roots = tls::root_store(bundle.as_bytes())?;
+
+        if roots.is_empty() { Err(CaFileError::Empty) } else { Ok(bundle) }
     };
-    read().map_err(|reason| S3Error::Settings(format!("CA file {}: {reason}", path.display())))
+
+    read().map_err(|source| SettingsError::CaFile { path: path.to_owned(), source })
 }

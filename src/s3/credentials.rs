@@ -1,42 +1,36 @@
 //! Reads static credentials from a file or the environment.
 
-use crate::{Environment, S3Error};
+use crate::{CredentialsError, CredentialsFileError, Environment, SettingsError, text_file};
 use aws_credential_types::Credentials;
-use raftsman_apimachinery::yaml::decode_text;
 use std::path::{Path, PathBuf};
 
 /// Uses the first of: `file`, the variables with the keys, and the file that `AWS_SHARED_CREDENTIALS_FILE` names.
-pub(crate) fn load(file: Option<&Path>, environment: Environment<'_>) -> Result<Credentials, S3Error> {
+pub(crate) fn load(file: Option<&Path>, environment: Environment<'_>) -> Result<Credentials, SettingsError> {
     if file.is_none()
         && let (Some(id), Some(secret)) = (environment("AWS_ACCESS_KEY_ID"), environment("AWS_SECRET_ACCESS_KEY"))
     {
-        return checked(id, secret, environment("AWS_SESSION_TOKEN"))
-            .map_err(|reason| S3Error::Settings(format!("AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN: {reason}")));
+        return checked(id, secret, environment("AWS_SESSION_TOKEN")).map_err(SettingsError::EnvironmentCredentials);
     }
 
     let file = file.map(Path::to_owned).or_else(|| environment("AWS_SHARED_CREDENTIALS_FILE").map(PathBuf::from));
-    let Some(file) = file else {
-        let reason = "no credentials: name a credentials file, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY";
-        return Err(S3Error::Settings(reason.to_owned()));
-    };
+    let file = file.ok_or(SettingsError::NoCredentials)?;
 
     let profile = environment("AWS_PROFILE").unwrap_or_else(|| "default".to_owned());
-    read_credentials(&file, Some(&profile)).map_err(S3Error::Settings)
+    Ok(read_credentials(&file, Some(&profile))?)
 }
 
 /// Reads a profile of a file in the format of the AWS CLI; the first profile if none is named.
 ///
 /// # Errors
 /// The file is unreadable, or the profile lacks a valid key.
-pub fn read_credentials(file: &Path, profile: Option<&str>) -> Result<Credentials, String> {
-    std::fs::read(file)
-        .map_err(|error| error.to_string())
-        .and_then(|bytes| parse(&decode_text(&bytes)?, profile))
-        .map_err(|reason| format!("credentials file {}: {reason}", file.display()))
+pub fn read_credentials(file: &Path, profile: Option<&str>) -> Result<Credentials, CredentialsFileError> {
+    let read = || parse(&text_file::read(file)?, profile);
+
+    read().map_err(|source| CredentialsFileError { path: file.to_owned(), source })
 }
 
 /// Fields before the first section belong to the profile `default`.
-fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
+fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, CredentialsError> {
     let mut section = "default";
     let mut fields = Vec::new();
     for line in text.lines().map(str::trim).filter(|line| !line.starts_with(['#', ';'])) {
@@ -49,19 +43,22 @@ fn parse(text: &str, profile: Option<&str>) -> Result<Credentials, String> {
     let profile = profile.or(fields.first().map(|(section, _)| *section)).unwrap_or("default");
     let fields: Vec<_> = fields.iter().filter(|(section, _)| *section == profile).map(|(_, field)| field).collect();
 
-    let field = |name: &str| {
+    let field = |name: &'static str| {
         let entry = fields.iter().find(|(key, value)| key.trim().eq_ignore_ascii_case(name) && !value.is_empty());
-        entry.map(|(_, value)| value.trim().to_owned()).ok_or_else(|| format!("profile [{profile}] has no {name}"))
+        let missing = || CredentialsError::MissingField { profile: profile.to_owned(), field: name };
+
+        entry.map(|(_, value)| value.trim().to_owned()).ok_or_else(missing)
     };
 
     checked(field("aws_access_key_id")?, field("aws_secret_access_key")?, field("aws_session_token").ok())
 }
 
 /// The key ID and the token are sent in headers.
-fn checked(id: String, secret: String, token: Option<String>) -> Result<Credentials, String> {
+fn checked(id: String, secret: String, token: Option<String>) -> Result<Credentials, CredentialsError> {
     if !id.bytes().chain(token.iter().flat_map(|token| token.bytes())).all(|byte| byte.is_ascii_graphic()) {
-        return Err("the key ID and the session token must be ASCII without spaces".to_owned());
+        return Err(CredentialsError::NotAscii);
     }
+
     Ok(Credentials::new(id, secret, token, None, "raftsman"))
 }
 
@@ -86,7 +83,7 @@ mod tests {
         }
 
         assert_eq!(parse(FILE, None).unwrap().session_token(), Some("t"));
-        assert_eq!(parse(FILE, Some("absent")).unwrap_err(), "profile [absent] has no aws_access_key_id");
+        assert_eq!(parse(FILE, Some("absent")).unwrap_err().to_string(), "profile [absent] has no aws_access_key_id");
     }
 
     #[test]

@@ -14,12 +14,15 @@ mod credentials;
 mod error;
 #[cfg(test)]
 mod tests;
+mod text_file;
 mod upload;
 mod xml;
 
 pub use bucket::{Bucket, Download, Object, Timeouts};
 pub use credentials::read_credentials;
-pub use error::S3Error;
+pub use error::{
+    CaFileError, CredentialsError, CredentialsFileError, ResponseError, S3Error, SettingsError, TextFileError,
+};
 pub use upload::PART_BYTES;
 
 /// Looks up an environment variable.

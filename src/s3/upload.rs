@@ -1,6 +1,6 @@
 //! Uploads an object of unknown size, in several parts if it is large.
 
-use crate::{Bucket, S3Error, xml};
+use crate::{Bucket, ResponseError, S3Error, xml};
 use bytes::Bytes;
 use reqwest::Method;
 use tokio::sync::mpsc;
@@ -43,7 +43,7 @@ impl Bucket {
             let is_last = part.len() < PART_BYTES;
             let number = (etags.len() + 1).to_string();
             let reply = self.call(Method::PUT, key, &[("partNumber", &number), ("uploadId", id)], part).await?;
-            etags.push(reply.etag.ok_or_else(|| S3Error::InvalidResponse("a part has no ETag".into()))?);
+            etags.push(reply.etag.ok_or(ResponseError::MissingEtag)?);
             part = if is_last { Bytes::new() } else { rest.recv().await.ok_or(S3Error::Cancelled)? };
         }
 

@@ -1,25 +1,38 @@
 //! The XML documents of the S3 API.
 
-use crate::{Object, S3Error};
+use crate::{Object, ResponseError, S3Error};
 use roxmltree::{Document, Node};
 
 /// Limits how much of a store's error message reaches logs and `raftsman status`.
 const MAX_MESSAGE_CHARS: usize = 300;
 
-/// One page of a listing, and the token for the next.
-pub(crate) fn listing(body: &str) -> Result<(Vec<Object>, Option<String>), S3Error> {
-    let document = parse(body, "ListBucketResult")?;
-    let root = document.root_element();
-    let object = |node: Node<'_, '_>| -> Result<Object, S3Error> {
-        let bytes = required(node, "Size")?.parse().map_err(|_| S3Error::InvalidResponse("invalid Size".into()))?;
-        Ok(Object { key: required(node, "Key")?, bytes })
-    };
-    let objects = root.children().filter(|node| node.has_tag_name("Contents")).map(object).collect::<Result<_, _>>()?;
-    let is_truncated = text(root, "IsTruncated") == Some("true");
-    Ok((objects, is_truncated.then(|| required(root, "NextContinuationToken")).transpose()?))
+/// One page of a listing.
+pub(crate) struct Page {
+    pub(crate) objects: Vec<Object>,
+    /// `None` on the last page.
+    pub(crate) next_token: Option<String>,
 }
 
-pub(crate) fn upload_id(body: &str) -> Result<String, S3Error> {
+pub(crate) fn listing(body: &str) -> Result<Page, ResponseError> {
+    let document = parse(body, "ListBucketResult")?;
+    let root = document.root_element();
+
+    let entries = root.children().filter(|node| node.has_tag_name("Contents"));
+    let objects = entries.map(object).collect::<Result<_, _>>()?;
+
+    let is_truncated = text(root, "IsTruncated") == Some("true");
+    let next_token = is_truncated.then(|| required(root, "NextContinuationToken")).transpose()?;
+
+    Ok(Page { objects, next_token })
+}
+
+fn object(entry: Node<'_, '_>) -> Result<Object, ResponseError> {
+    let bytes = required(entry, "Size")?.parse().map_err(|_| ResponseError::InvalidSize)?;
+
+    Ok(Object { key: required(entry, "Key")?, bytes })
+}
+
+pub(crate) fn upload_id(body: &str) -> Result<String, ResponseError> {
     required(parse(body, "InitiateMultipartUploadResult")?.root_element(), "UploadId")
 }
 
@@ -42,16 +55,16 @@ pub(crate) fn error(status: u16, body: &str) -> Option<S3Error> {
     Some(S3Error::Rejected { status, code: field("Code"), message: field("Message") })
 }
 
-fn parse<'a>(body: &'a str, root: &str) -> Result<Document<'a>, S3Error> {
+fn parse<'a>(body: &'a str, root: &'static str) -> Result<Document<'a>, ResponseError> {
     let document =
         Document::parse(body.trim_start()).ok().filter(|document| document.root_element().has_tag_name(root));
-    document.ok_or_else(|| S3Error::InvalidResponse(format!("not a {root}; check that the endpoint is an S3 API")))
+    document.ok_or(ResponseError::WrongDocument { expected: root })
 }
 
 fn text<'a>(element: Node<'a, '_>, name: &str) -> Option<&'a str> {
     element.children().find(|child| child.has_tag_name(name))?.text()
 }
 
-fn required(element: Node<'_, '_>, name: &str) -> Result<String, S3Error> {
-    text(element, name).map(str::to_owned).ok_or_else(|| S3Error::InvalidResponse(format!("{name} is missing")))
+fn required(element: Node<'_, '_>, name: &'static str) -> Result<String, ResponseError> {
+    text(element, name).map(str::to_owned).ok_or(ResponseError::MissingElement(name))
 }

@@ -17,6 +17,17 @@ pub enum LogSource {
     Journal(String),
 }
 
+/// Why a host's log is missing from its report.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TailError {
+    #[error("{}: {source}", .path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error("journalctl: {0}")]
+    Journal(#[source] io::Error),
+    #[error("not read within {} s", READ_TIMEOUT.as_secs())]
+    Timeout,
+}
+
 impl LogSource {
     /// Where this process logs to.
     pub fn of_this_process() -> Self {
@@ -37,15 +48,17 @@ impl LogSource {
     }
 
     /// The newest lines, oldest first. No line is cut, because the rest of a secret would not be recognized.
-    pub(crate) async fn tail(&self) -> Result<String, String> {
+    pub(crate) async fn tail(&self) -> Result<String, TailError> {
         let read = async {
             match self {
-                Self::File(path) => file_tail(path).await.map_err(|error| format!("{}: {error}", path.display())),
-                Self::Journal(unit) => journal_tail(unit).await.map_err(|error| format!("journalctl: {error}")),
+                Self::File(path) => {
+                    file_tail(path).await.map_err(|source| TailError::File { path: path.clone(), source })
+                }
+                Self::Journal(unit) => journal_tail(unit).await.map_err(TailError::Journal),
             }
         };
-        let timed_out = |_| format!("not read within {} s", READ_TIMEOUT.as_secs());
-        tokio::time::timeout(READ_TIMEOUT, read).await.map_err(timed_out)?
+
+        tokio::time::timeout(READ_TIMEOUT, read).await.map_err(|_| TailError::Timeout)?
     }
 }
 
