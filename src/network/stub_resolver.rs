@@ -5,7 +5,7 @@
 //! queries for that address to the stub's upstream server, so every resolver library works unchanged and no mount
 //! namespace is needed.
 
-use crate::interface::{IpFamily, NetworkError};
+use crate::interface::{IpFamily, KernelError, NetworkError};
 use crate::links::sysctl;
 use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Verdict, reg};
 use crate::rules::parts::{Rule, accept_established, destination_in, destination_is, loopback, source_in};
@@ -22,16 +22,11 @@ const DNS_PORT: [u8; 2] = 53_u16.to_be_bytes();
 pub fn redirect_stub_resolver(resolv_conf: &str, upstream_conf: &str) -> Result<(), NetworkError> {
     let Some(stub) = nameservers(resolv_conf).next().filter(Ipv4Addr::is_loopback) else { return Ok(()) };
     let mut servers = nameservers(resolv_conf).chain(nameservers(upstream_conf));
-    let upstream = servers.find(|server| !server.is_loopback()).ok_or_else(|| {
-        NetworkError::Invalid(format!(
-            "the DNS server {stub} is on this machine's loopback interface, and no IPv4 server behind it is known"
-        ))
-    })?;
+    let upstream = servers.find(|server| !server.is_loopback()).ok_or(NetworkError::NoUpstreamDns { stub })?;
 
-    let failed =
-        |reason: String| NetworkError::Kernel { what: format!("redirect DNS from {stub} to {upstream}"), reason };
-    let mut socket = NftSocket::open().map_err(|error| failed(error.to_string()))?;
-    socket.commit(Family::Ip, TABLE, &table(stub, upstream)).map_err(|error| failed(error.to_string()))?;
+    let failed = |error: KernelError| NetworkError::kernel(format!("redirect DNS from {stub} to {upstream}"), error);
+    let mut socket = NftSocket::open().map_err(|error| failed(error.into()))?;
+    socket.commit(Family::Ip, TABLE, &table(stub, upstream)).map_err(|error| failed(error.into()))?;
 
     // Queries have a loopback source until they are masqueraded, which is after routing.
     sysctl::set("net/ipv4/conf/all/route_localnet", "1")

@@ -2,7 +2,7 @@
 
 use crate::dns::process;
 use crate::dns::protocol::{self, ControlRequest, ControlResponse};
-use crate::interface::NetworkError;
+use crate::interface::{ControlError, NetworkError, ResolverError};
 use crate::links::Namespace;
 use socket2::{Domain, Protocol, Socket, Type};
 use std::fs::{DirBuilder, File};
@@ -53,7 +53,7 @@ impl ResolverLauncher {
 
     /// Connects to the resolver that an earlier agent started, if any. If it runs a different binary, it is first told
     /// to exec this one.
-    pub async fn find(&self) -> io::Result<Option<ControlClient>> {
+    pub async fn find(&self) -> Result<Option<ControlClient>, ControlError> {
         let Ok(mut client) = ControlClient::open(&self.directory) else {
             return Ok(None);
         };
@@ -64,15 +64,11 @@ impl ResolverLauncher {
         let request = ControlRequest::Become { program: self.program.clone(), arguments: self.arguments() };
         // A successful exec closes the connection.
         if let Ok(Err(reason)) = client.try_call(&request).await {
-            return Err(io::Error::other(reason));
+            return Err(ControlError::Rejected(reason));
         }
 
         let client = ControlClient::open(&self.directory)?;
-        if client.is_running(&self.program)? {
-            Ok(Some(client))
-        } else {
-            Err(io::Error::other("the resolver still runs a different binary"))
-        }
+        if client.is_running(&self.program)? { Ok(Some(client)) } else { Err(ControlError::OtherBinary) }
     }
 
     /// Starts a resolver process that listens on `address` in `namespace`.
@@ -80,20 +76,17 @@ impl ResolverLauncher {
         let program = self.program.clone();
         let directory = self.directory.clone();
         let arguments = self.arguments();
-        let failed = |what: String| move |error: io::Error| NetworkError::Kernel { what, reason: error.to_string() };
 
         let start = move || {
-            let (udp, tcp) = bind_dns_sockets_with_retry(address).map_err(|error| NetworkError::Kernel {
-                what: format!("listen on {address} for DNS"),
-                reason: format!("{error}; is another name server on this host using it?"),
-            })?;
-            let control = bind_control_socket(&directory)
-                .map_err(failed(format!("create a socket in {}", directory.display())))?;
+            let DnsSockets { udp, tcp } =
+                bind_dns_sockets_with_retry(address).map_err(|cause| ResolverError::Listen { address, cause })?;
+            let control =
+                bind_control_socket(&directory).map_err(|source| ResolverError::ControlSocket { directory, source })?;
 
             let mut command = process::command(&program, &arguments);
             // In its own process group, so that Ctrl-C on the agent's terminal does not reach it.
             command.stdin(control).stdout(udp).stderr(tcp).process_group(0);
-            let mut child = command.spawn().map_err(failed(format!("start the resolver {}", program.display())))?;
+            let mut child = command.spawn().map_err(|source| ResolverError::Spawn { program, source })?;
 
             // Reaped by this process while it lives, and by init afterwards.
             std::thread::spawn(move || child.wait());
@@ -101,7 +94,7 @@ impl ResolverLauncher {
         };
 
         namespace.run(start).await?;
-        ControlClient::open(&self.directory).map_err(failed("connect to the node's resolver".to_owned()))
+        Ok(ControlClient::open(&self.directory).map_err(ResolverError::Connect)?)
     }
 
     /// Returns the resolver's Prometheus metrics, or an empty string if it is not running.
@@ -112,9 +105,9 @@ impl ResolverLauncher {
         let Ok(mut client) = ControlClient::open(&self.directory) else {
             return Ok(String::new());
         };
-        let failed =
-            |reason| NetworkError::Kernel { what: "fetch the metrics of the node's resolver".to_owned(), reason };
-        client.call(&ControlRequest::Figures).await.map(Option::unwrap_or_default).map_err(failed)
+
+        let metrics = client.call(&ControlRequest::Figures).await.map_err(ResolverError::Metrics)?;
+        Ok(metrics.unwrap_or_default())
     }
 
     /// Stops the process, if any, and removes its directory.
@@ -181,8 +174,8 @@ impl ControlClient {
     ///
     /// # Errors
     /// The request was rejected, or the process has exited.
-    pub async fn call(&mut self, request: &ControlRequest) -> ControlResponse {
-        self.try_call(request).await.map_err(|error| error.to_string())?
+    pub async fn call(&mut self, request: &ControlRequest) -> Result<Option<String>, ControlError> {
+        self.try_call(request).await?.map_err(ControlError::Rejected)
     }
 
     /// Waits until the process exits. It never sends unsolicited data.
@@ -208,8 +201,13 @@ fn bind_control_socket(directory: &Path) -> io::Result<OwnedFd> {
     Ok(listener.into())
 }
 
+struct DnsSockets {
+    udp: OwnedFd,
+    tcp: OwnedFd,
+}
+
 /// Retries on `AddrInUse`: a resolver that has just exited may hold the address briefly.
-fn bind_dns_sockets_with_retry(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
+fn bind_dns_sockets_with_retry(address: SocketAddr) -> io::Result<DnsSockets> {
     let start = std::time::Instant::now();
     loop {
         match bind_dns_sockets(address) {
@@ -221,16 +219,19 @@ fn bind_dns_sockets_with_retry(address: SocketAddr) -> io::Result<(OwnedFd, Owne
     }
 }
 
-fn bind_dns_sockets(address: SocketAddr) -> io::Result<(OwnedFd, OwnedFd)> {
+fn bind_dns_sockets(address: SocketAddr) -> io::Result<DnsSockets> {
     let udp = Socket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     // A large buffer absorbs bursts of queries.
     udp.set_recv_buffer_size(1 << 20)?;
+
     let tcp = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
     tcp.set_reuse_address(true)?;
+
     for socket in [&udp, &tcp] {
         socket.set_nonblocking(true)?;
         socket.bind(&address.into())?;
     }
     tcp.listen(128)?;
-    Ok((udp.into(), tcp.into()))
+
+    Ok(DnsSockets { udp: udp.into(), tcp: tcp.into() })
 }

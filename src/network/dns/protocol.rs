@@ -42,7 +42,7 @@ pub struct ResolverConfig {
     pub agent: Option<u16>,
 }
 
-/// The requested data, if any, or an error message.
+/// The requested data, if any, or an error message. It is text, so that every version can read it.
 pub type ControlResponse = Result<Option<String>, String>;
 
 /// Returns the socket's path via the directory's descriptor, because socket paths are limited to 108 bytes.

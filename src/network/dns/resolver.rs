@@ -2,7 +2,9 @@
 
 use crate::dns::launch::{ControlClient, ResolverLauncher};
 use crate::dns::protocol::{ControlRequest, ResolverConfig};
-use crate::interface::{NetworkError, NodeNetwork, ServiceEntry, ServiceKey, ServiceUpdate};
+use crate::interface::{
+    ControlError, NetworkError, NodeNetwork, ResolverError, ServiceEntry, ServiceKey, ServiceUpdate,
+};
 use crate::links::Namespace;
 use raftsman_util::task;
 use std::collections::BTreeMap;
@@ -85,10 +87,10 @@ impl Resolver {
     }
 
     async fn send_command(&self, command: Command) -> Result<(), NetworkError> {
-        let gone = || NetworkError::Invalid("the resolver's supervisor task has stopped".to_owned());
         let (done, response) = oneshot::channel();
-        self.commands.send((command, done)).map_err(|_| gone())?;
-        response.await.map_err(|_| gone())?
+        self.commands.send((command, done)).map_err(|_| ResolverError::SupervisorStopped)?;
+
+        response.await.map_err(|_| ResolverError::SupervisorStopped)?
     }
 }
 
@@ -164,7 +166,9 @@ impl ProcessSupervisor {
         if let Some(client) = &mut self.client {
             match client.call(&request).await {
                 Ok(_) => return Ok(()),
-                Err(error) => tracing::warn!(error, "DNS resolver failed a control request; restarting it"),
+                Err(error) => {
+                    tracing::warn!(error = error.to_string(), "DNS resolver failed a control request; restarting it")
+                }
             }
             self.client = None;
             self.launcher.stop().await;
@@ -207,7 +211,7 @@ impl ProcessSupervisor {
                     self.client = Some(client);
                     return Ok(());
                 }
-                Err(error) => tracing::info!(error, "replacing the running DNS resolver"),
+                Err(error) => tracing::info!(error = error.to_string(), "replacing the running DNS resolver"),
             },
             Ok(None) => {}
             Err(error) => tracing::warn!(%error, "replacing the running DNS resolver"),
@@ -215,16 +219,15 @@ impl ProcessSupervisor {
 
         self.launcher.stop().await;
         let client = self.launcher.start(&self.namespace, config.address).await?;
-        let result = send_all(client, &requests).await;
-        self.client = Some(result.map_err(|reason| NetworkError::Kernel {
-            what: format!("start the node's resolver (its log is in {})", self.launcher.directory.display()),
-            reason,
-        })?);
+        let initialize_error =
+            |source| ResolverError::Initialize { directory: self.launcher.directory.clone(), source };
+        self.client = Some(send_all(client, &requests).await.map_err(initialize_error)?);
+
         Ok(())
     }
 }
 
-async fn send_all(mut client: ControlClient, requests: &[ControlRequest]) -> Result<ControlClient, String> {
+async fn send_all(mut client: ControlClient, requests: &[ControlRequest]) -> Result<ControlClient, ControlError> {
     for request in requests {
         client.call(request).await?;
     }

@@ -1,7 +1,7 @@
 //! Loss, partitions and DNS failure: nftables rules on the host's end of a pod's veth pair, where a drop gives the
 //! sender no error. Peers are matched before and after NAT, so a Service is no way around a partition.
 
-use crate::interface::NetworkError;
+use crate::interface::{KernelError, NetworkError};
 use crate::nft::{
     BaseChain, DataType, Element, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Set, SetKind, Verdict, reg,
 };
@@ -36,16 +36,15 @@ pub struct DropFilter {
 impl DropFilter {
     /// Applies a rule to the pod that has this host interface and these addresses. Blocks.
     pub fn start(veth: &str, addresses: &[IpAddr], rule: &DropRule) -> Result<Self, NetworkError> {
-        let failed = |reason: String| NetworkError::Kernel {
-            what: "add an owned nftables table, which needs Linux 5.12".to_owned(),
-            reason,
-        };
-        let mut socket = NftSocket::open().map_err(|error| failed(error.to_string()))?;
+        let failed =
+            |error: KernelError| NetworkError::kernel("add an owned nftables table, which needs Linux 5.12", error);
+
+        let mut socket = NftSocket::open().map_err(|error| failed(error.into()))?;
         let table = format!("pod-fault-{:016x}", rand::random::<u64>());
 
         for address in addresses {
             let family = if address.is_ipv4() { Family::Ip } else { Family::Ip6 };
-            socket.commit(family, &table, &render(veth, family, rule)).map_err(|error| failed(error.to_string()))?;
+            socket.commit(family, &table, &render(veth, family, rule)).map_err(|error| failed(error.into()))?;
         }
 
         Ok(Self { _socket: socket })

@@ -2,7 +2,7 @@
 //! bound to the pod's interface sends them later. They still pass the host's Service and NetworkPolicy rules.
 
 use super::DelayLine;
-use crate::interface::NetworkError;
+use crate::interface::{MissingFeature, NetworkError};
 use crate::links::names::POD_INTERFACE;
 use crate::links::{Namespace, Route, RouteConn};
 use ipnet::IpNet;
@@ -62,22 +62,15 @@ impl Shaper {
         let namespace = Namespace::at(netns);
         let sources = addresses.to_vec();
         let open = move || {
-            let device = DeviceBuilder::new().name(DEVICE).build_sync().map_err(|error| NetworkError::Unsupported {
-                what: "usable TUN device".to_owned(),
-                hint: format!("delay and bandwidth faults need /dev/net/tun ({error})"),
-            })?;
+            let device = DeviceBuilder::new().name(DEVICE).build_sync().map_err(MissingFeature::FaultDevice)?;
 
-            Self::relay(device, &sources, shape).map_err(|error| NetworkError::Kernel {
-                what: "relay the pod's packets".to_owned(),
-                reason: error.to_string(),
-            })
+            Self::relay(device, &sources, shape).map_err(|error| NetworkError::kernel("relay the pod's packets", error))
         };
         let shaper = namespace.run(open).await?;
 
         let conn = RouteConn::open(&namespace).await?;
-        let missing = |name: &str| NetworkError::Invalid(format!("the pod has no interface {name}"));
-        let uplink = conn.link(POD_INTERFACE).await?.ok_or_else(|| missing(POD_INTERFACE))?;
-        let device = conn.link(DEVICE).await?.ok_or_else(|| missing(DEVICE))?;
+        let uplink = conn.link(POD_INTERFACE).await?.ok_or(NetworkError::NoPodInterface(POD_INTERFACE))?;
+        let device = conn.link(DEVICE).await?.ok_or(NetworkError::NoPodInterface(DEVICE))?;
         conn.set_mtu(device.index, DEVICE, uplink.mtu).await?;
         conn.set_up(device.index, DEVICE).await?;
 
@@ -96,9 +89,7 @@ impl Shaper {
                 continue;
             }
             if existing.iter().any(|route| route.destination == destination) {
-                return Err(NetworkError::Invalid(format!(
-                    "the pod has its own route to {destination}: choose other peers"
-                )));
+                return Err(NetworkError::PodRouteExists(destination));
             }
 
             conn.replace_route(&Route { destination, link: device.index, ..Route::default() }).await?;

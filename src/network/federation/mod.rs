@@ -14,8 +14,8 @@ mod rules;
 
 pub use rules::{TABLE_SUFFIX, TunnelRules};
 
-use crate::interface::{IpFamily, NetworkError, PeerNode, RemoteClusters, RemoteHealth};
-use crate::links::{Namespace, Route, RouteConn, address_of, host, sysctl};
+use crate::interface::{IpFamily, KernelError, NetworkError, PeerNode, RemoteClusters, RemoteHealth};
+use crate::links::{Namespace, Route, RouteConn, address_of, sysctl};
 use crate::rules::FamilyConfig;
 use crate::tunnel::{PrivateKey, Tunnel};
 use ipnet::IpNet;
@@ -121,10 +121,8 @@ impl FederationTunnel {
         let families = families.to_vec();
         let cidrs = cidrs.clone();
         let result = tokio::task::spawn_blocking(move || rules.lock().sync(&families, &cidrs)).await;
-        result.unwrap_or_else(|error| {
-            let what = "update the rules of the tunnel to other clusters".to_owned();
-            Err(NetworkError::Kernel { what, reason: error.to_string() })
-        })
+
+        result.map_err(|error| NetworkError::kernel("update the rules of the tunnel to other clusters", error))?
     }
 
     async fn ensure_running(
@@ -133,14 +131,15 @@ impl FederationTunnel {
         namespace: &Namespace,
         local: &LocalNode<'_>,
     ) -> Result<&Running, NetworkError> {
-        let primary =
-            local.families.first().ok_or_else(|| NetworkError::Invalid("the node has no address".to_owned()))?;
+        let primary = local.families.first().ok_or(NetworkError::NoNodeAddress)?;
         let listen = SocketAddr::new(primary.node_ip, TUNNEL_PORT);
         let mtu = local.underlay_mtu.saturating_sub(OVERHEAD_BYTES).clamp(MIN_MTU, MAX_MTU);
+
         // The alias records the settings in the kernel, so that a change can be detected.
         let alias = format!("tunnel at {listen} for {}", primary.pod_cidr);
         let existing = host.link(DEVICE).await?;
         let matching = existing.as_ref().filter(|link| link.alias.as_ref() == Some(&alias)).map(|link| link.index);
+
         let intact = |running: &Running| Some(running.link) == matching && running.tunnel.is_healthy_with_mtu(mtu);
         if let Some(running) = self.running.take().filter(intact) {
             let running = self.running.insert(running);
@@ -152,23 +151,25 @@ impl FederationTunnel {
         if let Some(stale) = existing.filter(|_| matching.is_none()) {
             host.delete_link(stale.index, DEVICE).await?;
         }
-        let failed = move |reason: String| NetworkError::Kernel {
-            what: format!("open the tunnel to other clusters at {listen} and interface {DEVICE}"),
-            reason,
+
+        let failed = move |error: KernelError| {
+            NetworkError::kernel(format!("open the tunnel to other clusters at {listen} and interface {DEVICE}"), error)
         };
         let key = local.key.clone();
         let open = move || {
-            let tunnel = Tunnel::open(DEVICE, listen, mtu, &key)
-                .map_err(|error| failed(format!("{error}; the kernel needs CONFIG_TUN, and the port must be free")))?;
+            let tunnel = Tunnel::open(DEVICE, listen, mtu, &key).map_err(|error| failed(KernelError::Tunnel(error)))?;
             sysctl::configure_overlay_interface(DEVICE).map(|()| tunnel)
         };
         let tunnel = namespace.run(open).await?;
-        let link = host.link(DEVICE).await?.ok_or_else(|| failed("the interface disappeared".to_owned()))?.index;
+
+        let link = host.link(DEVICE).await?.ok_or_else(|| failed(KernelError::InterfaceVanished))?.index;
         configure_link(host, link, mtu, local.families).await?;
         host.set_alias(link, DEVICE, &alias).await?;
+
         let address = SocketAddr::new(primary.pod_cidr.network(), PROBE_PORT);
-        let bind = move || prober::bind(address).map_err(|error| failed(format!("bind {address} for probes: {error}")));
+        let bind = move || prober::bind(address).map_err(|source| failed(KernelError::ProbeSocket { address, source }));
         let prober = Prober::start(namespace.run(bind).await?, self.health.clone());
+
         Ok(self.running.insert(Running { tunnel, prober, link }))
     }
 }
@@ -202,7 +203,7 @@ async fn sync_routes(host: &RouteConn, link: u32, families: &[FamilyConfig], pla
 
     let mut errors = Vec::new();
     for stale in existing.iter().filter(|route| !plan.cluster_cidrs.contains(&route.destination)) {
-        errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
+        errors.extend(host.delete_route(stale).await.err());
     }
 
     for &destination in &plan.cluster_cidrs {
@@ -211,9 +212,9 @@ async fn sync_routes(host: &RouteConn, link: u32, families: &[FamilyConfig], pla
         };
         let route = Route { destination, link, source: Some(config.pod_cidr.network()), ..Route::default() };
         if !existing.contains(&route) {
-            errors.extend(host.replace_route(&route).await.err().map(|error| error.to_string()));
+            errors.extend(host.replace_route(&route).await.err());
         }
     }
 
-    host::join_errors(errors, "routes to other clusters")
+    NetworkError::combine("routes to other clusters", errors)
 }

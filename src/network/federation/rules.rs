@@ -54,10 +54,7 @@ impl TunnelRules {
                 Some(config) => self.install(family, table_ops(config, &self.pod_prefix, remote_cidrs)),
                 None => self.delete(family),
             };
-            result.map_err(|error| NetworkError::Kernel {
-                what: format!("nf_tables table {}", self.name),
-                reason: error.to_string(),
-            })?;
+            result.map_err(|error| NetworkError::kernel(format!("nf_tables table {}", self.name), error))?;
         }
         Ok(())
     }

@@ -34,7 +34,7 @@ impl Firewall {
     /// # Errors
     /// The kernel does not support netfilter.
     pub fn open() -> Result<Self, NetworkError> {
-        NftSocket::open().map(Self).map_err(|error| firewall_error(&error.into()))
+        NftSocket::open().map(Self).map_err(|error| firewall_error(error.into()))
     }
 
     /// Lists the forward base chains of third-party tables. `is_own_table` recognizes raftsman's tables.
@@ -51,7 +51,7 @@ impl Firewall {
     /// # Errors
     /// The kernel rejects the request.
     pub fn all_chains(&mut self, is_own_table: impl Fn(&str) -> bool) -> Result<Vec<Chain>, NetworkError> {
-        let mut all = Chain::list(&mut self.0).map_err(|error| firewall_error(&error))?;
+        let mut all = Chain::list(&mut self.0).map_err(firewall_error)?;
         all.retain(|chain| !is_own_table(&chain.table));
         Ok(all)
     }
@@ -84,8 +84,7 @@ impl Firewall {
             let exceptions: Vec<&FirewallException> =
                 exceptions.iter().filter(|exception| exception.applies_to(family)).collect();
             if !exceptions.is_empty() {
-                allowed =
-                    self.try_allow(family, base, tag, &exceptions).map_err(|error| firewall_error(&error))?.or(allowed);
+                allowed = self.try_allow(family, base, tag, &exceptions).map_err(firewall_error)?.or(allowed);
             }
         }
 
@@ -97,7 +96,7 @@ impl Firewall {
     /// # Errors
     /// The kernel rejects the request.
     pub fn has_rules(&mut self, tag: &str) -> Result<bool, NetworkError> {
-        self.tagged_rules(IpFamily::V4, tag).map(|rules| !rules.is_empty()).map_err(|error| firewall_error(&error))
+        self.tagged_rules(IpFamily::V4, tag).map(|rules| !rules.is_empty()).map_err(firewall_error)
     }
 
     /// Removes the rules that [`Firewall::allow`] inserted.
@@ -106,8 +105,8 @@ impl Firewall {
     /// The kernel rejects the request.
     pub fn revoke(&mut self, tag: &str) -> Result<(), NetworkError> {
         for family in IpFamily::BOTH {
-            let old = self.tagged_rules(family, tag).map_err(|error| firewall_error(&error))?;
-            self.0.commit(family.into(), FILTER, &deletions(old)).map_err(|error| firewall_error(&error))?;
+            let old = self.tagged_rules(family, tag).map_err(firewall_error)?;
+            self.0.commit(family.into(), FILTER, &deletions(old)).map_err(firewall_error)?;
         }
         Ok(())
     }
@@ -167,6 +166,6 @@ fn deletions(rules: Vec<(String, u64)>) -> Vec<Op> {
     rules.into_iter().map(|(chain, handle)| Op::DeleteRule { chain, handle }).collect()
 }
 
-fn firewall_error(error: &NftError) -> NetworkError {
-    NetworkError::Kernel { what: "inspect the host firewall".to_owned(), reason: error.to_string() }
+fn firewall_error(error: NftError) -> NetworkError {
+    NetworkError::kernel("inspect the host firewall", error)
 }

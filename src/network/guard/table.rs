@@ -35,10 +35,7 @@ impl GuardTable {
             && desired.hosts.remote_overlays.is_empty();
         let result = if is_unused { self.delete(family) } else { self.install(family, desired) };
 
-        result.map_err(|error| NetworkError::Kernel {
-            what: format!("nf_tables table {}", self.name),
-            reason: error.to_string(),
-        })
+        result.map_err(|error| NetworkError::kernel(format!("nf_tables table {}", self.name), error))
     }
 
     fn install(&mut self, family: IpFamily, desired: &Desired) -> Result<(), NftError> {

@@ -14,7 +14,10 @@ pub use desired::{
     Affinity, ClusterHosts, Endpoint, FamilyNetwork, HostPort, NodeNetwork, PeerNode, PodInterface, Protocol,
     ServiceEntry, ServiceKey, ServicePort, ServiceUpdate,
 };
-pub use error::NetworkError;
+pub use error::{
+    BackendError, Blockage, ControlError, DroppedTraffic, KernelError, MissingFeature, NetworkError, PathError,
+    ResolverError, UnreachableNode,
+};
 pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
 pub use federation::{RemoteCluster, RemoteClusters, RemoteHealth};

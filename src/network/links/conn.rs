@@ -71,12 +71,11 @@ impl Drop for RouteConn {
 impl RouteConn {
     /// Opens a connection in a namespace.
     pub async fn open(namespace: &Namespace) -> Result<Self, NetworkError> {
-        let failed = |error: std::io::Error| NetworkError::Kernel {
-            what: "open a route netlink socket".to_owned(),
-            reason: error.to_string(),
-        };
+        let failed = |error: std::io::Error| NetworkError::kernel("open a route netlink socket", error);
+
         let (mut connection, handle, _) = namespace.run(move || rtnetlink::new_connection().map_err(failed)).await?;
         let port = connection.socket_mut().socket_mut().bind_auto().map_err(failed)?.port_number();
+
         Ok(Self { handle, port, task: task::spawn(connection) })
     }
 
@@ -86,8 +85,14 @@ impl RouteConn {
     }
 
     pub async fn links(&self) -> Result<Vec<Link>, NetworkError> {
-        let all: Vec<LinkMessage> =
-            self.handle.link().get().execute().try_collect().await.map_err(|e| netlink_error("list links", &e))?;
+        let all: Vec<LinkMessage> = self
+            .handle
+            .link()
+            .get()
+            .execute()
+            .try_collect()
+            .await
+            .map_err(|error| NetworkError::kernel("list links", error))?;
         Ok(all.into_iter().map(parse_link).collect())
     }
 
@@ -95,8 +100,8 @@ impl RouteConn {
         let mut links = self.handle.link().get().match_name(name.to_owned()).execute();
         match links.try_next().await {
             Ok(message) => Ok(message.map(parse_link)),
-            Err(e) if errno(&e) == Some(libc::ENODEV) => Ok(None),
-            Err(e) => Err(netlink_error(&format!("look for interface {name}"), &e)),
+            Err(error) if errno(&error) == Some(libc::ENODEV) => Ok(None),
+            Err(error) => Err(NetworkError::kernel(format!("look for interface {name}"), error)),
         }
     }
 
@@ -107,13 +112,13 @@ impl RouteConn {
             .set(message)
             .execute()
             .await
-            .map_err(|e| netlink_error(&format!("bring up interface {name}"), &e))
+            .map_err(|error| NetworkError::kernel(format!("bring up interface {name}"), error))
     }
 
     pub async fn set_mtu(&self, index: u32, name: &str, mtu: u32) -> Result<(), NetworkError> {
         let message = LinkUnspec::new_with_index(index).mtu(mtu).build();
         let set = self.handle.link().set(message).execute().await;
-        set.map_err(|e| netlink_error(&format!("set the MTU of interface {name} to {mtu}"), &e))
+        set.map_err(|error| NetworkError::kernel(format!("set the MTU of interface {name} to {mtu}"), error))
     }
 
     /// Sets the link's alias, which records its purpose.
@@ -121,20 +126,28 @@ impl RouteConn {
         let alias = LinkAttribute::IfAlias(alias.to_owned());
         let message = LinkUnspec::new_with_index(index).append_extra_attribute(alias).build();
         let set = self.handle.link().set(message).execute().await;
-        set.map_err(|e| netlink_error(&format!("set the alias of interface {name}"), &e))
+        set.map_err(|error| NetworkError::kernel(format!("set the alias of interface {name}"), error))
     }
 
     /// Deletes a link. Succeeds if it does not exist.
     pub async fn delete_link(&self, index: u32, name: &str) -> Result<(), NetworkError> {
         match self.handle.link().del(index).execute().await {
-            Err(e) if errno(&e) != Some(libc::ENODEV) => Err(netlink_error(&format!("delete interface {name}"), &e)),
+            Err(error) if errno(&error) != Some(libc::ENODEV) => {
+                Err(NetworkError::kernel(format!("delete interface {name}"), error))
+            }
             _ => Ok(()),
         }
     }
 
     /// Lists the addresses of all links.
     pub async fn addresses(&self) -> Result<Vec<AddressMessage>, NetworkError> {
-        self.handle.address().get().execute().try_collect().await.map_err(|e| netlink_error("list addresses", &e))
+        self.handle
+            .address()
+            .get()
+            .execute()
+            .try_collect()
+            .await
+            .map_err(|error| NetworkError::kernel("list addresses", error))
     }
 
     /// Adds a single-host address (/32 or /128) to a link.
@@ -153,7 +166,10 @@ impl RouteConn {
         }
         request.message_mut().attributes.extend(label.map(|l| AddressAttribute::Label(l.to_owned())));
 
-        request.execute().await.map_err(|e| netlink_error(&format!("add address {ip} to interface {index}"), &e))
+        request
+            .execute()
+            .await
+            .map_err(|error| NetworkError::kernel(format!("add address {ip} to interface {index}"), error))
     }
 
     /// Adds or renews a single-host address that expires after `lifetime` (whole seconds).
@@ -178,14 +194,17 @@ impl RouteConn {
         }
         request.message_mut().attributes.push(AddressAttribute::CacheInfo(times));
 
-        request.execute().await.map_err(|e| netlink_error(&format!("hold address {ip} on interface {index}"), &e))
+        request
+            .execute()
+            .await
+            .map_err(|error| NetworkError::kernel(format!("hold address {ip} on interface {index}"), error))
     }
 
     /// Deletes an address. Succeeds if it does not exist.
     pub async fn delete_address(&self, message: AddressMessage) -> Result<(), NetworkError> {
-        let what = format!("delete address {:?} of interface {}", address_of(&message), message.header.index);
+        let operation = format!("delete address {:?} of interface {}", address_of(&message), message.header.index);
         match self.handle.address().del(message).execute().await {
-            Err(e) if errno(&e) != Some(libc::EADDRNOTAVAIL) => Err(netlink_error(&what, &e)),
+            Err(error) if errno(&error) != Some(libc::EADDRNOTAVAIL) => Err(NetworkError::kernel(operation, error)),
             _ => Ok(()),
         }
     }
@@ -193,26 +212,29 @@ impl RouteConn {
     /// Adds a permanent neighbour entry.
     pub async fn add_neighbour(&self, index: u32, ip: IpAddr, mac: &[u8; 6]) -> Result<(), NetworkError> {
         let request = self.handle.neighbours().add(index, ip).link_layer_address(mac).replace();
-        request.execute().await.map_err(|e| netlink_error(&format!("add neighbour {ip} of interface {index}"), &e))
+        request
+            .execute()
+            .await
+            .map_err(|error| NetworkError::kernel(format!("add neighbour {ip} of interface {index}"), error))
     }
 
     /// Adds a route, replacing any to the same destination in its table.
     pub async fn replace_route(&self, route: &Route) -> Result<(), NetworkError> {
         let request = self.handle.route().add(route_message(route)).replace();
-        request.execute().await.map_err(|e| {
-            let mut what = format!("add route to {}", route.destination);
+        request.execute().await.map_err(|error| {
+            let mut operation = format!("add route to {}", route.destination);
             if let Some(gateway) = route.gateway {
-                what.push_str(&format!(" via {gateway}"));
+                operation.push_str(&format!(" via {gateway}"));
             }
-            netlink_error(&what, &e)
+            NetworkError::kernel(operation, error)
         })
     }
 
     /// Deletes a route. Succeeds if it does not exist.
     pub async fn delete_route(&self, route: &Route) -> Result<(), NetworkError> {
         match self.handle.route().del(route_message(route)).execute().await {
-            Err(e) if errno(&e) != Some(libc::ESRCH) => {
-                Err(netlink_error(&format!("delete route to {}", route.destination), &e))
+            Err(error) if errno(&error) != Some(libc::ESRCH) => {
+                Err(NetworkError::kernel(format!("delete route to {}", route.destination), error))
             }
             _ => Ok(()),
         }
@@ -240,7 +262,7 @@ impl RouteConn {
 
         for range in ranges.iter().filter(|range| !existing.contains(range)) {
             let added = self.handle.route().add(blackhole_message(*range, PROTOCOL)).replace().execute().await;
-            added.map_err(|error| netlink_error(&format!("add a blackhole route for {range}"), &error))?;
+            added.map_err(|error| NetworkError::kernel(format!("add a blackhole route for {range}"), error))?;
         }
 
         for range in existing.iter().filter(|range| !ranges.contains(range)) {
@@ -262,7 +284,7 @@ impl RouteConn {
 
         for range in ranges {
             let added = self.handle.route().add(blackhole_message(*range, BOOT_PROTOCOL)).replace().execute().await;
-            added.map_err(|error| netlink_error(&format!("add a blackhole route for {range}"), &error))?;
+            added.map_err(|error| NetworkError::kernel(format!("add a blackhole route for {range}"), error))?;
         }
 
         Ok(())
@@ -272,7 +294,7 @@ impl RouteConn {
     async fn delete_blackhole(&self, range: IpNet, protocol: RouteProtocol) -> Result<(), NetworkError> {
         match self.handle.route().del(blackhole_message(range, protocol)).execute().await {
             Err(error) if errno(&error) != Some(libc::ESRCH) => {
-                Err(netlink_error(&format!("delete the blackhole route for {range}"), &error))
+                Err(NetworkError::kernel(format!("delete the blackhole route for {range}"), error))
             }
             _ => Ok(()),
         }
@@ -304,7 +326,7 @@ impl RouteConn {
                 .execute()
                 .try_collect()
                 .await
-                .map_err(|e| netlink_error("list routes", &e))?;
+                .map_err(|error| NetworkError::kernel("list routes", error))?;
             messages.extend(all.into_iter().filter(|message| matches(&message.header)));
         }
 
@@ -325,15 +347,6 @@ pub fn errno(error: &rtnetlink::Error) -> Option<i32> {
         rtnetlink::Error::NetlinkError(message) => Some(message.raw_code().saturating_neg()),
         _ => None,
     }
-}
-
-/// Converts a failed netlink request into a [`NetworkError`].
-pub fn netlink_error(what: &str, error: &rtnetlink::Error) -> NetworkError {
-    let reason = match error {
-        rtnetlink::Error::NetlinkError(message) => message.to_io().to_string(),
-        other => other.to_string(),
-    };
-    NetworkError::Kernel { what: what.to_owned(), reason }
 }
 
 fn parse_link(message: LinkMessage) -> Link {

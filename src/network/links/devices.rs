@@ -1,8 +1,8 @@
 //! Creates the inter-node interfaces (VXLAN, WireGuard, userspace tunnel) that the backends need.
 
-use crate::interface::NetworkError;
+use crate::interface::{KernelError, MissingFeature, NetworkError};
 use crate::links::backends::{Device, DeviceKind, EncryptedPeer};
-use crate::links::conn::{Link, RouteConn, errno, netlink_error};
+use crate::links::conn::{Link, RouteConn, errno};
 use crate::links::namespace::Namespace;
 use crate::links::scratch_namespace::ScratchNamespace;
 use crate::links::{sysctl, wireguard};
@@ -54,50 +54,11 @@ impl Devices {
             host.delete_link(other.index, &name).await?;
         }
 
-        match &device.kind {
-            DeviceKind::Vxlan { .. } if matching.is_some() => {}
-            DeviceKind::Vxlan { vni, port, local, mac } => {
-                let link = LinkVxlan::new(&name, *vni).port(*port).learning(false).address(mac.to_vec());
-                let link = match local {
-                    IpAddr::V4(local) => link.local(*local),
-                    IpAddr::V6(local) => link.local6(*local),
-                };
-                create_link(host, device, link.build(), "VXLAN", "load the module vxlan").await?;
-            }
-            DeviceKind::Wireguard { port } => {
-                let private = self.private_key()?.bytes();
-                if matching.is_none() {
-                    let link = LinkWireguard::new(&name).build();
-                    create_link(host, device, link, "WireGuard", "load the module wireguard").await?;
-                }
-                if self.wireguard_peers.is_none() {
-                    wireguard::send(namespace, vec![wireguard::device_message(&name, private, *port)]).await?;
-                }
-            }
-            DeviceKind::Tunnel { .. }
-                if matching.is_some()
-                    && self.tunnel.as_ref().is_some_and(|tunnel| tunnel.is_healthy_with_mtu(device.mtu)) => {}
-            DeviceKind::Tunnel { local } => {
-                let key = self.private_key()?;
-                // Drop the old tunnel first: it holds the port.
-                self.tunnel = None;
-
-                let interface = name.clone();
-                let local = *local;
-                let mtu = device.mtu;
-                let open = move || {
-                    Tunnel::open(&interface, local, mtu, &key).map_err(|error| NetworkError::Kernel {
-                        what: format!("open a tunnel to other nodes at {local} and interface {interface}"),
-                        reason: format!("{error}; the kernel needs CONFIG_TUN, and the port must be free"),
-                    })
-                };
-                self.tunnel = Some(namespace.run(open).await?);
-            }
-        }
+        self.create_missing(host, namespace, device, matching).await?;
 
         let link = match matching {
             Some(link) => link.clone(),
-            None => host.link(&name).await?.ok_or_else(|| vanished_error(&name))?,
+            None => host.link(&name).await?.ok_or_else(|| NetworkError::InterfaceVanished { name: name.clone() })?,
         };
         if link.mtu != device.mtu {
             host.set_mtu(link.index, &name, device.mtu).await?;
@@ -118,6 +79,59 @@ impl Devices {
             // Set the alias last: a half-configured interface lacks it, and is recreated.
             None => host.set_alias(link.index, &name, &alias).await,
         }
+    }
+
+    /// Creates the interface unless there is a `matching` one, and the state that this process keeps for it.
+    async fn create_missing(
+        &mut self,
+        host: &RouteConn,
+        namespace: &Namespace,
+        device: &Device,
+        matching: Option<&Link>,
+    ) -> Result<(), NetworkError> {
+        let name = device.name();
+
+        match &device.kind {
+            DeviceKind::Vxlan { .. } if matching.is_some() => {}
+            DeviceKind::Vxlan { vni, port, local, mac } => {
+                let link = LinkVxlan::new(&name, *vni).port(*port).learning(false).address(mac.to_vec());
+                let link = match local {
+                    IpAddr::V4(local) => link.local(*local),
+                    IpAddr::V6(local) => link.local6(*local),
+                };
+                create_link(host, device, link.build(), MissingFeature::Vxlan).await?;
+            }
+            DeviceKind::Wireguard { port } => {
+                let private = self.private_key()?.bytes();
+                if matching.is_none() {
+                    let link = LinkWireguard::new(&name).build();
+                    create_link(host, device, link, MissingFeature::Wireguard).await?;
+                }
+                if self.wireguard_peers.is_none() {
+                    wireguard::send(namespace, vec![wireguard::device_message(&name, private, *port)]).await?;
+                }
+            }
+            DeviceKind::Tunnel { .. }
+                if matching.is_some()
+                    && self.tunnel.as_ref().is_some_and(|tunnel| tunnel.is_healthy_with_mtu(device.mtu)) => {}
+            DeviceKind::Tunnel { local } => {
+                let key = self.private_key()?;
+                // Drop the old tunnel first: it holds the port.
+                self.tunnel = None;
+
+                let local = *local;
+                let mtu = device.mtu;
+                let open = move || {
+                    Tunnel::open(&name, local, mtu, &key).map_err(|error| {
+                        let operation = format!("open a tunnel to other nodes at {local} and interface {name}");
+                        NetworkError::kernel(operation, KernelError::Tunnel(error))
+                    })
+                };
+                self.tunnel = Some(namespace.run(open).await?);
+            }
+        }
+
+        Ok(())
     }
 
     /// Sets the peers of an encrypting interface.
@@ -158,10 +172,8 @@ impl Devices {
         }
 
         let key = match &self.key_file {
-            Some(file) => PrivateKey::load_or_create(file).map_err(|error| NetworkError::Kernel {
-                what: format!("load or create this node's network key in {}", file.display()),
-                reason: error.to_string(),
-            })?,
+            Some(file) => PrivateKey::load_or_create(file)
+                .map_err(|source| NetworkError::KeyFile { path: file.clone(), source })?,
             None => PrivateKey::generate(),
         };
 
@@ -192,19 +204,11 @@ async fn create_link(
     host: &RouteConn,
     device: &Device,
     link: LinkMessage,
-    feature: &str,
-    remedy: &str,
+    feature: MissingFeature,
 ) -> Result<(), NetworkError> {
     let result = host.handle.link().add(link).execute().await;
-    result.map_err(|e| match errno(&e) {
-        Some(libc::EOPNOTSUPP) => NetworkError::Unsupported {
-            what: feature.to_owned(),
-            hint: format!("{remedy}, or set network.backend to tunnel, which does not need it"),
-        },
-        _ => netlink_error(&format!("create interface {}", device.name()), &e),
+    result.map_err(|error| match errno(&error) {
+        Some(libc::EOPNOTSUPP) => feature.into(),
+        _ => NetworkError::kernel(format!("create interface {}", device.name()), error),
     })
-}
-
-fn vanished_error(name: &str) -> NetworkError {
-    NetworkError::Kernel { what: format!("interface {name}"), reason: "it disappeared during creation".to_owned() }
 }

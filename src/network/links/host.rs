@@ -15,7 +15,7 @@ pub async fn configure(
     configs: &[FamilyConfig],
 ) -> Result<Link, NetworkError> {
     let links = host.links().await?;
-    let lo = links.iter().find(|l| l.name == "lo").ok_or_else(|| missing("interface lo"))?;
+    let lo = links.iter().find(|l| l.name == "lo").ok_or(NetworkError::NoLoopback)?;
     host.set_up(lo.index, &lo.name).await?;
 
     let addresses = host.addresses().await?;
@@ -26,7 +26,7 @@ pub async fn configure(
         let uplink_index = addresses.iter().find(|a| address_of(a) == Some(config.node_ip)).map(|a| a.header.index);
         let uplink = uplink_index
             .and_then(|index| links.iter().find(|l| l.index == index))
-            .ok_or_else(|| missing(&format!("interface with the node's address {}", config.node_ip)))?;
+            .ok_or(NetworkError::NodeAddressNotAssigned(config.node_ip))?;
 
         let family = config.family;
         let name = uplink.name.clone();
@@ -46,7 +46,7 @@ pub async fn configure(
         }
     }
 
-    uplinks.first().map(|uplink| (*uplink).clone()).ok_or_else(|| missing("address"))
+    uplinks.first().map(|uplink| (*uplink).clone()).ok_or(NetworkError::NoUplink)
 }
 
 /// Sets the sysctls of the calling thread's namespace.
@@ -88,10 +88,6 @@ pub async fn reset_tcp_rto_max(namespace: &Namespace) -> Result<(), NetworkError
             }
         })
         .await
-}
-
-fn missing(what: &str) -> NetworkError {
-    NetworkError::Invalid(format!("this host has no {what}; set the node's address to one of this host's"))
 }
 
 fn is_service_route(route: &Route, configs: &[FamilyConfig]) -> bool {
@@ -142,26 +138,18 @@ fn is_resolver_address(message: &AddressMessage, ip: IpAddr, configs: &[FamilyCo
 /// Removes the routes and the DNS address.
 pub async fn teardown(host: &RouteConn, configs: &[FamilyConfig]) -> Result<(), NetworkError> {
     let mut errors = Vec::new();
-    errors.extend(host.set_blackholes(&[]).await.err().map(|e| e.to_string()));
+    errors.extend(host.set_blackholes(&[]).await.err());
     for route in host.routes().await? {
-        errors.extend(host.delete_route(&route).await.err().map(|e| e.to_string()));
+        errors.extend(host.delete_route(&route).await.err());
     }
 
     let links = host.links().await?;
     let lo = links.iter().find(|l| l.name == "lo").map(|l| l.index);
     for message in host.addresses().await?.into_iter().filter(|a| Some(a.header.index) == lo) {
         if address_of(&message).is_some_and(|ip| is_resolver_address(&message, ip, configs)) {
-            errors.extend(host.delete_address(message).await.err().map(|e| e.to_string()));
+            errors.extend(host.delete_address(message).await.err());
         }
     }
 
-    join_errors(errors, "teardown of routes and addresses")
-}
-
-/// Combines errors into one; `Ok` if there are none.
-pub fn join_errors(errors: Vec<String>, what: &str) -> Result<(), NetworkError> {
-    if errors.is_empty() {
-        return Ok(());
-    }
-    Err(NetworkError::Kernel { what: what.to_owned(), reason: errors.join("; ") })
+    NetworkError::combine("teardown of routes and addresses", errors)
 }

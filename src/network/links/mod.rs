@@ -15,7 +15,7 @@ mod scratch_namespace;
 pub mod sysctl;
 mod wireguard;
 
-pub use conn::{Link, PROTOCOL, Route, RouteConn, address_of, netlink_error};
+pub use conn::{Link, PROTOCOL, Route, RouteConn, address_of};
 pub use devices::check_backend_support;
 pub use ipam::Ipam;
 pub use namespace::Namespace;

@@ -1,6 +1,6 @@
 //! Runs work inside a network namespace, on a short-lived thread that enters it.
 
-use crate::interface::NetworkError;
+use crate::interface::{KernelError, NetworkError};
 use nix::sched::{CloneFlags, setns};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;
@@ -30,10 +30,8 @@ impl Namespace {
         self.run_brief(move || {
             let identity = |path: &Path| {
                 let file_id = std::fs::metadata(path).map(|m| (m.dev(), m.ino()));
-                file_id.map_err(|e| NetworkError::Kernel {
-                    what: format!("stat network namespace {}", path.display()),
-                    reason: e.to_string(),
-                })
+                file_id
+                    .map_err(|error| NetworkError::kernel(format!("stat network namespace {}", path.display()), error))
             };
 
             Ok(identity(&path)? == identity(Path::new("/proc/thread-self/ns/net"))?)
@@ -63,15 +61,14 @@ impl Namespace {
             // The receiver may have been dropped.
             let _ = sender.send(enter(path.as_deref()).and_then(|()| work()));
         };
-        std::thread::Builder::new().name("netns".to_owned()).spawn(body).map_err(|e| NetworkError::Kernel {
-            what: "start a thread for a network namespace".to_owned(),
-            reason: e.to_string(),
-        })?;
+        std::thread::Builder::new()
+            .name("netns".to_owned())
+            .spawn(body)
+            .map_err(|error| NetworkError::kernel("start a thread for a network namespace", error))?;
 
-        receiver.await.map_err(|_| NetworkError::Kernel {
-            what: format!("work in network namespace {self}"),
-            reason: "the thread ended early".to_owned(),
-        })?
+        receiver
+            .await
+            .map_err(|_| NetworkError::kernel(format!("work in network namespace {self}"), KernelError::ThreadEnded))?
     }
 }
 
@@ -86,8 +83,9 @@ impl std::fmt::Display for Namespace {
 
 fn enter(path: Option<&Path>) -> Result<(), NetworkError> {
     let Some(path) = path else { return Ok(()) };
-    let enter_error =
-        |reason: String| NetworkError::Kernel { what: format!("enter network namespace {}", path.display()), reason };
-    let file = File::open(path).map_err(|e| enter_error(e.to_string()))?;
-    setns(file, CloneFlags::CLONE_NEWNET).map_err(|e| enter_error(e.desc().to_owned()))
+    let failed =
+        |error: KernelError| NetworkError::kernel(format!("enter network namespace {}", path.display()), error);
+
+    let file = File::open(path).map_err(|error| failed(error.into()))?;
+    setns(file, CloneFlags::CLONE_NEWNET).map_err(|errno| failed(KernelError::Errno(errno)))
 }

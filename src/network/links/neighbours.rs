@@ -2,7 +2,7 @@
 
 use crate::interface::NetworkError;
 use crate::links::backends::Neighbour;
-use crate::links::conn::{RouteConn, errno, netlink_error};
+use crate::links::conn::{RouteConn, errno};
 use futures::TryStreamExt;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::neighbour::{
@@ -30,8 +30,8 @@ impl RouteConn {
         for (entry, message) in &existing {
             if !desired.contains(entry) && !replaced(entry) {
                 match self.handle.neighbours().del(message.clone()).execute().await {
-                    Err(e) if errno(&e) != Some(libc::ENOENT) => {
-                        return Err(netlink_error(&format!("delete {entry:?} of interface {link}"), &e));
+                    Err(error) if errno(&error) != Some(libc::ENOENT) => {
+                        return Err(NetworkError::kernel(format!("delete {entry:?} of interface {link}"), error));
                     }
                     _ => {}
                 }
@@ -46,7 +46,7 @@ impl RouteConn {
                 }
             };
             let added = request.replace().execute().await;
-            added.map_err(|e| netlink_error(&format!("add {entry:?} to interface {link}"), &e))?;
+            added.map_err(|error| NetworkError::kernel(format!("add {entry:?} to interface {link}"), error))?;
         }
 
         Ok(())
@@ -57,7 +57,7 @@ impl RouteConn {
         for family in [AddressFamily::Inet, AddressFamily::Inet6, AddressFamily::Bridge] {
             let all = self.handle.neighbours().get().set_address_family(family).execute();
             let all: Vec<NeighbourMessage> =
-                all.try_collect().await.map_err(|e| netlink_error("list neighbours", &e))?;
+                all.try_collect().await.map_err(|error| NetworkError::kernel("list neighbours", error))?;
 
             let ours =
                 all.into_iter().filter(|m| m.header.ifindex == link && m.header.state == NeighbourState::Permanent);

@@ -4,7 +4,6 @@ use crate::interface::{NetworkError, PeerNode};
 use crate::links::backends::{BackendContext, DEVICE_PREFIX, Device, DeviceKind, PeerRoute, Plan, by_name, plan};
 use crate::links::conn::{Link, Route, RouteConn};
 use crate::links::devices::Devices;
-use crate::links::host::join_errors;
 use crate::links::namespace::Namespace;
 use crate::links::{routing_rules, sysctl};
 use crate::rules::FamilyConfig;
@@ -112,7 +111,7 @@ impl PodRouting {
                 Some(device) => self.devices.ensure(host, namespace, &links, &device).await,
                 None => Ok(()),
             },
-            None => Err(NetworkError::Invalid(format!("this version has no backend {name}: upgrade raftsman"))),
+            None => Err(NetworkError::UnknownBackend(name)),
         };
 
         let problem = result.err().map(|error| error.to_string());
@@ -155,23 +154,23 @@ impl PodRouting {
             links.iter().find(|link| link.name == device).map(|link| link.index)
         };
 
-        let mut errors = plan.problems.clone();
+        let mut errors: Vec<NetworkError> =
+            plan.unreachable.iter().cloned().map(NetworkError::UnreachableNode).collect();
         for device in &plan.devices {
             let paths = plan.paths.values().filter(|(name, _)| *name == device.backend);
             let neighbours: Vec<_> = paths.filter_map(|(_, path)| path.neighbour).collect();
             if let (DeviceKind::Vxlan { .. }, Some(index)) = (&device.kind, index(device.backend)) {
-                errors.extend(host.set_neighbours(index, &neighbours).await.err().map(|e| e.to_string()));
+                errors.extend(host.set_neighbours(index, &neighbours).await.err());
             }
 
             let encrypted_peers = plan.encrypted_peers.get(&device.backend).cloned().unwrap_or_default();
-            errors
-                .extend(self.devices.set_peers(namespace, device, encrypted_peers).await.err().map(|e| e.to_string()));
+            errors.extend(self.devices.set_peers(namespace, device, encrypted_peers).await.err());
         }
 
         errors.extend(sync_routes(host, configs, &plan, index).await?);
         let pod_traffic_only = plan.paths.values().any(|(_, path)| path.routes.iter().any(|hop| hop.pod_traffic_only));
         let pods: Vec<IpNet> = configs.iter().filter(|_| pod_traffic_only).map(|config| config.pod_cidr).collect();
-        errors.extend(routing_rules::set(host, &pods).await.err().map(|e| e.to_string()));
+        errors.extend(routing_rules::set(host, &pods).await.err());
 
         let unused = |link: &&Link| {
             link.name.starts_with(DEVICE_PREFIX)
@@ -182,13 +181,13 @@ impl PodRouting {
             self.devices.stop(name);
         }
         for link in links.iter().filter(unused) {
-            errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
+            errors.extend(host.delete_link(link.index, &link.name).await.err());
         }
 
         self.mtu = plan.mtu;
         self.sends = plan.sends;
         self.active = Some(plan.accepts);
-        join_errors(errors, "routes to other nodes")
+        NetworkError::combine("routes to other nodes", errors)
     }
 
     /// During a backend migration, routing is asymmetric: packets arrive on one interface and replies leave on another.
@@ -214,15 +213,15 @@ impl PodRouting {
     /// Removes everything except the routes.
     pub async fn teardown(&mut self, host: &RouteConn, namespace: &Namespace) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        errors.extend(self.set_loose_rp_filter(namespace, false).await.err().map(|e| e.to_string()));
-        errors.extend(routing_rules::set(host, &[]).await.err().map(|e| e.to_string()));
+        errors.extend(self.set_loose_rp_filter(namespace, false).await.err());
+        errors.extend(routing_rules::set(host, &[]).await.err());
         for link in host.links().await?.iter().filter(|link| link.name.starts_with(DEVICE_PREFIX)) {
-            errors.extend(host.delete_link(link.index, &link.name).await.err().map(|e| e.to_string()));
+            errors.extend(host.delete_link(link.index, &link.name).await.err());
         }
         BackendName::ALL.into_iter().for_each(|name| self.devices.stop(name));
         let devices = std::mem::take(&mut self.devices);
         *self = Self { desired: self.desired.clone(), devices, ..Self::default() };
-        join_errors(errors, "teardown of the network backends")
+        NetworkError::combine("teardown of the network backends", errors)
     }
 }
 
@@ -254,7 +253,7 @@ async fn sync_routes(
     configs: &[FamilyConfig],
     plan: &Plan,
     index: impl Fn(BackendName) -> Option<u32>,
-) -> Result<Vec<String>, NetworkError> {
+) -> Result<Vec<NetworkError>, NetworkError> {
     let mut errors = Vec::new();
     let mut desired = Vec::new();
     for (node, (name, path)) in &plan.paths {
@@ -271,8 +270,7 @@ async fn sync_routes(
         if let Err(error) = host.replace_route(route).await
             && !*across_nat
         {
-            let hint = if *name == BackendName::HostGw { "; host-gw needs the nodes on one link" } else { "" };
-            errors.push(format!("{error}{hint}"));
+            errors.push(if *name == BackendName::HostGw { NetworkError::HostGwRoute(Box::new(error)) } else { error });
         }
     }
 
@@ -282,7 +280,7 @@ async fn sync_routes(
             .any(|(_, new, _)| (old.destination, old.pod_traffic_only) == (new.destination, new.pod_traffic_only))
     };
     for stale in existing.iter().filter(|route| is_peer_route(route, configs) && !is_desired(route)) {
-        errors.extend(host.delete_route(stale).await.err().map(|error| error.to_string()));
+        errors.extend(host.delete_route(stale).await.err());
     }
 
     Ok(errors)

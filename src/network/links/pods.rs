@@ -1,7 +1,7 @@
 //! Pod interfaces: one routed veth pair per pod, without a bridge.
 
-use crate::interface::{IpFamily, NetworkError, PodInterface};
-use crate::links::conn::{Link, Route, RouteConn, address_of, errno, netlink_error};
+use crate::interface::{IpFamily, KernelError, MissingFeature, NetworkError, PodInterface};
+use crate::links::conn::{Link, Route, RouteConn, address_of, errno};
 use crate::links::names::{HOST_MAC, POD_INTERFACE, alias, gateway, host_veth_name, parse_alias, pod_mac};
 use crate::links::namespace::Namespace;
 use crate::links::sysctl;
@@ -128,10 +128,7 @@ async fn wait_for_carrier(host: &RouteConn, name: &str) -> Result<(), NetworkErr
 }
 
 fn vanished_error(name: &str, pod: &PodInterface) -> NetworkError {
-    NetworkError::Kernel {
-        what: format!("interface {name} of pod {}", pod.uid),
-        reason: "it disappeared during creation; has the pod exited?".to_owned(),
-    }
+    NetworkError::PodInterfaceVanished { name: name.to_owned(), uid: pod.uid.clone() }
 }
 
 async fn create_veth(
@@ -141,10 +138,9 @@ async fn create_veth(
     ips: &[IpAddr],
     mtu: u32,
 ) -> Result<(), NetworkError> {
-    let what = format!("create interface {name} for pod {}", pod.uid);
-    let netns = File::open(&pod.netns).map_err(|e| NetworkError::Kernel {
-        what: format!("open network namespace {} of pod {}", pod.netns.display(), pod.uid),
-        reason: e.to_string(),
+    let operation = format!("create interface {name} for pod {}", pod.uid);
+    let netns = File::open(&pod.netns).map_err(|error| {
+        NetworkError::kernel(format!("open network namespace {} of pod {}", pod.netns.display(), pod.uid), error)
     })?;
 
     let mut peer = LinkMessage::default();
@@ -163,7 +159,7 @@ async fn create_veth(
         veth(peer),
     ];
 
-    host.handle.link().add(message).execute().await.map_err(|e| veth_error(&what, &e))
+    host.handle.link().add(message).execute().await.map_err(|error| veth_error(&operation, error))
 }
 
 /// Configures loopback, addresses, and default routes via gateways that exist only as neighbour entries.
@@ -237,7 +233,7 @@ pub async fn probe(host: &RouteConn) -> Result<(), NetworkError> {
     peer.attributes = vec![LinkAttribute::IfName(format!("{name}p"))];
     let mut message = LinkMessage::default();
     message.attributes = vec![LinkAttribute::IfName(name.clone()), veth(peer)];
-    host.handle.link().add(message).execute().await.map_err(|e| veth_error("create a veth interface", &e))?;
+    host.handle.link().add(message).execute().await.map_err(|error| veth_error("create a veth interface", error))?;
     match host.link(&name).await? {
         Some(link) => host.delete_link(link.index, &name).await,
         None => Ok(()),
@@ -249,18 +245,10 @@ fn veth(peer: LinkMessage) -> LinkAttribute {
     LinkAttribute::LinkInfo(vec![LinkInfo::Kind(InfoKind::Veth), data])
 }
 
-fn veth_error(what: &str, error: &rtnetlink::Error) -> NetworkError {
-    match errno(error) {
-        Some(libc::EEXIST) => NetworkError::Kernel {
-            what: what.to_owned(),
-            reason: format!(
-                "an interface of that name, or {POD_INTERFACE} in the pod's network namespace, exists already"
-            ),
-        },
-        Some(libc::EOPNOTSUPP) => NetworkError::Unsupported {
-            what: "veth interfaces".to_owned(),
-            hint: "load the module veth, or boot a kernel with CONFIG_VETH".to_owned(),
-        },
-        _ => netlink_error(what, error),
+fn veth_error(operation: &str, error: rtnetlink::Error) -> NetworkError {
+    match errno(&error) {
+        Some(libc::EEXIST) => NetworkError::kernel(operation, KernelError::InterfaceExists),
+        Some(libc::EOPNOTSUPP) => MissingFeature::Veth.into(),
+        _ => NetworkError::kernel(operation, error),
     }
 }

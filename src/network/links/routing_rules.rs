@@ -1,7 +1,7 @@
 //! Policy routing rules (`ip rule`) for traffic sent by pods.
 
 use crate::interface::{IpFamily, NetworkError};
-use crate::links::conn::{POD_ROUTE_TABLE, PROTOCOL, RouteConn, errno, netlink_error};
+use crate::links::conn::{POD_ROUTE_TABLE, PROTOCOL, RouteConn, errno};
 use futures::TryStreamExt;
 use ipnet::IpNet;
 use rtnetlink::IpVersion;
@@ -18,20 +18,20 @@ pub async fn set(conn: &RouteConn, pods: &[IpNet]) -> Result<(), NetworkError> {
         let all: Vec<RuleMessage> = match all.try_collect().await {
             Ok(all) => all,
             // A kernel without IPv6.
-            Err(e) if desired.is_empty() && errno(&e).is_some() => continue,
-            Err(e) => return Err(netlink_error("list routing rules", &e)),
+            Err(error) if desired.is_empty() && errno(&error).is_some() => continue,
+            Err(error) => return Err(NetworkError::kernel("list routing rules", error)),
         };
 
         let ours: Vec<&RuleMessage> = all.iter().filter(|rule| is_ours(rule)).collect();
         for stale in ours.iter().filter(|rule| !source_cidr(rule).is_some_and(|range| desired.contains(&range))) {
             let deleted = conn.handle.rule().del((*stale).clone()).execute().await;
-            deleted.map_err(|e| netlink_error("delete a routing rule", &e))?;
+            deleted.map_err(|error| NetworkError::kernel("delete a routing rule", error))?;
         }
 
         for range in desired.iter().filter(|range| !ours.iter().any(|rule| source_cidr(rule) == Some(**range))) {
             add(conn, *range)
                 .await
-                .map_err(|e| netlink_error(&format!("add a routing rule for pods of {range}"), &e))?;
+                .map_err(|error| NetworkError::kernel(format!("add a routing rule for pods of {range}"), error))?;
         }
     }
 

@@ -1,6 +1,6 @@
 //! A temporary network namespace, like a pod's, for probing the kernel and the firewall.
 
-use crate::interface::NetworkError;
+use crate::interface::{KernelError, NetworkError};
 use nix::sched::{CloneFlags, unshare};
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
@@ -17,7 +17,7 @@ pub struct ScratchNamespace {
 impl ScratchNamespace {
     /// Creates a namespace and a thread that stays in it.
     pub async fn new() -> Result<Self, NetworkError> {
-        let failed = |reason: String| NetworkError::Kernel { what: "create a network namespace".to_owned(), reason };
+        let failed = |error: KernelError| NetworkError::kernel("create a network namespace", error);
         let (jobs, job_receiver) = mpsc::channel::<Job>();
         let (path_sender, path) = oneshot::channel();
 
@@ -29,10 +29,10 @@ impl ScratchNamespace {
                 job_receiver.into_iter().for_each(|job| job());
             }
         };
-        std::thread::Builder::new().name("guest".to_owned()).spawn(body).map_err(|error| failed(error.to_string()))?;
+        std::thread::Builder::new().name("guest".to_owned()).spawn(body).map_err(|error| failed(error.into()))?;
 
-        let path = path.await.map_err(|_| failed("the thread ended early".to_owned()))?;
-        Ok(Self { path: path.map_err(|errno| failed(errno.desc().to_owned()))?, jobs })
+        let path = path.await.map_err(|_| failed(KernelError::ThreadEnded))?;
+        Ok(Self { path: path.map_err(|errno| failed(KernelError::Errno(errno)))?, jobs })
     }
 
     /// The namespace's path, for setns(2).

@@ -7,8 +7,7 @@ use std::io::ErrorKind;
 /// Sets a value if it differs; a setting that the kernel does not have is an error.
 pub fn set(name: &str, value: &str) -> Result<(), NetworkError> {
     let path = format!("/proc/sys/{name}");
-    let failed =
-        |e: std::io::Error| NetworkError::Kernel { what: format!("set {path} to {value}"), reason: e.to_string() };
+    let failed = |error: std::io::Error| NetworkError::kernel(format!("set {path} to {value}"), error);
     if fs::read_to_string(&path).map_err(failed)?.trim() == value {
         return Ok(());
     }

@@ -1,6 +1,6 @@
 //! Configures kernel WireGuard devices and peers over generic netlink.
 
-use crate::interface::NetworkError;
+use crate::interface::{KernelError, NetworkError};
 use crate::links::backends::EncryptedPeer;
 use crate::links::namespace::Namespace;
 use futures::StreamExt;
@@ -97,13 +97,10 @@ fn allowed_ip(range: &IpNet) -> WireguardAllowedIp {
 
 /// Sends the messages to the kernel.
 pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Result<(), NetworkError> {
-    let failed = |reason: String| NetworkError::Kernel { what: "set up WireGuard".to_owned(), reason };
+    let failed = |error: KernelError| NetworkError::kernel("set up WireGuard", error);
 
     let opened = namespace.run(|| {
-        genetlink::new_connection().map_err(|error| NetworkError::Kernel {
-            what: "open a generic netlink socket".to_owned(),
-            reason: error.to_string(),
-        })
+        genetlink::new_connection().map_err(|error| NetworkError::kernel("open a generic netlink socket", error))
     });
     let (connection, mut handle, _) = opened.await?;
     let task = task::spawn(connection);
@@ -112,12 +109,15 @@ pub async fn send(namespace: &Namespace, messages: Vec<WireguardMessage>) -> Res
         for message in messages {
             let mut request = NetlinkMessage::from(netlink_packet_generic::GenlMessage::from_payload(message));
             request.header.flags = NLM_F_REQUEST | NLM_F_ACK;
-            let mut responses = handle.request(request).await.map_err(|error| failed(error.to_string()))?;
+            let mut responses =
+                handle.request(request).await.map_err(|error| failed(KernelError::GenericNetlink(Box::new(error))))?;
+
             while let Some(response) = responses.next().await {
-                if let NetlinkPayload::Error(error) = response.map_err(|error| failed(error.to_string()))?.payload
+                let response = response.map_err(|error| failed(KernelError::NetlinkResponse(error)))?;
+                if let NetlinkPayload::Error(error) = response.payload
                     && error.code.is_some()
                 {
-                    return Err(failed(error.to_io().to_string()));
+                    return Err(failed(error.to_io().into()));
                 }
             }
         }

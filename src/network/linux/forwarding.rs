@@ -2,9 +2,10 @@
 
 use super::LinuxNetwork;
 use crate::firewall::{Chain, Firewall, FirewallException};
-use crate::interface::{Network as _, NetworkError, PodInterface};
+use crate::interface::{Blockage, DroppedTraffic, KernelError, Network as _, NetworkError, PodInterface};
 use crate::links::ScratchNamespace;
 use crate::rules::FamilyConfig;
+use ipnet::IpNet;
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
@@ -127,13 +128,13 @@ impl LinuxNetwork {
         self.attach(&interface(from, "a")).await?;
         let addresses = self.attach(&interface(to, "b")).await?;
 
-        let failed = |reason: String| NetworkError::Kernel { what: "probe the host firewall".to_owned(), reason };
-        let address = addresses.first().copied().ok_or_else(|| failed("no address".to_owned()))?;
+        let failed = |error: KernelError| NetworkError::kernel("probe the host firewall", error);
+        let address = addresses.first().copied().ok_or_else(|| failed(KernelError::NoAddress))?;
         // With a listener, a refused connection can only be the firewall's doing.
         let listen =
             move || TcpListener::bind((address, 0)).and_then(|listener| Ok((listener.local_addr()?, listener)));
-        let listening = to.run(listen).await.ok_or_else(|| failed("the thread ended early".to_owned()))?;
-        let (address, _listener) = listening.map_err(|error| failed(error.to_string()))?;
+        let listening = to.run(listen).await.ok_or_else(|| failed(KernelError::ThreadEnded))?;
+        let (address, _listener) = listening.map_err(|error| failed(error.into()))?;
 
         let resolver = resolver.map(|ip| SocketAddr::new(ip, crate::dns::PORT));
         let serves = move || Ok(resolver.is_none_or(|resolver| responds_over_udp(resolver, SERVING_TIMEOUT)));
@@ -144,7 +145,7 @@ impl LinuxNetwork {
             from.run(move || TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok()),
             to.run(reaches_resolver),
         );
-        let (forwarding, dns) = forwarding.zip(dns).ok_or_else(|| failed("the thread ended early".to_owned()))?;
+        let (forwarding, dns) = forwarding.zip(dns).ok_or_else(|| failed(KernelError::ThreadEnded))?;
 
         // A resolver that the host cannot reach either is restarting, which is not the firewall's doing.
         let dns = dns || !self.namespace.run(move || Ok(reaches_resolver())).await?;
@@ -193,38 +194,33 @@ fn responds_over_udp(resolver: SocketAddr, timeout: Duration) -> bool {
     exchange().is_ok()
 }
 
-fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, configs: &[FamilyConfig]) -> String {
-    let pods: Vec<String> = configs.iter().map(|config| config.cluster_cidr.to_string()).collect();
-    let pods = pods.join(", ");
+fn describe_blockage(outcome: ProbeResult, chains: &[Chain], legacy: bool, configs: &[FamilyConfig]) -> Blockage {
+    let cluster_cidrs: Vec<IpNet> = configs.iter().map(|config| config.cluster_cidr).collect();
+    let mut dropped = Vec::new();
 
-    let mut problems = Vec::new();
     if !outcome.forwarding {
-        let suspects =
-            suspects(chains.iter().filter(|chain| chain.forward_policy.is_some()), legacy.then_some("FORWARD"));
-        problems.push(format!(
-            "this host's firewall drops the packets that it forwards for pods ({suspects}): let it accept forwarded packets from \
-             and to {pods}"
-        ));
+        let forward_chains = chains.iter().filter(|chain| chain.forward_policy.is_some());
+        let suspects = suspects(forward_chains, legacy.then_some("FORWARD"));
+        dropped.push(DroppedTraffic::Forwarded { suspects, cluster_cidrs: cluster_cidrs.clone() });
     }
 
     if let Some(resolver) = configs.iter().find_map(|config| config.resolver).filter(|_| !outcome.dns) {
-        let suspects = suspects(chains.iter().filter(|chain| chain.input_policy.is_some()), legacy.then_some("INPUT"));
-        problems.push(format!(
-            "this host's firewall drops the DNS queries of pods ({suspects}): let it accept UDP and TCP port 53 from {pods} to \
-             {resolver}"
-        ));
+        let input_chains = chains.iter().filter(|chain| chain.input_policy.is_some());
+        let suspects = suspects(input_chains, legacy.then_some("INPUT"));
+        dropped.push(DroppedTraffic::Dns { suspects, cluster_cidrs, resolver });
     }
 
-    problems.join("; ")
+    Blockage { dropped }
 }
 
 /// The base chains most likely to drop: those whose policy does, or else all that have rules.
-fn suspects<'a>(chains: impl Iterator<Item = &'a Chain> + Clone, legacy: Option<&str>) -> String {
+fn suspects<'a>(chains: impl Iterator<Item = &'a Chain> + Clone, legacy: Option<&str>) -> Vec<String> {
     let mut suspects: Vec<String> =
         chains.clone().filter(|chain| chain.drops_by_policy()).map(ToString::to_string).collect();
     suspects.extend(legacy.map(|chain| format!("chain {chain} of iptables-legacy")));
     if suspects.is_empty() {
         suspects.extend(chains.filter(|chain| chain.may_drop()).map(ToString::to_string));
     }
-    suspects.join(", ")
+
+    suspects
 }

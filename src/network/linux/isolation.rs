@@ -50,10 +50,7 @@ impl LinuxNetwork {
     ) -> Result<(), NetworkError> {
         let mut tables = Arc::clone(&self.policies).lock_owned().await;
         let finished = tokio::task::spawn_blocking(move || (work(&mut tables), tables)).await;
-        let (result, tables) = finished.map_err(|error| NetworkError::Kernel {
-            what: "update the network policies".to_owned(),
-            reason: error.to_string(),
-        })?;
+        let (result, tables) = finished.map_err(|error| NetworkError::kernel("update the network policies", error))?;
 
         self.resolver.set_tenants(tables.guard.tenant_addresses());
 

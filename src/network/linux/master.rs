@@ -34,10 +34,8 @@ impl MasterNetwork {
 
         let port = conn.port();
         let listen = move |groups: &[u32]| {
-            subscribe(NETLINK_ROUTE, groups, &[port]).map_err(|error: io::Error| NetworkError::Kernel {
-                what: "subscribe to netlink notifications".to_owned(),
-                reason: error.to_string(),
-            })
+            subscribe(NETLINK_ROUTE, groups, &[port])
+                .map_err(|error: io::Error| NetworkError::kernel("subscribe to netlink notifications", error))
         };
         let address_events = namespace.run_brief(move || listen(ADDRESS_GROUPS)).await?;
         let route_events = namespace.run_brief(move || listen(ROUTE_GROUPS)).await?;

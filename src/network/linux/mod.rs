@@ -11,8 +11,8 @@ use crate::federation::{FederationTunnel, TunnelRules};
 use crate::firewall::Chain;
 use crate::guard::Guard;
 use crate::interface::{
-    ClusterHosts, HostPort, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate, RemoteClusters,
-    RemoteHealth, ServiceUpdate,
+    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate,
+    RemoteClusters, RemoteHealth, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
 use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
@@ -115,10 +115,7 @@ impl LinuxNetwork {
         let sockets = namespace.run(|| {
             let both = || -> std::io::Result<[NftSocket; 2]> { Ok([NftSocket::open()?, NftSocket::open()?]) };
             let all = both().and_then(|services| Ok((services, both()?, both()?)));
-            all.map_err(|e| NetworkError::Unsupported {
-                what: "netfilter netlink".to_owned(),
-                hint: format!("boot a kernel with CONFIG_NETFILTER_NETLINK, and run as root ({e})"),
-            })
+            Ok(all.map_err(MissingFeature::NetfilterNetlink)?)
         });
         let (services, policies, [federation, guard]) = sockets.await?;
 
@@ -166,10 +163,9 @@ impl LinuxNetwork {
     ) -> Result<T, NetworkError> {
         let mut tables = Arc::clone(&self.tables).lock_owned().await;
         let work = move || (work(&mut tables), tables.start_half_open_cleanup());
-        let (result, needs_cleanup) = tokio::task::spawn_blocking(work).await.map_err(|e| NetworkError::Kernel {
-            what: "change of the nf_tables table".to_owned(),
-            reason: e.to_string(),
-        })?;
+        let (result, needs_cleanup) = tokio::task::spawn_blocking(work)
+            .await
+            .map_err(|error| NetworkError::kernel("change of the nf_tables table", error))?;
 
         if needs_cleanup {
             task::spawn(clean_up_half_open_flows(Arc::clone(&self.tables)));
@@ -222,8 +218,7 @@ impl PodNetworkState {
     }
 
     fn configured(&mut self) -> Result<(&RouteConn, Uplink, &mut Vec<Ipam>), NetworkError> {
-        let unconfigured = || NetworkError::Invalid("the node's network is not configured yet".to_owned());
-        Ok((&self.host, self.uplink.clone().ok_or_else(unconfigured)?, &mut self.ipams))
+        Ok((&self.host, self.uplink.clone().ok_or(NetworkError::NotConfigured)?, &mut self.ipams))
     }
 }
 
@@ -317,9 +312,7 @@ impl Network for LinuxNetwork {
         let mut all = pods.pod_ips.take().unwrap_or_default();
         let (conn, uplink, ipams) = pods.configured()?;
         if self.namespace.is_at(&pod.netns).await? {
-            let uid = &pod.uid;
-            let path = pod.netns.display();
-            return Err(NetworkError::Invalid(format!("pod {uid}: {path} is the host's own network namespace")));
+            return Err(NetworkError::HostNamespace { uid: pod.uid.clone(), path: pod.netns.clone() });
         }
 
         let mut previous = pod.previous.clone();
@@ -424,7 +417,7 @@ impl Network for LinuxNetwork {
 
     async fn verify(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err());
 
         let is_modified = self.monitor.take_tables_modified();
         if is_modified {
@@ -467,7 +460,7 @@ impl Network for LinuxNetwork {
         record_error(pods.sync_peers(&self.namespace, &self.prefix).await);
         // Refresh the cache from the kernel, in case of external changes.
         pods.pod_ips = Some(all.into_iter().map(|attached| (attached.uid, attached.ips)).collect());
-        host::join_errors(errors, "verification of the node's network")
+        NetworkError::combine("verification of the node's network", errors)
     }
 
     async fn changed_externally(&self) {
@@ -488,7 +481,7 @@ impl Network for LinuxNetwork {
 
     async fn teardown(&self) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err().map(|e| e.to_string()));
+        let mut record_error = |result: Result<(), NetworkError>| errors.extend(result.err());
 
         record_error(self.resolver.stop().await);
         record_error(self.revoke_firewall_exceptions().await);
@@ -517,6 +510,6 @@ impl Network for LinuxNetwork {
         pods.pod_ips = None;
         pods.applied_mtu = None;
 
-        host::join_errors(errors, "teardown of the node's network")
+        NetworkError::combine("teardown of the node's network", errors)
     }
 }

@@ -5,7 +5,7 @@
 //! nothing to do, because the kernel does not say who changed a link.
 
 use crate::federation;
-use crate::interface::{NetworkError, octets};
+use crate::interface::{KernelError, NetworkError, octets};
 use crate::links::backends::DEVICE_PREFIX;
 use crate::links::{Namespace, PROTOCOL};
 use crate::nft::{NetlinkMessage, attribute, parse_messages};
@@ -100,10 +100,8 @@ impl Monitor {
             let routes = subscribe(NETLINK_ROUTE, ROUTE_GROUPS, &[own.routes])?;
             Ok((routes, subscribe(NETLINK_NETFILTER, NFTABLES_GROUPS, &own.nftables)?))
         };
-        let failed = |error: io::Error| NetworkError::Kernel {
-            what: "subscribe to netlink notifications".to_owned(),
-            reason: format!("{error}; run as root, or with CAP_NET_ADMIN"),
-        };
+        let failed =
+            |error| NetworkError::kernel("subscribe to netlink notifications", KernelError::Subscription(error));
         let (routes, nftables) = namespace.run(move || open().map_err(failed)).await?;
 
         let state = Arc::new(State { service_table, policy_tables, ..State::default() });

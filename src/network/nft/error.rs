@@ -5,12 +5,11 @@ use std::io;
 #[derive(Debug, thiserror::Error)]
 pub enum NftError {
     /// The kernel rejected an operation, and with it the whole batch.
-    #[error("{op}: {source}{}", hint(.detail))]
+    #[error("{op}: {errno}{}", hint(.detail))]
     Rejected {
         /// The rejected operation.
         op: String,
-        /// The errno.
-        source: io::Error,
+        errno: io::Error,
         /// The kernel's extended message, if it gave one.
         detail: Option<String>,
     },
@@ -30,7 +29,7 @@ impl NftError {
     /// The OS error number, if there is one.
     pub fn errno(&self) -> Option<i32> {
         match self {
-            Self::Rejected { source, .. } | Self::Socket(source) => source.raw_os_error(),
+            Self::Rejected { errno: error, .. } | Self::Socket(error) => error.raw_os_error(),
             Self::Protocol(_) => None,
         }
     }

@@ -236,5 +236,5 @@ fn check_ack(body: &[u8], op: String) -> Result<(), NftError> {
     }
     let detail = attribute(body.get(4 + HEADER_LEN..).unwrap_or_default(), TEXT)
         .map(|text| String::from_utf8_lossy(text).trim_end_matches('\0').to_owned());
-    Err(NftError::Rejected { op, source: io::Error::from_raw_os_error(code.saturating_neg()), detail })
+    Err(NftError::Rejected { op, errno: io::Error::from_raw_os_error(code.saturating_neg()), detail })
 }

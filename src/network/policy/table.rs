@@ -45,9 +45,7 @@ impl PolicyTable {
     /// Applies a policy update.
     pub fn update(&mut self, update: &PolicyUpdate) -> Result<(), NetworkError> {
         if !self.initialized && !update.is_full {
-            return Err(NetworkError::Invalid(
-                "an incremental network policy update arrived before the first full one".to_owned(),
-            ));
+            return Err(NetworkError::NoFullPolicyUpdate);
         }
         let step = self.state.update(update);
         if !std::mem::replace(&mut self.initialized, true) {
@@ -79,9 +77,8 @@ impl PolicyTable {
                 tracing::warn!(%ip, %error, "a new pod may inherit connections of an earlier one; load the kernel module nf_conntrack_netlink");
                 Ok(())
             }
-            deleted => deleted.map_err(|error| NetworkError::Kernel {
-                what: format!("delete the conntrack entries of pod address {ip}"),
-                reason: error.to_string(),
+            deleted => deleted.map_err(|error| {
+                NetworkError::kernel(format!("delete the conntrack entries of pod address {ip}"), error)
             }),
         }
     }
@@ -101,8 +98,7 @@ impl PolicyTable {
         let name = self.current.and_then(|current| self.names.get(current)).filter(|_| self.in_sync);
         let Some(name) = name else { return Ok(()) };
         let chains: usize = self.state.chains().map(|chain| chain.allows.len() + 1).sum();
-        let rule_count =
-            self.socket.count_rules(self.family.into(), name).map_err(|error| table_error(name, &error))?;
+        let rule_count = self.socket.count_rules(self.family.into(), name).map_err(|error| table_error(name, error))?;
         if rule_count == BASE_RULES + chains {
             return Ok(());
         }
@@ -181,8 +177,7 @@ impl PolicyTable {
         let family = self.family.into();
 
         // The active table stays until the new one is in place. If both were left behind, either one is in force.
-        let new =
-            usize::from(self.socket.has_table(family, &names[0]).map_err(|error| table_error(&names[0], &error))?);
+        let new = usize::from(self.socket.has_table(family, &names[0]).map_err(|error| table_error(&names[0], error))?);
         self.current = None;
 
         if !self.state.is_unisolated() {
@@ -191,7 +186,7 @@ impl PolicyTable {
             let mut ops = vec![Op::AddTable, Op::DeleteTable];
             ops.extend(base_ops(self.family));
             ops.extend([&all.prepare, &all.switch].into_iter().flat_map(|changes| transaction(changes, self.family)));
-            self.socket.commit(family, &names[new], &ops).map_err(|error| table_error(&names[new], &error))?;
+            self.socket.commit(family, &names[new], &ops).map_err(|error| table_error(&names[new], error))?;
             self.current = Some(new);
         }
 
@@ -212,7 +207,7 @@ impl PolicyTable {
             true => self.socket.commit(family, name, &[Op::DeleteTable]),
             false => Ok(()),
         });
-        deleted.map_err(|error| table_error(name, &error))
+        deleted.map_err(|error| table_error(name, error))
     }
 }
 
@@ -222,6 +217,6 @@ fn element_address(element: &[u8]) -> Option<IpAddr> {
     v4.or_else(|_| <[u8; 16]>::try_from(key).map(IpAddr::from)).ok()
 }
 
-fn table_error(table: &str, error: &NftError) -> NetworkError {
-    NetworkError::Kernel { what: format!("network policies in nf_tables table {table}"), reason: error.to_string() }
+fn table_error(table: &str, error: NftError) -> NetworkError {
+    NetworkError::kernel(format!("network policies in nf_tables table {table}"), error)
 }

@@ -168,12 +168,11 @@ fn delete_table(socket: &mut NftSocket, family: Family, table: &str) -> Result<(
     let mut delete = || -> Result<(), NftError> {
         if socket.has_table(family, table)? { socket.commit(family, table, &[Op::DeleteTable]) } else { Ok(()) }
     };
-    delete()
-        .map_err(|error| NetworkError::Kernel { what: format!("nftables table {table}"), reason: error.to_string() })
+    delete().map_err(|error| NetworkError::kernel(format!("nftables table {table}"), error))
 }
 
 fn nft_error(error: NftError) -> NetworkError {
-    NetworkError::Kernel { what: "nftables".to_owned(), reason: error.to_string() }
+    NetworkError::kernel("nftables", error)
 }
 
 fn or_record<T>(listed: Result<Vec<T>, NetworkError>, errors: &mut Vec<NetworkError>) -> Vec<T> {

@@ -23,7 +23,7 @@ impl FamilyConfig {
             node.families.iter().map(|network| Self::new(network, node.dns_ip)).collect();
         let configs = configs?;
         match configs.as_slice() {
-            [] => Err(NetworkError::Invalid("the node has no address".to_owned())),
+            [] => Err(NetworkError::NoNodeAddress),
             [_] => Ok(configs),
             [a, b] if a.family != b.family => Ok(configs),
             [a, b, ..] => Err(NetworkError::Invalid(format!(

@@ -1,6 +1,8 @@
 //! The Service table in the kernel: updated incrementally, and rebuilt if it is not in the expected state.
 
-use crate::interface::{HostPort, IpFamily, NetworkError, Protocol, ServiceEntry, ServiceKey, ServiceUpdate};
+use crate::interface::{
+    HostPort, IpFamily, KernelError, MissingFeature, NetworkError, Protocol, ServiceEntry, ServiceKey, ServiceUpdate,
+};
 use crate::nft::{
     Attrs, Data, Element, Expr, FlowSelection, NftError, NftSocket, Op, TABLE_COMMENT, Verdict, attribute, attributes,
     delete_flows, parse_comment,
@@ -73,34 +75,16 @@ impl ServiceTable {
 
     /// Fails if the kernel lacks nf_tables or a feature of it that the rules use.
     pub fn probe(&mut self) -> Result<(), NetworkError> {
-        let hint = |modules: &str, error: &NftError| {
-            format!("load the kernel modules {modules}, or boot a kernel that has them ({error})")
-        };
-
         self.exists().map_err(|error| match error.errno() {
-            Some(libc::EPERM) => NetworkError::Kernel {
-                what: "use nf_tables".to_owned(),
-                reason: "not permitted; run as root, or with CAP_NET_ADMIN".to_owned(),
-            },
-            _ => NetworkError::Unsupported {
-                what: "nf_tables".to_owned(),
-                hint: hint("nf_tables and nfnetlink", &error),
-            },
+            Some(libc::EPERM) => NetworkError::kernel("use nf_tables", KernelError::NotPermitted),
+            _ => MissingFeature::Nftables(error).into(),
         })?;
 
+        let family = self.family;
         let name = format!("{}-probe-{}", self.name, std::process::id());
-        self.socket.commit(self.family.into(), &name, &layout::probe(self.family)).map_err(|error| {
-            NetworkError::Unsupported {
-                what: "complete nf_tables".to_owned(),
-                hint: hint(
-                    match self.family {
-                        IpFamily::V4 => "nft_nat, nft_masq, nft_fib_ipv4, nft_numgen, nft_reject_ipv4 and nft_ct",
-                        IpFamily::V6 => "nft_nat, nft_masq, nft_fib_ipv6, nft_numgen, nft_reject_ipv6 and nft_ct",
-                    },
-                    &error,
-                ),
-            }
-        })
+        let probed = self.socket.commit(family.into(), &name, &layout::probe(family));
+
+        probed.map_err(|cause| MissingFeature::NftablesExpression { family, cause }.into())
     }
 
     fn exists(&mut self) -> Result<bool, NftError> {
@@ -115,13 +99,13 @@ impl ServiceTable {
                 table_comment = Some(attribute(table, 6).and_then(parse_comment));
             }
         });
-        result.map_err(|error| self.error(&error))?;
+        result.map_err(|error| self.error(error))?;
         Ok(table_comment.is_some_and(|comment| comment.as_deref() != Some(TABLE_COMMENT)))
     }
 
     /// Installs the static rules. A table left by an earlier process keeps serving until the Services are known.
     pub fn configure(&mut self, config: FamilyConfig) -> Result<(), NetworkError> {
-        let exists = self.exists().map_err(|e| self.error(&e))?;
+        let exists = self.exists().map_err(|error| self.error(error))?;
         if !exists {
             self.in_sync = false;
         }
@@ -166,7 +150,7 @@ impl ServiceTable {
             self.service_map.iter().flat_map(ServiceMap::source_ranges).map(|sources| sources.len() + 1).sum::<usize>();
         let expected = expected.filter(|op| matches!(op, Op::AddRule { .. })).count() + source_range_rules;
 
-        let actual = self.socket.count_rules(self.family.into(), &self.name).map_err(|e| self.error(&e))?;
+        let actual = self.socket.count_rules(self.family.into(), &self.name).map_err(|error| self.error(error))?;
         if actual == expected {
             return Ok(());
         }
@@ -225,7 +209,7 @@ impl ServiceTable {
             if let Err(error) = self.socket.commit(self.family.into(), &self.name, &ops)
                 && error.errno() != Some(libc::ENOENT)
             {
-                return Err(self.error(&error));
+                return Err(self.error(error));
             }
         }
 
@@ -235,9 +219,7 @@ impl ServiceTable {
     /// Applies a Service update.
     pub fn set_services(&mut self, update: ServiceUpdate) -> Result<(), NetworkError> {
         let Some(config) = self.config else {
-            return Err(NetworkError::Invalid(
-                "a Service update arrived before the node's network was configured".to_owned(),
-            ));
+            return Err(NetworkError::ServicesBeforeConfiguration);
         };
 
         let update = match update {
@@ -247,9 +229,7 @@ impl ServiceTable {
             }
             changed @ ServiceUpdate::Changed(_) if self.service_map.is_some() => changed,
             ServiceUpdate::Changed(_) => {
-                return Err(NetworkError::Invalid(
-                    "an incremental Service update arrived before the first full one".to_owned(),
-                ));
+                return Err(NetworkError::NoFullServiceUpdate);
             }
         };
 
@@ -327,7 +307,7 @@ impl ServiceTable {
         delete_flows(&mut self.socket, self.family.into(), &stale.destinations(), FlowSelection::All, |flow| {
             stale.is_stale(flow)
         })
-        .map_err(|e| self.error(&e))?;
+        .map_err(|error| self.error(error))?;
         self.stale = StaleFlows::default();
         Ok(())
     }
@@ -376,7 +356,9 @@ impl ServiceTable {
         self.in_sync = false;
         self.stale = StaleFlows::default();
         self.chains.clear();
-        self.socket.commit(self.family.into(), &self.name, &[Op::AddTable, Op::DeleteTable]).map_err(|e| self.error(&e))
+        self.socket
+            .commit(self.family.into(), &self.name, &[Op::AddTable, Op::DeleteTable])
+            .map_err(|error| self.error(error))
     }
 
     fn apply(
@@ -406,7 +388,7 @@ impl ServiceTable {
         ops.extend(vxlan_guard::ops(&config, &self.pod_prefix, self.vxlan_port));
         ops.extend(service_cidrs::ops(&config, &self.service_cidrs));
 
-        self.socket.commit(self.family.into(), &self.name, &ops).map_err(|e| self.error(&e))?;
+        self.socket.commit(self.family.into(), &self.name, &ops).map_err(|error| self.error(error))?;
         self.chains = all.balancers();
         self.in_sync = self.service_map.is_some();
         self.delete_stale_flows()
@@ -436,8 +418,8 @@ impl ServiceTable {
         all
     }
 
-    fn error(&self, error: &NftError) -> NetworkError {
-        NetworkError::Kernel { what: format!("nf_tables table {}", self.name), reason: error.to_string() }
+    fn error(&self, error: NftError) -> NetworkError {
+        NetworkError::kernel(format!("nf_tables table {}", self.name), error)
     }
 }
 

@@ -67,9 +67,7 @@ impl ServiceTables {
     /// Applies a Service update.
     pub fn set_services(&mut self, update: &ServiceUpdate) -> Result<(), NetworkError> {
         if self.configured().next().is_none() {
-            return Err(NetworkError::Invalid(
-                "a Service update arrived before the node's network was configured".to_owned(),
-            ));
+            return Err(NetworkError::ServicesBeforeConfiguration);
         }
         self.configured().try_for_each(|table| table.set_services(update.clone()))
     }

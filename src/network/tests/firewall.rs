@@ -79,7 +79,8 @@ async fn reports_native_nftables_firewall_that_drops_pod_traffic() {
     }
 
     match host.network.ensure_forwarding().await {
-        Err(NetworkError::Blocked(message)) => {
+        Err(NetworkError::Blocked(blockage)) => {
+            let message = blockage.to_string();
             assert!(message.contains("chain routed of table inet company (policy drop)"), "{message}");
             assert!(message.contains("10.244.0.0/16"), "the message names the CIDR to allow: {message}");
         }

@@ -62,16 +62,22 @@ async fn rejects_invalid_requests_with_a_reason() {
     assert!(error.contains("eth0") && error.contains("exists"), "{error}");
 
     let own = PodInterface { netns: lab.hosts[0].netns.path().to_owned(), ..missing_netns.clone() };
-    assert!(matches!(network.attach(&own).await, Err(NetworkError::Invalid(_))), "the host's namespace is rejected");
+    assert!(
+        matches!(network.attach(&own).await, Err(NetworkError::HostNamespace { .. })),
+        "the host's namespace is rejected"
+    );
 
     let mut node = lab.hosts[0].node();
     node.families[0].node_ip = "10.1.2.3".parse().unwrap();
     let error = network.configure(&node).await.unwrap_err();
-    assert!(matches!(&error, NetworkError::Invalid(text) if text.contains("10.1.2.3")), "{error}");
+    assert!(matches!(&error, NetworkError::NodeAddressNotAssigned(ip) if *ip == node.families[0].node_ip), "{error}");
 
     let fresh = lab.host(9).await;
-    assert!(matches!(fresh.network.attach(&missing_netns).await, Err(NetworkError::Invalid(_))));
-    assert!(matches!(fresh.network.set_services(ServiceUpdate::All(Vec::new())).await, Err(NetworkError::Invalid(_))));
+    assert!(matches!(fresh.network.attach(&missing_netns).await, Err(NetworkError::NotConfigured)));
+    assert!(matches!(
+        fresh.network.set_services(ServiceUpdate::All(Vec::new())).await,
+        Err(NetworkError::ServicesBeforeConfiguration)
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread")]

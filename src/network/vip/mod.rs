@@ -11,13 +11,12 @@ mod tickle;
 mod uplinks;
 
 use crate::interface::{
-    ConnectionEvent, IpFamily, NetworkError, SendFrame, SharedAddresses, TcpConnection, VirtualAddress,
+    ConnectionEvent, IpFamily, KernelError, NetworkError, SendFrame, SharedAddresses, TcpConnection, VirtualAddress,
 };
 use futures::stream::BoxStream;
 use ipnet::IpNet;
 use parking_lot::Mutex;
 use reset_filter::ResetFilter;
-use std::fmt::Display;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,21 +32,17 @@ pub mod announcer {
 /// How long to wait for replies to an ARP or NDP probe.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(150);
 
-fn kernel_error(what: &str, reason: &impl Display) -> NetworkError {
-    NetworkError::Kernel { what: what.to_owned(), reason: reason.to_string() }
-}
-
 /// Runs a kernel request on a blocking thread.
-async fn blocking<T: Send + 'static, E: Display + Send + 'static>(
-    what: &str,
+async fn blocking<T: Send + 'static, E: Into<KernelError> + Send + 'static>(
+    operation: &str,
     work: impl FnOnce() -> Result<T, E> + Send + 'static,
 ) -> Result<T, NetworkError> {
-    let result = tokio::task::spawn_blocking(work).await.map_err(|error| kernel_error(what, &error))?;
-    result.map_err(|error| kernel_error(what, &error))
+    let result = tokio::task::spawn_blocking(work).await.map_err(|error| NetworkError::kernel(operation, error))?;
+    result.map_err(|error| NetworkError::kernel(operation, error))
 }
 
 async fn tickle(connections: Vec<TcpConnection>) -> Result<(), NetworkError> {
-    tickle::tickle(connections).await.map_err(|error| kernel_error("send tickle ACKs to clients", &error))
+    tickle::tickle(connections).await.map_err(|error| NetworkError::kernel("send tickle ACKs to clients", error))
 }
 
 /// The control plane VIP, on a link of this process's network namespace.
@@ -90,7 +85,7 @@ impl VirtualAddress for ControlPlaneVip {
         self.uplinks.hold(self.address, lifetime).await?;
         let Some(filter) = self.reset_filter.clone() else { return Ok(()) };
         let ensured = tokio::task::spawn_blocking(move || filter.lock().ensure()).await;
-        ensured.map_err(|error| kernel_error("install the nftables rule of the virtual address", &error))
+        ensured.map_err(|error| NetworkError::kernel("install the nftables rule of the virtual address", error))
     }
 
     async fn announce(&self) -> Result<(), NetworkError> {

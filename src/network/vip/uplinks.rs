@@ -49,19 +49,13 @@ impl Uplinks {
         }
 
         let host_ip = self.host_ips.iter().copied().find(|own| IpFamily::of(*own) == family);
-        let host_ip = host_ip.ok_or_else(|| {
-            NetworkError::Invalid(format!(
-                "address {ip}: this host has no {family} address, so there is no interface to add it to"
-            ))
-        })?;
+        let host_ip = host_ip.ok_or(NetworkError::NoAddressInFamily { vip: ip, family })?;
 
         let addresses = self.conn.addresses().await?;
         let host_address = addresses.iter().find(|message| address_of(message) == Some(host_ip));
-        let index = host_address.map(|message| message.header.index).ok_or_else(|| {
-            NetworkError::Invalid(format!("address {ip}: no interface has this host's address {host_ip}"))
-        })?;
+        let index = host_address.ok_or(NetworkError::HostAddressNotAssigned { vip: ip, host_ip })?.header.index;
 
-        let failed = |error: rtnetlink::Error| crate::links::netlink_error(&format!("query interface {index}"), &error);
+        let failed = |error: rtnetlink::Error| NetworkError::kernel(format!("query interface {index}"), error);
         let link = self.conn.handle.link().get().match_index(index).execute().try_next().await.map_err(failed)?;
         let mac = link.iter().flat_map(|link| &link.attributes).find_map(|attribute| match attribute {
             LinkAttribute::Address(mac) => mac.as_slice().try_into().ok(),
@@ -93,7 +87,7 @@ impl Uplinks {
         };
         sent.map_err(|error| {
             self.update_cache(IpFamily::of(ip), None);
-            NetworkError::Kernel { what: format!("announce address {ip}"), reason: error.to_string() }
+            NetworkError::kernel(format!("announce address {ip}"), error)
         })
     }
 

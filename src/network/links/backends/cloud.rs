@@ -2,7 +2,7 @@
 //! default router.
 
 use super::{Backend, BackendContext, PeerPath};
-use crate::interface::PeerNode;
+use crate::interface::{BackendError, PeerNode};
 use raftsman_config::BackendName;
 
 pub struct Cloud;
@@ -12,7 +12,7 @@ impl Backend for Cloud {
         BackendName::Cloud
     }
 
-    fn path_to(&self, _: &BackendContext<'_>, _: &PeerNode) -> Result<PeerPath, String> {
+    fn path_to(&self, _: &BackendContext<'_>, _: &PeerNode) -> Result<PeerPath, BackendError> {
         Ok(PeerPath::default())
     }
 }

@@ -2,7 +2,7 @@
 //! and encrypt each packet for the node that owns its destination.
 
 use super::{Backend, BackendContext, Device, DeviceKind, EncryptedPeer, PeerPath, PeerRoute};
-use crate::interface::{IpFamily, PeerNode};
+use crate::interface::{BackendError, IpFamily, PeerNode};
 use crate::rules::FamilyConfig;
 use raftsman_config::BackendName;
 use std::net::SocketAddr;
@@ -31,7 +31,7 @@ impl Backend for Wireguard {
         })
     }
 
-    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String> {
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, BackendError> {
         encrypted_path(context, peer, context.overlay.wireguard_port)
     }
 }
@@ -52,15 +52,15 @@ impl Backend for Tunnel {
         })
     }
 
-    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String> {
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, BackendError> {
         encrypted_path(context, peer, context.overlay.tunnel_port)
     }
 }
 
-fn encrypted_path(context: &BackendContext<'_>, peer: &PeerNode, port: u16) -> Result<PeerPath, String> {
+fn encrypted_path(context: &BackendContext<'_>, peer: &PeerNode, port: u16) -> Result<PeerPath, BackendError> {
     let family = context.families.first().map_or(IpFamily::V4, |config| config.family);
-    let node = peer.ip(family).ok_or_else(|| format!("it has no address in the primary family, {family}"))?;
-    let key = peer.reach.key.ok_or("it has not published its public key")?;
+    let node = peer.ip(family).ok_or(BackendError::AddressMissing(family))?;
+    let key = peer.reach.key.ok_or(BackendError::KeyUnpublished)?;
 
     let hops_for = |config: &FamilyConfig| {
         let pods = peer.pod_cidr(config.family).map(|pods| PeerRoute::new(config, pods, None));
@@ -86,7 +86,7 @@ mod tests {
     fn encrypts_for_peers_with_a_published_key() {
         let own = family_configs(1);
         let context = context(&own);
-        assert!(Tunnel.path_to(&context, &peer(2)).unwrap_err().contains("key"));
+        assert_eq!(Tunnel.path_to(&context, &peer(2)), Err(BackendError::KeyUnpublished));
 
         let peer =
             PeerNode { reach: Reachability { key: Some(PublicKey([7; 32])), ..Reachability::default() }, ..peer(2) };

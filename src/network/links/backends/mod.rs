@@ -15,7 +15,7 @@ pub use device::{DEVICE_PREFIX, Device, DeviceKind, device_name};
 pub use path::{EncryptedPeer, Neighbour, PeerPath, PeerRoute};
 pub use plan::{Plan, plan};
 
-use crate::interface::{IpFamily, PeerNode};
+use crate::interface::{BackendError, IpFamily, PeerNode};
 use crate::rules::FamilyConfig;
 use raftsman_config::{BackendName, OverlayConfig};
 use std::net::IpAddr;
@@ -62,7 +62,7 @@ pub trait Backend: Sync {
     ///
     /// # Errors
     /// The reason why this backend cannot reach the peer.
-    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String>;
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, BackendError>;
 }
 
 pub fn all() -> [&'static dyn Backend; 5] {

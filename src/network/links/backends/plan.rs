@@ -2,7 +2,7 @@
 //! and keeps the old one until no node sends with it.
 
 use super::{BackendContext, Device, EncryptedPeer, PeerPath, by_name};
-use crate::interface::PeerNode;
+use crate::interface::{PathError, PeerNode, UnreachableNode};
 use raftsman_api::backend::Reachability;
 use raftsman_config::BackendName;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,8 +25,7 @@ pub struct Plan {
     pub accepts: BTreeSet<BackendName>,
     /// Backends with which this node sends.
     pub sends: BTreeSet<BackendName>,
-    /// One message for each unreachable node.
-    pub problems: Vec<String>,
+    pub unreachable: Vec<UnreachableNode>,
 }
 
 /// Plans for a node with the `active` backends. `desired` is preferred only if it is active: the kernel may not support
@@ -66,7 +65,7 @@ pub fn plan(
             }
             // The peer has just joined and has not published its backends yet.
             Err(_) if peer.reach.accepts.is_empty() => {}
-            Err(reason) => plan.problems.push(format!("pods of node {} cannot be reached: {reason}", peer.name)),
+            Err(source) => plan.unreachable.push(UnreachableNode { node: peer.name.clone(), source }),
         }
     }
 
@@ -90,29 +89,22 @@ fn choose_path(
     context: &BackendContext<'_>,
     usable: &[BackendName],
     peer: &PeerNode,
-) -> Result<(BackendName, PeerPath), String> {
-    let mut reasons = Vec::new();
+) -> Result<(BackendName, PeerPath), PathError> {
+    let mut errors = Vec::new();
     for name in usable.iter().filter(|name| peer.reach.accepts.contains(name)) {
         match by_name(*name).map(|backend| backend.path_to(context, peer)) {
             Some(Ok(path)) => return Ok((*name, path)),
-            Some(Err(reason)) => reasons.push(format!("{name}: {reason}")),
+            Some(Err(error)) => errors.push((*name, error)),
             None => {}
         }
     }
 
-    if !reasons.is_empty() {
-        return Err(reasons.join("; "));
+    if !errors.is_empty() {
+        return Err(PathError::Backends(errors));
     }
 
-    let local = names_text(usable);
-    let remote = names_text(&peer.reach.accepts);
-    let problem = peer.reach.problem.as_ref().map(|problem| format!(" ({problem})")).unwrap_or_default();
-    Err(format!("it accepts {remote}{problem}, and this node sends with {local}"))
-}
-
-fn names_text<'a>(names: impl IntoIterator<Item = &'a BackendName>) -> String {
-    let names_text: Vec<&str> = names.into_iter().map(BackendName::as_str).collect();
-    if names_text.is_empty() { "nothing".to_owned() } else { names_text.join(", ") }
+    let Reachability { accepts, problem, .. } = &peer.reach;
+    Err(PathError::NoCommonBackend { accepts: accepts.clone(), problem: problem.clone(), sends: usable.to_vec() })
 }
 
 #[cfg(test)]
@@ -177,7 +169,7 @@ pub(super) mod tests {
         let peers = [peer_with(2, &[Vxlan], &[Vxlan]), peer(3)];
         let plan = plan(&context(&own), Vxlan, &BTreeSet::from([Vxlan]), &peers);
         assert_eq!(paths(&plan), [("n2", Vxlan), ("n3", HostGw)]);
-        assert_eq!(plan.problems, Vec::<String>::new());
+        assert_eq!(plan.unreachable, []);
     }
 
     #[test]
@@ -243,6 +235,7 @@ pub(super) mod tests {
         };
         let plan = plan(&context(&own), Vxlan, &[Vxlan].into(), &[unsupported, peer_with(3, &[], &[])]);
         let reason = "pods of node n2 cannot be reached: it accepts host-gw (this kernel has no VXLAN), and this node sends with vxlan";
-        assert_eq!(plan.problems, [reason], "a peer that has just joined is not reported");
+        let messages: Vec<String> = plan.unreachable.iter().map(ToString::to_string).collect();
+        assert_eq!(messages, [reason], "a peer that has just joined is not reported");
     }
 }

@@ -2,7 +2,7 @@
 //! no learning or ARP; all entries are static.
 
 use super::{Backend, BackendContext, Device, DeviceKind, Neighbour, PeerPath, PeerRoute};
-use crate::interface::{IpFamily, PeerNode};
+use crate::interface::{BackendError, IpFamily, PeerNode};
 use ipnet::IpNet;
 use raftsman_config::BackendName;
 use std::net::{IpAddr, Ipv6Addr};
@@ -33,10 +33,10 @@ impl Backend for Vxlan {
         })
     }
 
-    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, String> {
+    fn path_to(&self, context: &BackendContext<'_>, peer: &PeerNode) -> Result<PeerPath, BackendError> {
         let family = context.families.first().map_or(IpFamily::V4, |config| config.family);
-        let node = peer.ip(family).ok_or_else(|| format!("it has no address in the primary family, {family}"))?;
-        let first = peer.pod_cidrs.first().ok_or("it has no pod CIDR")?;
+        let node = peer.ip(family).ok_or(BackendError::AddressMissing(family))?;
+        let first = peer.pod_cidrs.first().ok_or(BackendError::NoPodCidr)?;
 
         let mac = overlay_mac(first.trunc());
         let gateways = IpFamily::BOTH.map(|family| peer.pod_cidr(family).map(|pods| overlay_gateway(pods, mac)));
