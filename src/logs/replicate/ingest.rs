@@ -8,7 +8,7 @@ use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse, LogCopy};
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use std::collections::HashMap;
 use std::fs::{self, DirBuilder};
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -31,6 +31,31 @@ pub struct Ingest {
     /// For each host, when its requests so far have used up its share of the rate. The hosts in here share it equally,
     /// so a quiet one never waits for a noisy one.
     busy_until: Mutex<HashMap<String, Instant>>,
+}
+
+/// Why a copy was not stored.
+#[derive(Debug, thiserror::Error)]
+enum CopyError {
+    #[error("the stream is this master's own")]
+    OwnStream,
+    #[error("the key or the source of a stream is too long")]
+    TooLong,
+    #[error("the source of a stream is invalid: {0}")]
+    InvalidSource(#[from] serde_json::Error),
+    /// The validation message for the claimed source.
+    #[error("{0}")]
+    NotAdmitted(String),
+    #[error(transparent)]
+    Damaged(io::Error),
+    /// Fails the whole request, so that the sender tries another master.
+    #[error("failed to store logs: {0}")]
+    Storage(#[source] io::Error),
+}
+
+impl From<io::Error> for CopyError {
+    fn from(error: io::Error) -> Self {
+        if error.kind() == ErrorKind::InvalidData { Self::Damaged(error) } else { Self::Storage(error) }
+    }
 }
 
 fn stream_id(host: &str, copy: &LogCopy) -> StreamId {
@@ -94,27 +119,40 @@ impl Ingest {
     ) -> Result<AppendLogsResponse, Status> {
         let mut rejections = Vec::new();
         for copy in &request.copies {
-            let id = stream_id(host, copy);
-            let info = match self.store.stream(&id) {
-                Some(stream) if stream.is_origin => Err("the stream is this master's own".to_owned()),
-                Some(stream) => Ok(stream.info),
-                None if copy.frames.is_empty() => continue,
-                None => claimed_source(copy).and_then(admit).map(|source| Arc::new(StreamInfo { id, source })),
-            };
-            let stored = info.map(|info| {
-                self.store.append_copy(&info, &copy.frames)?;
-                if copy.closed { self.store.close(&info.id) } else { Ok(()) }
-            });
-            match stored {
-                Ok(Ok(())) => {}
-                Ok(Err(error)) if error.kind() == ErrorKind::InvalidData => rejections.push(error.to_string()),
-                Ok(Err(error)) => return Err(Status::unavailable(format!("failed to store logs: {error}"))),
-                Err(reason) => rejections.push(reason),
+            match self.append_copy(host, copy, admit) {
+                Ok(()) => {}
+                Err(error @ CopyError::Storage(_)) => return Err(Status::unavailable(error.to_string())),
+                Err(error) => rejections.push(error.to_string()),
             }
         }
 
         let store_id = *self.store_id.get_or_init(|| load_store_id(self.store.directory()));
         Ok(AppendLogsResponse { rejections, store_id })
+    }
+
+    fn append_copy(
+        &self,
+        host: &str,
+        copy: &LogCopy,
+        admit: &dyn Fn(Source) -> Result<Source, String>,
+    ) -> Result<(), CopyError> {
+        let id = stream_id(host, copy);
+        let info = match self.store.stream(&id) {
+            Some(stream) if stream.is_origin => return Err(CopyError::OwnStream),
+            Some(stream) => stream.info,
+            None if copy.frames.is_empty() => return Ok(()),
+            None => {
+                let source = admit(claimed_source(copy)?).map_err(CopyError::NotAdmitted)?;
+                Arc::new(StreamInfo { id, source })
+            }
+        };
+
+        self.store.append_copy(&info, &copy.frames)?;
+        if copy.closed {
+            self.store.close(&info.id)?;
+        }
+
+        Ok(())
     }
 }
 
@@ -132,9 +170,10 @@ fn load_store_id(directory: &Path) -> u64 {
     id
 }
 
-fn claimed_source(copy: &LogCopy) -> Result<Source, String> {
+fn claimed_source(copy: &LogCopy) -> Result<Source, CopyError> {
     if copy.key.len() > MAX_KEY_BYTES || copy.source.len() > MAX_SOURCE_BYTES {
-        return Err("the key or the source of a stream is too long".to_owned());
+        return Err(CopyError::TooLong);
     }
-    serde_json::from_slice(&copy.source).map_err(|error| format!("the source of a stream is invalid: {error}"))
+
+    Ok(serde_json::from_slice(&copy.source)?)
 }

@@ -8,7 +8,7 @@ mod ingest;
 mod sender;
 
 pub use ingest::Ingest;
-pub use sender::{CopyTargets, Target};
+pub use sender::{ConnectError, CopyTargets, Target};
 
 use crate::host::{HostLogs, blocking};
 use backlog::Backlog;

@@ -33,6 +33,9 @@ pub struct Target {
     pub is_in_same_zone: bool,
 }
 
+/// The cause depends on how the host's role reaches masters.
+pub type ConnectError = Box<dyn std::error::Error + Send + Sync>;
+
 #[async_trait::async_trait]
 pub trait CopyTargets: Send + Sync + 'static {
     /// The masters, without this host.
@@ -44,7 +47,7 @@ pub trait CopyTargets: Send + Sync + 'static {
     }
 
     /// Must time out by itself.
-    async fn connect(&self, address: &str) -> Result<Channel, String>;
+    async fn connect(&self, address: &str) -> Result<Channel, ConnectError>;
 }
 
 /// Orders masters by preference: other zones first, and then by rendezvous hash.
@@ -143,7 +146,7 @@ impl Sender {
         request: &AppendLogsRequest,
         timeout: Duration,
     ) -> Result<Connection, Status> {
-        let channel = self.targets.connect(&address).await.map_err(Status::unavailable)?;
+        let channel = self.targets.connect(&address).await.map_err(|error| Status::unavailable(error.to_string()))?;
         let store_id = self.send(channel.clone(), request, timeout).await?;
         Ok(Connection { address, channel, store_id, since: Instant::now() })
     }

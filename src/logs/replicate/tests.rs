@@ -31,8 +31,8 @@ impl CopyTargets for Vec<Target> {
         self.clone()
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, String> {
-        Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.map_err(|error| error.to_string())
+    async fn connect(&self, address: &str) -> Result<Channel, ConnectError> {
+        Endpoint::from_shared(format!("http://{address}")).unwrap().connect().await.map_err(Into::into)
     }
 }
 
@@ -153,8 +153,8 @@ impl CopyTargets for Unreachable {
         address == "configured"
     }
 
-    async fn connect(&self, _: &str) -> Result<Channel, String> {
-        Err("unreachable".to_owned())
+    async fn connect(&self, _: &str) -> Result<Channel, ConnectError> {
+        Err("unreachable".into())
     }
 }
 

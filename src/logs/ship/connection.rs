@@ -1,6 +1,6 @@
 //! Reads a sink's certificates and credentials. All functions block.
 
-use super::sink::SinkError;
+use super::error::{FileError, SettingsError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::yaml::decode_text;
@@ -8,7 +8,6 @@ use raftsman_config::LogSink;
 use raftsman_util::tls::{self, Identity, Trust};
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 use rustls::ClientConfig;
-use std::fmt::Display;
 use std::path::Path;
 use std::time::Duration;
 use url::Url;
@@ -16,12 +15,12 @@ use url::Url;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub(super) fn parse_url(config: &LogSink) -> Result<Url, SinkError> {
-    Url::parse(&config.url).map_err(|error| SinkError::Settings(format!("url: {error}")))
+pub(super) fn parse_url(config: &LogSink) -> Result<Url, SettingsError> {
+    Url::parse(&config.url).map_err(SettingsError::Url)
 }
 
-pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SinkError> {
-    let read = |field: &str, path: Option<&Path>| path.map(|path| read_text(field, path)).transpose();
+pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SettingsError> {
+    let read = |field: &'static str, path: Option<&Path>| path.map(|path| read_text(field, path)).transpose();
     let bundle = read("caFile", config.ca_file.as_deref())?;
     let certificate = read("certFile", config.cert_file.as_deref())?;
     let key = read("keyFile", config.key_file.as_deref())?;
@@ -29,7 +28,7 @@ pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SinkError> {
     if let (Some(path), Some(bundle)) = (&config.ca_file, &bundle)
         && !tls::root_store(bundle.as_bytes()).is_ok_and(|roots| !roots.is_empty())
     {
-        return Err(file_error("caFile", path, "expected CA certificates in PEM format"));
+        return Err(file_error("caFile", path, FileError::NotCertificates));
     }
 
     let trust = match &bundle {
@@ -43,13 +42,11 @@ pub(super) fn tls_config(config: &LogSink) -> Result<ClientConfig, SinkError> {
         .map(|(certificate, key)| Identity { certificate: certificate.as_bytes(), key: key.as_bytes() });
 
     // A PEM error may quote a line of the key.
-    tls::client_config(trust, identity, &[]).map_err(|_| {
-        SinkError::Settings("certFile and keyFile must be a certificate and its private key, in PEM format".to_owned())
-    })
+    tls::client_config(trust, identity, &[]).map_err(|_| SettingsError::Identity)
 }
 
 /// The headers of every request. Errors never quote the files.
-pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
+pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SettingsError> {
     let mut lines = Vec::new();
     if let Some(path) = &config.credentials_file {
         let text = read_text("credentialsFile", path)?;
@@ -57,14 +54,14 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
         let value = HeaderValue::from_str(&format!("Basic {}", STANDARD.encode(credentials)))
             .ok()
             .filter(|_| credentials.contains(':') && !credentials.contains('\n'))
-            .ok_or_else(|| file_error("credentialsFile", path, "expected one line, USER:PASSWORD"))?;
+            .ok_or_else(|| file_error("credentialsFile", path, FileError::NotCredentials))?;
         lines.push((AUTHORIZATION, value));
     }
 
     if let Some(path) = &config.headers_file {
         for (index, line) in read_text("headersFile", path)?.lines().enumerate() {
             if !line.trim().is_empty() {
-                let invalid = || file_error("headersFile", path, format!("line {}: expected Name: value", index + 1));
+                let invalid = || file_error("headersFile", path, FileError::InvalidHeader { line: index + 1 });
                 lines.push(parse_header(line).ok_or_else(invalid)?);
             }
         }
@@ -74,7 +71,7 @@ pub(super) fn headers(config: &LogSink) -> Result<HeaderMap, SinkError> {
     for (name, mut value) in lines {
         value.set_sensitive(true);
         if headers.insert(name.clone(), value).is_some() {
-            return Err(SinkError::Settings(format!("headersFile: the header {name} is set twice")));
+            return Err(SettingsError::DuplicateHeader(name));
         }
     }
 
@@ -86,11 +83,12 @@ fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
     Some((HeaderName::from_bytes(name.trim().as_bytes()).ok()?, HeaderValue::from_str(value.trim()).ok()?))
 }
 
-fn read_text(field: &str, path: &Path) -> Result<String, SinkError> {
-    let bytes = std::fs::read(path).map_err(|error| file_error(field, path, error))?;
-    decode_text(&bytes).map_err(|error| file_error(field, path, error))
+fn read_text(field: &'static str, path: &Path) -> Result<String, SettingsError> {
+    let bytes = std::fs::read(path).map_err(|error| file_error(field, path, error.into()))?;
+
+    decode_text(&bytes).map_err(|error| file_error(field, path, FileError::Encoding(error.into())))
 }
 
-fn file_error(field: &str, path: &Path, problem: impl Display) -> SinkError {
-    SinkError::Settings(format!("{field} {}: {problem}", path.display()))
+fn file_error(field: &'static str, path: &Path, source: FileError) -> SettingsError {
+    SettingsError::File { field, path: path.to_owned(), source }
 }

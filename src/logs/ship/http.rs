@@ -1,14 +1,13 @@
 //! The HTTP client of a sink.
 
 use super::connection::{self, CONNECT_TIMEOUT, REQUEST_TIMEOUT};
-use super::sink::SinkError;
+use super::error::SinkError;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use parking_lot::Mutex;
 use raftsman_config::LogSink;
 use reqwest::header::{CONTENT_ENCODING, CONTENT_TYPE, RETRY_AFTER};
 use reqwest::{Client, Method};
-use std::error::Error as _;
 use std::io::Write as _;
 use std::time::Duration;
 
@@ -85,7 +84,7 @@ impl HttpClient {
 pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SinkError> + Send + 'static,
 ) -> Result<T, SinkError> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| SinkError::Connection(error.to_string()))?
+    tokio::task::spawn_blocking(work).await?
 }
 
 fn build_client(config: &LogSink) -> Result<Client, SinkError> {
@@ -99,20 +98,20 @@ fn build_client(config: &LogSink) -> Result<Client, SinkError> {
         .redirect(reqwest::redirect::Policy::none())
         .tls_backend_preconfigured(connection::tls_config(config)?)
         .build()
-        .map_err(connection_error)
+        .map_err(request_error)
 }
 
 fn gzip(body: &[u8]) -> Result<Vec<u8>, SinkError> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     let written = encoder.write_all(body);
-    written.and_then(|()| encoder.finish()).map_err(|error| SinkError::Settings(format!("gzip: {error}")))
+    written.and_then(|()| encoder.finish()).map_err(SinkError::Compression)
 }
 
 async fn execute(request: reqwest::RequestBuilder) -> Result<Response, SinkError> {
-    let mut response = request.send().await.map_err(connection_error)?;
+    let mut response = request.send().await.map_err(request_error)?;
     let retry_after = response.headers().get(RETRY_AFTER).and_then(|value| parse_retry_after(value.to_str().ok()?));
     let mut body = Vec::new();
-    while let Some(chunk) = response.chunk().await.map_err(connection_error)? {
+    while let Some(chunk) = response.chunk().await.map_err(request_error)? {
         if body.len() + chunk.len() > MAX_RESPONSE_BYTES {
             return Err(SinkError::ResponseTooLarge(MAX_RESPONSE_BYTES >> 20));
         }
@@ -129,16 +128,8 @@ fn parse_retry_after(value: &str) -> Option<Duration> {
     })
 }
 
-/// reqwest's own message omits the cause.
-fn connection_error(error: reqwest::Error) -> SinkError {
-    let error = error.without_url();
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        message = format!("{message}: {cause}");
-        source = cause.source();
-    }
-    SinkError::Connection(message)
+fn request_error(error: reqwest::Error) -> SinkError {
+    SinkError::Request(error.without_url())
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod batch;
 mod connection;
 mod cursors;
 pub mod document;
+mod error;
 mod http;
 mod joiner;
 pub mod opensearch;
@@ -23,7 +24,7 @@ mod tests;
 mod tracker;
 mod worker;
 
-pub use sink::SinkError;
+pub use error::{FileError, ResponseError, SettingsError, SinkError};
 pub use status::SinkStatus;
 
 use crate::model::LogReader;

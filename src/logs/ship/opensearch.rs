@@ -6,9 +6,10 @@
 
 use super::batch::Batch;
 use super::document::{self, Document, StreamFields};
+use super::error::{ResponseError, SinkError};
 use super::http::{HttpClient, Response};
 use super::joiner::Entry;
-use super::sink::{Encoder, LogSink, Receipt, SinkError, TimeFormatter, valid_text};
+use super::sink::{Encoder, LogSink, Receipt, TimeFormatter, valid_text};
 use crate::line::Level;
 use crate::model::{Channel, StreamInfo};
 use async_trait::async_trait;
@@ -136,7 +137,7 @@ impl OpenSearch {
         let body = self.request_json(Method::POST, &path, &request).await?.into_body()?;
         let response: SearchResponse = parse(&body)?;
         if response.timed_out || response.shards.failed > 0 {
-            return Err(SinkError::Response("the search timed out or failed on some shards".to_owned()));
+            return Err(ResponseError::IncompleteSearch.into());
         }
 
         Ok(response.hits.hits)
@@ -157,13 +158,15 @@ impl OpenSearch {
         let index = format!("{}-{date}", self.index_prefix);
         let alias = format!("{index}-write");
         let definition = json!({ "mappings": document::mappings(), "aliases": { alias.as_str(): {} } });
+
         let mut response = self.request_json(Method::PUT, &index, &definition).await?;
         if error_type(&response).is_some_and(|kind| kind == "resource_already_exists_exception") {
             let actions = json!({ "actions": [{ "add": { "index": index, "alias": alias } }] });
             response = self.request_json(Method::POST, "_aliases", &actions).await?;
         }
-        let cause = error_type(&response).map(|kind| format!(" ({kind})")).unwrap_or_default();
-        let failed = |error: SinkError| SinkError::Settings(format!("cannot create the index {index}{cause}: {error}"));
+
+        let error_type = error_type(&response);
+        let failed = |error| SinkError::CreateIndex { index, error_type, source: Box::new(error) };
         response.into_body().map(drop).map_err(failed)
     }
 }
@@ -189,7 +192,7 @@ impl LogSink for OpenSearch {
         let body = self.http.request(Method::POST, &url, "application/x-ndjson", batch.concat()).await?.into_body()?;
         let BulkResponse { items } = parse(&body)?;
         if items.len() != batch.count() {
-            return Err(SinkError::Response(format!("{} results for {} documents", items.len(), batch.count())));
+            return Err(ResponseError::ResultCount { results: items.len(), documents: batch.count() }.into());
         }
 
         let date_start = self.action_prefix().len();
@@ -296,8 +299,6 @@ fn error_type(response: &Response) -> Option<String> {
     parse::<ErrorResponse>(&response.body).ok().map(|body| body.error.kind)
 }
 
-/// serde's own message may quote the body.
-fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, SinkError> {
-    serde_json::from_slice(body)
-        .map_err(|_| SinkError::Response("not the JSON of OpenSearch or Elasticsearch; check url".to_owned()))
+fn parse<'a, T: Deserialize<'a>>(body: &'a [u8]) -> Result<T, ResponseError> {
+    serde_json::from_slice(body).map_err(|_| ResponseError::NotOpenSearch)
 }

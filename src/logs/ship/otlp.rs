@@ -2,9 +2,10 @@
 
 use super::batch::Batch;
 use super::connection::parse_url;
+use super::error::{ResponseError, SinkError};
 use super::http::HttpClient;
 use super::joiner::Entry;
-use super::sink::{Encoder, LogSink, Receipt, SinkError, valid_text};
+use super::sink::{Encoder, LogSink, Receipt, valid_text};
 use crate::line::Level;
 use crate::model::{Channel, Source, StreamInfo};
 use async_trait::async_trait;
@@ -132,8 +133,7 @@ impl LogSink for Otlp {
 
         let (rejected, reason) = match response.into_body() {
             Ok(body) => {
-                let response = ExportResponse::decode(body.as_slice())
-                    .map_err(|_| SinkError::Response("not an OTLP response in protobuf; check url".to_owned()))?;
+                let response = ExportResponse::decode(body.as_slice()).map_err(|_| ResponseError::NotOtlp)?;
                 let rejected = response.partial_success.map_or(0, |partial| partial.rejected_log_records);
                 (usize::try_from(rejected).unwrap_or(0), "the receiver rejected some records".to_owned())
             }

@@ -1,13 +1,13 @@
 //! The interface that a destination implements.
 
 use super::batch::Batch;
+use super::error::SinkError;
 use super::joiner::Entry;
 use crate::model::{StreamInfo, UnixNanos};
 use async_trait::async_trait;
 use jiff::Timestamp;
 use std::borrow::Cow;
 use std::fmt::Write as _;
-use std::time::Duration;
 
 const NANOS_PER_SECOND: UnixNanos = 1_000_000_000;
 
@@ -43,32 +43,6 @@ pub(super) struct Receipt {
     pub rejected: usize,
     /// Why entries failed. `None` with `retry` means that the cause is already fixed.
     pub reason: Option<String>,
-}
-
-/// A failed request. Messages contain neither credentials nor log text.
-#[derive(Debug, thiserror::Error)]
-pub enum SinkError {
-    /// A file or setting of the sink is unusable.
-    #[error("{0}")]
-    Settings(String),
-    #[error("{0}")]
-    Connection(String),
-    #[error("HTTP status {status}{hint}", hint = status_hint(*.status))]
-    Status { status: u16, retry_after: Option<Duration> },
-    #[error("invalid response: {0}")]
-    Response(String),
-    #[error("the response is larger than {0} MiB")]
-    ResponseTooLarge(usize),
-}
-
-fn status_hint(status: u16) -> &'static str {
-    match status {
-        300..=399 => "; redirects are not followed, so set url to the final address",
-        400 => "; check the scheme and path in url, and the client certificate",
-        401 | 403 => "; check the credentials and their permissions",
-        404 | 405 => "; check the path in url",
-        _ => "",
-    }
 }
 
 /// The text with invalid UTF-8 replaced. `from_utf8` is much faster than `from_utf8_lossy` on valid text.

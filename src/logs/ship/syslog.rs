@@ -5,9 +5,10 @@
 
 use super::batch::Batch;
 use super::connection::{self, CONNECT_TIMEOUT, REQUEST_TIMEOUT};
+use super::error::{SettingsError, SinkError};
 use super::http::blocking;
 use super::joiner::Entry;
-use super::sink::{Encoder, LogSink, Receipt, SinkError, TimeFormatter, valid_text};
+use super::sink::{Encoder, LogSink, Receipt, TimeFormatter, valid_text};
 use crate::line::Level;
 use crate::model::{Source, StreamInfo};
 use async_trait::async_trait;
@@ -105,13 +106,12 @@ impl Syslog {
 
     async fn connect(&self) -> Result<Connection, SinkError> {
         let stream = self.within(CONNECT_TIMEOUT, TcpStream::connect((self.host.as_str(), self.port))).await?;
-        let tcp = stream.as_fd().try_clone_to_owned().map_err(|error| self.error(&error))?.into();
+        let tcp = stream.as_fd().try_clone_to_owned().map_err(|error| self.error(error))?.into();
 
         let mut socket: Box<dyn Socket> = if self.uses_tls {
             let config = self.config.clone();
-            let connector = TlsConnector::from(Arc::new(blocking(move || connection::tls_config(&config)).await?));
-            let name = ServerName::try_from(self.host.clone())
-                .map_err(|error| SinkError::Settings(format!("url: {error}")))?;
+            let connector = TlsConnector::from(Arc::new(blocking(move || Ok(connection::tls_config(&config)?)).await?));
+            let name = ServerName::try_from(self.host.clone()).map_err(SettingsError::ServerName)?;
             Box::new(self.within(CONNECT_TIMEOUT, connector.connect(name, stream)).await?)
         } else {
             Box::new(stream)
@@ -121,19 +121,19 @@ impl Syslog {
         let early_read = timeout(REJECTION_WAIT, socket.read(&mut byte)).await;
         match early_read {
             Err(_) => Ok(Connection { socket, tcp }),
-            Ok(Ok(0)) => Err(self.error(&io::Error::other("the server closed the connection"))),
-            Ok(Ok(_)) => Err(self.error(&io::Error::other("the server sent data, so it is not a syslog server"))),
-            Ok(Err(error)) => Err(self.error(&error)),
+            Ok(Ok(0)) => Err(self.error(io::Error::other("the server closed the connection"))),
+            Ok(Ok(_)) => Err(self.error(io::Error::other("the server sent data, so it is not a syslog server"))),
+            Ok(Err(error)) => Err(self.error(error)),
         }
     }
 
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = io::Result<T>>) -> Result<T, SinkError> {
         let result = timeout(limit, work).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()));
-        result.map_err(|error| self.error(&error))
+        result.map_err(|error| self.error(error))
     }
 
-    fn error(&self, error: &io::Error) -> SinkError {
-        SinkError::Connection(format!("{} port {}: {error}", self.host, self.port))
+    fn error(&self, source: io::Error) -> SinkError {
+        SinkError::Socket { host: self.host.clone(), port: self.port, source }
     }
 }
 

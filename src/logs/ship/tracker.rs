@@ -5,8 +5,9 @@
 use super::LostHosts;
 use super::batch::{Batch, Group};
 use super::cursors::Cursor;
+use super::error::{SettingsError, SinkError};
 use super::joiner::{Entry, Joiner};
-use super::sink::{LogSink, SinkError};
+use super::sink::LogSink;
 use crate::model::{LogReader, Record, Source, StoredStream, StreamId, UnixNanos};
 use raftsman_config::LogSourceKind;
 use regex::bytes::Regex;
@@ -62,7 +63,7 @@ impl Tracker {
         mut cursors: HashMap<StreamId, Cursor>,
     ) -> Result<Self, SinkError> {
         let continuation = config.multiline.as_deref().map(Regex::new).transpose();
-        let continuation = continuation.map_err(|error| SinkError::Settings(format!("multiline: {error}")))?;
+        let continuation = continuation.map_err(SettingsError::Multiline)?;
 
         // What retention removed before the sink was configured does not count as dropped.
         for stream in reader.streams() {

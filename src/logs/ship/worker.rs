@@ -3,10 +3,11 @@
 use super::LostHosts;
 use super::batch::Batch;
 use super::cursors::Checkpoint;
+use super::error::SinkError;
 use super::http::blocking;
 use super::opensearch::OpenSearch;
 use super::otlp::Otlp;
-use super::sink::{LogSink, Receipt, SinkError};
+use super::sink::{LogSink, Receipt};
 use super::status::SinkStatus;
 use super::syslog::Syslog;
 use super::tracker::{BATCH_BYTES, Tracker};
@@ -308,8 +309,7 @@ impl Worker {
         let SinkStatus { shipped, dropped, rejected, last_loss, .. } = *self.settings.status.lock();
         let checkpoint = Checkpoint { shipped, dropped, rejected, last_loss, cursors: self.tracker.lock().cursors() };
         let path = self.settings.cursor_file.clone();
-        let write =
-            move || checkpoint.save(&path).map_err(|error| SinkError::Settings(format!("{}: {error}", path.display())));
+        let write = move || checkpoint.save(&path).map_err(|source| SinkError::SaveCursors { path, source });
         if let Err(error) = blocking(write).await {
             self.warn("failed to save log cursors; a restart will ship some logs again", &error.to_string());
         }
