@@ -1,25 +1,43 @@
 //! Parses the certificate and key of a TLS Secret.
 
-use raftsman_util::tls::{certified_key, parse_certificates, parse_key};
+use raftsman_util::tls::{TlsError, certified_key, parse_certificates, parse_key};
+use rustls::CertificateError;
 use rustls::sign::CertifiedKey;
+
+/// Why a TLS Secret cannot be used. Its owner reads the message in an Event or a status.
+#[derive(Debug, thiserror::Error)]
+pub enum KeyPairError {
+    #[error("tls.crt is not a valid PEM certificate: {0}")]
+    CertificatePem(#[source] TlsError),
+    #[error("tls.crt contains no PEM certificate")]
+    NoCertificate,
+    #[error("tls.crt cannot be used: {0}")]
+    UnusableCertificate(CertificateError),
+    #[error("tls.key is not a valid PEM key: {0}")]
+    KeyPem(#[source] TlsError),
+    #[error("tls.key cannot be used: {0}")]
+    UnusableKey(#[source] rustls::Error),
+    #[error("tls.key is not the key of tls.crt: {0}")]
+    Mismatch(#[source] rustls::Error),
+}
 
 /// Parses a PEM certificate chain and its key, and checks that they match.
 ///
 /// # Errors
 ///
-/// A user-facing message that says what is invalid.
-pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, String> {
-    let chain =
-        parse_certificates(chain).map_err(|error| format!("tls.crt is not a valid PEM certificate: {error}"))?;
+/// Either is invalid, or they do not belong together.
+pub fn parse(chain: &[u8], key: &[u8]) -> Result<CertifiedKey, KeyPairError> {
+    let chain = parse_certificates(chain).map_err(KeyPairError::CertificatePem)?;
     if chain.is_empty() {
-        return Err("tls.crt contains no PEM certificate".to_owned());
+        return Err(KeyPairError::NoCertificate);
     }
-    let key = parse_key(key).map_err(|error| format!("tls.key is not a valid PEM key: {error}"))?;
+
+    let key = parse_key(key).map_err(KeyPairError::KeyPem)?;
 
     certified_key(chain, key).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => format!("tls.key is not the key of tls.crt: {error}"),
-        rustls::Error::InvalidCertificate(reason) => format!("tls.crt cannot be used: {reason}"),
-        _ => format!("tls.key cannot be used: {error}"),
+        rustls::Error::InconsistentKeys(_) => KeyPairError::Mismatch(error),
+        rustls::Error::InvalidCertificate(reason) => KeyPairError::UnusableCertificate(reason),
+        _ => KeyPairError::UnusableKey(error),
     })
 }
 
@@ -34,9 +52,9 @@ mod tests {
         let chain = first.cert.pem();
         let key = first.signing_key.serialize_pem();
         assert!(parse(chain.as_bytes(), key.as_bytes()).is_ok());
-        let error = parse(chain.as_bytes(), other.signing_key.serialize_pem().as_bytes()).unwrap_err();
+        let error = parse(chain.as_bytes(), other.signing_key.serialize_pem().as_bytes()).unwrap_err().to_string();
         assert!(error.contains("not the key"), "{error}");
-        assert!(parse(b"x", key.as_bytes()).unwrap_err().contains("tls.crt"));
-        assert!(parse(chain.as_bytes(), b"x").unwrap_err().contains("tls.key"));
+        assert!(parse(b"x", key.as_bytes()).unwrap_err().to_string().contains("tls.crt"));
+        assert!(parse(chain.as_bytes(), b"x").unwrap_err().to_string().contains("tls.key"));
     }
 }

@@ -1,5 +1,6 @@
 //! Inputs of planning: the cached cluster objects and the proxy's settings.
 
+use crate::certificate::KeyPairError;
 use crate::plan::gateway_api::{
     BackendTlsPolicy, CaConfigMap, Gateway, GatewayClass, ListenerSet, ReferenceGrant, RouteKind, RouteObject,
 };
@@ -48,7 +49,7 @@ impl fmt::Display for NamespacedName {
 pub type Objects<T> = BTreeMap<NamespacedName, Arc<T>>;
 
 /// The parsed certificate and key of a Secret, or the parse error.
-pub type Certificate = Result<Arc<CertifiedKey>, String>;
+pub type Certificate = Result<Arc<CertifiedKey>, KeyPairError>;
 
 /// All objects that the proxy watches.
 #[derive(Debug, Default)]

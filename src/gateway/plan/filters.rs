@@ -7,6 +7,7 @@ use crate::plan::matching::{Conditions, TextMatch};
 use crate::plan::paths::PathMatch;
 use crate::plan::regex_budget::RegexBudget;
 use crate::plan::route::{HeaderChange, PathChange, Redirect, Rewrite};
+use crate::plan::rule_error::RuleError;
 use crate::serve::policy::Cors;
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use regex::{Regex, RegexBuilder};
@@ -21,22 +22,26 @@ pub fn compile(text: &str, size_limit: usize) -> Result<Regex, regex::Error> {
 
 /// Translates the path of a match; the default matches every path. A regular expression is compiled `copies` times,
 /// once for each table entry of the route.
-pub fn path(spec: &RouteMatch, copies: usize, budget: &mut RegexBudget<'_>) -> Result<PathMatch, String> {
+pub fn path(spec: &RouteMatch, copies: usize, budget: &mut RegexBudget<'_>) -> Result<PathMatch, RuleError> {
     if let Some(MethodMatch::Grpc(method)) = &spec.method {
         return grpc_path(method, copies, budget);
     }
+
     let path = spec.path.clone().unwrap_or_default();
     let value = path.value.unwrap_or_else(|| "/".to_owned());
     match path.how.as_deref() {
         None | Some("PathPrefix") => Ok(PathMatch::Prefix(value)),
         Some("Exact") => Ok(PathMatch::Exact(value)),
-        Some("RegularExpression") => budget.compile(&value, copies).map(|_| PathMatch::Pattern(value)),
-        Some(other) => Err(format!("unsupported path type {other:?}; use PathPrefix, Exact or RegularExpression")),
+        Some("RegularExpression") => {
+            budget.compile(&value, copies)?;
+            Ok(PathMatch::Pattern(value))
+        }
+        Some(other) => Err(RuleError::PathType(other.to_owned())),
     }
 }
 
 /// A gRPC request's path is `/SERVICE/METHOD`.
-fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> Result<PathMatch, String> {
+fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> Result<PathMatch, RuleError> {
     let [service, method] = [&spec.service, &spec.method].map(|name| name.as_deref().filter(|name| !name.is_empty()));
     let pattern = match spec.how.as_deref() {
         None | Some("Exact") => match (service.map(|service| service.trim_start_matches('.')), method) {
@@ -50,31 +55,29 @@ fn grpc_path(spec: &GrpcMethod, copies: usize, budget: &mut RegexBudget<'_>) -> 
                 .map(|part| part.map_or("[^/]+", |part| part.trim_start_matches('^').trim_end_matches('$')));
             format!("/(?:{service})/(?:{method})")
         }
-        Some(other) => return Err(format!("unsupported method match type {other:?}; use Exact or RegularExpression")),
+        Some(other) => return Err(RuleError::MethodMatchType(other.to_owned())),
     };
 
-    budget.compile(&pattern, copies).map(|_| PathMatch::Pattern(pattern))
+    budget.compile(&pattern, copies)?;
+    Ok(PathMatch::Pattern(pattern))
 }
 
-fn text_match(spec: &ValueMatch, budget: &mut RegexBudget<'_>) -> Result<TextMatch, String> {
+fn text_match(spec: &ValueMatch, budget: &mut RegexBudget<'_>) -> Result<TextMatch, RuleError> {
     let value = spec.value.clone().unwrap_or_default();
     match spec.how.as_deref() {
         None | Some("Exact") => Ok(TextMatch::Exact(value)),
-        Some("RegularExpression") => budget.compile(&value, 1).map(TextMatch::Pattern),
-        Some(other) => {
-            Err(format!("unsupported match type {other:?} for {:?}; use Exact or RegularExpression", spec.name))
-        }
+        Some("RegularExpression") => Ok(TextMatch::Pattern(budget.compile(&value, 1)?)),
+        Some(other) => Err(RuleError::MatchType { kind: other.to_owned(), name: spec.name.clone() }),
     }
 }
 
 /// Translates the method, header and query conditions of a match.
-pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>) -> Result<Conditions, String> {
+pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>) -> Result<Conditions, RuleError> {
     let method = match &spec.method {
         Some(MethodMatch::Http(method)) => Some(method.parse::<Method>()),
         _ => None,
     };
-    let mut parsed =
-        Conditions { method: method.transpose().map_err(|error| error.to_string())?, ..Default::default() };
+    let mut parsed = Conditions { method: method.transpose()?, ..Default::default() };
 
     for header in &spec.headers {
         let name = header_name(&header.name)?;
@@ -93,15 +96,15 @@ pub fn conditions(spec: &RouteMatch, budget: &mut RegexBudget<'_>) -> Result<Con
     Ok(parsed)
 }
 
-fn header_name(text: &str) -> Result<HeaderName, String> {
-    text.parse().map_err(|_| format!("invalid header name {text:?}"))
+fn header_name(text: &str) -> Result<HeaderName, RuleError> {
+    text.parse().map_err(|_| RuleError::HeaderName(text.to_owned()))
 }
 
-fn header_value(text: &str) -> Result<HeaderValue, String> {
-    text.parse().map_err(|_| format!("invalid header value {text:?}"))
+fn header_value(text: &str) -> Result<HeaderValue, RuleError> {
+    text.parse().map_err(|_| RuleError::HeaderValue(text.to_owned()))
 }
 
-fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, String> {
+fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, RuleError> {
     let mut changes = Vec::new();
     for header in &modifier.set {
         changes.push(HeaderChange::Set(
@@ -122,11 +125,11 @@ fn header_changes(modifier: &HeaderModifier) -> Result<Vec<HeaderChange>, String
     Ok(changes)
 }
 
-fn path_change(modifier: &PathModifier) -> Result<PathChange, String> {
+fn path_change(modifier: &PathModifier) -> Result<PathChange, RuleError> {
     match (modifier.kind.as_str(), &modifier.replace_full_path, &modifier.replace_prefix_match) {
         ("ReplaceFullPath", Some(path), _) => Ok(PathChange::Full(path.clone())),
         ("ReplacePrefixMatch", _, Some(prefix)) => Ok(PathChange::Prefix(prefix.clone())),
-        (other, ..) => Err(format!("unsupported or incomplete path modifier {other:?}")),
+        (other, ..) => Err(RuleError::PathModifier(other.to_owned())),
     }
 }
 
@@ -154,10 +157,10 @@ pub struct Filters {
 }
 
 impl Filters {
-    pub fn parse(filters: &[Filter]) -> Result<Self, String> {
+    pub fn parse(filters: &[Filter]) -> Result<Self, RuleError> {
         let mut parsed = Self::default();
         for filter in filters {
-            let empty = || format!("filter {} has no configuration", filter.kind);
+            let empty = || RuleError::EmptyFilter(filter.kind.clone());
             match filter.kind.as_str() {
                 "RequestHeaderModifier" => {
                     let modifier = filter.request_header_modifier.as_ref().ok_or_else(empty)?;
@@ -175,7 +178,7 @@ impl Filters {
                         host: redirect.hostname.clone(),
                         port: redirect.port,
                         path: redirect.path.as_ref().map(path_change).transpose()?,
-                        status: StatusCode::from_u16(status).map_err(|error| error.to_string())?,
+                        status: StatusCode::from_u16(status)?,
                     });
                 }
                 "URLRewrite" => {
@@ -187,7 +190,7 @@ impl Filters {
                 }
                 "RequestMirror" => parsed.mirrors.push(filter.request_mirror.clone().ok_or_else(empty)?),
                 "CORS" => parsed.cors = Some(cors(filter.cors.as_ref().ok_or_else(empty)?)),
-                other => return Err(format!("unsupported filter {other}")),
+                other => return Err(RuleError::UnsupportedFilter(other.to_owned())),
             }
         }
 

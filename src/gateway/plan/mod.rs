@@ -19,6 +19,7 @@ mod regex_budget;
 pub mod regex_cache;
 mod regex_cost;
 pub mod route;
+mod rule_error;
 pub mod status;
 pub mod table;
 

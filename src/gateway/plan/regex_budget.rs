@@ -13,6 +13,30 @@ const SIZE_CLASSES: [usize; 4] = [16 << 10, 64 << 10, 256 << 10, MAX_REGEX_BYTES
 const MAX_TENANT_PATTERN_BYTES: usize = 4096;
 const PARSE_COST_PER_BYTE: usize = 32;
 
+/// An expression that is not compiled.
+#[derive(Debug, thiserror::Error)]
+#[error("invalid regular expression {text:?}: {source}")]
+pub struct RejectedRegex {
+    text: String,
+    source: RegexError,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RegexError {
+    #[error(transparent)]
+    Compile(#[from] regex::Error),
+    #[error("it is longer than {} bytes; split it", MAX_TENANT_PATTERN_BYTES)]
+    TooLong,
+    #[error("this tenant's expressions take too long to compile; use fewer, or ASCII classes such as [a-z]")]
+    WorkLimit,
+    #[error("the compiled expressions of this namespace exceed {} MiB; use fewer or simpler ones", mebibytes(*.limit_bytes))]
+    MemoryLimit { limit_bytes: usize },
+}
+
+fn mebibytes(bytes: usize) -> f64 {
+    bytes as f64 / f64::from(1 << 20)
+}
+
 /// Regular expression memory used by one namespace.
 #[derive(Debug)]
 pub struct RegexBudget<'a> {
@@ -24,12 +48,12 @@ pub struct RegexBudget<'a> {
 
 impl RegexBudget<'_> {
     /// Charges a tenant for parsing an expression, whose time and memory do not depend on the compiled size.
-    pub fn charge_parsing(&mut self, text: &str, copies: usize) -> Result<(), regex::Error> {
+    pub fn charge_parsing(&mut self, text: &str, copies: usize) -> Result<(), RegexError> {
         if !self.is_tenant {
             return Ok(());
         }
         if text.len() > MAX_TENANT_PATTERN_BYTES {
-            return Err(regex::Error::Syntax(format!("it is longer than {MAX_TENANT_PATTERN_BYTES} bytes; split it")));
+            return Err(RegexError::TooLong);
         }
 
         self.charge_work((text.len() * PARSE_COST_PER_BYTE).saturating_mul(copies))?;
@@ -37,46 +61,45 @@ impl RegexBudget<'_> {
     }
 
     /// Charges a tenant in advance, and without a refund if the work fails.
-    pub fn charge_work(&mut self, bytes: usize) -> Result<(), regex::Error> {
+    pub fn charge_work(&mut self, bytes: usize) -> Result<(), RegexError> {
         if !self.is_tenant || self.pool.charge(self.namespace, bytes) {
             return Ok(());
         }
 
-        let problem = "this tenant's expressions take too long to compile; use fewer, or ASCII classes such as [a-z]";
-        Err(regex::Error::Syntax(problem.to_owned()))
+        Err(RegexError::WorkLimit)
     }
 
     /// Compiles an anchored pattern and charges for `copies` of it. A rejected pattern is charged once, at the largest
     /// limit tried, which bounds the time spent on it.
-    pub fn compile(&mut self, text: &str, copies: usize) -> Result<Regex, String> {
-        // The anchored text is what gets compiled, and it may be valid although the pattern alone is not.
-        self.charge_parsing(&format!("^(?:{text})$"), copies.max(1))
-            .map_err(|error| format!("invalid regular expression {text:?}: {error}"))?;
+    pub fn compile(&mut self, text: &str, copies: usize) -> Result<Regex, RejectedRegex> {
+        let rejected = |source| RejectedRegex { text: text.to_owned(), source };
+        let copies = copies.max(1);
 
-        let mut problem = String::new();
+        // The anchored text is what gets compiled, and it may be valid although the pattern alone is not.
+        self.charge_parsing(&format!("^(?:{text})$"), copies).map_err(rejected)?;
+
         let mut tried = 0;
-        for size in SIZE_CLASSES {
-            let bytes = size.saturating_mul(copies.max(1));
+        let mut larger_classes = SIZE_CLASSES[1..].iter();
+        let mut size = SIZE_CLASSES[0];
+
+        let problem = loop {
+            let bytes = size.saturating_mul(copies);
             if !self.pool.charge(self.namespace, bytes) {
-                let limit = self.pool.namespace_limit as f64 / f64::from(1 << 20);
-                problem =
-                    format!("the compiled expressions of this namespace exceed {limit} MiB; use fewer or simpler ones");
-                break;
+                break RegexError::MemoryLimit { limit_bytes: self.pool.namespace_limit };
             }
 
             tried = size;
             let result = self.compiled.expressions.get((text.to_owned(), size), |_| compile(text, size));
-            match result.inspect_err(|_| self.pool.refund(self.namespace, bytes)) {
-                Ok(regex) => return Ok(regex),
-                Err(error @ regex::Error::CompiledTooBig(_)) => problem = error.to_string(),
-                Err(error) => {
-                    problem = error.to_string();
-                    break;
-                }
+
+            match (result.inspect_err(|_| self.pool.refund(self.namespace, bytes)), larger_classes.next()) {
+                (Ok(regex), _) => return Ok(regex),
+                (Err(regex::Error::CompiledTooBig(_)), Some(&larger)) => size = larger,
+                (Err(error), _) => break error.into(),
             }
-        }
+        };
+
         self.pool.charge(self.namespace, tried);
-        Err(format!("invalid regular expression {text:?}: {problem}"))
+        Err(rejected(problem))
     }
 }
 

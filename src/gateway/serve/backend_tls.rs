@@ -16,13 +16,21 @@ static SYSTEM_ROOTS: LazyLock<Roots> = LazyLock::new(|| Roots::skipping_invalid(
 /// The TLS client of one backend. With invalid settings, every connection fails.
 #[derive(Debug)]
 pub struct TlsClient {
-    config: Result<ClientConfig, String>,
+    config: Result<ClientConfig, Arc<ConfigError>>,
     server_name: Option<String>,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum ConfigError {
+    #[error("invalid CA bundle: {0}")]
+    CaBundle(#[source] TlsError),
+    #[error(transparent)]
+    Client(TlsError),
 }
 
 impl TlsClient {
     pub fn new(settings: &BackendTls) -> Self {
-        Self { config: build_config(settings), server_name: settings.server_name.clone() }
+        Self { config: build_config(settings).map_err(Arc::new), server_name: settings.server_name.clone() }
     }
 
     /// The connector and server name for one connection that offers `alpn`.
@@ -38,15 +46,17 @@ impl TlsClient {
     }
 }
 
-fn build_config(settings: &BackendTls) -> Result<ClientConfig, String> {
+fn build_config(settings: &BackendTls) -> Result<ClientConfig, ConfigError> {
     let trust = match &settings.verification {
-        Some(verification) => trust_for(verification).map_err(|error| format!("invalid CA bundle: {error}"))?,
+        Some(verification) => trust_for(verification).map_err(ConfigError::CaBundle)?,
         None => Trust::SkipVerify,
     };
-    let mut config = client_config(trust, None, &[]).map_err(|error| error.to_string())?;
+
+    let mut config = client_config(trust, None, &[]).map_err(ConfigError::Client)?;
     if let Some(identity) = &settings.identity {
         config.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(Arc::clone(&identity.0)));
     }
+
     Ok(config)
 }
 

@@ -11,6 +11,7 @@ use crate::plan::gateway_api::{
 use crate::plan::grants::may_refer;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::route::{Mirror, Rewrite, Route, WeightedBackend};
+use crate::plan::rule_error::RuleError;
 use crate::plan::status::Problem;
 use crate::plan::table::{Backend, Entry, Protocol, Rank, Stream, TableBuilder};
 use crate::serve::policy::{BackendTls, Policies};
@@ -57,7 +58,7 @@ impl RulePlanner<'_, '_> {
     }
 
     /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
-    fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), String> {
+    fn add_rule(&mut self, index: usize, rule: &RouteRule) -> Result<(), RuleError> {
         let attachments = self.attachments;
         let name = format!("{} {}", self.route.kind.name(), self.route.name);
 
@@ -89,11 +90,11 @@ impl RulePlanner<'_, '_> {
         result
     }
 
-    fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, String> {
+    fn table_route(&mut self, rule: &RouteRule, origin: &Origin) -> Result<Route, RuleError> {
         check_fields(rule)?;
 
         let filters = Filters::parse(&rule.filters)?;
-        let backends: Result<Vec<_>, String> =
+        let backends: Result<Vec<_>, RuleError> =
             rule.backend_refs.iter().map(|backend| self.weighted(backend, origin)).collect();
         let policies = match filters.cors {
             None => origin.policies.clone(),
@@ -120,7 +121,7 @@ impl RulePlanner<'_, '_> {
         spec: &RouteMatch,
         routes: &[(usize, &Origin)],
         index: (usize, usize),
-    ) -> Result<(), String> {
+    ) -> Result<(), RuleError> {
         let attachments = self.attachments;
         let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget())?;
         let when = filters::conditions(spec, &mut self.draft.regex_budget())?;
@@ -153,12 +154,13 @@ impl RulePlanner<'_, '_> {
         Ok(())
     }
 
-    fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, String> {
+    fn weighted(&mut self, reference: &BackendRef, origin: &Origin) -> Result<WeightedBackend, RuleError> {
         let filters = Filters::parse(&reference.filters)?;
         let changes_target = filters.redirect.is_some() || filters.rewrite != Rewrite::default();
         if changes_target || !filters.mirrors.is_empty() || filters.cors.is_some() {
-            return Err("only header filters are supported on a backendRef".to_owned());
+            return Err(RuleError::BackendFilter);
         }
+
         Ok(WeightedBackend {
             backend: self.add_backend(&reference.object, origin),
             weight: reference.weight.unwrap_or(1),
@@ -228,10 +230,10 @@ impl RulePlanner<'_, '_> {
 }
 
 /// Rejects unknown fields: ignoring a misspelled `match:` or `filter:` would expose more than the author intended.
-fn check_fields(rule: &RouteRule) -> Result<(), String> {
+fn check_fields(rule: &RouteRule) -> Result<(), RuleError> {
     let in_rule = rule.other.keys().filter(|field| *field != "name" && !IGNORED_FIELDS.contains(&field.as_str()));
     let mut unknown = in_rule.chain(rule.matches.iter().flat_map(|spec| spec.other.keys()));
-    unknown.next().map_or(Ok(()), |field| Err(format!("unknown field {field:?}")))
+    unknown.next().map_or(Ok(()), |field| Err(RuleError::UnknownField(field.clone())))
 }
 
 pub fn ignored_fields(route: &RouteObject) -> Vec<String> {

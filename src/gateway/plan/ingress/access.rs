@@ -109,7 +109,10 @@ pub fn client_certificate(
         Some(_) => return Err("auth-tls-verify-client: expected on, off, optional or optional_no_ca".to_owned()),
     };
 
-    let ca = reader.strict("auth-tls-secret", |reference| secrets::find(cache, namespace, reference)?.client_ca())?;
+    let ca = reader.strict("auth-tls-secret", |reference| {
+        let secret = secrets::find(cache, namespace, reference)?;
+        secret.client_ca().cloned().map_err(ToString::to_string)
+    })?;
     let ca = match (ca, verify) {
         (Some(ca), _) => ca,
         (None, Some(_)) => return Err("auth-tls-verify-client: auth-tls-secret must name a Secret".to_owned()),
@@ -147,8 +150,9 @@ pub fn backend_tls(reader: &mut Reader<'_>, cache: &ObjectCache, namespace: &str
     })?;
 
     let mut tls = BackendTls::default();
-    if let Some(key_pair) = secret.and_then(|secret| secret.key_pair.clone()) {
-        tls.identity = Some(ClientIdentity(key_pair.map_err(|error| format!("proxy-ssl-secret: {error}"))?));
+    if let Some(key_pair) = secret.and_then(|secret| secret.key_pair.as_ref()) {
+        let key_pair = key_pair.as_ref().map_err(|error| format!("proxy-ssl-secret: {error}"))?;
+        tls.identity = Some(ClientIdentity(Arc::clone(key_pair)));
     }
 
     if reader.strict("proxy-ssl-verify", boolean)? == Some(true) {

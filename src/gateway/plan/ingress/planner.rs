@@ -11,6 +11,7 @@ use crate::plan::ingress::paths::{
 };
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
+use crate::plan::regex_budget::RejectedRegex;
 use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend};
 use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, Stream, TableBuilder};
 use crate::serve::policy::Policies;
@@ -45,6 +46,19 @@ pub struct HostPolicies<'a> {
     clients_of: Option<&'a NamespacedName>,
     /// The Ingress whose unsupported snippet closes the host.
     closed_by: Option<&'a NamespacedName>,
+}
+
+/// Why the requests for a path get 503.
+#[derive(Debug, thiserror::Error)]
+enum UnresolvedBackend {
+    #[error("Resource backends are not supported")]
+    Resource,
+    #[error("Service {0} is of type ExternalName, which is not supported")]
+    ExternalName(NamespacedName),
+    #[error("Service {0} does not exist")]
+    NoService(NamespacedName),
+    #[error("Service {service} has no port {port}{hint}")]
+    NoPort { service: NamespacedName, port: String, hint: String },
 }
 
 pub struct Planner<'a, 'b> {
@@ -166,7 +180,7 @@ impl<'a> Planner<'a, '_> {
         self.add(host, &path_match(path), route, Position::Path(index, number));
     }
 
-    fn warn_about_pattern(&mut self, error: &str, restricted: bool) {
+    fn warn_about_pattern(&mut self, error: &RejectedRegex, restricted: bool) {
         const REASON: &str = "PathRegexRejected";
         if self.warnings.iter().any(|(reason, _)| *reason == REASON) {
             return;
@@ -232,14 +246,14 @@ impl<'a> Planner<'a, '_> {
         Route { name: format!("Ingress {}", self.name), denied, policies: policies.clone(), ..Route::default() }
     }
 
-    fn resolve(&self, target: &IngressBackend) -> Result<Backend, String> {
-        let reference = target.service.as_ref().ok_or("Resource backends are not supported")?;
+    fn resolve(&self, target: &IngressBackend) -> Result<Backend, UnresolvedBackend> {
+        let reference = target.service.as_ref().ok_or(UnresolvedBackend::Resource)?;
         let service = NamespacedName::new(&self.name.namespace, &reference.name);
         if is_external_name(self.scope.cache, &service) {
-            return Err(format!("Service {service} is of type ExternalName, which is not supported"));
+            return Err(UnresolvedBackend::ExternalName(service));
         }
         if !self.scope.cache.services.contains_key(&service) {
-            return Err(format!("Service {service} does not exist"));
+            return Err(UnresolvedBackend::NoService(service));
         }
 
         let port = reference.port.clone().unwrap_or_default();
@@ -247,7 +261,8 @@ impl<'a> Planner<'a, '_> {
         let wanted = port.name.as_deref().map_or(PortRef::Number(number), PortRef::Name);
         backend(self.scope.cache, service.clone(), wanted).ok_or_else(|| {
             let hint = missing_port_hint(self.scope.cache, &service, wanted);
-            format!("Service {service} has no port {}{hint}", port.name.clone().unwrap_or_else(|| number.to_string()))
+            let port = port.name.clone().unwrap_or_else(|| number.to_string());
+            UnresolvedBackend::NoPort { service, port, hint }
         })
     }
 
@@ -268,7 +283,12 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    fn route_to(&mut self, host: &HostPattern, added: HostPolicies<'a>, resolved: Result<Backend, String>) -> Route {
+    fn route_to(
+        &mut self,
+        host: &HostPattern,
+        added: HostPolicies<'a>,
+        resolved: Result<Backend, UnresolvedBackend>,
+    ) -> Route {
         // The backend of a redirect is often a placeholder.
         if let (Err(error), None) = (&resolved, &self.options.policies.url_redirect) {
             self.warn("BackendNotFound", format!("{error}, so its requests get 503"));

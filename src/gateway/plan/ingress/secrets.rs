@@ -2,7 +2,7 @@
 
 use crate::certificate;
 use crate::plan::cache::{Certificate, NamespacedName, ObjectCache};
-use crate::serve::policy::{ClientCa, PasswordHash};
+use crate::serve::policy::{ClientCa, ClientCaError, PasswordHash};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use k8s_openapi::api::core::v1::Secret;
@@ -40,7 +40,7 @@ pub struct SecretData {
     /// `ca.crl`, or empty.
     revocation_lists: Vec<u8>,
     /// Parsed once, for all Ingresses and plans.
-    client_ca: OnceLock<Result<ClientCa, String>>,
+    client_ca: OnceLock<Result<ClientCa, ClientCaError>>,
     /// `tls.crt` and `tls.key`.
     pub key_pair: Option<Certificate>,
     /// The htpasswd file in the key `auth`.
@@ -50,8 +50,8 @@ pub struct SecretData {
 }
 
 impl SecretData {
-    pub(super) fn client_ca(&self) -> Result<ClientCa, String> {
-        self.client_ca.get_or_init(|| ClientCa::parse(&self.ca, &self.revocation_lists)).clone()
+    pub(super) fn client_ca(&self) -> Result<&ClientCa, &ClientCaError> {
+        self.client_ca.get_or_init(|| ClientCa::parse(&self.ca, &self.revocation_lists)).as_ref()
     }
 }
 

@@ -44,6 +44,19 @@ pub struct PasswordHash {
     text: String,
 }
 
+/// Why an entry cannot be used. No message quotes the hash.
+#[derive(Debug, thiserror::Error)]
+pub enum HashError {
+    #[error("expected USER:HASH")]
+    Missing,
+    #[error("the password hash is not supported: create it with `htpasswd -B`")]
+    Unsupported,
+    #[error("the bcrypt cost is above the limit of {}", MAX_BCRYPT_COST)]
+    CostTooHigh,
+    #[error("the hash has more than the limit of {} rounds", MAX_SHA_ROUNDS)]
+    TooManyRounds,
+}
+
 impl fmt::Debug for PasswordHash {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str("PasswordHash")
@@ -68,7 +81,7 @@ impl PasswordHash {
             }
             let mut fields = line.split(':');
             let user = fields.next().unwrap_or_default();
-            match fields.next().map_or_else(|| Err("expected USER:HASH".to_owned()), Self::parse) {
+            match fields.next().map_or(Err(HashError::Missing), Self::parse) {
                 Ok(hash) => {
                     users.entry(user.to_owned()).or_insert(hash);
                 }
@@ -81,17 +94,16 @@ impl PasswordHash {
 
     /// # Errors
     ///
-    /// A user-facing message, which does not quote the hash.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    /// The scheme is unknown, or verifying would cost too much.
+    pub fn parse(text: &str) -> Result<Self, HashError> {
         let text = text.trim();
-        let unsupported = || "the password hash is not supported: create it with `htpasswd -B`".to_owned();
         let sha_crypt =
             |id: &str, rounds, salt: &str| Scheme::ShaCrypt { sha512: id == "6", rounds, salt: salt.into() };
 
         let (scheme, expected): (Scheme, Vec<u8>) = match *text.split('$').collect::<Vec<_>>() {
             ["", "2a" | "2b" | "2y", cost, hash] if hash.len() == 53 => {
-                if cost.parse::<u32>().map_err(|_| unsupported())? > MAX_BCRYPT_COST {
-                    return Err(format!("the bcrypt cost is above the limit of {MAX_BCRYPT_COST}"));
+                if cost.parse::<u32>().map_err(|_| HashError::Unsupported)? > MAX_BCRYPT_COST {
+                    return Err(HashError::CostTooHigh);
                 }
                 (Scheme::Bcrypt, Vec::new())
             }
@@ -103,20 +115,21 @@ impl PasswordHash {
             }
             ["", id @ ("5" | "6"), rounds, salt, hash] if salt.len() <= 16 => {
                 let rounds = rounds.strip_prefix("rounds=").and_then(|rounds| rounds.parse::<usize>().ok());
-                let rounds = rounds.ok_or_else(unsupported)?;
+                let rounds = rounds.ok_or(HashError::Unsupported)?;
                 if rounds > MAX_SHA_ROUNDS {
-                    return Err(format!("the hash has more than the limit of {MAX_SHA_ROUNDS} rounds"));
+                    return Err(HashError::TooManyRounds);
                 }
                 (sha_crypt(id, rounds, salt), hash.into())
             }
             _ => match text.split_once('}') {
                 Some(("{PLAIN", password)) => (Scheme::Plain, password.into()),
                 Some(("{SHA" | "{SSHA", encoded)) => {
-                    let decoded = STANDARD.decode(encoded).map_err(|_| unsupported())?;
-                    let (hash, salt) = decoded.split_at_checked(digest::SHA1_OUTPUT_LEN).ok_or_else(unsupported)?;
+                    let decoded = STANDARD.decode(encoded).map_err(|_| HashError::Unsupported)?;
+                    let (hash, salt) =
+                        decoded.split_at_checked(digest::SHA1_OUTPUT_LEN).ok_or(HashError::Unsupported)?;
                     (Scheme::Sha1 { salt: salt.to_vec() }, hash.to_vec())
                 }
-                _ => return Err(unsupported()),
+                _ => return Err(HashError::Unsupported),
             },
         };
 

@@ -13,10 +13,10 @@ mod template;
 mod tls;
 
 pub(super) use decision::{Decision, PolicyContext};
-pub use htpasswd::PasswordHash;
+pub use htpasswd::{HashError, PasswordHash};
 pub(super) use limits::ConnectionPermit;
 pub use template::{Template, Variables};
-pub use tls::{BackendTls, ClientCa, ClientIdentity, ServerVerification, SubjectAltName};
+pub use tls::{BackendTls, ClientCa, ClientCaError, ClientIdentity, ServerVerification, SubjectAltName};
 
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use ipnet::IpNet;

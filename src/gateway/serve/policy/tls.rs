@@ -1,8 +1,8 @@
 //! TLS settings for backends and for client certificates.
 
-use raftsman_util::tls::{ClientVerifier, Roots};
+use raftsman_util::tls::{ClientVerifier, Roots, TlsError};
 use rustls::pki_types::CertificateRevocationListDer;
-use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use std::cmp::Ordering;
@@ -76,25 +76,39 @@ pub struct ClientCa {
     pub(in crate::serve) max_intermediates: usize,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum ClientCaError {
+    #[error("ca.crt is not a valid PEM certificate: {0}")]
+    InvalidCertificate(#[source] TlsError),
+    #[error("ca.crt contains no PEM certificate")]
+    NoCertificate,
+    #[error("ca.crl is not valid PEM: {0}")]
+    RevocationListPem(#[source] pem::Error),
+    #[error("ca.crl contains no PEM revocation list")]
+    NoRevocationList,
+    #[error("ca.crl cannot be used: {0}")]
+    UnusableRevocationList(#[source] TlsError),
+}
+
 impl ClientCa {
     /// Parses a PEM bundle of CAs, and PEM revocation lists, which may be empty.
     ///
     /// # Errors
     ///
-    /// A user-facing message that says what is invalid.
-    pub fn parse(bundle: &[u8], revocation_lists: &[u8]) -> Result<Self, String> {
-        let roots =
-            Roots::from_pem(bundle).map_err(|error| format!("ca.crt is not a valid PEM certificate: {error}"))?;
+    /// Either is invalid, or there is no CA.
+    pub fn parse(bundle: &[u8], revocation_lists: &[u8]) -> Result<Self, ClientCaError> {
+        let roots = Roots::from_pem(bundle).map_err(ClientCaError::InvalidCertificate)?;
         if roots.is_empty() {
-            return Err("ca.crt contains no PEM certificate".to_owned());
-        }
-        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(revocation_lists).collect();
-        let lists = lists.map_err(|error| format!("ca.crl is not valid PEM: {error}"))?;
-        if lists.is_empty() && !revocation_lists.is_empty() {
-            return Err("ca.crl contains no PEM revocation list".to_owned());
+            return Err(ClientCaError::NoCertificate);
         }
 
-        let verifier = ClientVerifier::new(roots, lists).map_err(|error| format!("ca.crl cannot be used: {error}"))?;
+        let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(revocation_lists).collect();
+        let lists = lists.map_err(ClientCaError::RevocationListPem)?;
+        if lists.is_empty() && !revocation_lists.is_empty() {
+            return Err(ClientCaError::NoRevocationList);
+        }
+
+        let verifier = ClientVerifier::new(roots, lists).map_err(ClientCaError::UnusableRevocationList)?;
         Ok(Self { verifier: Arc::new(verifier), max_intermediates: usize::MAX })
     }
 
