@@ -1,6 +1,7 @@
 //! Header and URI handling required of a proxy (RFC 9110, "Message Forwarding").
 
 use crate::serve::client::Client;
+use crate::serve::header_list;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::InvalidUri;
 use http::{Request, Uri, Version};
@@ -105,10 +106,9 @@ pub fn is_grpc(headers: &HeaderMap) -> bool {
 
 /// Whether the body has a transfer coding that hyper does not decode. The backend would get it encoded, without the header.
 pub fn has_unknown_transfer_coding(headers: &HeaderMap) -> bool {
-    let is_known = |coding: &str| ["chunked", "identity"].iter().any(|known| coding.trim().eq_ignore_ascii_case(known));
-    let mut values = headers.get_all(header::TRANSFER_ENCODING).iter();
+    let is_known = |coding: &str| ["chunked", "identity"].iter().any(|known| coding.eq_ignore_ascii_case(known));
 
-    !values.all(|value| value.to_str().is_ok_and(|codings| codings.split(',').all(is_known)))
+    !header_list::all_items(headers, header::TRANSFER_ENCODING).all(is_known)
 }
 
 /// Removes hop-by-hop headers.
@@ -117,9 +117,8 @@ pub fn strip_hop_by_hop(headers: &mut HeaderMap) {
         return;
     }
 
-    let values = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
     let named: Vec<HeaderName> =
-        values.flat_map(|value| value.split(',')).filter_map(|name| name.trim().parse().ok()).collect();
+        header_list::all_items(headers, header::CONNECTION).filter_map(|name| name.parse().ok()).collect();
     for name in named {
         headers.remove(name);
     }

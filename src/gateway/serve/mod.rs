@@ -11,6 +11,7 @@ mod client;
 mod connection;
 mod forward;
 mod handler;
+mod header_list;
 mod headers;
 mod hop_limit;
 mod http1;

@@ -2,6 +2,7 @@
 
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse};
 use crate::serve::forward::{ForwardError, ForwardOptions, send_with_timeouts};
+use crate::serve::header_list;
 use crate::serve::headers::strip_hop_by_hop;
 use crate::serve::http1::{Connection, SendError};
 use crate::serve::request_guard::RequestGuard;
@@ -17,13 +18,17 @@ use tokio::io::AsyncWriteExt as _;
 
 /// Returns the `Upgrade` header if the client requests a permitted upgrade.
 pub fn upgrade(headers: &HeaderMap) -> Option<HeaderValue> {
-    let named = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
-    let mut names = named.flat_map(|value| value.split(',')).map(str::trim);
-    let upgrade = headers.get(header::UPGRADE)?;
+    // The protocols of a value that is not ASCII cannot be checked.
+    let upgrade = headers.get(header::UPGRADE).filter(|value| value.to_str().is_ok())?;
+
     // Some clients offer h2c this way, but none requires it. Its tunnel would let requests bypass every rule.
-    let mut protocols = upgrade.to_str().ok()?.split(',').map(|protocol| protocol.trim().to_ascii_lowercase());
+    let mut protocols = header_list::items(upgrade).map(str::to_ascii_lowercase);
     let offers_http = protocols.any(|protocol| protocol.starts_with("h2") || protocol.starts_with("http/"));
-    (names.any(|name| name.eq_ignore_ascii_case("upgrade")) && !offers_http).then(|| upgrade.clone())
+
+    let mut connection_options = header_list::all_items(headers, header::CONNECTION);
+    let is_requested = connection_options.any(|option| option.eq_ignore_ascii_case("upgrade"));
+
+    (is_requested && !offers_http).then(|| upgrade.clone())
 }
 
 /// Tries endpoints until one responds, and splices both connections if it accepts the upgrade. `guard` moves into the

@@ -1,15 +1,7 @@
-//! Reads the header fields that determine framing and persistence.
+//! Reads the header fields that determine framing.
 
+use crate::serve::header_list::items;
 use http::HeaderValue;
-
-/// The items of a comma-separated value. One that is not ASCII has a single, empty item.
-pub fn items(value: &HeaderValue) -> impl DoubleEndedIterator<Item = &str> {
-    value.to_str().unwrap_or_default().split(',').map(str::trim)
-}
-
-pub fn has_item(value: &HeaderValue, expected: &str) -> bool {
-    items(value).any(|item| item.eq_ignore_ascii_case(expected))
-}
 
 /// Whether the last transfer coding is `chunked`.
 pub fn ends_in_chunked(value: &HeaderValue) -> bool {

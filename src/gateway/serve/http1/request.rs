@@ -1,7 +1,8 @@
 //! Writes a request. The framing headers are derived from the encoding of the body, so the two cannot disagree.
 
 use crate::serve::body::RequestBody;
-use crate::serve::http1::fields::{self, ContentLength};
+use crate::serve::header_list;
+use crate::serve::http1::fields::ContentLength;
 use crate::serve::http1::{SendError, invalid};
 use crate::serve::raw_target;
 use bytes::{Buf as _, Bytes};
@@ -62,7 +63,7 @@ impl RequestWriter {
                 header::TRANSFER_ENCODING => wants_chunked = true,
                 _ => write_field(head, name, value),
             }
-            if name == header::CONNECTION && fields::has_item(value, "close") {
+            if name == header::CONNECTION && header_list::has_item(value, "close") {
                 self.keep_alive = false;
             }
         }
@@ -254,7 +255,7 @@ fn write_field(output: &mut Vec<u8>, name: &HeaderName, value: &HeaderValue) {
 }
 
 fn declared_trailers(headers: &HeaderMap) -> HashSet<HeaderName> {
-    let items = headers.get_all(header::TRAILER).iter().flat_map(fields::items);
+    let items = header_list::all_items(headers, header::TRAILER);
     let names = items.filter_map(|item| item.parse::<HeaderName>().ok());
 
     names.filter(|name| !HEADER_ONLY_FIELDS.contains(&name.as_str())).collect()

@@ -1,5 +1,6 @@
 //! Parses the head of a response, and finds the end of its body (RFC 9112, 6.3).
 
+use crate::serve::header_list;
 use crate::serve::http1::chunked::ChunkedDecoder;
 use crate::serve::http1::fields::{self, ContentLength};
 use crate::serve::http1::{invalid, take_data};
@@ -80,8 +81,8 @@ impl HeadParser {
                 header::CONTENT_LENGTH => length.add(value),
                 header::TRANSFER_ENCODING => last_codings = Some(value),
                 header::CONNECTION => {
-                    wants_close |= fields::has_item(value, "close");
-                    is_persistent |= fields::has_item(value, "keep-alive");
+                    wants_close |= header_list::has_item(value, "close");
+                    is_persistent |= header_list::has_item(value, "keep-alive");
                 }
                 _ => {}
             }
