@@ -264,10 +264,6 @@ impl Exchange<'_> {
         if http2 && pool.backend().tls.is_some() {
             headers::set_https_scheme(&mut parts);
         }
-        if !http2 && matches!(&body, RequestBody::Stream(body, ..) if body.size_hint().exact().is_none()) {
-            // Overrides a `Content-Length` that a filter has set.
-            parts.headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-        }
 
         let mut request = Request::from_parts(parts, body);
         if let Some((protocol, client)) = upgrade {

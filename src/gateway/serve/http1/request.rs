@@ -33,6 +33,30 @@ const HEADER_ONLY_FIELDS: [&str; 12] = [
     "transfer-encoding",
 ];
 
+/// How the backend finds the end of a request.
+enum Framing {
+    /// Neither framing header is sent.
+    NoBody,
+    Length(u64),
+    Chunked,
+}
+
+impl Framing {
+    /// A route's filter may have set either header. A body of unknown size is chunked whatever they say.
+    fn of(body: &RequestBody, declared_length: ContentLength, has_transfer_encoding: bool) -> Self {
+        if body.is_end_stream() {
+            return if declared_length == ContentLength::Absent { Self::NoBody } else { Self::Length(0) };
+        }
+
+        match (body.size_hint().exact(), declared_length) {
+            (None, _) => Self::Chunked,
+            _ if has_transfer_encoding => Self::Chunked,
+            (Some(_), ContentLength::Valid(declared)) => Self::Length(declared),
+            (Some(size), _) => Self::Length(size),
+        }
+    }
+}
+
 #[derive(Debug)]
 enum Encoding {
     Length { remaining: u64 },
@@ -55,12 +79,12 @@ impl RequestWriter {
         write_request_line(head, request);
 
         let mut declared_length = ContentLength::Absent;
-        let mut wants_chunked = false;
+        let mut has_transfer_encoding = false;
         self.keep_alive = true;
         for (name, value) in request.headers() {
             match *name {
                 header::CONTENT_LENGTH => declared_length.add(value),
-                header::TRANSFER_ENCODING => wants_chunked = true,
+                header::TRANSFER_ENCODING => has_transfer_encoding = true,
                 _ => write_field(head, name, value),
             }
             if name == header::CONNECTION && header_list::has_item(value, "close") {
@@ -69,21 +93,13 @@ impl RequestWriter {
         }
 
         let body = request.body_mut().take_or_copy();
-        let length = match declared_length {
-            ContentLength::Absent if body.is_end_stream() => None,
-            _ if body.is_end_stream() => Some(0),
-            _ if wants_chunked => None,
-            ContentLength::Valid(length) => Some(length),
-            _ => body.size_hint().exact(),
-        };
-
-        self.body = match length {
-            Some(length) => {
+        self.body = match Framing::of(&body, declared_length, has_transfer_encoding) {
+            Framing::NoBody => None,
+            Framing::Length(length) => {
                 write_field(head, &header::CONTENT_LENGTH, &length.into());
                 (length > 0).then_some((body, Encoding::Length { remaining: length }))
             }
-            None if body.is_end_stream() => None,
-            None => {
+            Framing::Chunked => {
                 head.extend_from_slice(b"transfer-encoding: chunked\r\n");
                 Some((body, Encoding::Chunked { declared_trailers: declared_trailers(request.headers()) }))
             }

@@ -186,9 +186,15 @@ fn response() -> impl Strategy<Value = String> {
     )
 }
 
-/// Passes a client's request through hyper's server and the client. Returns the sorted lines of the head that the
-/// backend gets, and the body.
-async fn write_request(client: Client, text: &str, is_buffered: bool, write_bytes: usize) -> (Vec<String>, String) {
+/// Passes a client's request through hyper's server, `filter` and the client. Returns the sorted lines of the head that
+/// the backend gets, and the body.
+async fn write_request(
+    client: Client,
+    text: &str,
+    is_buffered: bool,
+    write_bytes: usize,
+    filter: fn(&mut HeaderMap),
+) -> (Vec<String>, String) {
     let (mut downstream, server) = duplex(1 << 20);
     downstream.write_all(text.as_bytes()).await.unwrap();
 
@@ -206,6 +212,7 @@ async fn write_request(client: Client, text: &str, is_buffered: bool, write_byte
         RequestBody::Stream(body, parts.version, None)
     };
     let mut request = Request::from_parts(parts, body);
+    filter(request.headers_mut());
 
     let (near, mut far) = duplex(write_bytes);
     let send = async move {
@@ -264,7 +271,7 @@ proptest! {
 proptest! {
     #[test]
     fn writes_requests_as_hyper_does(request in request(), is_buffered: bool, write_bytes in 1..100_usize) {
-        let outcome = |client| run(write_request(client, &request, is_buffered, write_bytes));
+        let outcome = |client| run(write_request(client, &request, is_buffered, write_bytes, |_| {}));
 
         prop_assert_eq!(outcome(Client::Own), outcome(Client::Hyper));
     }
@@ -309,6 +316,21 @@ fn backend_never_gets_more_or_less_than_the_content_length() {
         assert!(written.ends_with(expected_end), "{written}");
         assert_eq!(matches!(sent, Ok(Err(_))), body == Some("ab"), "only a short body fails");
     }
+}
+
+#[test]
+fn body_of_unknown_size_is_chunked_despite_a_content_length() {
+    let chunks = "1\r\na\r\n0\r\n\r\n";
+    let request = format!("POST / HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\n{chunks}");
+    let set_length = |headers: &mut HeaderMap| {
+        headers.remove("transfer-encoding");
+        headers.insert("content-length", 5_u64.into());
+    };
+
+    let (head, body) = run(write_request(Client::Own, &request, false, 1000, set_length));
+
+    assert_eq!(head, ["POST / HTTP/1.1", "transfer-encoding: chunked"]);
+    assert_eq!(body, chunks);
 }
 
 #[test]
