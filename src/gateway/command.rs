@@ -110,16 +110,7 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     let log = AccessLogger::start(options.access_log, workers).context("failed to start the access log")?;
 
     let ip = wildcard_address();
-    let listener_config = |tls| {
-        move |ports: &PortMapping| ListenerConfig {
-            port: ports.public,
-            address: SocketAddr::new(ip, ports.listen),
-            tls,
-        }
-    };
-    let plain = options.http.iter().map(listener_config(false));
-    let listeners: Vec<ListenerConfig> = plain.chain(options.https.iter().map(listener_config(true))).collect();
-
+    let listeners = options.listeners(ip);
     let proxy =
         Proxy::start(SharedState::new(log, options.behind_proxy, workers), &listeners).context("failed to listen")?;
 
@@ -129,17 +120,7 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
         listener.with_context(|| format!("failed to listen on port {} (--status-port)", options.status_port))?;
     Arc::clone(&status).start(listener).context("failed to start the status server")?;
 
-    let ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
-    let settings = Settings {
-        http_ports: ports(&options.http),
-        https_ports: ports(&options.https),
-        listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([options.status_port]).collect(),
-        behind_proxy: options.behind_proxy,
-        memory_bytes: usize::from(options.memory) << 20,
-        has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
-        ..Settings::default()
-    };
-
+    let settings = options.settings(&listeners);
     let mut terminate = signal(SignalKind::terminate())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
 
@@ -150,30 +131,9 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
             status.set_ready(true);
         }
         None => {
-            let mut config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
-            anyhow::ensure!(
-                config.proxy_url.is_none(),
-                "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
-            );
-
-            // Short timeouts, to fail over quickly when a master's machine is down.
-            config.connect_timeout = Some(Duration::from_secs(3));
-            config.read_timeout = Some(Duration::from_secs(25));
-            let client = build_client(config)?;
-            let service = match options.service.as_deref().map(|service| service.split_once('/')) {
-                Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
-                Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
-                None => NamespacedName::new(client.default_namespace(), "gateway"),
-            };
-            status.set_client(client.clone());
-
-            let namespace = client.default_namespace().to_owned();
-            let settings = Settings { service: Some(service), namespace, ..settings };
-            let cluster = Arc::new(ClusterState::new(settings, Arc::clone(&proxy.shared)));
-            let ready = Arc::clone(&status);
-            task::spawn(
-                async move { watch::run(client, cluster, holder_identity(), move || ready.set_ready(true)).await },
-            );
+            let config = kube::Config::infer().await.context("not running in a pod, and no kubeconfig found")?;
+            let client = api_client(config, build_client)?;
+            start_watching(client, options.service.as_deref(), settings, &proxy.shared, &status)?;
         }
     }
 
@@ -185,6 +145,72 @@ async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::R
     status.begin_shutdown();
     tokio::time::sleep(linger).await;
     proxy.stop(SHUTDOWN_TIMEOUT).await;
+    Ok(())
+}
+
+impl Options {
+    fn listeners(&self, ip: IpAddr) -> Vec<ListenerConfig> {
+        let plain = |ports: &PortMapping| ListenerConfig {
+            port: ports.public,
+            address: SocketAddr::new(ip, ports.listen),
+            tls: false,
+        };
+        let with_tls = |ports: &PortMapping| ListenerConfig { tls: true, ..plain(ports) };
+
+        self.http.iter().map(plain).chain(self.https.iter().map(with_tls)).collect()
+    }
+
+    fn settings(&self, listeners: &[ListenerConfig]) -> Settings {
+        let public_ports = |ports: &[PortMapping]| ports.iter().map(|ports| ports.public).collect();
+
+        Settings {
+            http_ports: public_ports(&self.http),
+            https_ports: public_ports(&self.https),
+            listen_ports: listeners.iter().map(|listener| listener.address.port()).chain([self.status_port]).collect(),
+            behind_proxy: self.behind_proxy,
+            memory_bytes: usize::from(self.memory) << 20,
+            has_system_cas: !raftsman_util::tls::system_certificates().is_empty(),
+            ..Settings::default()
+        }
+    }
+}
+
+fn api_client(mut config: kube::Config, build_client: BuildClient) -> anyhow::Result<kube::Client> {
+    // The client connects directly, so it would ignore the setting.
+    anyhow::ensure!(
+        config.proxy_url.is_none(),
+        "the gateway cannot reach the API through a proxy: remove the kubeconfig's proxy-url, and unset HTTPS_PROXY"
+    );
+
+    // Short timeouts, to fail over quickly when a master's machine is down.
+    config.connect_timeout = Some(Duration::from_secs(3));
+    config.read_timeout = Some(Duration::from_secs(25));
+
+    build_client(config)
+}
+
+/// Spawns the control loop. `service` is the value of `--service`.
+fn start_watching(
+    client: kube::Client,
+    service: Option<&str>,
+    settings: Settings,
+    shared: &Arc<SharedState>,
+    status: &Arc<StatusServer>,
+) -> anyhow::Result<()> {
+    let service = match service.map(|service| service.split_once('/')) {
+        Some(Some((namespace, name))) => NamespacedName::new(namespace, name),
+        Some(None) => anyhow::bail!("--service: expected NAMESPACE/NAME"),
+        None => NamespacedName::new(client.default_namespace(), "gateway"),
+    };
+    status.set_client(client.clone());
+
+    let namespace = client.default_namespace().to_owned();
+    let settings = Settings { service: Some(service), namespace, ..settings };
+    let cluster = Arc::new(ClusterState::new(settings, Arc::clone(shared)));
+
+    let status = Arc::clone(status);
+    task::spawn(async move { watch::run(client, cluster, holder_identity(), move || status.set_ready(true)).await });
+
     Ok(())
 }
 
@@ -204,7 +230,21 @@ fn holder_identity() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{MANIFEST, PortMapping};
+    use super::{MANIFEST, PortMapping, api_client};
+
+    #[test]
+    fn proxy_is_refused_before_a_client_is_built() {
+        let error_with = |proxy_url: Option<&str>| {
+            let mut config = kube::Config::new("https://api.invalid".parse().unwrap());
+            config.proxy_url = proxy_url.map(|url| url.parse().unwrap());
+
+            let client = api_client(config, |_| anyhow::bail!("the builder was called"));
+            client.map(drop).unwrap_err().to_string()
+        };
+
+        assert!(error_with(Some("http://proxy.invalid:3128")).contains("cannot reach the API through a proxy"));
+        assert_eq!(error_with(None), "the builder was called");
+    }
 
     #[test]
     fn manifest_runs_gateway_command() {
