@@ -2,9 +2,10 @@
 
 use crate::serve::body::{RequestBody, Upload};
 use crate::serve::http1::SendError;
+use crate::serve::idle_backends::Reuse;
 use crate::serve::policy::Timeouts;
 use crate::serve::retry::Attempts;
-use crate::serve::sender::Sender;
+use crate::serve::sender::{HttpVersion, Sender};
 use crate::serve::upstream::{Endpoint, Pool, PooledConnection, Preference};
 use crate::serve::worker::Worker;
 use bytes::{Bytes, BytesMut};
@@ -56,7 +57,7 @@ pub fn is_idempotent(method: &Method) -> bool {
 
 #[derive(Debug, Clone, Copy)]
 pub struct ForwardOptions {
-    pub http2: bool,
+    pub version: HttpVersion,
     pub attempt_timeout: Option<Duration>,
     pub timeouts: Timeouts,
     pub preference: Option<Preference>,
@@ -64,8 +65,14 @@ pub struct ForwardOptions {
 }
 
 impl ForwardOptions {
-    pub fn new(http2: bool, attempt_timeout: Option<Duration>) -> Self {
-        Self { http2, attempt_timeout, timeouts: Timeouts::default(), preference: None, connect_timeout: Duration::MAX }
+    pub fn new(version: HttpVersion, attempt_timeout: Option<Duration>) -> Self {
+        Self {
+            version,
+            attempt_timeout,
+            timeouts: Timeouts::default(),
+            preference: None,
+            connect_timeout: Duration::MAX,
+        }
     }
 
     pub fn attempts(&self) -> Attempts {
@@ -158,7 +165,9 @@ async fn send_once(
     reused: &mut bool,
 ) -> Result<UpstreamResponse, AttemptError> {
     let pod = endpoint.address;
-    let connected = endpoint.connect(worker.index, options.http2, retryable, options.connect_timeout).await;
+    let reuse = if retryable { Reuse::Any } else { Reuse::RecentOnly };
+
+    let connected = endpoint.connect(worker.index, options.version, reuse, options.connect_timeout).await;
     let mut connection = connected.map_err(|error| {
         tracing::debug!(%pod, %error, "failed to connect to upstream");
         AttemptError::Unsent

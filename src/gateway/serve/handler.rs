@@ -13,7 +13,7 @@ use crate::serve::policy::{Decision, PolicyContext};
 use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::ActiveRoute;
-use crate::serve::sender::copy_with_body;
+use crate::serve::sender::{HttpVersion, copy_with_body};
 use crate::serve::spellings::{has_parent_segment, readings};
 use crate::serve::tunnel;
 use crate::serve::worker::Worker;
@@ -134,7 +134,7 @@ pub async fn handle_request(
         None => cleaned.clone(),
     };
 
-    let exchange = Exchange { worker: &worker, client: &client, live: &active, route, decision };
+    let exchange = Exchange { worker: &worker, client: &client, active: &active, route, decision };
     let mut response = if let Some((status, message)) = decision.and_then(|decision| decision.response) {
         local_response(&mut guard, status, message)
     } else if let Some(redirect) = &route.redirect {
@@ -200,7 +200,7 @@ fn failure_response(guard: &mut Option<RequestGuard>, failure: ForwardError) -> 
 struct Exchange<'a> {
     worker: &'a Arc<Worker>,
     client: &'a Arc<Client>,
-    live: &'a ActiveRoute,
+    active: &'a ActiveRoute,
     route: &'a Route,
     decision: Option<&'a Decision>,
 }
@@ -220,7 +220,7 @@ impl Exchange<'_> {
         let Some(chosen) = choose_weighted(&self.route.backends) else {
             return local_response(guard, self.unresolved_status(), "the route has no backend");
         };
-        let Some(pool) = chosen.backend.and_then(|backend| self.live.pool(backend)) else {
+        let Some(pool) = chosen.backend.and_then(|backend| self.active.pool(backend)) else {
             let message = match self.route.name.starts_with("Ingress") {
                 true => "Service or port not found",
                 false => "the route's backend cannot be used: see its status",
@@ -231,7 +231,8 @@ impl Exchange<'_> {
         let upgrade = tunnel::upgrade(request.headers());
         let upgrade = upgrade.map(|protocol| (protocol, hyper::upgrade::on(&mut request)));
         let grpc = headers::is_grpc(request.headers());
-        let http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
+        let needs_http2 = upgrade.is_none() && (grpc || pool.backend().protocol == Protocol::H2c);
+        let version = if needs_http2 { HttpVersion::Http2 } else { HttpVersion::Http1 };
 
         let (mut parts, body) = request.into_parts();
         let may_repeat = is_idempotent(&parts.method) || !self.route.mirrors.is_empty();
@@ -240,8 +241,8 @@ impl Exchange<'_> {
             Err(_) => return failure_response(guard, ForwardError::InvalidBody),
         };
 
-        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, http2);
-        let mut options = ForwardOptions::new(http2, self.route.attempt_timeout);
+        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, version);
+        let mut options = ForwardOptions::new(version, self.route.attempt_timeout);
         if let (Some(policies), Some(decision)) = (&self.route.policies, self.decision) {
             options.timeouts = policies.timeouts;
             options.preference = decision.preference;
@@ -258,10 +259,10 @@ impl Exchange<'_> {
         HeaderChange::apply(&self.route.request_headers, &mut parts.headers);
         HeaderChange::apply(&chosen.request_headers, &mut parts.headers);
 
-        if headers::set_uri(&mut parts, path.as_deref(), http2).is_err() {
+        if headers::set_uri(&mut parts, path.as_deref(), version).is_err() {
             return local_response(guard, StatusCode::BAD_REQUEST, "the rewritten path is too long or not valid");
         }
-        if http2 && pool.backend().tls.is_some() {
+        if needs_http2 && pool.backend().tls.is_some() {
             headers::set_https_scheme(&mut parts);
         }
 
@@ -271,7 +272,7 @@ impl Exchange<'_> {
             return opened.unwrap_or_else(|failure| failure_response(guard, failure));
         }
 
-        self.mirror(&request, http2);
+        self.mirror(&request, version);
         match forward(self.worker, pool, &mut request, options).await {
             Ok(reply) => self.build_response(reply, chosen, guard),
             Err(failure) => failure_response(guard, failure),
@@ -321,13 +322,13 @@ impl Exchange<'_> {
 
     /// Sends copies of the request to the mirror backends. Skipped for streamed bodies, and when too many copies are in
     /// flight.
-    fn mirror(&self, request: &Request<RequestBody>, http2: bool) {
+    fn mirror(&self, request: &Request<RequestBody>, version: HttpVersion) {
         let RequestBody::Buffered(body) = request.body() else { return };
         let mirrors = self.route.mirrors.iter();
         let sampled = mirrors.filter(|mirror| rand::random_range(0..mirror.denominator.max(1)) < mirror.numerator);
-        for pool in sampled.filter_map(|mirror| self.live.pool(mirror.backend)) {
+        for pool in sampled.filter_map(|mirror| self.active.pool(mirror.backend)) {
             let shared = &self.worker.shared;
-            let permit = if self.live.is_tenant {
+            let permit = if self.active.is_tenant {
                 shared.tenant_slots.acquire(self.route.namespace(), shared.routing().table.budget.requests)
             } else {
                 shared.mirror_slots.acquire(self.route.namespace(), MAX_MIRRORED_REQUESTS)
@@ -338,7 +339,7 @@ impl Exchange<'_> {
             let worker = Arc::clone(self.worker);
             let pool = Arc::clone(pool);
             tokio::spawn(async move {
-                let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(http2, None)).await;
+                let _ = forward(&worker, &pool, &mut copy, ForwardOptions::new(version, None)).await;
                 drop(permit);
             });
         }

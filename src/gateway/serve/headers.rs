@@ -2,6 +2,7 @@
 
 use crate::serve::client::Client;
 use crate::serve::header_list;
+use crate::serve::sender::HttpVersion;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::uri::InvalidUri;
 use http::{Request, Uri, Version};
@@ -158,11 +159,12 @@ fn remove_matching(headers: &mut HeaderMap, matches: impl Fn(&HeaderName) -> boo
 }
 
 /// Prepares a client request for a backend: sets `X-Forwarded-*`, `Host` and the HTTP version.
-pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind_proxy: bool, http2: bool) {
+pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind_proxy: bool, version: HttpVersion) {
     let original_host = match parts.uri.authority() {
         Some(authority) => HeaderValue::from_str(authority.as_str()).ok(),
         None => parts.headers.get(header::HOST).cloned(),
     };
+
     let headers = &mut parts.headers;
     let te = headers.get(header::TE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"trailers"));
     strip_hop_by_hop(headers);
@@ -187,10 +189,14 @@ pub fn prepare_request(parts: &mut http::request::Parts, client: &Client, behind
     } else {
         headers.insert(header::HOST, HeaderValue::from_static("localhost"));
     }
-    if parts.version == Version::HTTP_2 && !http2 {
+
+    if parts.version == Version::HTTP_2 && version == HttpVersion::Http1 {
         join_cookies(headers);
     }
-    parts.version = if http2 { Version::HTTP_2 } else { Version::HTTP_11 };
+    parts.version = match version {
+        HttpVersion::Http1 => Version::HTTP_11,
+        HttpVersion::Http2 => Version::HTTP_2,
+    };
 }
 
 /// HTTP/2 allows several `Cookie` headers; HTTP/1.1 does not (RFC 9113, 8.2.3).
@@ -204,8 +210,8 @@ fn join_cookies(headers: &mut HeaderMap) {
 }
 
 /// Sets the upstream URI: only path and query for HTTP/1.1, the absolute form for HTTP/2.
-pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool) -> Result<(), InvalidUri> {
-    if path.is_none() && !http2 && parts.uri.authority().is_none() {
+pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, version: HttpVersion) -> Result<(), InvalidUri> {
+    if path.is_none() && version == HttpVersion::Http1 && parts.uri.authority().is_none() {
         return Ok(());
     }
 
@@ -223,7 +229,7 @@ pub fn set_uri(parts: &mut http::request::Parts, path: Option<&str>, http2: bool
         new.path_and_query = Some(http::uri::PathAndQuery::from_static("/"));
     }
 
-    if http2 {
+    if version == HttpVersion::Http2 {
         let host = parts.headers.remove(header::HOST).and_then(|host| host.to_str().ok()?.parse().ok());
         new.authority = Some(host.unwrap_or_else(|| http::uri::Authority::from_static("localhost")));
         new.scheme = Some(http::uri::Scheme::HTTP);
@@ -298,13 +304,13 @@ mod tests {
         let (mut parts, ()) = request.body(()).unwrap().into_parts();
         let mut trusting = parts.clone();
 
-        prepare_request(&mut parts, &client, false, false);
+        prepare_request(&mut parts, &client, false, HttpVersion::Http1);
         let mut names: Vec<&str> = parts.headers.keys().map(HeaderName::as_str).collect();
         names.sort_unstable();
         assert_eq!(names, ["host", "x-forwarded-for", "x-forwarded-host", "x-forwarded-proto", "x-other"]);
         assert_eq!(parts.headers["x-forwarded-for"], "192.0.2.1");
 
-        prepare_request(&mut trusting, &client, true, false);
+        prepare_request(&mut trusting, &client, true, HttpVersion::Http1);
         let all: Vec<_> = trusting.headers.get_all("x-forwarded-for").iter().collect();
         assert_eq!(all, ["10.0.0.1", "192.0.2.1"]);
     }
@@ -327,7 +333,7 @@ mod tests {
         let (parts, ()) = request.body(()).unwrap().into_parts();
         let present = |behind_proxy| {
             let mut parts = parts.clone();
-            prepare_request(&mut parts, &client, behind_proxy, false);
+            prepare_request(&mut parts, &client, behind_proxy, HttpVersion::Http1);
             ["forwarded", "x-real-ip"].map(|name| parts.headers.contains_key(name))
         };
         assert_eq!((present(false), present(true)), ([false; 2], [true; 2]));
@@ -337,14 +343,14 @@ mod tests {
     fn uri_form_matches_backend_http_version() {
         let request = Request::get("http://a.com/x?y=1").header("host", "a.com").version(Version::HTTP_2);
         let (parts, ()) = request.body(()).unwrap().into_parts();
-        let with = |path: Option<&str>, http2: bool| {
+        let with = |path: Option<&str>, version: HttpVersion| {
             let mut parts = parts.clone();
-            set_uri(&mut parts, path, http2).unwrap();
+            set_uri(&mut parts, path, version).unwrap();
             parts.uri.to_string()
         };
-        assert_eq!(with(None, false), "/x?y=1");
-        assert_eq!(with(Some("/z"), false), "/z?y=1");
-        assert_eq!(with(Some("/z?w=2"), false), "/z?w=2&y=1");
-        assert_eq!(with(Some("/z"), true), "http://a.com/z?y=1");
+        assert_eq!(with(None, HttpVersion::Http1), "/x?y=1");
+        assert_eq!(with(Some("/z"), HttpVersion::Http1), "/z?y=1");
+        assert_eq!(with(Some("/z?w=2"), HttpVersion::Http1), "/z?w=2&y=1");
+        assert_eq!(with(Some("/z"), HttpVersion::Http2), "http://a.com/z?y=1");
     }
 }

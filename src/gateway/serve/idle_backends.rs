@@ -17,6 +17,15 @@ const NON_RETRYABLE_IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Servers close idle connections after 5 s or more.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Which idle connections a request may take.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Reuse {
+    /// The request can be retried, so it is harmless if the pod closes the connection at this moment.
+    Any,
+    /// Only one that the pod is unlikely to be closing.
+    RecentOnly,
+}
+
 #[derive(Debug, Default)]
 pub struct IdleBackends(Arc<Mutex<State>>);
 
@@ -67,16 +76,18 @@ impl IdleBackends {
         state.connections.push(IdleConnection { connection, since: Instant::now(), _slot: slot });
     }
 
-    /// `retryable` means that it is harmless if the pod closes the connection at this moment.
-    pub fn take(&self, retryable: bool) -> Option<Box<Connection>> {
+    pub fn take(&self, reuse: Reuse) -> Option<Box<Connection>> {
         let mut state = self.0.lock();
-        let max_idle = if retryable { IDLE_TIMEOUT } else { NON_RETRYABLE_IDLE_TIMEOUT };
+        let max_idle = match reuse {
+            Reuse::Any => IDLE_TIMEOUT,
+            Reuse::RecentOnly => NON_RETRYABLE_IDLE_TIMEOUT,
+        };
 
         if state.connections.last()?.since.elapsed() <= max_idle {
             return state.connections.pop().map(|idle| idle.connection);
         }
 
-        if retryable {
+        if reuse == Reuse::Any {
             // The other connections are older still.
             state.connections.clear();
         }

@@ -10,6 +10,13 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+/// The protocol with which a request is sent to a backend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum HttpVersion {
+    Http1,
+    Http2,
+}
+
 /// Sends one request, and is then the body of its response.
 #[derive(Debug)]
 pub enum Sender {

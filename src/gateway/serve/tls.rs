@@ -53,7 +53,7 @@ pub struct TlsServer {
 impl TlsServer {
     pub fn new(shared: &Arc<SharedState>, listener: ListenerId) -> Result<Self, rustls::Error> {
         let certificates = Arc::new(CertResolver { shared: Arc::clone(shared), listener });
-        let mut common = server_config(&certificates, None, true)?;
+        let mut common = https_config(&certificates, None)?;
         // Session tickets let returning clients skip the key exchange, on any worker.
         common.ticketer = shared.ticketer()?;
         Ok(Self { certificates, common: Arc::new(common) })
@@ -69,11 +69,12 @@ impl TlsServer {
         if let Some(target) = target.filter(|target| !target.terminate) {
             return Ok(Handshake::Passthrough(stream, Arc::clone(routing.route(Some(target.route))), received));
         }
+
         let request = port.and_then(|port| port.certificate_request(&server_name));
-        let config = if target.is_none() && request.is_none() {
-            Arc::clone(&self.common)
-        } else {
-            Arc::new(server_config(&self.certificates, request, target.is_none()).map_err(io::Error::other)?)
+        let config = match (target, request) {
+            (None, None) => Arc::clone(&self.common),
+            (None, Some(_)) => Arc::new(https_config(&self.certificates, request).map_err(io::Error::other)?),
+            (Some(_), _) => Arc::new(server_config(&self.certificates, request).map_err(io::Error::other)?),
         };
 
         let route = target.map(|target| Arc::clone(routing.route(Some(target.route))));
@@ -94,7 +95,6 @@ impl TlsServer {
 fn server_config(
     certificates: &Arc<CertResolver>,
     request: Option<&CertificateRequest>,
-    http: bool,
 ) -> Result<ServerConfig, rustls::Error> {
     let verifier: Arc<dyn ClientCertVerifier> = match request {
         None => WebPkiClientVerifier::no_client_auth(),
@@ -107,9 +107,17 @@ fn server_config(
     let mut config =
         versions.with_client_cert_verifier(verifier).with_cert_resolver(Arc::<CertResolver>::clone(certificates));
     config.session_storage = Arc::new(NoServerSessionStorage {});
-    if http {
-        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    }
+
+    Ok(config)
+}
+
+/// Like [`server_config`], and offers both HTTP versions by ALPN.
+fn https_config(
+    certificates: &Arc<CertResolver>,
+    request: Option<&CertificateRequest>,
+) -> Result<ServerConfig, rustls::Error> {
+    let mut config = server_config(certificates, request)?;
+    config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
 
     Ok(config)
 }

@@ -5,8 +5,9 @@ use crate::serve::forward::{ForwardError, ForwardOptions, send_with_timeouts};
 use crate::serve::header_list;
 use crate::serve::headers::strip_hop_by_hop;
 use crate::serve::http1::{Connection, SendError};
+use crate::serve::idle_backends::Reuse;
 use crate::serve::request_guard::RequestGuard;
-use crate::serve::sender::Sender;
+use crate::serve::sender::{HttpVersion, Sender};
 use crate::serve::upstream::Pool;
 use crate::serve::worker::Worker;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -54,7 +55,8 @@ pub async fn open(
         attempts.mark_failed(endpoint.address);
 
         // Avoid a connection that may be closing, because the request cannot be retried after it is sent.
-        let Ok(mut connection) = endpoint.connect(worker.index, false, false, connect_timeout).await else {
+        let connected = endpoint.connect(worker.index, HttpVersion::Http1, Reuse::RecentOnly, connect_timeout).await;
+        let Ok(mut connection) = connected else {
             endpoint.record_failure(clock);
             continue;
         };

@@ -6,14 +6,15 @@ use crate::serve::MAX_BUFFER_BYTES;
 use crate::serve::backend_tls::TlsClient;
 use crate::serve::body::RequestBody;
 use crate::serve::http1::Connection;
-use crate::serve::idle_backends::IdleBackends;
-use crate::serve::sender::Sender;
+use crate::serve::idle_backends::{IdleBackends, Reuse};
+use crate::serve::sender::{HttpVersion, Sender};
 use crate::serve::slots::{Share, Slot};
 use crate::serve::socket::UpstreamSocket;
 use crate::serve::stream::Duplex;
 use hyper::client::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use parking_lot::{Mutex, RwLock};
+use raftsman_util::splitmix::mix;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -50,13 +51,6 @@ pub fn stable_hash(text: &str) -> u64 {
 
 pub fn endpoint_id(address: SocketAddr) -> u64 {
     stable_hash(&address.to_string())
-}
-
-/// The finalizer of SplitMix64.
-fn mix(value: u64) -> u64 {
-    let value = (value ^ (value >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let value = (value ^ (value >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    value ^ (value >> 31)
 }
 
 /// One port of one pod.
@@ -139,19 +133,22 @@ impl Endpoint {
         }
     }
 
-    /// Returns an idle connection, or opens one within `connect_timeout`. `retryable` means that it is harmless if the
-    /// pod closes the connection at this moment.
+    /// Returns an idle connection, or opens one within `connect_timeout`.
     pub async fn connect(
         self: &Arc<Self>,
         worker: usize,
-        http2: bool,
-        retryable: bool,
+        version: HttpVersion,
+        reuse: Reuse,
         connect_timeout: Duration,
     ) -> io::Result<PooledConnection> {
-        let http2 = http2 || self.protocol == Protocol::H2c;
-        let reusable = if http2 { self.shared_http2(worker) } else { self.take_idle(worker, retryable) };
+        let version = if self.protocol == Protocol::H2c { HttpVersion::Http2 } else { version };
+
+        let reusable = match version {
+            HttpVersion::Http1 => self.take_idle(worker, reuse),
+            HttpVersion::Http2 => self.shared_http2(worker),
+        };
         if let Some(sender) = reusable {
-            return Ok(self.pooled(sender, true, worker));
+            return Ok(PooledConnection { sender, reused: true, endpoint: Arc::clone(self), worker });
         }
 
         let (done, dialed) = oneshot::channel();
@@ -159,7 +156,7 @@ impl Endpoint {
         tokio::spawn(async move {
             // If the request has moved on to another pod, pool the connection for the next one, so that a busy pod need
             // not start the handshake over.
-            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, http2).await) {
+            if let Err(Ok(connection)) = done.send(endpoint.dial(worker, version).await) {
                 connection.release();
             }
         });
@@ -178,14 +175,20 @@ impl Endpoint {
         }
     }
 
-    fn pooled(self: &Arc<Self>, sender: Sender, reused: bool, worker: usize) -> PooledConnection {
-        PooledConnection { sender, reused, endpoint: Arc::clone(self), worker }
+    fn new_connection(self: &Arc<Self>, sender: Sender, worker: usize) -> PooledConnection {
+        PooledConnection { sender, reused: false, endpoint: Arc::clone(self), worker }
     }
 
-    async fn dial(self: &Arc<Self>, worker: usize, http2: bool) -> io::Result<PooledConnection> {
+    async fn dial(self: &Arc<Self>, worker: usize, version: HttpVersion) -> io::Result<PooledConnection> {
         let stream = open(self.address).await?;
-        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), worker, http2).await };
-        let (connector, name) = tls.prepare(self.address, Some(if http2 { "h2" } else { "http/1.1" }))?;
+        let Some(tls) = &self.tls else { return self.handshake(Box::new(stream), worker, version).await };
+
+        let alpn = match version {
+            HttpVersion::Http1 => "http/1.1",
+            HttpVersion::Http2 => "h2",
+        };
+        let (connector, name) = tls.prepare(self.address, Some(alpn))?;
+
         let connect = Box::pin(tokio::time::timeout(CONNECT_TIMEOUT, connector.connect(name, stream)));
         let stream = connect.await?.inspect_err(|error| {
             // Only the first of a series of failures, because every request would repeat it.
@@ -193,16 +196,17 @@ impl Endpoint {
                 tracing::warn!(pod = %self.address, %error, "TLS handshake with a backend failed");
             }
         })?;
-        Box::pin(self.handshake(Box::new(stream), worker, http2)).await
+
+        Box::pin(self.handshake(Box::new(stream), worker, version)).await
     }
 
     async fn handshake(
         self: &Arc<Self>,
         stream: Box<dyn Duplex>,
         worker: usize,
-        http2: bool,
+        version: HttpVersion,
     ) -> io::Result<PooledConnection> {
-        if http2 {
+        if version == HttpVersion::Http2 {
             let mut builder = http2::Builder::new(TokioExecutor::new());
             if self.idle_share.is_some() {
                 builder.initial_stream_window_size(TENANT_WINDOW_BYTES).max_send_buf_size(TENANT_BUFFER_BYTES);
@@ -216,12 +220,12 @@ impl Endpoint {
             if let Some(idle) = self.idle.get(worker) {
                 *idle.http2.lock() = self.admit_idle().map(|slot| (sender.clone(), slot));
             }
-            return Ok(self.pooled(Sender::http2(sender), false, worker));
+            return Ok(self.new_connection(Sender::http2(sender), worker));
         }
 
         let buffer_bytes = if self.idle_share.is_some() { TENANT_BUFFER_BYTES } else { MAX_BUFFER_BYTES };
         let connection = Box::new(Connection::new(stream, buffer_bytes));
-        Ok(self.pooled(Sender::Http1(connection), false, worker))
+        Ok(self.new_connection(Sender::Http1(connection), worker))
     }
 
     fn shared_http2(&self, worker: usize) -> Option<Sender> {
@@ -230,8 +234,8 @@ impl Endpoint {
         shared.as_ref().map(|(sender, _)| Sender::http2(sender.clone()))
     }
 
-    fn take_idle(&self, worker: usize, retryable: bool) -> Option<Sender> {
-        self.idle.get(worker)?.http1.take(retryable).map(Sender::Http1)
+    fn take_idle(&self, worker: usize, reuse: Reuse) -> Option<Sender> {
+        self.idle.get(worker)?.http1.take(reuse).map(Sender::Http1)
     }
 
     /// Drops the worker's idle connections after one has failed, because the others are likely broken too.

@@ -11,6 +11,7 @@ use crate::serve::headers;
 use crate::serve::policy::decision::{Decision, LocalResponse, PolicyContext};
 use crate::serve::policy::template::Variables;
 use crate::serve::policy::{AuthServer, ExternalAuth};
+use crate::serve::sender::HttpVersion;
 use crate::serve::spellings::{has_parent_segment, readings};
 use crate::serve::upstream::Pool;
 use http::{HeaderValue, Request, StatusCode, Version, header, request, response};
@@ -80,17 +81,17 @@ impl PolicyContext<'_> {
         }
 
         let pool = self.select_pool(&auth.server, &mut parts, request.host).await?;
-        let http2 = pool.backend().protocol == Protocol::H2c;
-        if http2 {
+        let version = if pool.backend().protocol == Protocol::H2c { HttpVersion::Http2 } else { HttpVersion::Http1 };
+        if version == HttpVersion::Http2 {
             parts.version = Version::HTTP_2;
-            headers::set_uri(&mut parts, None, true).map_err(|_| "the URL is not valid")?;
+            headers::set_uri(&mut parts, None, version).map_err(|_| "the URL is not valid")?;
             if pool.backend().tls.is_some() {
                 headers::set_https_scheme(&mut parts);
             }
         }
 
         let mut request = Request::from_parts(parts, RequestBody::Buffered(None));
-        let reply = forward(self.worker, &pool, &mut request, ForwardOptions::new(http2, None)).await;
+        let reply = forward(self.worker, &pool, &mut request, ForwardOptions::new(version, None)).await;
         Ok(reply.map_err(|_| "no endpoint responded")?.parts)
     }
 
@@ -101,7 +102,7 @@ impl PolicyContext<'_> {
         parts.headers = request.headers.clone();
         parts.version = Version::HTTP_2;
         parts.headers.insert(header::HOST, HeaderValue::from_str(request.authority).ok()?);
-        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, false);
+        headers::prepare_request(&mut parts, self.client, self.worker.shared.behind_proxy, HttpVersion::Http1);
         parts.headers.remove(header::CONTENT_LENGTH);
 
         // As in nginx: some servers read `X_Original_URL` as `X-Original-URL`.
@@ -213,7 +214,8 @@ impl PolicyContext<'_> {
             if has_parent_segment(&rewritten) {
                 return Err("the rewritten path contains a .. segment");
             }
-            headers::set_uri(parts, Some(&rewritten), false).map_err(|_| "the rewritten path is not valid")?;
+            headers::set_uri(parts, Some(&rewritten), HttpVersion::Http1)
+                .map_err(|_| "the rewritten path is not valid")?;
         }
 
         let chosen = choose_weighted(&route.backends).ok_or("the URL's route has no backend")?;
