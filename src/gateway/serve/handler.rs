@@ -5,6 +5,7 @@ use crate::plan::normalize;
 use crate::plan::route::{HeaderChange, PathChange, Route, WeightedBackend};
 use crate::plan::table::Protocol;
 use crate::serve::access_log::RequestRecord;
+use crate::serve::admission::{self, MatchedRoute};
 use crate::serve::body::{RequestBody, ResponseBody, StreamingResponse, UploadMeter};
 use crate::serve::client::Client;
 use crate::serve::forward::{ForwardError, ForwardOptions, UpstreamBody, UpstreamResponse, forward, is_idempotent};
@@ -14,15 +15,14 @@ use crate::serve::raw_target;
 use crate::serve::request_guard::RequestGuard;
 use crate::serve::routing::ActiveRoute;
 use crate::serve::sender::{HttpVersion, copy_with_body};
-use crate::serve::spellings::{has_parent_segment, readings};
+use crate::serve::spellings::has_parent_segment;
 use crate::serve::tunnel;
 use crate::serve::worker::Worker;
 use bytes::Bytes;
 use http::header::{self, HeaderValue};
-use http::{Method, Request, Response, StatusCode, Version};
+use http::{Request, Response, StatusCode, Version};
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::{Body as _, Incoming};
-use std::borrow::Cow;
 use std::convert::Infallible;
 use std::sync::Arc;
 
@@ -42,32 +42,14 @@ pub async fn handle_request(
     let record = worker.log().is_enabled().then(|| RequestRecord::new(&request, client.address.ip()));
     let mut guard = Some(RequestGuard::new(&worker, &routing, &client, record));
 
-    if headers::has_invalid_host(&request) {
-        return Ok(local_response(
-            &mut guard,
-            StatusCode::BAD_REQUEST,
-            "invalid Host header: expected one HOST[:PORT]",
-        ));
-    }
-
-    let host = match headers::host(&request) {
-        Some(host) => host,
-        // HTTP/1.0 may omit the host; rules for any host then apply.
-        None if request.version() == Version::HTTP_10 => Cow::Borrowed(""),
-        None => return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "missing Host header")),
+    let host = match admission::target_host(&request) {
+        Ok(host) => host,
+        Err((status, message)) => return Ok(local_response(&mut guard, status, message)),
     };
-    if request.method() == Method::CONNECT {
-        return Ok(local_response(&mut guard, StatusCode::NOT_IMPLEMENTED, "CONNECT is not supported"));
-    }
 
     let cleaned = headers::remove_dot_segments(request.uri().path());
     let raw_path = cleaned.as_deref().unwrap_or_else(|| request.uri().path());
     let canonical = normalize::canonical(raw_path);
-    if canonical.contains("..") && has_parent_segment(&canonical) {
-        // Some backends would resolve the segment, and so escape the path that the rule allows.
-        return Ok(local_response(&mut guard, StatusCode::BAD_REQUEST, "the path contains an obfuscated .. segment"));
-    }
-
     let info = RequestInfo {
         host: &host,
         path: &canonical,
@@ -75,45 +57,12 @@ pub async fn handle_request(
         method: request.method(),
         headers: request.headers(),
     };
-    let route_match = routing.table.find(client.listener, &info);
 
-    // Ingresses have no listeners, so any connection may carry their requests.
-    if let Some(session) = &client.tls
-        && route_match.is_none_or(|(rule, _)| rule.gateway.is_some())
-        && routing.table.port(client.listener).is_some_and(|port| port.is_misdirected(&session.server_name, &host))
-    {
-        return Ok(local_response(&mut guard, StatusCode::MISDIRECTED_REQUEST, "the host belongs to another listener"));
-    }
-
-    let Some((rule, _)) = route_match else {
-        return Ok(local_response(
-            &mut guard,
-            StatusCode::NOT_FOUND,
-            "no Ingress or HTTPRoute matches this host and path",
-        ));
+    let MatchedRoute { active, prefix_len } = match admission::admit(&routing, &client, &info, &mut guard) {
+        Ok(matched) => matched,
+        Err((status, message)) => return Ok(local_response(&mut guard, status, message)),
     };
-
-    let prefix_len = rule.prefix_len;
-    let active = Arc::clone(routing.route(Some(rule.route)));
     let route = &*active.route;
-    if let Some(message) = guard.as_mut().and_then(|guard| guard.admit(&active, routing.table.budget.requests).err()) {
-        return Ok(local_response(&mut guard, StatusCode::SERVICE_UNAVAILABLE, message));
-    }
-
-    if route.denied {
-        let message = "the route requires access control that this gateway cannot apply: see its Events or status";
-        return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
-    }
-
-    let is_restricted = |path: &String| {
-        let other = routing.table.find(client.listener, &RequestInfo { path, ..info });
-        other.is_some_and(|(_, other)| other.denied || (other.restricts_access() && !other.shares_policies(route)))
-    };
-    if routing.restricts_access && readings(&canonical, prefix_len).iter().any(is_restricted) {
-        let message = "the path is another spelling of a restricted path";
-        return Ok(local_response(&mut guard, StatusCode::FORBIDDEN, message));
-    }
-
     drop(routing);
 
     let mut decision = None;
@@ -140,12 +89,7 @@ pub async fn handle_request(
     } else if let Some(redirect) = &route.redirect {
         let port = client.listener.port;
         let location = redirect.location(client.scheme, info.host, port, raw_path, matched(), info.query);
-        let mut response = local_response(&mut guard, redirect.status, "");
-        if let Ok(location) = HeaderValue::try_from(location) {
-            response.headers_mut().insert(header::LOCATION, location);
-        }
-        HeaderChange::apply(&route.response_headers, response.headers_mut());
-        response
+        redirect_response(&mut guard, route, redirect.status, location)
     } else if matches!(route.rewrite.path, Some(PathChange::Regex(_)))
         && path.as_deref().is_some_and(has_parent_segment)
     {
@@ -182,6 +126,22 @@ fn local_response(
     if !message.is_empty() {
         response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain"));
     }
+
+    response
+}
+
+fn redirect_response(
+    guard: &mut Option<RequestGuard>,
+    route: &Route,
+    status: StatusCode,
+    location: String,
+) -> Response<ResponseBody> {
+    let mut response = local_response(guard, status, "");
+
+    if let Ok(location) = HeaderValue::try_from(location) {
+        response.headers_mut().insert(header::LOCATION, location);
+    }
+    HeaderChange::apply(&route.response_headers, response.headers_mut());
 
     response
 }

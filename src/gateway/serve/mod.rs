@@ -4,6 +4,7 @@
 //! never changes threads.
 
 mod access_log;
+mod admission;
 mod backend_tls;
 mod batching;
 mod body;

@@ -12,7 +12,7 @@ mod limits;
 mod template;
 mod tls;
 
-pub(super) use decision::{Decision, PolicyContext};
+pub(super) use decision::{Decision, LocalResponse, PolicyContext};
 pub use htpasswd::{HashError, PasswordHash};
 pub(super) use limits::ConnectionPermit;
 pub use template::{Template, Variables};
