@@ -8,7 +8,10 @@
 use crate::interface::{IpFamily, KernelError, NetworkError};
 use crate::links::sysctl;
 use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftSocket, Op, Verdict, reg};
-use crate::rules::parts::{Rule, accept_established, destination_in, destination_is, loopback, source_in};
+use crate::rules::parts::{
+    Rule, accept_established, destination_in, destination_is, destination_not_in, differs_from, equals, loopback,
+    source_in,
+};
 use std::net::{IpAddr, Ipv4Addr};
 
 const TABLE: &str = "raftsman-stub-resolver";
@@ -38,30 +41,28 @@ fn nameservers(text: &str) -> impl Iterator<Item = Ipv4Addr> {
 }
 
 fn table(stub: Ipv4Addr, upstream: Ipv4Addr) -> Vec<Op> {
-    let compare = |equal, data: &[u8]| Expr::Cmp { sreg: reg(0), equal, data: data.to_vec() };
     let redirect = |protocol: i32| -> Rule {
         let rest = vec![
             Expr::Meta { dreg: reg(0), key: MetaKey::L4Proto },
-            compare(true, &[protocol as u8]),
+            equals(vec![protocol as u8]),
             Expr::Payload { dreg: reg(0), header: Header::Transport, offset: 2, len: 2 },
-            compare(true, &DNS_PORT),
+            equals(DNS_PORT.to_vec()),
             Expr::Immediate { dreg: reg(0), data: upstream.octets().to_vec() },
             Expr::Immediate { dreg: reg(1), data: DNS_PORT.to_vec() },
             Expr::Dnat { family: Family::Ip, addr: reg(0), port: reg(1) },
         ];
-        [destination_is(IpAddr::V4(stub), true), rest].concat()
+        [destination_is(IpAddr::V4(stub)), rest].concat()
     };
 
     let local = loopback(IpFamily::V4);
-    let masquerade = [source_in(local, true), destination_in(local, false), vec![Expr::Masquerade]].concat();
+    let masquerade = [source_in(local), destination_not_in(local), vec![Expr::Masquerade]].concat();
 
     // `route_localnet` would otherwise open loopback-only services to neighbours and pods.
     let drop_remote = |address: Rule| {
-        let remote = vec![Expr::Meta { dreg: reg(0), key: MetaKey::InName }, compare(false, b"lo\0")];
+        let remote = vec![Expr::Meta { dreg: reg(0), key: MetaKey::InName }, differs_from(b"lo\0".to_vec())];
         [address, remote, vec![Expr::Verdict(Verdict::Drop)]].concat()
     };
-    let input =
-        vec![accept_established(), drop_remote(destination_in(local, true)), drop_remote(source_in(local, true))];
+    let input = vec![accept_established(), drop_remote(destination_in(local)), drop_remote(source_in(local))];
 
     let chains = [
         ("output", "nat", Hook::Output, -100, vec![redirect(libc::IPPROTO_UDP), redirect(libc::IPPROTO_TCP)]),

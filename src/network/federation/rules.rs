@@ -2,11 +2,11 @@
 
 use super::{DEVICE, PROBE_PORT};
 use crate::interface::{IpFamily, NetworkError, Protocol, octets};
-use crate::nft::{BaseChain, DataType, Expr, Hook, MetaKey, NftError, NftSocket, Op, Set, SetKind, Verdict, reg};
+use crate::nft::{BaseChain, DataType, Expr, Hook, NftError, NftSocket, Op, Set, SetKind, Verdict, reg};
 use crate::policy::{block_ranges, interval_elements, merge};
 use crate::rules::parts::{
-    RTN_LOCAL, Rule, accept_established, compare, destination_in, load_address_type, load_destination, load_port,
-    load_source, source_in,
+    RTN_LOCAL, Rule, accept_established, arrives_on, destination_not_in, does_not_leave_on, leaves_on,
+    load_destination, load_destination_type, load_port, load_source, number_is, number_is_not, source_in,
 };
 use crate::rules::{FamilyConfig, protocol_number};
 use ipnet::IpNet;
@@ -107,7 +107,7 @@ fn table_ops(config: &FamilyConfig, pod_prefix: &str, remote_cidrs: &BTreeSet<Ip
 
 fn prerouting(family: IpFamily) -> Vec<Rule> {
     vec![
-        [tunnel(MetaKey::InName, true), vec![Expr::Verdict(Verdict::Goto(INBOUND.to_owned()))]].concat(),
+        [arrives_on(DEVICE), vec![Expr::Verdict(Verdict::Goto(INBOUND.to_owned()))]].concat(),
         // NetworkPolicies trust a remote pod's address, so it must not arrive unauthenticated.
         [is_remote(load_source(family, 0)), deny()].concat(),
     ]
@@ -120,26 +120,26 @@ fn inbound(config: &FamilyConfig) -> Vec<Rule> {
         Expr::Cmp { sreg: reg(1), equal: true, data: PROBE_PORT.to_be_bytes().to_vec() },
     ];
     vec![
-        [destination_in(config.pod_cidr, false), deny()].concat(),
+        [destination_not_in(config.pod_cidr), deny()].concat(),
         accept_established(),
         [load_port(0), is_probe, accept()].concat(),
-        [vec![load_address_type(false), compare(0, true, RTN_LOCAL)], deny()].concat(),
+        [vec![load_destination_type(), number_is(RTN_LOCAL)], deny()].concat(),
     ]
 }
 
 fn forward(config: &FamilyConfig, pod_prefix: &str) -> Vec<Rule> {
-    let from_tunnel = || tunnel(MetaKey::InName, true);
-    let to_tunnel = || tunnel(MetaKey::OutName, true);
+    let from_tunnel = || arrives_on(DEVICE);
+    let to_tunnel = || leaves_on(DEVICE);
 
     vec![
         accept_established(),
         // An unused pod address would follow the host's default route.
-        [from_tunnel(), interface(MetaKey::OutName, pod_prefix, false), deny()].concat(),
+        [from_tunnel(), does_not_leave_on(pod_prefix), deny()].concat(),
         // Masquerading for a Service or host port would hide the source from NetworkPolicies.
         [from_tunnel(), is_translated(), deny()].concat(),
-        [to_tunnel(), interface(MetaKey::InName, pod_prefix, true), accept()].concat(),
+        [to_tunnel(), arrives_on(pod_prefix), accept()].concat(),
         // Other hosts enter the tunnel only as clients of a Service, and never with the address of a pod.
-        [to_tunnel(), source_in(config.pod_cidr, true), deny()].concat(),
+        [to_tunnel(), source_in(config.pod_cidr), deny()].concat(),
         [to_tunnel(), is_translated(), accept()].concat(),
         [to_tunnel(), deny()].concat(),
     ]
@@ -147,7 +147,7 @@ fn forward(config: &FamilyConfig, pod_prefix: &str) -> Vec<Rule> {
 
 /// Applies while a route is missing, or the tunnel cannot be opened.
 fn drop_unencrypted(family: IpFamily) -> Rule {
-    [is_remote(load_destination(family, 0)), tunnel(MetaKey::OutName, false), deny()].concat()
+    [is_remote(load_destination(family, 0)), does_not_leave_on(DEVICE), deny()].concat()
 }
 
 /// Other clusters accept only this node's pod CIDR as a source. Pods keep their addresses.
@@ -156,18 +156,9 @@ fn source_nat(config: &FamilyConfig) -> Vec<Rule> {
     let keep_source = vec![load_source(config.family, 0), Expr::SnatKeepingPort { family, addr: reg(0) }];
     let tunnel_address = Expr::Immediate { dreg: reg(0), data: octets(config.pod_cidr.network()) };
     vec![
-        [tunnel(MetaKey::OutName, true), source_in(config.pod_cidr, true), keep_source].concat(),
-        [tunnel(MetaKey::OutName, true), vec![tunnel_address, Expr::Snat { family, addr: reg(0) }]].concat(),
+        [leaves_on(DEVICE), source_in(config.pod_cidr), keep_source].concat(),
+        [leaves_on(DEVICE), vec![tunnel_address, Expr::Snat { family, addr: reg(0) }]].concat(),
     ]
-}
-
-/// Matches if the name of the input or output interface starts (or does not start) with `prefix`.
-fn interface(key: MetaKey, prefix: &str, equal: bool) -> Rule {
-    vec![Expr::Meta { dreg: reg(0), key }, Expr::Cmp { sreg: reg(0), equal, data: prefix.as_bytes().to_vec() }]
-}
-
-fn tunnel(key: MetaKey, equal: bool) -> Rule {
-    interface(key, DEVICE, equal)
 }
 
 fn is_remote(load_address: Expr) -> Rule {
@@ -180,7 +171,7 @@ fn is_translated() -> Rule {
     vec![
         Expr::CtStatus { dreg: reg(0) },
         Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask, xor: vec![0; 4] },
-        compare(0, false, 0),
+        number_is_not(0),
     ]
 }
 

@@ -40,9 +40,9 @@ impl FirewallException {
         };
 
         let matcher = match self {
-            Self::From(net) => source_in(*net, true),
-            Self::To(net) => destination_in(*net, true),
-            Self::Between(from, to) => [source_in(*from, true), destination_in(*to, true)].concat(),
+            Self::From(net) => source_in(*net),
+            Self::To(net) => destination_in(*net),
+            Self::Between(from, to) => [source_in(*from), destination_in(*to)].concat(),
             Self::In(name) => match_interface(MetaKey::InName, name),
             Self::Out(name) => match_interface(MetaKey::OutName, name),
         };

@@ -3,8 +3,8 @@
 use crate::interface::{ClusterHosts, IpFamily, Protocol, octets};
 use crate::nft::{BaseChain, DataType, Element, Expr, Hook, Op, Set, SetKind, Verdict, reg};
 use crate::rules::parts::{
-    CT_STATE_INVALID, CT_STATE_NEW, Rule, arrives_on, compare, ct_state, destination_in, destination_is, jump,
-    leaves_on, load_address_type, load_destination, load_frontend, to_port,
+    CT_STATE_INVALID, CT_STATE_NEW, Rule, arrives_on, ct_state, destination_in, destination_is, jump, leaves_on,
+    load_destination, load_destination_type, load_frontend, number_is_not, to_port,
 };
 use crate::rules::{protocol_number, reject};
 use ipnet::IpNet;
@@ -77,7 +77,7 @@ impl Layout {
         }
 
         // The Service table admits only DNS and ICMP at this address.
-        let to_dns = desired.hosts.dns_ip.filter(|ip| IpFamily::of(*ip) == family).map(|ip| destination_is(ip, true));
+        let to_dns = desired.hosts.dns_ip.filter(|ip| IpFamily::of(*ip) == family).map(|ip| destination_is(ip));
         input.extend(to_dns.clone().map(|to_dns| [to_dns, goto(TENANTS)].concat()));
 
         for (name, mut rules) in [(INPUT, input), (FORWARD, forward)] {
@@ -210,11 +210,11 @@ fn host_services(hosts: &ClusterHosts, family: IpFamily) -> Vec<Rule> {
         [to_host(family), to_port(Protocol::Tcp, hosts.api_port), vec![Expr::Verdict(Verdict::Return)]].concat(),
         [to_host(family), goto(REFUSE)].concat(),
         // This host's other addresses, broadcast and multicast.
-        [vec![load_address_type(false), compare(0, false, RTN_UNICAST)], goto(REFUSE)].concat(),
+        [vec![load_destination_type(), number_is_not(RTN_UNICAST)], goto(REFUSE)].concat(),
     ];
 
     let metadata = METADATA_RANGES.into_iter().filter(|range| IpFamily::of_cidr(*range) == family);
-    rules.extend(metadata.map(|range| [destination_in(range, true), goto(REFUSE)].concat()));
+    rules.extend(metadata.map(|range| [destination_in(range), goto(REFUSE)].concat()));
 
     rules
 }

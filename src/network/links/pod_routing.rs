@@ -146,7 +146,12 @@ impl PodRouting {
     ) -> Result<(), NetworkError> {
         let Some(active) = &self.active else { return Ok(()) };
         let plan = plan(&self.context(configs), self.desired.name, active, peers);
-        self.set_loose_rp_filter(namespace, plan.accepts.len() > 1).await?;
+
+        if plan.accepts.len() > 1 {
+            self.loosen_rp_filter(namespace).await?;
+        } else {
+            self.restore_rp_filter(namespace).await?;
+        }
 
         let links = host.links().await?;
         let index = |name: BackendName| {
@@ -191,36 +196,37 @@ impl PodRouting {
     }
 
     /// During a backend migration, routing is asymmetric: packets arrive on one interface and replies leave on another.
-    async fn set_loose_rp_filter(&mut self, namespace: &Namespace, loose: bool) -> Result<(), NetworkError> {
-        let Some(name) = self.underlay.as_ref().map(|link| link.name.clone()) else { return Ok(()) };
-        match (loose, self.saved_rp_filter.take()) {
-            (true, None) => {
-                self.saved_rp_filter = namespace.run(move || sysctl::loosen_rp_filter(&name)).await?;
-                Ok(())
-            }
-            (true, before) => {
-                self.saved_rp_filter = before;
-                Ok(())
-            }
-            (false, Some(before)) => {
-                let setting = format!("net/ipv4/conf/{name}/rp_filter");
-                namespace.run(move || sysctl::set_best_effort(&setting, &before)).await
-            }
-            (false, None) => Ok(()),
-        }
+    async fn loosen_rp_filter(&mut self, namespace: &Namespace) -> Result<(), NetworkError> {
+        let Some(underlay) = self.underlay.as_ref().filter(|_| self.saved_rp_filter.is_none()) else { return Ok(()) };
+
+        let name = underlay.name.clone();
+        self.saved_rp_filter = namespace.run(move || sysctl::loosen_rp_filter(&name)).await?;
+
+        Ok(())
+    }
+
+    async fn restore_rp_filter(&mut self, namespace: &Namespace) -> Result<(), NetworkError> {
+        let Some(underlay) = &self.underlay else { return Ok(()) };
+        let Some(before) = self.saved_rp_filter.take() else { return Ok(()) };
+
+        let setting = format!("net/ipv4/conf/{}/rp_filter", underlay.name);
+        namespace.run(move || sysctl::set_best_effort(&setting, &before)).await
     }
 
     /// Removes everything except the routes.
     pub async fn teardown(&mut self, host: &RouteConn, namespace: &Namespace) -> Result<(), NetworkError> {
         let mut errors = Vec::new();
-        errors.extend(self.set_loose_rp_filter(namespace, false).await.err());
+
+        errors.extend(self.restore_rp_filter(namespace).await.err());
         errors.extend(routing_rules::set(host, &[]).await.err());
         for link in host.links().await?.iter().filter(|link| link.name.starts_with(DEVICE_PREFIX)) {
             errors.extend(host.delete_link(link.index, &link.name).await.err());
         }
+
         BackendName::ALL.into_iter().for_each(|name| self.devices.stop(name));
         let devices = std::mem::take(&mut self.devices);
         *self = Self { desired: self.desired.clone(), devices, ..Self::default() };
+
         NetworkError::combine("teardown of the network backends", errors)
     }
 }

@@ -6,7 +6,7 @@ use crate::nft::{BaseChain, Data, DataType, Element, Expr, Header, Hook, MetaKey
 use crate::policy::model::{AllowMatch, Chain, Change, Direction, Lookup};
 use crate::policy::ranges::Range;
 use crate::rules::parts::{
-    Rule, accept_established, address_registers, compare, load_destination, load_frontend, load_source,
+    Rule, accept_established, address_registers, load_destination, load_frontend, load_source, number_is,
     repeat_verdict_lookups,
 };
 use crate::rules::protocol_number;
@@ -84,7 +84,7 @@ pub fn base_ops(family: IpFamily) -> Vec<Op> {
     ];
     ops.extend(repeat_verdict_lookups(rules).into_iter().map(|exprs| Op::AddRule { chain: chain(), exprs }));
 
-    let mut confined = vec![Expr::Meta { dreg: reg(0), key: MetaKey::SocketGid }, compare(0, true, CONFINED_GID)];
+    let mut confined = vec![Expr::Meta { dreg: reg(0), key: MetaKey::SocketGid }, number_is(CONFINED_GID)];
     confined.extend(lookup(load_destination(family, 0), Direction::Ingress));
     ops.push(Op::AddChain { name: "output".to_owned(), base: Some(BaseChain { hook: Hook::Output, ..hook }) });
     for exprs in repeat_verdict_lookups([confined]) {

@@ -7,6 +7,7 @@ use crate::rules::layout::{BY_ADDRESS, BY_PORT, Maps};
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
     MASQUERADE_MARK, Rule, address_registers, load_destination, load_port, load_source, mark_for_masquerade, source_in,
+    source_not_in,
 };
 
 /// Builds a balancer's chain.
@@ -15,9 +16,9 @@ pub fn balancer_ops(balancer: &Balancer, config: &FamilyConfig) -> Vec<Op> {
     let mut rules: Vec<Rule> = Vec::new();
     if let Some(unmarked) = balancer.unmarked() {
         let goto_unmarked = Expr::Verdict(Verdict::Goto(unmarked.chain_name()));
-        rules.push([source_in(config.cluster_cidr, true), vec![goto_unmarked]].concat());
+        rules.push([source_in(config.cluster_cidr), vec![goto_unmarked]].concat());
     } else if balancer.mark {
-        rules.push([source_in(config.cluster_cidr, false), mark_for_masquerade()].concat());
+        rules.push([source_not_in(config.cluster_cidr), mark_for_masquerade()].concat());
     }
     let registers = Registers::new(balancer, config.family);
     if let Some(seconds) = balancer.affinity {

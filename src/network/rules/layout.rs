@@ -7,9 +7,10 @@ use crate::rules::balance::balancer_ops;
 use crate::rules::family_config::FamilyConfig;
 use crate::rules::model::Balancer;
 use crate::rules::parts::{
-    CT_STATE_INVALID, MASQUERADE_MARK, RTN_LOCAL, Rule, accept_established, address_registers, compare, ct_state,
-    destination_in, destination_is, jump, load_address_type, load_destination, load_frontend, load_port, load_source,
-    loopback, mark_for_masquerade, repeat_verdict_lookups, source_in,
+    CT_STATE_INVALID, MASQUERADE_MARK, RTN_LOCAL, Rule, accept_established, address_registers, ct_state,
+    destination_in, destination_is, destination_is_not, destination_not_in, jump, load_destination,
+    load_destination_type, load_frontend, load_port, load_source, load_source_type, loopback, mark_for_masquerade,
+    number_is, number_is_not, repeat_verdict_lookups, source_in, source_not_in,
 };
 use ipnet::IpNet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
@@ -152,22 +153,20 @@ fn sets(family: IpFamily) -> Vec<Set> {
 }
 
 fn services(config: &FamilyConfig) -> Vec<Rule> {
-    let from_outside = || {
-        [source_in(config.cluster_cidr, false), vec![load_address_type(true), compare(0, false, RTN_LOCAL)]].concat()
-    };
+    let from_outside =
+        || [source_not_in(config.cluster_cidr), vec![load_source_type(), number_is_not(RTN_LOCAL)]].concat();
     let vmap = |map: &str| Expr::MapVerdict { map: map.to_owned(), sreg: reg(0) };
     let frontend = || load_frontend(config.family);
-    let skip_resolver =
-        config.resolver.map(|ip| [destination_is(ip, true), vec![Expr::Verdict(Verdict::Return)]].concat());
+    let skip_resolver = config.resolver.map(|ip| [destination_is(ip), vec![Expr::Verdict(Verdict::Return)]].concat());
     let local = loopback(config.family);
     let rest = vec![
         // A packet with a loopback source cannot be routed to a pod. The agent's proxy serves these ports.
-        [source_in(local, true), destination_in(local, true), vec![Expr::Verdict(Verdict::Return)]].concat(),
+        [source_in(local), destination_in(local), vec![Expr::Verdict(Verdict::Return)]].concat(),
         [frontend(), vec![vmap(SOURCE_RANGES)]].concat(),
         [from_outside(), frontend(), vec![vmap(SERVICES_OUTSIDE)]].concat(),
         [frontend(), vec![vmap(SERVICES)]].concat(),
-        [destination_in(local, true), vec![Expr::Verdict(Verdict::Return)]].concat(),
-        vec![load_address_type(false), compare(0, false, RTN_LOCAL), Expr::Verdict(Verdict::Return)],
+        [destination_in(local), vec![Expr::Verdict(Verdict::Return)]].concat(),
+        vec![load_destination_type(), number_is_not(RTN_LOCAL), Expr::Verdict(Verdict::Return)],
         [from_outside(), load_port(0), vec![vmap(NODE_PORTS_OUTSIDE)]].concat(),
         [load_port(0), vec![vmap(NODE_PORTS)]].concat(),
     ];
@@ -178,10 +177,9 @@ fn services(config: &FamilyConfig) -> Vec<Rule> {
 fn prerouting(config: &FamilyConfig) -> Vec<Rule> {
     vec![
         // Otherwise a pod or neighbour that routes 127.0.0.1 here would reach host ports that are bound to it.
-        [destination_in(loopback(config.family), true), vec![Expr::Verdict(Verdict::Return)]].concat(),
+        [destination_in(loopback(config.family)), vec![Expr::Verdict(Verdict::Return)]].concat(),
         // Masquerade external clients that reach a ClusterIP through this node, so that replies return through it.
-        [source_in(config.cluster_cidr, false), destination_in(config.service_cidr, true), mark_for_masquerade()]
-            .concat(),
+        [source_not_in(config.cluster_cidr), destination_in(config.service_cidr), mark_for_masquerade()].concat(),
         vec![jump("services")],
     ]
 }
@@ -192,7 +190,7 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
         vec![
             Expr::Meta { dreg: reg(0), key: MetaKey::Mark },
             Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask, xor: vec![0; 4] },
-            compare(0, true, MASQUERADE_MARK),
+            number_is(MASQUERADE_MARK),
         ]
     };
 
@@ -212,12 +210,11 @@ fn postrouting(config: &FamilyConfig) -> Vec<Rule> {
     let pair = vec![load_source(family, 0), load_destination(family, address_registers(family)), in_set];
 
     vec![
-        [marked(), destination_in(config.cluster_cidr, true), snat()].concat(),
-        [via_overlay, destination_in(config.cluster_cidr, false), snat()].concat(),
+        [marked(), destination_in(config.cluster_cidr), snat()].concat(),
+        [via_overlay, destination_not_in(config.cluster_cidr), snat()].concat(),
         [marked(), vec![Expr::Masquerade]].concat(),
         [pair, snat()].concat(),
-        [source_in(config.cluster_cidr, true), destination_in(config.cluster_cidr, false), vec![Expr::Masquerade]]
-            .concat(),
+        [source_in(config.cluster_cidr), destination_not_in(config.cluster_cidr), vec![Expr::Masquerade]].concat(),
     ]
 }
 
@@ -228,7 +225,7 @@ fn drop_spoofed_sources(pod_prefix: &str) -> Rule {
         Expr::Meta { dreg: reg(0), key: MetaKey::InName },
         Expr::Cmp { sreg: reg(0), equal: true, data: pod_prefix.as_bytes().to_vec() },
         Expr::FibReversePath { dreg: reg(0) },
-        compare(0, true, 0),
+        number_is(0),
         Expr::Counter,
         Expr::Verdict(Verdict::Drop),
     ]
@@ -254,34 +251,30 @@ fn only_dns(resolver: IpAddr) -> Rule {
         Expr::Cmp { sreg: reg(1), equal: false, data: crate::dns::PORT.to_be_bytes().to_vec() },
         Expr::Verdict(Verdict::Goto("reject".to_owned())),
     ];
-    [destination_is(resolver, true), load_port(0), other_port].concat()
+    [destination_is(resolver), load_port(0), other_port].concat()
 }
 
 fn forward(config: &FamilyConfig) -> Vec<Rule> {
     vec![
         accept_established(),
         // Such a packet would leave untranslated and be answered by a reset.
-        [
-            source_in(config.cluster_cidr, true),
-            ct_state(CT_STATE_INVALID),
-            vec![Expr::Counter, Expr::Verdict(Verdict::Drop)],
-        ]
-        .concat(),
+        [source_in(config.cluster_cidr), ct_state(CT_STATE_INVALID), vec![Expr::Counter, Expr::Verdict(Verdict::Drop)]]
+            .concat(),
         reject_without_endpoints(config.family),
         reject_untranslated(config.family),
-        [destination_in(config.service_cidr, true), vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat(),
+        [destination_in(config.service_cidr), vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat(),
     ]
 }
 
 fn output(config: &FamilyConfig) -> Vec<Rule> {
-    let not_resolver = config.resolver.map(|ip| destination_is(ip, false)).unwrap_or_default();
+    let not_resolver = config.resolver.map(|ip| destination_is_not(ip)).unwrap_or_default();
     let goto_reject = vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))];
     vec![
         accept_established(),
         reject_without_endpoints(config.family),
         reject_node_port_without_endpoints(),
         reject_untranslated(config.family),
-        [destination_in(config.service_cidr, true), not_resolver, goto_reject].concat(),
+        [destination_in(config.service_cidr), not_resolver, goto_reject].concat(),
     ]
 }
 
@@ -313,6 +306,6 @@ fn reject_untranslated(family: IpFamily) -> Rule {
 
 fn reject_node_port_without_endpoints() -> Rule {
     let in_set = Expr::InSet { set: NODE_PORTS_NO_ENDPOINTS.to_owned(), sreg: reg(0) };
-    let local = vec![load_address_type(false), compare(0, true, RTN_LOCAL)];
+    let local = vec![load_destination_type(), number_is(RTN_LOCAL)];
     [local, load_port(0), vec![in_set, Expr::Verdict(Verdict::Goto("reject".to_owned()))]].concat()
 }

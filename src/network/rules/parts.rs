@@ -90,43 +90,77 @@ pub fn leaves_on(prefix: &str) -> Rule {
     interface_starts_with(MetaKey::OutName, prefix)
 }
 
+/// Matches unless the output interface's name starts with `prefix`.
+pub fn does_not_leave_on(prefix: &str) -> Rule {
+    vec![Expr::Meta { dreg: reg(0), key: MetaKey::OutName }, differs_from(prefix.as_bytes().to_vec())]
+}
+
 fn interface_starts_with(key: MetaKey, prefix: &str) -> Rule {
-    vec![Expr::Meta { dreg: reg(0), key }, Expr::Cmp { sreg: reg(0), equal: true, data: prefix.as_bytes().to_vec() }]
+    vec![Expr::Meta { dreg: reg(0), key }, equals(prefix.as_bytes().to_vec())]
 }
 
-/// Loads the address type of the source or destination to register 0.
-pub fn load_address_type(source: bool) -> Expr {
-    Expr::FibType { dreg: reg(0), source }
+/// Loads the address type of the source to register 0.
+pub fn load_source_type() -> Expr {
+    Expr::FibType { dreg: reg(0), source: true }
 }
 
-/// Compares a register with a number in the host's byte order.
-pub fn compare(register: u32, equal: bool, value: u32) -> Expr {
-    Expr::Cmp { sreg: reg(register), equal, data: value.to_ne_bytes().to_vec() }
+/// Loads the address type of the destination to register 0.
+pub fn load_destination_type() -> Expr {
+    Expr::FibType { dreg: reg(0), source: false }
 }
 
-fn in_range(address: Expr, net: IpNet, equal: bool) -> Rule {
+/// Matches if register 0 starts with `data`.
+pub fn equals(data: Vec<u8>) -> Expr {
+    Expr::Cmp { sreg: reg(0), equal: true, data }
+}
+
+pub fn differs_from(data: Vec<u8>) -> Expr {
+    Expr::Cmp { sreg: reg(0), equal: false, data }
+}
+
+/// Matches if register 0 has this number, in the host's byte order.
+pub fn number_is(value: u32) -> Expr {
+    equals(value.to_ne_bytes().to_vec())
+}
+
+pub fn number_is_not(value: u32) -> Expr {
+    differs_from(value.to_ne_bytes().to_vec())
+}
+
+/// Compares the network part of an address with `net`.
+fn compare_network(load: fn(IpFamily, u32) -> Expr, net: IpNet, compare: fn(Vec<u8>) -> Expr) -> Rule {
     let mask = octets(net.netmask());
     let xor = vec![0; mask.len()];
+
     vec![
-        address,
+        load(IpFamily::of_cidr(net), 0),
         Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask, xor },
-        Expr::Cmp { sreg: reg(0), equal, data: octets(net.network()) },
+        compare(octets(net.network())),
     ]
 }
 
-/// Matches if the source is (or is not) in `net`.
-pub fn source_in(net: IpNet, equal: bool) -> Rule {
-    in_range(load_source(IpFamily::of_cidr(net), 0), net, equal)
+pub fn source_in(net: IpNet) -> Rule {
+    compare_network(load_source, net, equals)
 }
 
-/// Matches if the destination is (or is not) in `net`.
-pub fn destination_in(net: IpNet, equal: bool) -> Rule {
-    in_range(load_destination(IpFamily::of_cidr(net), 0), net, equal)
+pub fn source_not_in(net: IpNet) -> Rule {
+    compare_network(load_source, net, differs_from)
 }
 
-/// Matches if the destination is (or is not) `ip`.
-pub fn destination_is(ip: IpAddr, equal: bool) -> Rule {
-    vec![load_destination(IpFamily::of(ip), 0), Expr::Cmp { sreg: reg(0), equal, data: octets(ip) }]
+pub fn destination_in(net: IpNet) -> Rule {
+    compare_network(load_destination, net, equals)
+}
+
+pub fn destination_not_in(net: IpNet) -> Rule {
+    compare_network(load_destination, net, differs_from)
+}
+
+pub fn destination_is(ip: IpAddr) -> Rule {
+    vec![load_destination(IpFamily::of(ip), 0), equals(octets(ip))]
+}
+
+pub fn destination_is_not(ip: IpAddr) -> Rule {
+    vec![load_destination(IpFamily::of(ip), 0), differs_from(octets(ip))]
 }
 
 /// The family's loopback CIDR.
@@ -153,7 +187,7 @@ pub fn ct_state(bits: u32) -> Rule {
     vec![
         Expr::CtState { dreg: reg(0) },
         Expr::Bitwise { sreg: reg(0), dreg: reg(0), mask: bits.to_ne_bytes().to_vec(), xor: vec![0; 4] },
-        compare(0, false, 0),
+        number_is_not(0),
     ]
 }
 

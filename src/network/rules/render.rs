@@ -125,9 +125,9 @@ fn add_frontend(rules: &mut Ruleset, plan: &FrontendPlan, ready: &UsableEndpoint
     }
 
     let inside = if plan.only_local { &ready.local } else { &ready.all };
-    rules.targets.insert(key, target(plan, inside, false, ready));
+    rules.targets.insert(key, target(plan, inside, Side::Inside, ready));
     if plan.outside_local {
-        rules.targets.insert((plan.front, Side::Outside), target(plan, &ready.local, true, ready));
+        rules.targets.insert((plan.front, Side::Outside), target(plan, &ready.local, Side::Outside, ready));
         fill_slots(rules, plan, &ready.local, LOCAL_BASE);
     }
 
@@ -135,10 +135,13 @@ fn add_frontend(rules: &mut Ruleset, plan: &FrontendPlan, ready: &UsableEndpoint
     rules.members.extend(ready.local.iter().map(|address| AddressEntry::Hairpin(address.ip())));
 }
 
-fn target(plan: &FrontendPlan, endpoints: &[SocketAddr], local: bool, ready: &UsableEndpoints) -> Target {
+fn target(plan: &FrontendPlan, endpoints: &[SocketAddr], side: Side, ready: &UsableEndpoints) -> Target {
     if endpoints.is_empty() {
         return if ready.all.is_empty() { Target::Reject } else { Target::Drop };
     }
+
+    // Only a frontend that keeps external clients on local endpoints has a target for them.
+    let local = side == Side::Outside;
     Target::Balance(Balancer {
         node_port: plan.front.address.is_none(),
         mark: plan.mark && !local,

@@ -6,7 +6,8 @@ use crate::interface::IpFamily;
 use crate::nft::{BaseChain, Expr, Hook, Op, Verdict};
 use crate::rules::family_config::FamilyConfig;
 use crate::rules::parts::{
-    CT_STATE_INVALID, CT_STATE_NEW, RTN_LOCAL, Rule, compare, ct_state, destination_in, load_address_type,
+    CT_STATE_INVALID, CT_STATE_NEW, RTN_LOCAL, Rule, ct_state, destination_in, destination_not_in,
+    load_destination_type, number_is_not,
 };
 use ipnet::IpNet;
 
@@ -32,10 +33,10 @@ fn reject_unallocated(config: &FamilyConfig, cidr: IpNet) -> Rule {
     [
         // Replies pass, and so does neighbour discovery, which is untracked.
         ct_state(CT_STATE_NEW | CT_STATE_INVALID),
-        destination_in(cidr, true),
+        destination_in(cidr),
         // The configured range has its own rules, which exempt the DNS address.
-        destination_in(config.service_cidr, false),
-        vec![load_address_type(false), compare(0, false, RTN_LOCAL)],
+        destination_not_in(config.service_cidr),
+        vec![load_destination_type(), number_is_not(RTN_LOCAL)],
         vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))],
     ]
     .concat()

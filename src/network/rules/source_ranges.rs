@@ -16,7 +16,7 @@ pub fn chain_name(frontend: Frontend, sources: &SourceRanges) -> String {
 /// Builds a chain that returns for the allowed sources and drops all others.
 pub fn chain_ops(frontend: Frontend, sources: &SourceRanges) -> Vec<Op> {
     let name = chain_name(frontend, sources);
-    let allow = |range| [source_in(range, true), vec![Expr::Verdict(Verdict::Return)]].concat();
+    let allow = |range| [source_in(range), vec![Expr::Verdict(Verdict::Return)]].concat();
     let mut rules: Vec<Vec<Expr>> = sources.iter().map(|range| allow(*range)).collect();
     rules.push(vec![Expr::Counter, Expr::Verdict(Verdict::Drop)]);
     let mut ops = vec![Op::AddChain { name: name.clone(), base: None }];

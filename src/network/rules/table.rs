@@ -198,7 +198,7 @@ impl ServiceTable {
 
         for chain in ["nat-output", "filter-output", "service-cidrs-output"] {
             let exempt = |master: &SocketAddr| {
-                let mut exprs = [destination_is(master.ip(), true), to_port(Protocol::Tcp, master.port())].concat();
+                let mut exprs = [destination_is(master.ip()), to_port(Protocol::Tcp, master.port())].concat();
                 exprs.push(Expr::Verdict(Verdict::Accept));
 
                 Op::InsertRule { chain: chain.to_owned(), exprs, comment: "master".to_owned() }

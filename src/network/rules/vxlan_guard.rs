@@ -8,7 +8,7 @@ use crate::interface::Protocol;
 use crate::links::backends::DEVICE_PREFIX;
 use crate::nft::{BaseChain, Expr, Hook, Op, Verdict};
 use crate::rules::family_config::FamilyConfig;
-use crate::rules::parts::{arrives_on, destination_in, source_in, to_port};
+use crate::rules::parts::{arrives_on, destination_not_in, source_in, to_port};
 
 /// The chains that protect `port`. There are none if the node does not use VXLAN.
 pub fn ops(config: &FamilyConfig, pod_prefix: &str, port: Option<u16>) -> Vec<Op> {
@@ -17,11 +17,11 @@ pub fn ops(config: &FamilyConfig, pod_prefix: &str, port: Option<u16>) -> Vec<Op
     let mut to_this_host = vec![arrives_on(pod_prefix), arrives_on(DEVICE_PREFIX)];
     // If the cluster CIDR includes the nodes' network, this condition would match the nodes' own packets.
     if !config.cluster_cidr.contains(&config.node_ip) {
-        to_this_host.push(source_in(config.cluster_cidr, true));
+        to_this_host.push(source_in(config.cluster_cidr));
     }
 
     // After masquerading, the receiver could not tell these packets from this node's own.
-    let to_other_hosts = vec![[arrives_on(pod_prefix), destination_in(config.cluster_cidr, false)].concat()];
+    let to_other_hosts = vec![[arrives_on(pod_prefix), destination_not_in(config.cluster_cidr)].concat()];
     let chains = [("vxlan-input", Hook::Input, to_this_host), ("vxlan-forward", Hook::Forward, to_other_hosts)];
 
     let mut ops = Vec::new();
@@ -55,7 +55,7 @@ mod tests {
                 service_cidr: "172.20.0.0/16".parse().unwrap(),
                 resolver: None,
             };
-            let source = source_in(config.cluster_cidr, true);
+            let source = source_in(config.cluster_cidr);
 
             let has_source_rule = ops(&config, "rm", Some(8472)).iter().any(|op| match op {
                 Op::AddRule { exprs, .. } => exprs.windows(source.len()).any(|part| part == source.as_slice()),

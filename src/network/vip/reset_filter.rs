@@ -4,7 +4,7 @@
 //! which also outlives the process, drops those resets: the client retransmits its SYN and reaches the next leader.
 
 use crate::nft::{BaseChain, Expr, Family, Header, Hook, MetaKey, NftError, NftSocket, Op, Verdict, reg};
-use crate::rules::parts::{Rule, destination_is, source_in};
+use crate::rules::parts::{Rule, destination_is_not, source_in};
 use std::net::SocketAddr;
 
 /// Followed by the virtual address.
@@ -77,8 +77,8 @@ fn rule(server: SocketAddr) -> Rule {
     };
 
     [
-        source_in(server.ip().into(), true),
-        destination_is(server.ip(), false),
+        source_in(server.ip().into()),
+        destination_is_not(server.ip()),
         vec![Expr::Meta { dreg: reg(0), key: MetaKey::L4Proto }, equals(&[libc::IPPROTO_TCP as u8])],
         field(SOURCE_PORT, &server.port().to_be_bytes()),
         field(FLAGS, &[RST_ACK]),
