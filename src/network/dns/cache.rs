@@ -74,6 +74,12 @@ impl Entry {
     }
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EntryCounts {
+    pub positive: usize,
+    pub negative: usize,
+}
+
 impl Cache {
     pub fn new(limits: CacheLimits) -> Self {
         Self { limits, ..Self::default() }
@@ -141,11 +147,11 @@ impl Cache {
         }
     }
 
-    /// Returns the numbers of positive and negative entries.
-    pub fn entry_counts(&self) -> (usize, usize) {
+    pub fn entry_counts(&self) -> EntryCounts {
         let all = || self.young.values().chain(self.old.values());
         let negative = all().filter(|entry| entry.is_negative).count();
-        (all().count() - negative, negative)
+
+        EntryCounts { positive: all().count() - negative, negative }
     }
 
     fn remove(&mut self, key: &QueryKey) {
@@ -258,7 +264,7 @@ mod tests {
         let soa = SOA::new(Name::root(), Name::root(), 1, 1, 1, 1, 5);
         negative.add_authority(Record::from_rdata(Name::root(), 3600, RData::SOA(soa)));
         cache.put(&key("a."), &mut negative.clone(), now);
-        assert_eq!(cache.entry_counts(), (0, 1));
+        assert_eq!(cache.entry_counts(), EntryCounts { positive: 0, negative: 1 });
         assert!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(4)).is_some());
         assert_eq!(remaining_ttl(&mut cache, "a.", now + Duration::from_secs(5)), None);
 
@@ -313,7 +319,7 @@ mod tests {
         assert_eq!(old(at(16)), Some((STALE_TTL, true, true)), "retry is due");
         assert_eq!(old(at(17)), Some((STALE_TTL, true, false)));
         assert_eq!(old(at(10 + 3600)), None);
-        assert_eq!(cache.entry_counts(), (0, 0));
+        assert_eq!(cache.entry_counts(), EntryCounts { positive: 0, negative: 0 });
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Gives each tenant a cache of its own, so that it can neither evict nor observe the entries of others.
 
-use crate::dns::cache::Cache;
+use crate::dns::cache::{Cache, EntryCounts};
 use crate::interface::CacheLimits;
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -37,9 +37,14 @@ impl Caches {
         self.tenants.get_mut(&client).unwrap_or(&mut self.common)
     }
 
-    /// Returns the numbers of positive and negative entries.
-    pub fn entry_counts(&self) -> (usize, usize) {
-        let counts = self.tenants.values().map(Cache::entry_counts);
-        counts.fold(self.common.entry_counts(), |sum, count| (sum.0 + count.0, sum.1 + count.1))
+    pub fn entry_counts(&self) -> EntryCounts {
+        let mut total = self.common.entry_counts();
+
+        for counts in self.tenants.values().map(Cache::entry_counts) {
+            total.positive += counts.positive;
+            total.negative += counts.negative;
+        }
+
+        total
     }
 }

@@ -161,8 +161,8 @@ impl Forwarder {
 
     /// Renders the Prometheus metrics.
     pub fn metrics(&self) -> String {
-        let (successes, denials) = self.cache.lock().entry_counts();
-        self.metrics.render(successes, denials)
+        let entries = self.cache.lock().entry_counts();
+        self.metrics.render(entries.positive, entries.negative)
     }
 
     /// Starts an upstream query, or joins an identical one in flight.

@@ -166,7 +166,7 @@ fn in_set(name: &str) -> Expr {
 fn set(name: &'static str, key: DataType, keys: BTreeSet<Vec<u8>>) -> Vec<Op> {
     let mut ops = vec![Op::AddSet(Set { name: name.into(), key: vec![key], kind: SetKind::Set })];
     if !keys.is_empty() {
-        let elements = keys.into_iter().map(|key| Element { key, data: None, timeout_ms: None }).collect();
+        let elements = keys.into_iter().map(|key| Element { key, data: None, expiry: None }).collect();
         ops.push(Op::AddElements { set: name.into(), elements });
     }
     ops

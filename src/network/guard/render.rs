@@ -158,7 +158,7 @@ fn set_changes(set: &'static str, old: &SetKeys, new: &SetKeys) -> Vec<Op> {
     let mut ops = Vec::new();
 
     let added = new.difference(old).cloned();
-    let elements: Vec<Element> = added.map(|key| Element { key, data: None, timeout_ms: None }).collect();
+    let elements: Vec<Element> = added.map(|key| Element { key, data: None, expiry: None }).collect();
     ops.extend((!elements.is_empty()).then(|| Op::AddElements { set: set.into(), elements }));
 
     let keys: Vec<Vec<u8>> = old.difference(new).cloned().collect();

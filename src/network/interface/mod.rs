@@ -21,7 +21,7 @@ pub use error::{
 pub use external_dns::{CacheLimits, ExternalDnsConfig};
 pub use family::{IpFamily, octets};
 pub use federation::{RemoteCluster, RemoteClusters, RemoteHealth};
-pub use network::Network;
+pub use network::{Network, PodAddresses};
 pub use path_test::PathTest;
 pub use policy::PolicyUpdate;
 pub use vip::{ConnectionEvent, SendFrame, SharedAddresses, TcpConnection, VirtualAddress};

@@ -9,6 +9,13 @@ use raftsman_api::backend::{Backend, Reachability};
 use std::net::IpAddr;
 use tokio::sync::watch;
 
+/// The addresses of an attached pod, in the node's family order.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PodAddresses {
+    pub uid: String,
+    pub ips: Vec<IpAddr>,
+}
+
 /// A node's data plane. Each call takes the complete desired state of its part and applies only the difference. After a
 /// process restart, the first call of each method adopts the state in the kernel.
 #[async_trait::async_trait]
@@ -48,8 +55,8 @@ pub trait Network: Send + Sync + 'static {
     /// Removes the pod's interface and releases its addresses. Succeeds for unknown pods.
     async fn detach(&self, uid: &str) -> Result<(), NetworkError>;
 
-    /// Lists the UIDs and addresses of attached pods, for cleaning up after an earlier process.
-    async fn attached(&self) -> Result<Vec<(String, Vec<IpAddr>)>, NetworkError>;
+    /// Lists the attached pods, for cleaning up after an earlier process.
+    async fn attached(&self) -> Result<Vec<PodAddresses>, NetworkError>;
 
     /// Programs Service addresses, node ports and DNS records. Send a full update first and after any error,
     /// incremental updates otherwise.

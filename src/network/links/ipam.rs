@@ -4,6 +4,7 @@
 use ipnet::IpNet;
 use std::collections::{BTreeSet, VecDeque};
 use std::net::IpAddr;
+use std::ops::RangeInclusive;
 
 /// Maximum number of released addresses to remember. In a larger range, the cursor reaches the oldest ones much later
 /// anyway.
@@ -67,19 +68,19 @@ impl Ipam {
         }
     }
 
-    fn bounds(&self) -> (u128, u128) {
+    fn usable_numbers(&self) -> RangeInclusive<u128> {
         let network = to_number(self.range.network());
         let last = to_number(self.range.broadcast());
-        (network.saturating_add(2), last.saturating_sub(1))
+
+        network.saturating_add(2)..=last.saturating_sub(1)
     }
 
     fn is_usable(&self, ip: IpAddr) -> bool {
-        let (first, last) = self.bounds();
-        ip.is_ipv4() == self.range.addr().is_ipv4() && (first..=last).contains(&to_number(ip))
+        ip.is_ipv4() == self.range.addr().is_ipv4() && self.usable_numbers().contains(&to_number(ip))
     }
 
     fn search(&self, is_available: impl Fn(IpAddr) -> bool) -> Option<IpAddr> {
-        let (first, last) = self.bounds();
+        let (first, last) = self.usable_numbers().into_inner();
         let address = |value: u128| match self.range {
             // The value lies between two IPv4 addresses, so it fits.
             IpNet::V4(_) => IpAddr::V4((value as u32).into()),

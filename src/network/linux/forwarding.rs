@@ -50,7 +50,7 @@ impl LinuxNetwork {
         }
 
         *passing_with = None;
-        let configs = self.pods.lock().await.configured()?.1.families;
+        let configs = self.pods.lock().await.uplink()?.families;
         let mut outcome = self.probe(&configs).await?;
         if outcome.passes() {
             // Cache the chains as listed before the probe, so that a change during it triggers another.

@@ -56,7 +56,7 @@ impl PodNetworkState {
         if self.remote.clusters.is_empty() {
             return self.federation.remove(&self.host).await.map(|()| Vec::new());
         }
-        let families = self.configured()?.1.families;
+        let families = self.uplink()?.families;
         let local = LocalNode {
             families: &families,
             peers: self.peers.as_deref().unwrap_or_default(),

@@ -11,8 +11,8 @@ use crate::federation::{FederationTunnel, TunnelRules};
 use crate::firewall::Chain;
 use crate::guard::Guard;
 use crate::interface::{
-    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PodInterface, PolicyUpdate,
-    RemoteClusters, RemoteHealth, ServiceUpdate,
+    ClusterHosts, HostPort, MissingFeature, Network, NetworkError, NodeNetwork, PeerNode, PodAddresses, PodInterface,
+    PolicyUpdate, RemoteClusters, RemoteHealth, ServiceUpdate,
 };
 use crate::links::pods::{self, AttachedPod, Uplink};
 use crate::links::{Ipam, Namespace, PodRouting, RouteConn, address_of, host};
@@ -93,6 +93,25 @@ struct PodNetworkState {
     pod_ips: Option<BTreeMap<String, Vec<IpAddr>>>,
 }
 
+/// One netfilter socket for each owner of tables. A pair is for IPv4 and IPv6.
+struct TableSockets {
+    services: [NftSocket; 2],
+    policies: [NftSocket; 2],
+    federation: NftSocket,
+    guard: NftSocket,
+}
+
+impl TableSockets {
+    fn open() -> std::io::Result<Self> {
+        Ok(Self {
+            services: [NftSocket::open()?, NftSocket::open()?],
+            policies: [NftSocket::open()?, NftSocket::open()?],
+            federation: NftSocket::open()?,
+            guard: NftSocket::open()?,
+        })
+    }
+}
+
 impl LinuxNetwork {
     /// Opens the netlink sockets and checks kernel support. Changes nothing.
     ///
@@ -112,12 +131,8 @@ impl LinuxNetwork {
 
         let namespace = Namespace::new(config.netns);
         let host = RouteConn::open(&namespace).await?;
-        let sockets = namespace.run(|| {
-            let both = || -> std::io::Result<[NftSocket; 2]> { Ok([NftSocket::open()?, NftSocket::open()?]) };
-            let all = both().and_then(|services| Ok((services, both()?, both()?)));
-            Ok(all.map_err(MissingFeature::NetfilterNetlink)?)
-        });
-        let (services, policies, [federation, guard]) = sockets.await?;
+        let open_sockets = || Ok(TableSockets::open().map_err(MissingFeature::NetfilterNetlink)?);
+        let TableSockets { services, policies, federation, guard } = namespace.run(open_sockets).await?;
 
         let nftables = services.iter().chain(&policies).chain([&federation, &guard]).map(NftSocket::port).collect();
         let own_ports = OwnPorts { routes: host.port(), nftables };
@@ -217,8 +232,9 @@ impl PodNetworkState {
         Ok(())
     }
 
-    fn configured(&mut self) -> Result<(&RouteConn, Uplink, &mut Vec<Ipam>), NetworkError> {
-        Ok((&self.host, self.uplink.clone().ok_or(NetworkError::NotConfigured)?, &mut self.ipams))
+    /// Fails until the node is configured.
+    fn uplink(&self) -> Result<Uplink, NetworkError> {
+        self.uplink.clone().ok_or(NetworkError::NotConfigured)
     }
 }
 
@@ -288,7 +304,7 @@ impl Network for LinuxNetwork {
     async fn set_peers(&self, peers: &[PeerNode]) -> Result<(), NetworkError> {
         let mut pods = self.pods.lock().await;
         pods.peers = Some(peers.to_vec());
-        pods.configured()?;
+        pods.uplink()?;
         pods.sync_peers(&self.namespace, &self.prefix).await?;
         self.guard_vxlan_port(pods.routing.vxlan_port()).await
     }
@@ -310,7 +326,8 @@ impl Network for LinuxNetwork {
 
         // Taken out of the cache, and restored only on success.
         let mut all = pods.pod_ips.take().unwrap_or_default();
-        let (conn, uplink, ipams) = pods.configured()?;
+        let uplink = pods.uplink()?;
+        let PodNetworkState { host: conn, ipams, .. } = &mut *pods;
         if self.namespace.is_at(&pod.netns).await? {
             return Err(NetworkError::HostNamespace { uid: pod.uid.clone(), path: pod.netns.clone() });
         }
@@ -383,11 +400,12 @@ impl Network for LinuxNetwork {
         released
     }
 
-    async fn attached(&self) -> Result<Vec<(String, Vec<IpAddr>)>, NetworkError> {
+    async fn attached(&self) -> Result<Vec<PodAddresses>, NetworkError> {
         let pods = self.pods.lock().await;
         let (attached, _) = pods::list(&pods.host, &self.prefix).await?;
-        let pods = attached.into_iter().filter(|a| !a.uid.starts_with(PROBE_UID_PREFIX));
-        Ok(pods.map(|a| (a.uid, a.ips)).collect())
+
+        let without_probes = attached.into_iter().filter(|pod| !pod.uid.starts_with(PROBE_UID_PREFIX));
+        Ok(without_probes.map(|pod| PodAddresses { uid: pod.uid, ips: pod.ips }).collect())
     }
 
     async fn set_services(&self, services: ServiceUpdate) -> Result<(), NetworkError> {
@@ -435,13 +453,14 @@ impl Network for LinuxNetwork {
             record_error(pods.sync_remote_clusters(&self.namespace).await.map(drop));
         }
 
-        let families = pods.configured()?.1.families;
+        let families = pods.uplink()?.families;
         match host::configure(&pods.host, &self.namespace, &families).await {
             Ok(link) => record_error(pods.prepare(&self.namespace, &self.prefix, &link, &families).await),
             Err(error) => record_error(Err(error)),
         }
 
-        let (conn, uplink, _) = pods.configured()?;
+        let uplink = pods.uplink()?;
+        let conn = &pods.host;
         let routed: BTreeSet<_> = conn
             .routes()
             .await?

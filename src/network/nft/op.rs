@@ -132,8 +132,14 @@ pub struct Element {
     pub key: Vec<u8>,
     /// The value, in maps.
     pub data: Option<Data>,
-    /// Timeout and remaining time, in milliseconds.
-    pub timeout_ms: Option<(u64, u64)>,
+    pub expiry: Option<Expiry>,
+}
+
+/// When the kernel removes an element.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Expiry {
+    pub timeout_ms: u64,
+    pub remaining_ms: u64,
 }
 
 /// An operation on a table.
@@ -344,8 +350,8 @@ impl Element {
                 None => {}
             }
 
-            if let Some((timeout, remaining)) = self.timeout_ms {
-                a.be64(4, timeout).be64(5, remaining);
+            if let Some(Expiry { timeout_ms, remaining_ms }) = self.expiry {
+                a.be64(4, timeout_ms).be64(5, remaining_ms);
             }
         });
     }
@@ -406,7 +412,7 @@ mod tests {
     use crate::nft::attr::{attribute, attributes};
 
     fn elements(count: u32) -> Op {
-        let element = |n: u32| Element { key: n.to_be_bytes().to_vec(), data: None, timeout_ms: None };
+        let element = |n: u32| Element { key: n.to_be_bytes().to_vec(), data: None, expiry: None };
         Op::AddElements { set: "hairpin".into(), elements: (0..count).map(element).collect() }
     }
 

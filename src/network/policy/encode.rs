@@ -145,7 +145,7 @@ fn push_delete(ops: &mut Vec<Op>, name: Cow<'static, str>, key: Vec<u8>) {
 }
 
 fn element(key: Vec<u8>, data: Option<Data>) -> Element {
-    Element { key, data, timeout_ms: None }
+    Element { key, data, expiry: None }
 }
 
 fn self_key(ip: IpAddr) -> Vec<u8> {

@@ -104,7 +104,7 @@ fn push_delete(ops: &mut Vec<Op>, name: &'static str, key: Vec<u8>) {
 }
 
 fn element(key: Vec<u8>, data: Option<Data>) -> Element {
-    Element { key, data, timeout_ms: None }
+    Element { key, data, expiry: None }
 }
 
 fn target_element(frontend: Frontend, side: Side, target: Target) -> (&'static str, Option<Data>) {

@@ -1,5 +1,7 @@
 //! Service proxy on nftables, the equivalent of kube-proxy. Pure code renders Services into a rule set, diffs it into
 //! transactions and encodes those as nf_tables operations.
+//!
+//! Mirrors the behaviour of Kubernetes' `pkg/proxy/nftables/proxier.go`, with a different layout of the table.
 
 mod balance;
 mod diff;

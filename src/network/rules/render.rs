@@ -1,4 +1,6 @@
 //! Renders a Service into its part of the rule set.
+//!
+//! The choice of endpoints mirrors Kubernetes' `pkg/proxy/topology.go`.
 
 use crate::interface::{Affinity, Endpoint, IpFamily, ServiceEntry, ServicePort};
 use crate::rules::model::{AddressEntry, Balancer, Frontend, LOCAL_BASE, Ruleset, Side, Slot, Target};

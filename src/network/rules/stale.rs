@@ -1,6 +1,8 @@
 //! Finds conntrack entries that no longer match the rules. UDP flows never expire while the client keeps sending.
 //! Half-open connections to a removed endpoint would retry it until the client gives up; without the entry, the next
 //! SYN reaches a live one.
+//!
+//! For UDP, this mirrors Kubernetes' `pkg/proxy/conntrack/cleanup.go`.
 
 use crate::interface::Protocol;
 use crate::nft::{Destination, Flow};

@@ -4,8 +4,8 @@ use crate::interface::{
     HostPort, IpFamily, KernelError, MissingFeature, NetworkError, Protocol, ServiceEntry, ServiceKey, ServiceUpdate,
 };
 use crate::nft::{
-    Attrs, Data, Element, Expr, FlowSelection, NftError, NftSocket, Op, TABLE_COMMENT, Verdict, attribute, attributes,
-    delete_flows, parse_comment,
+    Attrs, Data, Element, Expiry, Expr, FlowSelection, NftError, NftSocket, Op, TABLE_COMMENT, Verdict, attribute,
+    attributes, delete_flows, parse_comment,
 };
 use crate::rules::balance::balancer_ops;
 use crate::rules::family_config::FamilyConfig;
@@ -425,9 +425,10 @@ impl ServiceTable {
 
 fn parse_affinity_entry(element: &[u8]) -> Option<Element> {
     let be64 = |kind| Some(u64::from_be_bytes(attribute(element, kind)?.try_into().ok()?));
-    let timeout = be64(4)?;
-    let remaining = be64(5)?;
+    let expiry = Expiry { timeout_ms: be64(4)?, remaining_ms: be64(5)? };
+
     let key = attribute(attribute(element, 1)?, 1)?.to_vec();
     let data = Some(Data::Value(attribute(attribute(element, 2)?, 1)?.to_vec()));
-    (remaining > 0).then_some(Element { key, data, timeout_ms: Some((timeout, remaining)) })
+
+    (expiry.remaining_ms > 0).then_some(Element { key, data, expiry: Some(expiry) })
 }

@@ -5,7 +5,7 @@ use crate::lab::{Lab, OUTSIDE6, endpoint, service};
 use crate::lifecycle::nft;
 use crate::traffic::{distinct, probe, probe_many, tcp_server, try_probe, udp_client, udp_probe, udp_server};
 use hickory_proto::rr::RecordType;
-use raftsman_network::interface::{Affinity, HostPort, Network, PodInterface, Protocol, ServiceEntry};
+use raftsman_network::interface::{Affinity, HostPort, Network, PodAddresses, PodInterface, Protocol, ServiceEntry};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 
 const VIP: &str = "fd00:96::1:1";
@@ -169,7 +169,7 @@ async fn dns_serves_aaaa_and_pods_keep_addresses_after_restart() {
 
     let network = &lab.hosts[0].network;
     let both = vec![IpAddr::from(a.ip), IpAddr::from(a.ip6.unwrap())];
-    assert_eq!(network.attached().await.unwrap(), [(a.uid.clone(), both.clone())]);
+    assert_eq!(network.attached().await.unwrap(), [PodAddresses { uid: a.uid.clone(), ips: both.clone() }]);
     let again = PodInterface { previous: both.clone(), ..a.interface() };
     assert_eq!(network.attach(&again).await.unwrap(), both);
     assert_eq!(lab.hosts[0].netns.inventory().await.len(), before.len());

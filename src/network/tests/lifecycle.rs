@@ -2,7 +2,7 @@
 
 use crate::lab::{Host, Lab, run_optional_tool, service};
 use crate::traffic::{connect, probe, read_greeting, tcp_server, try_probe};
-use raftsman_network::interface::{Network, NetworkError, PodInterface, ServiceUpdate};
+use raftsman_network::interface::{Network, NetworkError, PodAddresses, PodInterface, ServiceUpdate};
 use std::io::{Read, Write};
 use std::net::IpAddr;
 
@@ -28,7 +28,7 @@ async fn attach_is_idempotent_and_survives_restart() {
     let network = &lab.hosts[0].network;
     let mut attached = network.attached().await.unwrap();
     attached.sort();
-    assert_eq!(attached, [(a.uid.clone(), vec![IpAddr::V4(a.ip)]), (b.uid.clone(), vec![IpAddr::V4(b.ip)])]);
+    assert_eq!(attached, [&a, &b].map(|pod| PodAddresses { uid: pod.uid.clone(), ips: vec![IpAddr::V4(pod.ip)] }));
     tcp_server(&b.netns, "b", 8080);
     assert_eq!(probe(&a.netns, &format!("{}:8080", b.ip)).server, "b");
 
@@ -351,7 +351,7 @@ async fn a_process_inside_its_namespace_needs_no_path() {
         })
     });
 
-    assert_eq!(attached.1, [("u".to_owned(), attached.0)]);
+    assert_eq!(attached.1, [PodAddresses { uid: "u".to_owned(), ips: attached.0 }]);
     assert_eq!(lab.outside.inventory().await, before);
 }
 

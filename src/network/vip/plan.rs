@@ -123,6 +123,7 @@ impl Announcer {
 mod tests {
     use super::*;
     use VipAction::{Announce, Hold, Release};
+    use raftsman_util::splitmix::SplitMix64;
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -201,11 +202,8 @@ mod tests {
     /// with a quorum.
     #[test]
     fn never_renews_on_a_stale_confirmation() {
-        let mut seed = 7_u64;
-        let mut random = |bound: u64| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            (seed >> 33) % bound
-        };
+        let mut rng = SplitMix64::new(7);
+        let mut random = |bound| rng.below(bound);
 
         let mut announcer = Announcer::default();
         let mut now = 0;
