@@ -1,7 +1,9 @@
 //! Parses CRI log lines, `<RFC 3339 time> <stream> <F|P> <text>`.
+//!
+//! Mirrors the parser in Kubernetes' `staging/src/k8s.io/cri-client/pkg/logs/logs.go`.
 
 use crate::model::{Channel, UnixNanos};
-use crate::store::Batch;
+use crate::store::{Batch, LineHeader};
 
 /// `2026-01-01T00:00:00.000000000Z`: the supervisor always writes nine digits.
 pub(super) const TIME_BYTES: usize = 30;
@@ -28,7 +30,7 @@ fn time_in_same_second(prefix: &[u8], (earlier, time): (&[u8], UnixNanos)) -> Op
     time.checked_add(nanos(prefix)? - nanos(earlier)?)
 }
 
-fn parse_prefix(prefix: &[u8], earlier: Option<(&[u8], UnixNanos)>) -> Option<(UnixNanos, Channel, bool)> {
+fn parse_prefix(prefix: &[u8], earlier: Option<(&[u8], UnixNanos)>) -> Option<LineHeader> {
     let (time, rest) = prefix.split_at_checked(TIME_BYTES)?;
     let (channel, partial) = match rest {
         b" stdout F " => (Channel::Stdout, false),
@@ -37,8 +39,9 @@ fn parse_prefix(prefix: &[u8], earlier: Option<(&[u8], UnixNanos)>) -> Option<(U
         b" stderr P " => (Channel::Stderr, true),
         _ => return None,
     };
+
     let time = earlier.and_then(|earlier| time_in_same_second(prefix, earlier)).or_else(|| parse_time(time))?;
-    Some((time, channel, partial))
+    Some(LineHeader { time, channel, partial })
 }
 
 /// Adds complete lines from the start of `bytes` to `batch`, and returns their length. A line in another format is kept
@@ -46,7 +49,7 @@ fn parse_prefix(prefix: &[u8], earlier: Option<(&[u8], UnixNanos)>) -> Option<(U
 pub(super) fn parse(bytes: &[u8], batch: &mut Batch) -> usize {
     // The lines of one write share their prefix, so few timestamps are parsed.
     let mut known = None::<&[u8]>;
-    let mut fields = (super::now(), Channel::Stdout, false);
+    let mut header = LineHeader { time: super::now(), channel: Channel::Stdout, partial: false };
     let mut start = 0;
 
     for end in memchr::memchr_iter(b'\n', bytes).take(MAX_LINES) {
@@ -55,14 +58,14 @@ pub(super) fn parse(bytes: &[u8], batch: &mut Batch) -> usize {
 
         let prefix = line.get(..PREFIX_BYTES);
         if prefix != known {
-            let parsed = prefix.and_then(|prefix| parse_prefix(prefix, known.zip(Some(fields.0))));
+            let parsed = prefix.and_then(|prefix| parse_prefix(prefix, known.zip(Some(header.time))));
             known = parsed.and(prefix);
-            fields = parsed.unwrap_or(fields);
+            header = parsed.unwrap_or(header);
         }
 
         match known {
-            Some(_) => batch.push(fields.0, fields.1, fields.2, &line[PREFIX_BYTES..]),
-            None => batch.push(fields.0, Channel::Stdout, false, line),
+            Some(_) => batch.push(header, &line[PREFIX_BYTES..]),
+            None => batch.push(LineHeader { channel: Channel::Stdout, partial: false, ..header }, line),
         }
     }
 
@@ -81,7 +84,7 @@ mod tests {
         ) {
             let earlier = format!("2026-01-01T00:00:00.{first}Z stdout F ");
             let prefix = format!("2026-01-01T00:00:{second} stderr P ");
-            let earlier = (earlier.as_bytes(), parse_prefix(earlier.as_bytes(), None).unwrap().0);
+            let earlier = (earlier.as_bytes(), parse_prefix(earlier.as_bytes(), None).unwrap().time);
             proptest::prop_assert_eq!(parse_prefix(prefix.as_bytes(), Some(earlier)), parse_prefix(prefix.as_bytes(), None));
         }
     }

@@ -5,7 +5,7 @@
 
 use super::cri;
 use crate::model::Channel;
-use crate::store::{Batch, SourceCursor};
+use crate::store::{Batch, LineHeader, SourceCursor};
 use std::fs::File;
 use std::io;
 use std::os::unix::fs::FileExt;
@@ -15,8 +15,11 @@ use std::path::{Path, PathBuf};
 const MAX_FILES: usize = 5;
 
 pub(super) enum Progress {
-    /// Lines, and whether more may be waiting.
-    Read(Batch, bool),
+    Read {
+        batch: Batch,
+        /// More lines may be waiting.
+        has_more: bool,
+    },
     /// The log was rotated during the read.
     Again,
     UpToDate,
@@ -95,13 +98,14 @@ pub(super) fn read_next(path: &Path, cursor: Option<SourceCursor>, buffer: &mut 
         let mut consumed = cri::parse(&buffer[..length], &mut batch);
         if consumed == 0 && is_full {
             // No supervisor writes such a line, but a power loss can leave a run of zeros.
-            batch.push(super::now(), Channel::Stdout, true, buffer);
+            batch.push(LineHeader { time: super::now(), channel: Channel::Stdout, partial: true }, buffer);
             consumed = length;
         }
 
         if consumed > 0 {
             batch.cursor = SourceCursor { file: id, position: position + consumed as u64 };
-            return Ok(Progress::Read(batch, is_full || consumed < length || !files.is_empty()));
+            let has_more = is_full || consumed < length || !files.is_empty();
+            return Ok(Progress::Read { batch, has_more });
         }
         position = 0;
     }

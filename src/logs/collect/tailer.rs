@@ -259,7 +259,7 @@ impl Tailer {
         let store = &self.logs.store;
         let cursor = log.id.as_ref().and_then(|id| store.cursor(id));
         let (batch, has_more) = match files::read_next(path, cursor, &mut self.buffer)? {
-            Progress::Read(batch, has_more) => (batch, has_more),
+            Progress::Read { batch, has_more } => (batch, has_more),
             Progress::Again => return Ok(true),
             Progress::UpToDate => return Ok(false),
         };

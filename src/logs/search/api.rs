@@ -59,7 +59,6 @@ use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 
 pub const SEARCH_PATH: &str = "/raftsman/v1/logs";
-pub const HISTOGRAM_PATH: &str = "/raftsman/v1/logs/histogram";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "camelCase")]

@@ -8,6 +8,7 @@ use super::host::{Host, HostDirectory, Messages};
 use super::listing::{first_listing, listing_request};
 use super::merge::{Found, Merge, Responses};
 use super::older_hosts;
+use super::order::Order;
 use super::output::Output;
 use super::query::{Instance, Query, QueryError, StreamFilter};
 use super::scan::Quota;
@@ -325,7 +326,7 @@ impl Search {
     }
 
     fn read_existing(&mut self) -> Merge {
-        let mut merge = Merge::new(self.query.is_newest_first(), self.query.buckets.unwrap_or_default() as usize);
+        let mut merge = Merge::new(self.query.order(), self.query.buckets.unwrap_or_default() as usize);
         let selected = self.catalog.select(self.query.instance, |info| self.access.may_read(info));
         self.request(&mut merge, &selected, &self.query.encode());
         self.selected = selected;
@@ -497,7 +498,7 @@ impl Search {
                 }
             }
 
-            let mut merge = Merge::new(false, 0);
+            let mut merge = Merge::new(Order::OldestFirst, 0);
             self.request(&mut merge, &late, &late_query);
             self.request(&mut merge, &changed, &query);
             self.send_all(output, merge).await;

@@ -30,9 +30,14 @@ pub(super) struct LineRef<'a> {
 }
 
 impl LineRef<'_> {
-    pub(super) fn to_found(&self, context: bool) -> FoundLogLine {
+    pub(super) fn to_match(&self) -> FoundLogLine {
         let Self { offset, position, time, stderr, partial, text } = *self;
-        FoundLogLine { range: 0, offset, position, time, stderr, partial, context, text: text.to_vec().into() }
+        FoundLogLine { range: 0, offset, position, time, stderr, partial, context: false, text: text.to_vec().into() }
+    }
+
+    /// A line that is shown only because it is near a match.
+    pub(super) fn to_context(&self) -> FoundLogLine {
+        FoundLogLine { context: true, ..self.to_match() }
     }
 }
 
@@ -60,6 +65,12 @@ impl OpenLine {
             self.text.clear();
         }
     }
+
+    /// Emits the text so far as a partial line.
+    fn cut(&mut self, position: u64, stderr: bool, emit: &mut impl FnMut(LineRef<'_>)) {
+        let partial = true;
+        self.flush(position, stderr, partial, emit);
+    }
 }
 
 impl Joiner {
@@ -84,7 +95,7 @@ impl Joiner {
         if offset % CUT_INTERVAL == CUT_INTERVAL - 1 {
             for (line, stderr) in self.channels.iter_mut().zip([false, true]) {
                 if line.was_open {
-                    line.flush(offset, stderr, true, emit);
+                    line.cut(offset, stderr, emit);
                 }
                 line.was_open = std::mem::take(&mut line.is_open);
             }
@@ -94,7 +105,7 @@ impl Joiner {
     /// Emits the unterminated lines of a closed stream, whose last record is at `position`.
     pub(super) fn finish(&mut self, position: u64, emit: &mut impl FnMut(LineRef<'_>)) {
         for (line, stderr) in self.channels.iter_mut().zip([false, true]) {
-            line.flush(position, stderr, true, emit);
+            line.cut(position, stderr, emit);
         }
     }
 }

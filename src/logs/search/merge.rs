@@ -3,7 +3,7 @@
 use super::api::Warning;
 use super::catalog::Assignment;
 use super::host::Messages;
-use super::scan::{SortKey, sort_key};
+use super::order::{Order, SortKey};
 use crate::model::StreamInfo;
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -52,14 +52,14 @@ pub(super) struct Failure {
 
 pub(super) struct Merge {
     inputs: Vec<Input>,
-    newest_first: bool,
+    order: Order,
     pub(super) counts: Vec<u64>,
     pub(super) warnings: Vec<Warning>,
 }
 
 impl Merge {
-    pub(super) fn new(newest_first: bool, buckets: usize) -> Self {
-        Self { inputs: Vec::new(), newest_first, counts: vec![0; buckets], warnings: Vec::new() }
+    pub(super) fn new(order: Order, buckets: usize) -> Self {
+        Self { inputs: Vec::new(), order, counts: vec![0; buckets], warnings: Vec::new() }
     }
 
     pub(super) fn add(&mut self, name: Arc<str>, responses: Responses, unread: Vec<Assignment>) {
@@ -75,7 +75,7 @@ impl Merge {
         let mut receiving = Vec::new();
         for input in &mut self.inputs {
             if input.lines.is_empty() {
-                receiving.push(input.fill(self.newest_first));
+                receiving.push(input.fill(self.order));
             }
         }
         join_all(receiving).await;
@@ -97,16 +97,16 @@ impl Merge {
 
     /// After a `fill` without failures, takes lines in order until an input runs out. Empty at the end.
     pub(super) fn take(&mut self) -> Vec<Found> {
-        let newest_first = self.newest_first;
+        let order = self.order;
         let heads = self.inputs.iter().enumerate();
         let mut queue: BinaryHeap<Reverse<(SortKey, usize)>> =
-            heads.filter_map(|(index, input)| Some(Reverse((input.key(newest_first)?, index)))).collect();
+            heads.filter_map(|(index, input)| Some(Reverse((input.key(order)?, index)))).collect();
 
         let mut lines = Vec::new();
         while let Some(Reverse((_, index))) = queue.pop() {
             let input = &mut self.inputs[index];
             lines.extend(input.lines.pop_front());
-            let Some(key) = input.key(newest_first) else { break };
+            let Some(key) = input.key(order) else { break };
             queue.push(Reverse((key, index)));
         }
 
@@ -121,13 +121,13 @@ fn add_counts(total: &mut [u64], counts: &[u64]) {
 }
 
 impl Input {
-    fn key(&self, newest_first: bool) -> Option<SortKey> {
-        self.lines.front().map(|hit| sort_key(hit.line.time, hit.line.position, newest_first))
+    fn key(&self, order: Order) -> Option<SortKey> {
+        self.lines.front().map(|hit| order.sort_key(hit.line.time, hit.line.position))
     }
 
-    async fn fill(&mut self, newest_first: bool) {
+    async fn fill(&mut self, order: Order) {
         while self.lines.is_empty() && self.outcome.is_none() {
-            self.outcome = match tokio::time::timeout(STALL_TIMEOUT, self.receive(newest_first)).await {
+            self.outcome = match tokio::time::timeout(STALL_TIMEOUT, self.receive(order)).await {
                 Ok(Some(Ok(()))) => None,
                 Ok(Some(Err(status))) => Some(Err(status)),
                 Ok(None) => Some(Ok(())),
@@ -136,11 +136,11 @@ impl Input {
         }
     }
 
-    async fn receive(&mut self, newest_first: bool) -> Option<Result<(), Status>> {
+    async fn receive(&mut self, order: Order) -> Option<Result<(), Status>> {
         match &mut self.responses {
             Responses::Host(batches) => {
                 let batch = batches.next().await?;
-                Some(batch.map(|batch| self.accept(batch, newest_first)))
+                Some(batch.map(|batch| self.accept(batch, order)))
             }
             Responses::Archive(pages) => {
                 let page = pages.next().await?;
@@ -149,7 +149,7 @@ impl Input {
         }
     }
 
-    fn accept(&mut self, batch: LogLineBatch, newest_first: bool) {
+    fn accept(&mut self, batch: LogLineBatch, order: Order) {
         add_counts(&mut self.counts, &batch.counts);
 
         let count = batch.warnings.len();
@@ -158,7 +158,7 @@ impl Input {
 
         for line in batch.lines {
             let Some(Assignment { info, range, .. }) = self.unread.get_mut(line.range as usize) else { continue };
-            if newest_first {
+            if order == Order::NewestFirst {
                 range.end = range.end.min(line.position);
             } else {
                 range.start = range.start.max(line.position.saturating_add(1));

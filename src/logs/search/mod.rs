@@ -24,6 +24,7 @@ mod matcher;
 mod merge;
 mod names;
 mod older_hosts;
+mod order;
 mod output;
 mod prefilter;
 mod query;

@@ -1,5 +1,6 @@
 //! Finds the blocks of a stream that lack a query's literal text, so that their lines need not be assembled. Blocking.
 
+use super::order::Order;
 use super::window::blocks_in;
 use crate::model::{BlockInfo, LogReader, StreamId};
 use memchr::memmem::Finder;
@@ -20,7 +21,7 @@ pub(super) struct Search<'a> {
     pub stream: &'a StreamId,
     pub blocks: &'a [BlockInfo],
     pub needle: &'a Finder<'a>,
-    pub newest_first: bool,
+    pub order: Order,
 }
 
 #[derive(Default)]
@@ -34,7 +35,7 @@ impl Prefilter {
     /// Whether a line in `range` may contain the needle.
     pub(super) fn may_contain(&mut self, search: &Search<'_>, range: &Range<u64>) -> bool {
         let mut blocks: Vec<u64> = blocks_in(search.blocks, range).iter().map(|block| block.first_offset).collect();
-        if search.newest_first {
+        if search.order == Order::NewestFirst {
             blocks.reverse();
         }
         blocks.into_iter().any(|block| {
@@ -48,9 +49,9 @@ impl Prefilter {
     fn test_from(&mut self, search: &Search<'_>, first_offset: u64) {
         let index = search.blocks.partition_point(|block| block.first_offset < first_offset);
         let count = self.lookahead.max(1);
-        let blocks = match search.newest_first {
-            true => &search.blocks[(index + 1).saturating_sub(count)..=index],
-            false => &search.blocks[index..(index + count).min(search.blocks.len())],
+        let blocks = match search.order {
+            Order::NewestFirst => &search.blocks[(index + 1).saturating_sub(count)..=index],
+            Order::OldestFirst => &search.blocks[index..(index + count).min(search.blocks.len())],
         };
         let misses = search.misses_in_parallel(blocks);
         self.lookahead = if misses.len() == blocks.len() { (2 * count).min(MAX_LOOKAHEAD) } else { 1 };

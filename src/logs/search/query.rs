@@ -4,6 +4,7 @@ use super::api::{SourceKind, format_time, parse_time};
 use super::field_filter::FieldFilter;
 use super::matcher::Matcher;
 use super::names::{WorkloadName, check_name, is_pod_pattern, matches_pattern};
+use super::order::Order;
 use crate::line::{Level, UnknownLevel};
 use crate::model::{BlockInfo, ContainerSource, Source, StreamId, StreamInfo, UnixNanos};
 use raftsman_apimachinery::selector::Selector;
@@ -273,6 +274,10 @@ impl Query {
     /// Whether lines are read backwards, because only the newest are wanted.
     pub(super) fn is_newest_first(&self) -> bool {
         self.tail.is_some() || self.limit.is_some()
+    }
+
+    pub(super) fn order(&self) -> Order {
+        if self.is_newest_first() { Order::NewestFirst } else { Order::OldestFirst }
     }
 
     pub(super) fn overlaps(&self, block: &BlockInfo) -> bool {

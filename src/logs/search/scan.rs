@@ -1,10 +1,11 @@
 //! Reads ranges of several streams on one host, merged by time, in bounded memory. Blocking.
 
 use super::matcher::Matcher;
+use super::order::{Order, SortKey};
 use super::prefilter::{Prefilter, Search};
 use super::query::{Query, QueryError};
 use super::window::{Criteria, blocks_in, footprint};
-use crate::model::{BlockInfo, LogReader, StoredStream, StreamId, UnixNanos};
+use crate::model::{BlockInfo, LogReader, StoredStream, StreamId};
 use raftsman_proto::v1::{FoundLogLine, LogLineBatch, ReadLogLinesRequest};
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -21,13 +22,6 @@ const WINDOW_RECORDS: u64 = 2048;
 const BATCH_BYTES: usize = 64 << 10;
 /// A batch ends after this long even if it is empty, which shows progress and lets other searches run.
 const BATCH_DURATION: Duration = Duration::from_millis(100);
-
-/// Ascends in the order in which lines are returned.
-pub(super) type SortKey = (UnixNanos, u64);
-
-pub(super) fn sort_key(time: UnixNanos, position: u64, newest_first: bool) -> SortKey {
-    if newest_first { (!time, !position) } else { (time, position) }
-}
 
 /// Admits the newest matches, and then the context of the oldest of them.
 #[derive(Debug, Clone, Copy)]
@@ -85,7 +79,7 @@ impl Scan {
         let criteria = Criteria {
             matcher: Matcher::new(&query)?,
             context: query.context,
-            newest_first: query.is_newest_first(),
+            order: query.order(),
             max_bytes: (BUFFER_BYTES / request.ranges.len().max(1)).max(MIN_WINDOW_BYTES),
         };
 
@@ -99,11 +93,12 @@ impl Scan {
             let surroundings = criteria.surroundings(&unread);
             let blocks = blocks_in(&reader.blocks(&id, surroundings.start), &surroundings).to_vec();
             let tail = Quota::new(query.tail, query.context);
-            let (lines, prefilter) = Default::default();
+            let lines = VecDeque::new();
+            let prefilter = Prefilter::default();
             cursors.push(Cursor { range, stream, blocks, unread, lines, tail, prefilter });
         }
 
-        let keys = cursors.iter().map(|cursor| cursor.key(criteria.newest_first));
+        let keys = cursors.iter().map(|cursor| cursor.key(criteria.order));
         let queue = keys.enumerate().filter_map(|(index, key)| Some(Reverse((key?, index)))).collect();
         let limit = Quota::new(query.limit.map(|limit| limit.saturating_add(1)), 0);
         Ok(Self { reader, query, criteria, buckets: request.buckets as usize, cursors, queue, limit })
@@ -137,7 +132,7 @@ impl Scan {
                 batch.warnings.push(warning);
             }
 
-            match cursor.key(self.criteria.newest_first) {
+            match cursor.key(self.criteria.order) {
                 Some(key) => self.queue.push(Reverse((key, index))),
                 None => cursor.lines = VecDeque::new(),
             }
@@ -152,29 +147,28 @@ impl Scan {
 
 impl Cursor {
     /// The key of the next line or, before it is read, the bound that its block gives. `None` at the end.
-    fn key(&self, newest_first: bool) -> Option<SortKey> {
+    fn key(&self, order: Order) -> Option<SortKey> {
         if self.tail.is_exhausted() {
             return None;
         }
         if let Some(line) = self.lines.front() {
-            return Some(sort_key(line.time, line.position, newest_first));
+            return Some(order.sort_key(line.time, line.position));
         }
         if self.unread.is_empty() {
             return None;
         }
 
         let blocks = blocks_in(&self.blocks, &self.unread);
-        if newest_first {
-            blocks.last().map(|block| sort_key(block.max_time, self.unread.end - 1, true))
-        } else {
-            blocks.first().map(|block| sort_key(block.min_time, self.unread.start, false))
+        match order {
+            Order::OldestFirst => blocks.first().map(|block| order.sort_key(block.min_time, self.unread.start)),
+            Order::NewestFirst => blocks.last().map(|block| order.sort_key(block.max_time, self.unread.end - 1)),
         }
     }
 
-    fn next_window(&self, newest_first: bool) -> Range<u64> {
+    fn next_window(&self, order: Order) -> Range<u64> {
         let Range { start, end } = self.unread;
         let blocks = blocks_in(&self.blocks, &self.unread);
-        if newest_first {
+        if order == Order::NewestFirst {
             let mut starts = blocks.iter().rev().map(|block| block.first_offset);
             starts.find(|first| end - first >= WINDOW_RECORDS).map_or(start, |first| first.max(start))..end
         } else {
@@ -185,20 +179,15 @@ impl Cursor {
 
     /// Advances past one window, also if it cannot be read.
     fn read_window(&mut self, reader: &dyn LogReader, criteria: &Criteria) -> io::Result<()> {
-        let mut range = self.next_window(criteria.newest_first);
+        let mut range = self.next_window(criteria.order);
         // The window may hold the context of a match beside it.
         let surroundings = criteria.surroundings(&range);
         let mut result = Ok(());
 
         let stream = &self.stream.info.id;
-        let newest_first = criteria.newest_first;
-        let search = criteria.matcher.needle().map(|needle| Search {
-            reader,
-            stream,
-            blocks: &self.blocks,
-            needle,
-            newest_first,
-        });
+        let order = criteria.order;
+        let search =
+            criteria.matcher.needle().map(|needle| Search { reader, stream, blocks: &self.blocks, needle, order });
 
         if search.is_none_or(|search| self.prefilter.may_contain(&search, &surroundings)) {
             result = criteria.read(reader, &self.stream, &self.blocks, range.clone()).map(|window| {
@@ -207,7 +196,7 @@ impl Cursor {
             });
         }
 
-        if criteria.newest_first {
+        if criteria.order == Order::NewestFirst {
             self.lines.make_contiguous().reverse();
             self.unread.end = range.start;
         } else {

@@ -2,6 +2,7 @@
 
 use super::lines::{Joiner, LOOKBEHIND, LineRef, MAX_SPAN, channel};
 use super::matcher::Matcher;
+use super::order::Order;
 use crate::model::{BlockInfo, LogReader, StoredStream};
 use raftsman_proto::v1::FoundLogLine;
 use std::collections::VecDeque;
@@ -12,7 +13,7 @@ use std::ops::{ControlFlow, Range};
 pub(super) struct Criteria {
     pub(super) matcher: Matcher,
     pub(super) context: usize,
-    pub(super) newest_first: bool,
+    pub(super) order: Order,
     /// A window shrinks once its lines take this much memory.
     pub(super) max_bytes: usize,
 }
@@ -102,15 +103,15 @@ impl Collector<'_> {
                 self.keep(earlier);
             }
             self.after = context;
-            self.keep(line.to_found(false));
+            self.keep(line.to_match());
         } else if self.after > 0 {
             self.after -= 1;
-            self.keep(line.to_found(true));
+            self.keep(line.to_context());
         } else if context > 0 {
             if self.before.len() == context {
                 self.before.pop_front();
             }
-            self.before.push_back(line.to_found(true));
+            self.before.push_back(line.to_context());
         }
     }
 
@@ -125,7 +126,7 @@ impl Collector<'_> {
         self.bytes += footprint(&line);
         lines.push_back(line);
 
-        if !self.criteria.newest_first {
+        if self.criteria.order == Order::OldestFirst {
             if self.bytes > self.criteria.max_bytes {
                 covered.end = position + 1;
             }

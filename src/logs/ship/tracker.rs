@@ -68,7 +68,9 @@ impl Tracker {
         // What retention removed before the sink was configured does not count as dropped.
         for stream in reader.streams() {
             if stream.is_origin && accepts(&config, &stream) {
-                cursors.entry(stream.info.id.clone()).or_insert_with(|| cursor_at(stream.extent.first_offset, true));
+                cursors
+                    .entry(stream.info.id.clone())
+                    .or_insert_with(|| cursor_at(stream.extent.first_offset, stream.is_origin));
             }
         }
 

@@ -27,12 +27,38 @@ pub struct SourceCursor {
     pub position: u64,
 }
 
+/// What a record says about its text.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct LineHeader {
+    pub time: UnixNanos,
+    pub channel: Channel,
+    /// The text does not end its line.
+    pub partial: bool,
+}
+
+/// The earliest and the latest time of some records.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct TimeBounds {
+    pub min: UnixNanos,
+    pub max: UnixNanos,
+}
+
+impl TimeBounds {
+    pub fn of(extent: BlockInfo) -> Self {
+        Self { min: extent.min_time, max: extent.max_time }
+    }
+
+    pub fn union(self, other: Self) -> Self {
+        Self { min: self.min.min(other.min), max: self.max.max(other.max) }
+    }
+}
+
 /// Records that are appended together.
 #[derive(Debug, Default)]
 pub struct Batch {
     raw: Vec<u8>,
     count: u64,
-    times: Option<(UnixNanos, UnixNanos)>,
+    times: Option<TimeBounds>,
     pub cursor: SourceCursor,
     /// Records before these were lost. The store skips one offset to show that.
     pub follows_gap: bool,
@@ -40,8 +66,11 @@ pub struct Batch {
 
 impl Batch {
     /// Adds a line, as several records if it is longer than [`MAX_TEXT_BYTES`].
-    pub fn push(&mut self, time: UnixNanos, channel: Channel, partial: bool, mut text: &[u8]) {
-        self.times = Some(self.times.map_or((time, time), |(min, max)| (min.min(time), max.max(time))));
+    pub fn push(&mut self, header: LineHeader, mut text: &[u8]) {
+        let LineHeader { time, channel, partial } = header;
+
+        let added = TimeBounds { min: time, max: time };
+        self.times = Some(self.times.map_or(added, |times| times.union(added)));
 
         loop {
             let (part, rest) = text.split_at(text.len().min(MAX_TEXT_BYTES));
@@ -74,7 +103,7 @@ impl Batch {
         }
 
         let payload = lz4_flex::block::compress(&self.raw);
-        let (min_time, max_time) = self.times.unwrap_or_default();
+        let times = self.times.unwrap_or_default();
 
         let mut frame = Vec::with_capacity(HEADER_BYTES + payload.len());
         frame.extend_from_slice(&MAGIC);
@@ -82,8 +111,8 @@ impl Batch {
             frame.extend_from_slice(&field.to_le_bytes());
         }
 
-        let min_time = min_time.cast_unsigned();
-        let max_time = max_time.cast_unsigned();
+        let min_time = times.min.cast_unsigned();
+        let max_time = times.max.cast_unsigned();
         let SourceCursor { file, position } = self.cursor;
         for field in [first_offset, first_offset + self.count, min_time, max_time, file, position] {
             frame.extend_from_slice(&field.to_le_bytes());

@@ -13,7 +13,7 @@ mod segment;
 mod sharing;
 mod stream;
 
-pub use frame::{Batch, MAX_TEXT_BYTES, SourceCursor};
+pub use frame::{Batch, LineHeader, MAX_TEXT_BYTES, SourceCursor};
 pub use retention::Limits;
 pub(crate) use stream::STREAM_OVERHEAD;
 
@@ -41,6 +41,15 @@ const CHANGE_QUEUE_LENGTH: usize = 1024;
 const DISK_CHECK_BYTES: u64 = 4 << 20;
 /// Reading this much of a segment at the next start is cheaper than saving its index.
 const UNINDEXED_BYTES: u64 = 32 << 10;
+
+/// Who appends to a stream. A stream has only one kind of writer.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Writer {
+    /// This host's collector.
+    Origin,
+    /// Another host, which sends copies.
+    Copy,
+}
 
 /// The logs that one host holds: its own, and on a master copies from other hosts.
 pub struct Store {
@@ -140,7 +149,8 @@ impl Store {
                     self.append_batch(info, &std::mem::take(&mut batch))?;
                 }
                 let continues = (index + 1) * MAX_TEXT_BYTES < record.text.len();
-                batch.push(record.time, record.channel, record.partial || continues, part);
+                let partial = record.partial || continues;
+                batch.push(LineHeader { time: record.time, channel: record.channel, partial }, part);
             }
         }
         self.append_batch(info, &batch)
@@ -155,7 +165,7 @@ impl Store {
             return Ok(());
         }
 
-        self.write(info, true, &mut |stream| {
+        self.write(info, Writer::Origin, &mut |stream| {
             let manifest = stream.manifest();
             if manifest.is_closed {
                 stream.update(|manifest| manifest.is_closed = false)?;
@@ -181,7 +191,7 @@ impl Store {
             return Ok(());
         }
 
-        self.write(info, false, &mut |stream| {
+        self.write(info, Writer::Copy, &mut |stream| {
             for frame in &frames {
                 if stream.lacks(&frame.extent) {
                     stream.append(frame, self.limits, SystemTime::now())?;
@@ -196,9 +206,11 @@ impl Store {
     fn write(
         &self,
         info: &StreamInfo,
-        is_origin: bool,
+        writer: Writer,
         work: &mut dyn FnMut(&Stream) -> io::Result<()>,
     ) -> io::Result<()> {
+        let is_origin = writer == Writer::Origin;
+
         let result = loop {
             let stream = self.get(&info.id).unwrap_or_else(|| self.insert(info, is_origin));
             if stream.manifest().is_origin != is_origin {

@@ -1,6 +1,6 @@
 //! One stream's directory: `stream.json` and its segments.
 
-use super::frame::{Frame, SourceCursor};
+use super::frame::{Frame, SourceCursor, TimeBounds};
 use super::retention::{Limits, SegmentUsage, StreamUsage};
 use super::segment::{self, Block, Index, Segment};
 use crate::model::{BlockInfo, Source, StoredStream, StreamInfo};
@@ -40,7 +40,7 @@ struct State {
     /// Oldest first. Each has at least one block.
     segments: VecDeque<Segment>,
     /// The bounds of the records' times, kept so that listing streams does not walk their blocks.
-    times: Option<(i64, i64)>,
+    times: Option<TimeBounds>,
     cost: u64,
 }
 
@@ -56,8 +56,8 @@ impl State {
     }
 
     fn recompute(&mut self) {
-        let times = self.blocks().map(Block::extent).map(|extent| (extent.min_time, extent.max_time));
-        self.times = times.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1)));
+        self.times = self.blocks().map(Block::extent).map(TimeBounds::of).reduce(TimeBounds::union);
+
         let overhead = if self.segments.is_empty() { 0 } else { STREAM_OVERHEAD };
         self.cost = overhead + self.segments.iter().map(Segment::cost).sum::<u64>();
     }
@@ -120,7 +120,7 @@ impl Stream {
         let state = self.state.lock();
         let Manifest { info, is_origin, is_closed, end_offset, .. } = state.manifest.clone();
         let first_offset = state.blocks().next().map_or(end_offset, |block| block.extent().first_offset);
-        let (min_time, max_time) = state.times.unwrap_or_default();
+        let TimeBounds { min: min_time, max: max_time } = state.times.unwrap_or_default();
         StoredStream { info, is_origin, is_closed, extent: BlockInfo { first_offset, end_offset, min_time, max_time } }
     }
 
@@ -243,9 +243,11 @@ impl Stream {
             segment.modified = now;
             state.cost += segment.cost() - before;
         }
-        let BlockInfo { end_offset, min_time, max_time, .. } = frame.extent;
-        state.times =
-            Some(state.times.map_or((min_time, max_time), |(min, max)| (min.min(min_time), max.max(max_time))));
+
+        let added = TimeBounds::of(frame.extent);
+        state.times = Some(state.times.map_or(added, |times| times.union(added)));
+
+        let end_offset = frame.extent.end_offset;
         if end_offset >= state.manifest.end_offset {
             state.manifest.end_offset = end_offset;
             state.manifest.cursor = frame.cursor;
