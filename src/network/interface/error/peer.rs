@@ -13,7 +13,12 @@ pub struct UnreachableNode {
 
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum PathError {
-    #[error("it accepts {}{}, and this node sends with {}", names(.accepts), in_parentheses(.problem.as_deref()), names(.sends))]
+    #[error(
+        "it accepts {}{}, and this node sends with {}",
+        names(.accepts),
+        in_parentheses(.problem.as_deref()),
+        names(.sends)
+    )]
     NoCommonBackend {
         accepts: BTreeSet<BackendName>,
         /// The peer's own report of why it lacks the configured backend.
