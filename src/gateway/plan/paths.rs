@@ -47,11 +47,19 @@ pub struct PathIndex {
     max_depth: usize,
     patterns: Vec<(String, Rule)>,
     compiled: Option<RegexSet>,
-    /// [`PathMatch::StartsWith`] rules, each with the number of patterns that take precedence over it.
-    starts: Vec<(String, usize, Rule)>,
+    starts: Vec<StartsWithRule>,
     /// Gateways with a listener for exactly this host pattern. Rules of their less specific listeners do not apply to
     /// these hosts.
     pub isolated_gateways: Vec<usize>,
+}
+
+/// A rule with [`PathMatch::StartsWith`].
+#[derive(Debug)]
+struct StartsWithRule {
+    text: String,
+    /// The number of patterns that take precedence over it.
+    preceding: usize,
+    rule: Rule,
 }
 
 impl PathIndex {
@@ -67,7 +75,9 @@ impl PathIndex {
                 self.prefixes.entry(prefix.to_owned()).or_default().push(rule);
             }
             PathMatch::Pattern(pattern) => self.patterns.push((format!("^(?:{pattern})$"), rule)),
-            PathMatch::StartsWith(text) => self.starts.push((text.clone(), self.patterns.len(), rule)),
+            PathMatch::StartsWith(text) => {
+                self.starts.push(StartsWithRule { text: text.clone(), preceding: self.patterns.len(), rule })
+            }
         }
     }
 
@@ -105,7 +115,7 @@ impl PathIndex {
             first = rules.find(|(_, rule)| applies(rule));
         }
 
-        for (text, preceding, rule) in &self.starts {
+        for StartsWithRule { text, preceding, rule } in &self.starts {
             if first.is_some_and(|(index, _)| index < *preceding) {
                 break;
             }

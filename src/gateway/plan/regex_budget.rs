@@ -29,7 +29,10 @@ pub enum RegexError {
     TooLong,
     #[error("this tenant's expressions take too long to compile; use fewer, or ASCII classes such as [a-z]")]
     WorkLimit,
-    #[error("the compiled expressions of this namespace exceed {} MiB; use fewer or simpler ones", mebibytes(*.limit_bytes))]
+    #[error(
+        "the compiled expressions of this namespace exceed {} MiB; use fewer or simpler ones",
+        mebibytes(*.limit_bytes)
+    )]
     MemoryLimit { limit_bytes: usize },
 }
 

@@ -215,7 +215,15 @@ pub struct Rank {
     /// Then by name.
     pub name: NamespacedName,
     /// Then in declaration order.
-    pub index: (usize, usize),
+    pub index: RuleIndex,
+}
+
+/// Where an object declares a match.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct RuleIndex {
+    pub rule: usize,
+    /// Among the rule's paths or matches.
+    pub item: usize,
 }
 
 /// A rule and its position in the table.

@@ -17,13 +17,19 @@ pub struct TlsSession {
     pub server_name: String,
     /// The client's certificates, which may be unverified. `None` if the handshake did not ask for any.
     pub chain: Option<Vec<CertificateDer<'static>>>,
-    /// The last verification: its CAs, its time in seconds, and its result.
-    verified: Mutex<Option<(ClientCa, u64, bool)>>,
+    last_verification: Mutex<Option<Verification>>,
+}
+
+#[derive(Debug)]
+struct Verification {
+    ca: ClientCa,
+    unix_seconds: u64,
+    is_valid: bool,
 }
 
 impl TlsSession {
     pub fn new(server_name: String, chain: Option<Vec<CertificateDer<'static>>>) -> Self {
-        Self { server_name, chain, verified: Mutex::default() }
+        Self { server_name, chain, last_verification: Mutex::default() }
     }
 
     /// Returns the client's certificate, and whether it is valid now. A result is reused within its second, because
@@ -31,20 +37,21 @@ impl TlsSession {
     pub fn verify(&self, ca: &ClientCa) -> Option<(&[u8], bool)> {
         let (leaf, intermediates) = self.chain.as_deref()?.split_first()?;
         let now = UnixTime::now();
-        let mut verified = self.verified.lock();
+        let mut last_verification = self.last_verification.lock();
 
-        if let Some((last, second, valid)) = &*verified
-            && *second == now.as_secs()
-            && Arc::ptr_eq(&last.verifier, &ca.verifier)
-            && last.max_intermediates == ca.max_intermediates
+        if let Some(last) = &*last_verification
+            && last.unix_seconds == now.as_secs()
+            && Arc::ptr_eq(&last.ca.verifier, &ca.verifier)
+            && last.ca.max_intermediates == ca.max_intermediates
         {
-            return Some((leaf, *valid));
+            return Some((leaf, last.is_valid));
         }
 
         let intermediates = intermediates.get(..ca.max_intermediates).unwrap_or(intermediates);
-        let valid = ca.verifier.verify_client_cert(leaf, intermediates, now).is_ok();
-        *verified = Some((ca.clone(), now.as_secs(), valid));
-        Some((leaf, valid))
+        let is_valid = ca.verifier.verify_client_cert(leaf, intermediates, now).is_ok();
+        *last_verification = Some(Verification { ca: ca.clone(), unix_seconds: now.as_secs(), is_valid });
+
+        Some((leaf, is_valid))
     }
 }
 

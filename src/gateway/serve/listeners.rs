@@ -91,6 +91,7 @@ impl Listeners {
     }
 
     /// The local address of an open listener of the table.
+    #[cfg(test)]
     pub fn address(&self, id: ListenerId) -> Option<SocketAddr> {
         self.open.get(&id).map(|open| open.address)
     }

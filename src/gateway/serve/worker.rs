@@ -12,7 +12,6 @@ use crate::serve::upstream::{Clock, Pool};
 use parking_lot::{Mutex, RwLock};
 use rustls::server::ProducesTickets;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio_util::sync::CancellationToken;
@@ -101,7 +100,8 @@ impl SharedState {
     }
 
     /// The local address of one of the table's listeners, or `None` if it could not be opened.
-    pub fn listener_address(&self, listener: ListenerId) -> Option<SocketAddr> {
+    #[cfg(test)]
+    pub(super) fn listener_address(&self, listener: ListenerId) -> Option<std::net::SocketAddr> {
         self.listeners.lock().address(listener)
     }
 

@@ -1,4 +1,6 @@
 //! Leader election with a Lease. Only the leader writes statuses; every proxy serves traffic.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/leaderelection/leaderelection.go`.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::coordination::v1::{Lease, LeaseSpec};

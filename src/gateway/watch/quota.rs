@@ -15,18 +15,22 @@ const VALUE_BYTES: usize = 32;
 /// Planning indexes each host several times before the limits of the table apply.
 const HOST_BYTES: usize = 1024;
 
-/// The path and field selector of a watch.
-pub type Source = (&'static str, &'static str);
+/// Identifies a watch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WatchId {
+    pub path: &'static str,
+    pub field_selector: &'static str,
+}
 
 #[derive(Debug, Default)]
 struct Usage {
     /// By object name. Includes dropped objects.
-    sizes: BTreeMap<Source, BTreeMap<String, usize>>,
+    sizes: BTreeMap<WatchId, BTreeMap<String, usize>>,
     bytes: usize,
     /// The watches that have dropped an object since their last list began.
-    dropped: BTreeSet<Source>,
+    dropped: BTreeSet<WatchId>,
     /// The watches of which the cache lacks an object.
-    incomplete: BTreeSet<Source>,
+    incomplete: BTreeSet<WatchId>,
 }
 
 #[derive(Debug)]
@@ -55,48 +59,48 @@ impl ObjectQuota {
     }
 
     /// Counts a new or changed object, and returns whether it may be cached.
-    pub fn admit(&self, source: Source, object: &Value) -> bool {
+    pub fn admit(&self, watch: WatchId, object: &Value) -> bool {
         let mut tenants = self.tenants.lock();
         let share = self.share(tenants.len());
         let Some(usage) = tenants.get_mut(metadata(object, "namespace")) else { return true };
 
         let size = estimated_bytes(object);
-        let previous = usage.sizes.entry(source).or_default().insert(metadata(object, "name").to_owned(), size);
+        let previous = usage.sizes.entry(watch).or_default().insert(metadata(object, "name").to_owned(), size);
         usage.bytes = usage.bytes + size - previous.unwrap_or(0);
 
         if usage.bytes > share {
-            usage.dropped.insert(source);
-            usage.incomplete.insert(source);
+            usage.dropped.insert(watch);
+            usage.incomplete.insert(watch);
         }
         usage.bytes <= share
     }
 
-    pub fn release(&self, source: Source, object: &Value) {
+    pub fn release(&self, watch: WatchId, object: &Value) {
         if let Some(usage) = self.tenants.lock().get_mut(metadata(object, "namespace")) {
-            usage.bytes -= usage.sizes.entry(source).or_default().remove(metadata(object, "name")).unwrap_or(0);
+            usage.bytes -= usage.sizes.entry(watch).or_default().remove(metadata(object, "name")).unwrap_or(0);
         }
     }
 
-    pub fn begin_list(&self, source: Source) {
+    pub fn begin_list(&self, watch: WatchId) {
         for usage in self.tenants.lock().values_mut() {
-            usage.bytes -= usage.sizes.remove(&source).unwrap_or_default().values().sum::<usize>();
-            usage.dropped.remove(&source);
+            usage.bytes -= usage.sizes.remove(&watch).unwrap_or_default().values().sum::<usize>();
+            usage.dropped.remove(&watch);
         }
     }
 
     /// Call this when the list's objects are in the cache.
-    pub fn finish_list(&self, source: Source) {
-        for usage in self.tenants.lock().values_mut().filter(|usage| !usage.dropped.contains(&source)) {
-            usage.incomplete.remove(&source);
+    pub fn finish_list(&self, watch: WatchId) {
+        for usage in self.tenants.lock().values_mut().filter(|usage| !usage.dropped.contains(&watch)) {
+            usage.incomplete.remove(&watch);
         }
     }
 
     /// Whether a tenant's dropped objects would now fit.
-    pub fn needs_list(&self, source: Source) -> bool {
+    pub fn needs_list(&self, watch: WatchId) -> bool {
         let tenants = self.tenants.lock();
         let share = self.share(tenants.len());
 
-        tenants.values().any(|usage| usage.incomplete.contains(&source) && usage.bytes <= share)
+        tenants.values().any(|usage| usage.incomplete.contains(&watch) && usage.bytes <= share)
     }
 
     pub fn over_quota(&self) -> BTreeSet<String> {
@@ -143,13 +147,14 @@ mod tests {
         for (count, fits) in [(5, true), (10, false)] {
             let hosts = vec!["a.com"; count];
             let ingress = json!({ "metadata": { "namespace": "a" }, "spec": { "tls": [{ "hosts": hosts }] } });
-            assert_eq!(quota.admit(("ingresses", ""), &ingress), fits);
+            let watch = WatchId { path: "ingresses", field_selector: "" };
+            assert_eq!(quota.admit(watch, &ingress), fits);
         }
     }
 
     #[test]
     fn tenant_over_its_share_is_closed_until_a_list_fits() {
-        const SECRETS: Source = ("secrets", "");
+        const SECRETS: WatchId = WatchId { path: "secrets", field_selector: "" };
         let secret = |namespace: &str, name: &str| json!({ "metadata": { "namespace": namespace, "name": name }, "data": "x".repeat(6000) });
         let quota = ObjectQuota::new(10_000 * MIN_SHARES);
         quota.set_tenants(["a", "b"].map(str::to_owned).into());

@@ -1,6 +1,8 @@
 //! Reflector: lists the objects of one kind, then watches them until the process exits.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/cache/reflector.go`.
 
-use crate::watch::quota::{ObjectQuota, Source};
+use crate::watch::quota::{ObjectQuota, WatchId};
 use anyhow::Context as _;
 use futures::TryStreamExt as _;
 use http::Request;
@@ -51,8 +53,8 @@ impl ListWatch {
         Self { path, field_selector: "", filter: |_| true, optional: false }
     }
 
-    pub fn id(&self) -> Source {
-        (self.path, self.field_selector)
+    pub fn id(&self) -> WatchId {
+        WatchId { path: self.path, field_selector: self.field_selector }
     }
 
     /// Drops the object's unused metadata, and returns whether to cache the rest.

@@ -238,11 +238,13 @@ fn status(
     for (parent, rejection) in parents {
         let accepted = match (rejection, &problems.unsupported) {
             (Some(problem), _) => Condition::unless("Accepted", Some(problem)),
-            (None, Some((message, true))) => Condition::new_false("Accepted", "UnsupportedValue", message.clone()),
+            (None, Some(message)) if !problems.has_valid_rule => {
+                Condition::new_false("Accepted", "UnsupportedValue", message.clone())
+            }
             (None, _) => Condition::new_true("Accepted", "Accepted").ignoring(&rules::ignored_fields(object)),
         };
         let mut conditions = vec![accepted, Condition::unless("ResolvedRefs", problems.unresolved.as_ref())];
-        if let Some((message, false)) = &problems.unsupported {
+        if let Some(message) = problems.unsupported.as_ref().filter(|_| problems.has_valid_rule) {
             let partly = Condition::new_true("PartiallyInvalid", "UnsupportedValue");
             conditions.push(Condition { message: message.clone(), ..partly });
         }

@@ -13,7 +13,7 @@ use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::route::{Mirror, Rewrite, Route, WeightedBackend};
 use crate::plan::rule_error::RuleError;
 use crate::plan::status::Problem;
-use crate::plan::table::{Backend, Entry, Protocol, Rank, Stream, TableBuilder};
+use crate::plan::table::{Backend, Entry, Protocol, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::{BackendTls, Policies};
 use raftsman_apimachinery::duration;
 use std::cmp::Reverse;
@@ -26,8 +26,9 @@ const IGNORED_FIELDS: [&str; 2] = ["retry", "sessionPersistence"];
 /// Problems found in a route's rules.
 #[derive(Debug, Default)]
 pub struct RuleProblems {
-    /// The error message, and whether every rule is invalid.
-    pub unsupported: Option<(String, bool)>,
+    /// The errors of the invalid rules, as one message.
+    pub unsupported: Option<String>,
+    pub has_valid_rule: bool,
     /// The first unresolved reference.
     pub unresolved: Option<Problem>,
 }
@@ -45,16 +46,18 @@ pub struct RulePlanner<'a, 'cache> {
 impl RulePlanner<'_, '_> {
     pub fn plan(mut self) -> RuleProblems {
         let mut errors = Vec::new();
-        let mut valid = 0;
+        let mut has_valid_rule = false;
+
         let object = self.route.object;
         for (index, rule) in object.spec.rules.iter().enumerate() {
             match self.add_rule(index, rule) {
-                Ok(()) => valid += 1,
+                Ok(()) => has_valid_rule = true,
                 Err(error) => errors.push(format!("spec.rules[{index}]: {error}")),
             }
         }
-        let unsupported = (!errors.is_empty()).then(|| (errors.join("; "), valid == 0));
-        RuleProblems { unsupported, unresolved: self.unresolved }
+
+        let unsupported = (!errors.is_empty()).then(|| errors.join("; "));
+        RuleProblems { unsupported, has_valid_rule, unresolved: self.unresolved }
     }
 
     /// Adds a rule. A rule with unsupported filters responds with an error, because it must not be served without them.
@@ -83,8 +86,8 @@ impl RulePlanner<'_, '_> {
 
         let all = [RouteMatch::default()];
         let matches = if rule.matches.is_empty() { all.as_slice() } else { &rule.matches };
-        for (number, spec) in matches.iter().enumerate() {
-            self.add_match(spec, &routes, (index, number))?;
+        for (item, spec) in matches.iter().enumerate() {
+            self.add_match(spec, &routes, RuleIndex { rule: index, item })?;
         }
 
         result
@@ -116,12 +119,7 @@ impl RulePlanner<'_, '_> {
         })
     }
 
-    fn add_match(
-        &mut self,
-        spec: &RouteMatch,
-        routes: &[(usize, &Origin)],
-        index: (usize, usize),
-    ) -> Result<(), RuleError> {
+    fn add_match(&mut self, spec: &RouteMatch, routes: &[(usize, &Origin)], index: RuleIndex) -> Result<(), RuleError> {
         let attachments = self.attachments;
         let path = filters::path(spec, attachments.all.len(), &mut self.draft.regex_budget())?;
         let when = filters::conditions(spec, &mut self.draft.regex_budget())?;

@@ -13,7 +13,7 @@ use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::regex_budget::RejectedRegex;
 use crate::plan::route::{HeaderChange, Redirect, Rewrite, Route, WeightedBackend};
-use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, Stream, TableBuilder};
+use crate::plan::table::{Backend, CertificateRequest, Entry, Rank, RuleIndex, Stream, TableBuilder};
 use crate::serve::policy::Policies;
 use http::{HeaderName, HeaderValue, StatusCode};
 use k8s_openapi::api::networking::v1::{HTTPIngressPath, Ingress, IngressBackend, IngressRule};
@@ -29,10 +29,13 @@ const HSTS: &str = "max-age=31536000; includeSubDomains";
 /// Where a rule ranks among the others of its host.
 #[derive(Clone, Copy)]
 enum Position {
-    /// The indexes of the rule and the path.
-    Path(usize, usize),
+    Path(RuleIndex),
     /// ingress-nginx tries the longest path first, so `/(.*)` does not cover another Ingress's `/public`.
-    Pattern { index: (usize, usize), length: usize, yields_above: usize },
+    Pattern {
+        index: RuleIndex,
+        length: usize,
+        yields_above: usize,
+    },
     /// For requests that no path matches.
     Fallback,
 }
@@ -90,8 +93,8 @@ impl<'a> Planner<'a, '_> {
                 continue;
             }
 
-            for (number, path) in paths(rule).iter().enumerate() {
-                self.add_path(&host, path, index, number);
+            for (item, path) in paths(rule).iter().enumerate() {
+                self.add_path(&host, path, RuleIndex { rule: index, item });
             }
             served_hosts.insert(host.clone());
 
@@ -128,7 +131,7 @@ impl<'a> Planner<'a, '_> {
         }
     }
 
-    fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: usize, number: usize) {
+    fn add_path(&mut self, host: &HostPattern, path: &HTTPIngressPath, index: RuleIndex) {
         if self.draft.is_over_limit() {
             return;
         }
@@ -139,8 +142,7 @@ impl<'a> Planner<'a, '_> {
         let mut route = self.route(host, added, &path.backend);
 
         if let Some(pattern) = pattern(path, self.options, self.nginx_defaults) {
-            let position =
-                Position::Pattern { index: (index, number), length: text.len(), yields_above: yields_above(text) };
+            let position = Position::Pattern { index, length: text.len(), yields_above: yields_above(text) };
             let target = rewrite_target(path, self.options);
             let copies =
                 self.settings.http_ports.len() + self.settings.https_ports.len() + usize::from(target.is_some());
@@ -173,11 +175,11 @@ impl<'a> Planner<'a, '_> {
             && let Some(open) = self.hosts.longest_open_expression(host, literal)
         {
             let length = text.len().max(open + 1);
-            let position = Position::Pattern { index: (index, number), length, yields_above: yields_above(text) };
+            let position = Position::Pattern { index, length, yields_above: yields_above(text) };
             self.add(host, &PathMatch::StartsWith(literal.to_owned()), route.clone(), position);
         }
 
-        self.add(host, &path_match(path), route, Position::Path(index, number));
+        self.add(host, &path_match(path), route, Position::Path(index));
     }
 
     fn warn_about_pattern(&mut self, error: &RejectedRegex, restricted: bool) {
@@ -301,9 +303,9 @@ impl<'a> Planner<'a, '_> {
 
     fn add(&mut self, host: &HostPattern, path: &PathMatch, route: Route, position: Position) {
         let (index, length, yields_above) = match position {
-            Position::Path(rule, path) => ((rule, path), 0, None),
+            Position::Path(index) => (index, 0, None),
             Position::Pattern { index, length, yields_above } => (index, length, Some(yields_above)),
-            Position::Fallback => ((usize::MAX, 0), 0, None),
+            Position::Fallback => (RuleIndex { rule: usize::MAX, item: 0 }, 0, None),
         };
 
         // A canary must not take all requests by being older than its main Ingress.

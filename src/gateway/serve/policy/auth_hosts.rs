@@ -28,8 +28,13 @@ pub struct AuthHost {
 /// Locked during a lookup, so that requests do not start one thread each.
 type Slot = Arc<tokio::sync::Mutex<AuthHost>>;
 
-/// The host, the port, and the tenant whose connections these are.
-type Key = (String, u16, Option<String>);
+#[derive(Debug, PartialEq, Eq, Hash)]
+struct Key {
+    host: String,
+    port: u16,
+    /// The tenant whose connections these are.
+    tenant: Option<String>,
+}
 
 #[derive(Debug)]
 pub struct AuthHosts(Mutex<LruCache<Key, Slot>>);
@@ -64,7 +69,7 @@ impl AuthHosts {
         let tenant = share.as_ref().map(|share| share.namespace.clone());
 
         let mut hosts = self.0.lock();
-        let slot = Arc::clone(hosts.get_or_insert((host.to_owned(), port, tenant), || {
+        let slot = Arc::clone(hosts.get_or_insert(Key { host: host.to_owned(), port, tenant }, || {
             let verification = Some(ServerVerification::default());
             let tls = Some(Arc::new(BackendTls { server_name: Some(host.to_owned()), verification, identity: None }));
             let public =

@@ -30,7 +30,7 @@ pub fn check(
         return Err((StatusCode::MISDIRECTED_REQUEST, "the host requires its own TLS connection"));
     }
 
-    let (subject, issuer) = leaf.and_then(names).unzip();
+    let (subject, issuer) = leaf.and_then(names).map(|names| (names.subject, names.issuer)).unzip();
     let failure = match (policy.mode, valid) {
         (ClientCertificateMode::Required, None) => Some("a client certificate is required"),
         (ClientCertificateMode::Required | ClientCertificateMode::Optional, Some(false)) => {
@@ -67,10 +67,18 @@ pub fn check(
     Ok(())
 }
 
-/// The subject and the issuer.
-fn names(certificate: &[u8]) -> Option<(String, String)> {
+struct DistinguishedNames {
+    subject: String,
+    issuer: String,
+}
+
+fn names(certificate: &[u8]) -> Option<DistinguishedNames> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
-    Some((distinguished_name(certificate.subject()), distinguished_name(certificate.issuer())))
+
+    Some(DistinguishedNames {
+        subject: distinguished_name(certificate.subject()),
+        issuer: distinguished_name(certificate.issuer()),
+    })
 }
 
 /// The form of RFC 2253.

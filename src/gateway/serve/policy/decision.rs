@@ -38,8 +38,14 @@ pub struct Decision {
     /// Applied unless the response is an error.
     pub(super) success_headers: Vec<HeaderChange>,
     hsts: Option<HeaderValue>,
-    /// The name and attributes of the affinity cookie.
-    cookie: Option<(String, String)>,
+    cookie: Option<AffinityCookie>,
+}
+
+#[derive(Debug)]
+struct AffinityCookie {
+    name: String,
+    /// Each starts with a semicolon.
+    attributes: String,
 }
 
 impl Decision {
@@ -56,7 +62,7 @@ impl Decision {
             headers.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(hsts.clone());
         }
 
-        if let Some((name, attributes)) = &self.cookie
+        if let Some(AffinityCookie { name, attributes }) = &self.cookie
             && let Some(id) = pod.map(endpoint_id)
             && self.preference != Some(Preference::Endpoint(id))
             && let Ok(cookie) = HeaderValue::try_from(format!("{name}={id:016x}{attributes}"))
@@ -81,7 +87,7 @@ impl Decision {
                 self.preference = id.map(Preference::Endpoint);
                 let secure =
                     if request.scheme == "https" && !attributes.contains("; Secure") { "; Secure" } else { "" };
-                self.cookie = Some((name.clone(), format!("{attributes}{secure}")));
+                self.cookie = Some(AffinityCookie { name: name.clone(), attributes: format!("{attributes}{secure}") });
             }
         }
     }

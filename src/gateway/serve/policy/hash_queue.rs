@@ -16,7 +16,12 @@ pub struct Requester<'a> {
 }
 
 /// Allows one hash to be computed while it is held.
-pub type Turn = [OwnedSemaphorePermit; 3];
+#[derive(Debug)]
+pub struct Turn {
+    _thread: OwnedSemaphorePermit,
+    _namespace: OwnedSemaphorePermit,
+    _client: OwnedSemaphorePermit,
+}
 
 /// Only the first request of a client waits in its namespace's queue, and only the first of a namespace for a thread.
 #[derive(Debug)]
@@ -40,9 +45,12 @@ impl HashQueue {
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
             IpAddr::V4(_) => client,
         };
+
         let client = Arc::clone(self.clients.get(self.index((namespace, network)))?).acquire_owned().await.ok()?;
         let namespace = Arc::clone(self.namespaces.get(self.index(namespace))?).acquire_owned().await.ok()?;
-        Some([Arc::clone(&self.threads).acquire_owned().await.ok()?, namespace, client])
+        let thread = Arc::clone(&self.threads).acquire_owned().await.ok()?;
+
+        Some(Turn { _thread: thread, _namespace: namespace, _client: client })
     }
 
     fn index(&self, key: impl Hash) -> usize {

@@ -5,7 +5,7 @@ use crate::plan::hosts::HostPattern;
 use crate::plan::matching::Conditions;
 use crate::plan::paths::{PathMatch, Rule};
 use crate::plan::route::{Route, WeightedBackend};
-use crate::plan::table::{Backend, Entry, ListenerId, Rank, TableBuilder};
+use crate::plan::table::{Backend, Entry, ListenerId, Rank, RuleIndex, TableBuilder};
 use crate::serve::policy::Policies;
 use crate::serve::testing::{FakePod, full};
 use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
@@ -61,7 +61,7 @@ pub fn serve(draft: &mut TableBuilder, listener: impl Into<ListenerId>, prefix: 
         queries: Reverse(0),
         created: jiff::Timestamp::UNIX_EPOCH,
         name: NamespacedName::default(),
-        index: (0, 0),
+        index: RuleIndex { rule: 0, item: 0 },
     };
 
     let rule = Rule { conditions: Conditions::default(), route, prefix_len: 0, yields_above: None, gateway: Some(0) };
