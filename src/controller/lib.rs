@@ -27,6 +27,7 @@ pub mod subject;
 pub mod templates;
 #[cfg(any(test, feature = "testing"))]
 pub mod testing;
+mod type_meta;
 pub mod volume_matching;
 mod worker;
 
@@ -41,6 +42,7 @@ pub use plan::{Failure, Now, Plan};
 pub use pod_summary::PodSummary;
 pub use raftsman_api::propagation::Propagation;
 pub use runner::{Limits, Runner};
+pub use type_meta::TypeMeta;
 
 /// A work queue item, usually the key of the object to reconcile.
 pub type WorkKey = raftsman_state::Key;

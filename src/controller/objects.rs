@@ -1,6 +1,6 @@
 //! Helpers shared by all planners: resource names, decoding and owner references.
 
-use crate::{Action, EventSpec, ObjectRef};
+use crate::{Action, EventSpec, EventType, ObjectRef, TypeMeta};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use raftsman_decode::{FromJson, decoded};
 use raftsman_state::Key;
@@ -130,16 +130,24 @@ pub fn controller(metadata: &ObjectMeta) -> Option<&OwnerReference> {
     metadata.owner_references.iter().flatten().find(|owner| owner.controller == Some(true))
 }
 
-/// An Event about an object that exists.
-pub fn event(
-    regarding: &Object,
-    (api_version, kind): (&'static str, &'static str),
-    is_normal: bool,
-    reason: &'static str,
-    message: String,
-) -> Action {
-    let regarding = ObjectRef { key: regarding.key.clone(), api_version, kind, uid: regarding.meta.uid.clone() };
-    let kind = if is_normal { crate::EventType::Normal } else { crate::EventType::Warning };
+/// An Event that reports progress on an existing object.
+pub fn normal_event(regarding: &Object, type_meta: TypeMeta, reason: &'static str, message: String) -> Action {
+    event(EventType::Normal, regarding, type_meta, reason, message)
+}
+
+/// An Event that reports a problem with an existing object.
+pub fn warning_event(regarding: &Object, type_meta: TypeMeta, reason: &'static str, message: String) -> Action {
+    event(EventType::Warning, regarding, type_meta, reason, message)
+}
+
+fn event(kind: EventType, object: &Object, type_meta: TypeMeta, reason: &'static str, message: String) -> Action {
+    let regarding = ObjectRef {
+        key: object.key.clone(),
+        api_version: type_meta.api_version,
+        kind: type_meta.kind,
+        uid: object.meta.uid.clone(),
+    };
+
     Action::Event(EventSpec { regarding, kind, reason: reason.into(), message })
 }
 

@@ -96,13 +96,13 @@ pub fn create_actions(owner: &Subject, key: Key, pod: &Pod) -> Vec<Action> {
     let Ok(object) = serde_json::to_value(pod) else {
         return Vec::new();
     };
-    let event = owner.event(true, "SuccessfulCreate", format!("Created pod: {}", key.name()));
+    let event = owner.normal_event("SuccessfulCreate", format!("Created pod: {}", key.name()));
     vec![Action::Create { key, object }, event]
 }
 
 /// Deletes a pod and records an Event.
 pub fn delete_actions(owner: &Subject, pod: &Object) -> Vec<Action> {
-    let event = owner.event(true, "SuccessfulDelete", format!("Deleted pod: {}", pod.key.name()));
+    let event = owner.normal_event("SuccessfulDelete", format!("Deleted pod: {}", pod.key.name()));
     vec![Action::delete(pod), event]
 }
 

@@ -1,6 +1,6 @@
 //! The object being reconciled, as its dependents' owner references and its Events refer to it.
 
-use crate::{Action, Now, objects};
+use crate::{Action, Now, TypeMeta, objects};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use raftsman_state::Object;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// An object, with its API version and kind.
 pub struct Subject {
     pub object: Arc<Object>,
-    pub type_meta: (&'static str, &'static str),
+    pub type_meta: TypeMeta,
 }
 
 impl Subject {
@@ -30,11 +30,15 @@ impl Subject {
 
     /// The controller reference for this object's dependents.
     pub fn reference(&self) -> OwnerReference {
-        objects::controller_reference(self.type_meta.0, self.type_meta.1, self.name(), self.uid())
+        objects::controller_reference(self.type_meta.api_version, self.type_meta.kind, self.name(), self.uid())
     }
 
-    pub fn event(&self, is_normal: bool, reason: &'static str, message: String) -> Action {
-        objects::event(&self.object, self.type_meta, is_normal, reason, message)
+    pub fn normal_event(&self, reason: &'static str, message: String) -> Action {
+        objects::normal_event(&self.object, self.type_meta, reason, message)
+    }
+
+    pub fn warning_event(&self, reason: &'static str, message: String) -> Action {
+        objects::warning_event(&self.object, self.type_meta, reason, message)
     }
 
     /// A warning Event if the last plan failed to create or delete an object.
@@ -45,6 +49,6 @@ impl Subject {
             "delete" => ("FailedDelete", "deleting"),
             _ => return None,
         };
-        Some(self.event(false, reason, format!("Error {activity}: {}", failure.message)))
+        Some(self.warning_event(reason, format!("Error {activity}: {}", failure.message)))
     }
 }

@@ -9,7 +9,7 @@ use raftsman_api::fencing::{WITNESSES_ANNOTATION, Witness, next_witness_sets};
 use raftsman_api::heartbeat;
 use raftsman_api::nat::{PRIVATE_NETWORK_LABEL, can_dial};
 use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::level::{CLUSTER, FENCING_WITNESSES, cluster_level};
 use raftsman_state::{Change, Object, Resource, View};
@@ -157,7 +157,7 @@ impl Controller for FencingWitnesses {
                     let message = format!(
                         "all other nodes are behind NAT, so none can be this node's fencing witness, and its fenced pods do not move if it fails; if it can reach some, give them and it the same label {PRIVATE_NETWORK_LABEL}"
                     );
-                    plan.push(objects::event(object, ("v1", "Node"), false, "NoFencingWitness", message));
+                    plan.push(objects::warning_event(object, TypeMeta::NODE, "NoFencingWitness", message));
                 }
                 let annotations = json!({ WITNESSES_ANNOTATION: json!(next).to_string() });
                 plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));

@@ -2,7 +2,7 @@
 //! classes.
 
 use k8s_openapi::api::networking::v1::{Ingress, IngressClass};
-use raftsman_controller::{Controller, Now, Plan, WorkKey, objects};
+use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey, objects};
 use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
 use std::sync::LazyLock;
@@ -48,13 +48,7 @@ impl Controller for IngressClassController {
                 "{problem}: name one of `kubectl get ingressclass` in spec.ingressClassName, or install the built-in controller \
                  with `raftsman gateway --manifest | kubectl apply -f -`"
             );
-            plan.push(objects::event(
-                &object,
-                ("networking.k8s.io/v1", "Ingress"),
-                false,
-                "IngressClassNotFound",
-                message,
-            ));
+            plan.push(objects::warning_event(&object, TypeMeta::INGRESS, "IngressClassNotFound", message));
         }
 
         plan

@@ -4,7 +4,7 @@ use crate::NodeSummary;
 use crate::simulation::is_simulated;
 use ipnet::IpNet;
 use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::HashSet;
@@ -79,7 +79,7 @@ impl Controller for NodeIpam {
                          larger",
                         object.key.name(),
                     );
-                    plan.push(objects::event(object, ("v1", "Node"), false, "CIDRNotAvailable", message));
+                    plan.push(objects::warning_event(object, TypeMeta::NODE, "CIDRNotAvailable", message));
                 }
             }
         }

@@ -6,7 +6,7 @@ use crate::{NodeInfo, VolumeRequirements};
 use k8s_openapi::api::core::v1::{Pod, PodCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::volumes::SELECTED_NODE;
-use raftsman_controller::{Action, Now, objects, pods, volume_matching};
+use raftsman_controller::{Action, Now, TypeMeta, objects, pods, volume_matching};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Object};
 use serde_json::{Value, json};
@@ -25,7 +25,7 @@ pub fn request(object: &Object, extenders: Vec<usize>, request: ExtenderCall) ->
 
 pub fn scheduled_event(object: &Object, node: &str) -> Action {
     let message = format!("Successfully assigned {}/{} to {node}", object.key.namespace(), object.key.name());
-    objects::event(object, ("v1", "Pod"), true, "Scheduled", message)
+    objects::normal_event(object, TypeMeta::POD, "Scheduled", message)
 }
 
 /// Pre-binds existing PVs to a pod's claims, then annotates the claims with the node. Adds both to `reserved`.
@@ -127,10 +127,9 @@ pub fn preempt(victim: &Object, pod: &Pod, preemptor: &Object, node: &str, now: 
     vec![
         patch_status(victim, json!({ "conditions": with_condition(pod, condition) })),
         Action::Delete { key, uid, revision: None, grace: None, propagation: None },
-        objects::event(
+        objects::normal_event(
             victim,
-            ("v1", "Pod"),
-            true,
+            TypeMeta::POD,
             "Preempted",
             format!("Preempted by pod {} on node {node}", preemptor.meta.uid),
         ),

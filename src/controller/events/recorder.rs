@@ -184,7 +184,9 @@ mod tests {
         let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "a", "namespace": "x"}});
         let pod = api.0.lock().put(pod);
         let recorder = Arc::new(EventRecorder::new(api.clone(), api.clone(), Arc::new(SystemClock::new())));
-        let Action::Event(event) = objects::event(&pod, ("v1", "Pod"), true, "Because", "m".to_owned()) else { return };
+        let Action::Event(event) = objects::normal_event(&pod, crate::TypeMeta::POD, "Because", "m".to_owned()) else {
+            return;
+        };
 
         for _ in 0..20 {
             recorder.emit(&event, EventSource::controller("tests"));

@@ -32,7 +32,7 @@ use raftsman_apimachinery::conditions;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, patch};
 use raftsman_state::{Change, Object, Resource, View};
 use replicas::Tolerance;
 use std::collections::HashMap;
@@ -94,7 +94,7 @@ impl SyncContext<'_> {
     }
 
     fn warn(&mut self, reason: &'static str, message: String) {
-        let event = self.subject.event(false, reason, message);
+        let event = self.subject.warning_event(reason, message);
         self.plan.push(event);
     }
 }
@@ -134,7 +134,7 @@ impl Controller for HpaController {
             return Plan { requeue_after: Some(delay), ..Plan::none() };
         }
 
-        let subject = Subject { object, type_meta: ("autoscaling/v2", "HorizontalPodAutoscaler") };
+        let subject = Subject { object, type_meta: TypeMeta::HORIZONTAL_POD_AUTOSCALER };
         let status = hpa.status.clone().unwrap_or_default();
         let plan = Plan { requeue_after: Some(SYNC_INTERVAL), ..Plan::none() };
         let usage = &*self.usage;
@@ -251,7 +251,7 @@ fn rescale(
 
     vec![
         target.resize(desired),
-        ctx.subject.event(true, "SuccessfulRescale", format!("New size: {desired}; reason: {reason}")),
+        ctx.subject.normal_event("SuccessfulRescale", format!("New size: {desired}; reason: {reason}")),
     ]
 }
 

@@ -9,7 +9,7 @@ use raftsman_controller::subject::Subject;
 /// Deletes a Job and its pods.
 pub(super) fn delete_actions(cron: &Subject, owned: &OwnedJob) -> Vec<Action> {
     let message = format!("Deleted job {}", owned.object.key.name());
-    vec![Action::delete(&owned.object), cron.event(true, "SuccessfulDelete", message)]
+    vec![Action::delete(&owned.object), cron.normal_event("SuccessfulDelete", message)]
 }
 
 /// Deletes the oldest finished Jobs beyond the limits.

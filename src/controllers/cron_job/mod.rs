@@ -16,7 +16,7 @@ use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_controller::objects::{self, CRON_JOBS, JOBS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, patch};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, patch};
 use raftsman_state::{Change, Object, Resource, View};
 use schedule::Due;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ impl Controller for CronJobController {
         let Some((object, cron_job)) = objects::get::<CronJob>(view, key) else {
             return Plan::none();
         };
-        let subject = Subject { object, type_meta: ("batch/v1", "CronJob") };
+        let subject = Subject { object, type_meta: TypeMeta::CRON_JOB };
         let status = cron_job.status.clone().unwrap_or_default();
         let mut ctx =
             SyncContext { view, now, subject, cron_job: &cron_job, spec: &cron_job.spec, status, plan: Plan::none() };
@@ -147,14 +147,14 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
         let owned = owned_jobs.iter().find(|owned| reference.uid.as_deref() == Some(&*owned.object.meta.uid));
         let name = reference.name.clone().unwrap_or_default();
         let event = match owned.map(|owned| (owned, finished_condition(&owned.job))) {
-            None => ctx.subject.event(true, "MissingJob", format!("Active job went missing: {name}")),
+            None => ctx.subject.normal_event("MissingJob", format!("Active job went missing: {name}")),
             Some((_, None)) => {
                 active.push(reference);
                 continue;
             }
             Some((_, Some(condition))) => {
                 let event = format!("Saw completed job: {name}, condition: {}", condition.type_);
-                ctx.subject.event(true, "SawCompletedJob", event)
+                ctx.subject.normal_event("SawCompletedJob", event)
             }
         };
         ctx.plan.push(event);
@@ -184,7 +184,7 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
         // Either a previous leader created it, or an unrelated Job has the name and this run is skipped.
         if !owned_jobs.iter().any(|owned| owned.object.key == key) {
             let event = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
-            let event = ctx.subject.event(false, "FailedCreate", event);
+            let event = ctx.subject.warning_event("FailedCreate", event);
             ctx.plan.push(event);
         }
         ctx.status.last_schedule_time = Some(Time(time));
@@ -196,7 +196,7 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
     match ctx.spec.concurrency_policy.as_deref() {
         Some("Forbid") if ctx.status.active.is_some() => {
             let event = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            let event = ctx.subject.event(true, "JobAlreadyActive", event.to_owned());
+            let event = ctx.subject.normal_event("JobAlreadyActive", event.to_owned());
             ctx.plan.push(event);
             return None;
         }
@@ -207,7 +207,7 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
         _ => {}
     }
 
-    let event = ctx.subject.event(true, "SuccessfulCreate", format!("Created job {}", key.name()));
+    let event = ctx.subject.normal_event("SuccessfulCreate", format!("Created job {}", key.name()));
     chain.push(Action::Create { object: build::job(ctx, due, time, &key)?, key });
     chain.push(event);
 

@@ -38,7 +38,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
     let Some(zone) = zone else {
         let name = ctx.spec.time_zone.as_deref().unwrap_or("");
         let event = format!("invalid timeZone: {name:?}: unknown time zone {name}");
-        let event = ctx.subject.event(false, "UnknownTimeZone", event);
+        let event = ctx.subject.warning_event("UnknownTimeZone", event);
         ctx.plan.push(event);
         return None;
     };
@@ -47,7 +47,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         Ok(schedule) => schedule,
         Err(error) => {
             let event = format!("unparseable schedule: {:?} : {error}", ctx.spec.schedule);
-            let event = ctx.subject.event(false, "UnparseableSchedule", event);
+            let event = ctx.subject.warning_event("UnparseableSchedule", event);
             ctx.plan.push(event);
             return None;
         }
@@ -78,7 +78,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         {
             let event =
                 "too many missed start times. Set or decrease .spec.startingDeadlineSeconds or check clock skew";
-            let event = ctx.subject.event(false, "TooManyMissedTimes", event.to_owned());
+            let event = ctx.subject.warning_event("TooManyMissedTimes", event.to_owned());
             ctx.plan.push(event);
         }
     }
@@ -88,7 +88,7 @@ pub(super) fn due(ctx: &mut SyncContext<'_>) -> Option<Due> {
         ctx.plan.requeue(wait.min(MAX_REQUEUE_DELAY));
     } else {
         let message = format!("invalid schedule: {} : it never occurs; check the day and the month", ctx.spec.schedule);
-        let event = ctx.subject.event(false, "InvalidSchedule", message);
+        let event = ctx.subject.warning_event("InvalidSchedule", message);
         ctx.plan.push(event);
     }
 

@@ -44,8 +44,7 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
             continue;
         }
 
-        let failed = pod.phase == Phase::Failed;
-        if failed {
+        if pod.phase == Phase::Failed {
             let (left, count) = create::backoff(ctx, entry);
             failures = failures.max(count);
             if !left.is_zero() {
@@ -55,14 +54,7 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
             }
         }
 
-        let (is_normal, reason, outcome, verb) = if failed {
-            (false, "FailedDaemonPod", "failed", "kill")
-        } else {
-            (true, "SucceededDaemonPod", "succeeded", "delete")
-        };
-        let pod = format!("{}/{}", object.key.namespace(), object.key.name());
-        let message = format!("Found {outcome} daemon pod {pod} on node {node}, will try to {verb} it");
-        actions.push(ctx.subject.event(is_normal, reason, message));
+        actions.push(terminated_pod_event(ctx, entry, node));
         actions.extend(pods::delete_actions(&ctx.subject, object));
     }
 
@@ -76,6 +68,18 @@ fn sync_node(ctx: &mut SyncContext<'_>, node: &str, state: &NodeState<'_>, surge
     ctx.plan.chain(actions);
     for (object, _) in excess(ctx, running, surge_enabled) {
         ctx.plan.chain(pods::delete_actions(&ctx.subject, object));
+    }
+}
+
+fn terminated_pod_event(ctx: &SyncContext<'_>, (object, pod): &SummarizedPod<'_>, node: &str) -> Action {
+    let name = format!("{}/{}", object.key.namespace(), object.key.name());
+
+    if pod.phase == Phase::Failed {
+        let message = format!("Found failed daemon pod {name} on node {node}, will try to kill it");
+        ctx.subject.warning_event("FailedDaemonPod", message)
+    } else {
+        let message = format!("Found succeeded daemon pod {name} on node {node}, will try to delete it");
+        ctx.subject.normal_event("SucceededDaemonPod", message)
     }
 }
 

@@ -16,7 +16,7 @@ use raftsman_api::workloads::{REVISION_HASH, TEMPLATE_GENERATION};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, CONTROLLER_REVISIONS, DAEMON_SETS, NODES, PODS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
+use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 
@@ -102,7 +102,7 @@ impl Controller for DaemonSetController {
         let (Some(spec), Some(selector)) = (&set.spec, selector(&set)) else {
             return Plan::none();
         };
-        let subject = Subject { object, type_meta: ("apps/v1", "DaemonSet") };
+        let subject = Subject { object, type_meta: TypeMeta::DAEMON_SET };
         let mut ctx = SyncContext { view, now, subject, set: &set, spec, hash: String::new(), plan: Plan::none() };
         reconcile(&mut ctx, &selector);
         ctx.plan

@@ -98,10 +98,9 @@ pub(super) fn report_create_failure(ctx: &mut SyncContext<'_>) {
     if has_deadline(ctx) {
         chain.extend(progressing(ctx, "False", "ReplicaSetCreateError", failure.message.clone()));
     }
-    chain.push(ctx.subject.event(
-        false,
-        "ReplicaSetCreateError",
-        format!("Failed to create new replica set: {}", failure.message),
-    ));
+    chain.push(
+        ctx.subject
+            .warning_event("ReplicaSetCreateError", format!("Failed to create new replica set: {}", failure.message)),
+    );
     ctx.plan.chain(chain);
 }

@@ -15,7 +15,7 @@ use k8s_openapi::api::apps::v1::{Deployment, DeploymentSpec};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, DEPLOYMENTS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, pods, selector};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, pods, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use replica_sets::{OwnedReplicaSet, OwnedReplicaSets};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ impl Controller for DeploymentController {
             return Plan::none();
         };
 
-        let subject = Subject { object, type_meta: ("apps/v1", "Deployment") };
+        let subject = Subject { object, type_meta: TypeMeta::DEPLOYMENT };
         let mut ctx = SyncContext { view, now, subject, deployment, spec, plan: Plan::none() };
         reconcile(&mut ctx, &selector, &self.replica_sets);
         ctx.plan

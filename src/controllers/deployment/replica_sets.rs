@@ -172,7 +172,7 @@ pub(super) fn scale(ctx: &mut SyncContext<'_>, set: &mut OwnedReplicaSet, to: i6
 
 pub(super) fn scaled_event(ctx: &SyncContext<'_>, name: &str, from: i64, to: i64) -> Action {
     let direction = if to > from { "up" } else { "down" };
-    ctx.subject.event(true, "ScalingReplicaSet", format!("Scaled {direction} replica set {name} from {from} to {to}"))
+    ctx.subject.normal_event("ScalingReplicaSet", format!("Scaled {direction} replica set {name} from {from} to {to}"))
 }
 
 /// Whether a pod of an old set may still run. A set that has not observed its scale-down may be creating one.

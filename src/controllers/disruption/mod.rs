@@ -18,7 +18,7 @@ use raftsman_api::disruption::{self, DELETION_TIMEOUT, SYNC_FAILED};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, BUDGETS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, pods};
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,7 +111,7 @@ impl Controller for DisruptionController {
         let covered = disruption::selector(&budget).map(|selector| self.pods.select(view, key.namespace(), &selector));
         let covered = covered.unwrap_or_default();
 
-        let subject = Subject { object, type_meta: ("policy/v1", "PodDisruptionBudget") };
+        let subject = Subject { object, type_meta: TypeMeta::POD_DISRUPTION_BUDGET };
         let old = budget.status.clone().unwrap_or_default();
         let observed = PodDisruptionBudgetStatus { observed_generation: budget.metadata.generation, ..old };
         let (status, mut plan) = compute_status(view, &subject, spec, observed, &covered, now);
@@ -137,19 +137,19 @@ fn compute_status(
 ) -> (PodDisruptionBudgetStatus, Plan) {
     let mut plan = Plan::none();
     if covered.is_empty() {
-        plan.push(subject.event(true, "NoPods", "No matching pods found".to_owned()));
+        plan.push(subject.normal_event("NoPods", "No matching pods found".to_owned()));
     }
 
     let (expected, desired) = match expected_counts(view, spec, covered) {
         Ok(ExpectedCounts { pods, healthy, unmanaged }) => {
             if unmanaged {
-                plan.push(subject.event(false, "UnmanagedPods", UNMANAGED_MESSAGE.to_owned()));
+                plan.push(subject.warning_event("UnmanagedPods", UNMANAGED_MESSAGE.to_owned()));
             }
             (pods, healthy)
         }
         Err(error) => {
             let message = format!("Failed to calculate the number of expected pods: {error}");
-            plan.push(subject.event(false, "CalculateExpectedPodCountFailed", message));
+            plan.push(subject.warning_event("CalculateExpectedPodCountFailed", message));
             // Fail safe: allow no disruptions if the expected count is unknown.
             status.disruptions_allowed = Some(0);
             disruption::set_allowed_condition(&mut status, "False", SYNC_FAILED, error, now.time);

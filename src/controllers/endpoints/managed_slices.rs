@@ -3,7 +3,7 @@
 
 use k8s_openapi::api::discovery::v1::{EndpointPort, EndpointSlice};
 use raftsman_controller::objects::{self, ENDPOINT_SLICES};
-use raftsman_controller::{Action, Now, WorkKey, patch};
+use raftsman_controller::{Action, Now, TypeMeta, WorkKey, patch};
 use raftsman_state::Key;
 use raftsman_state::{Object, Resource, View};
 use serde_json::json;
@@ -74,11 +74,12 @@ pub(super) fn list(view: &View, source: &WorkKey, controller: &str) -> Vec<Slice
     }
 }
 
-/// Creates a slice for a source of this kind, with an unused generated name.
+/// Creates a slice for a source, with an unused generated name.
 pub(super) fn create(
     view: &View,
     now: &Now,
-    (kind, source): (&str, &Object),
+    source_type: TypeMeta,
+    source: &Object,
     mut slice: EndpointSlice,
     salt: u64,
 ) -> Option<Action> {
@@ -92,8 +93,12 @@ pub(super) fn create(
     slice.metadata.name = Some(key.name().to_owned());
     slice.metadata.generate_name = Some(prefix);
     slice.metadata.namespace = Some(key.namespace().to_owned());
-    slice.metadata.owner_references =
-        Some(vec![objects::controller_reference("v1", kind, source.key.name(), &source.meta.uid)]);
+    slice.metadata.owner_references = Some(vec![objects::controller_reference(
+        source_type.api_version,
+        source_type.kind,
+        source.key.name(),
+        &source.meta.uid,
+    )]);
 
     Some(Action::Create { key, object: serde_json::to_value(&slice).ok()? })
 }

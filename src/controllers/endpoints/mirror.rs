@@ -6,7 +6,7 @@ use super::member::family;
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointSubset, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointConditions, EndpointSlice};
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, ENDPOINTS, SERVICES};
-use raftsman_controller::{Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, View};
 use std::collections::BTreeMap;
@@ -57,8 +57,7 @@ impl Controller for EndpointSliceMirroring {
                 let message = format!(
                     "A max of {MAX_ENDPOINTS_PER_SUBSET} addresses can be mirrored to EndpointSlices per Endpoints subset. {skipped} addresses were skipped"
                 );
-                let type_meta = ("v1", "Endpoints");
-                plan.push(objects::event(&object, type_meta, false, "TooManyAddressesToMirror", message));
+                plan.push(objects::warning_event(&object, TypeMeta::ENDPOINTS, "TooManyAddressesToMirror", message));
             }
 
             for (salt, (group, addresses)) in groups.into_iter().enumerate() {
@@ -66,7 +65,7 @@ impl Controller for EndpointSliceMirroring {
                 let desired = slice(&endpoints, group, addresses);
                 let change = match current {
                     Some(slice) => managed_slices::update(&slice, &desired),
-                    None => managed_slices::create(view, now, ("Endpoints", &object), desired, salt as u64),
+                    None => managed_slices::create(view, now, TypeMeta::ENDPOINTS, &object, desired, salt as u64),
                 };
                 change.into_iter().for_each(|change| plan.push(change));
             }

@@ -12,7 +12,7 @@ use k8s_openapi::api::discovery::v1::{
     Endpoint, EndpointConditions, EndpointHints, EndpointPort, EndpointSlice, ForNode, ForZone,
 };
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NODES, POD_NODE, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -102,7 +102,7 @@ impl Controller for EndpointSliceController {
 
         let labels = labels(&service);
         let mut groups = groups(view, &service, &members);
-        let events = match topology::is_auto(&service) {
+        let hint_reports = match topology::is_auto(&service) {
             true => topology::add_hints(view, &mut groups, &existing),
             false => Vec::new(),
         };
@@ -121,7 +121,7 @@ impl Controller for EndpointSliceController {
                 slice.endpoints = Some(rest);
                 slice.ports = Some(ports.clone());
                 set_trigger_time(&mut slice, triggered);
-                managed_slices::create(view, now, ("Service", &object), slice, salt)
+                managed_slices::create(view, now, TypeMeta::SERVICE, &object, slice, salt)
             });
         }
 
@@ -129,10 +129,7 @@ impl Controller for EndpointSliceController {
 
         // Record Events only together with the change that they explain.
         if !plan.chains.is_empty() {
-            for (enabled, message) in events {
-                let reason = if enabled { "TopologyAwareHintsEnabled" } else { "TopologyAwareHintsDisabled" };
-                plan.push(objects::event(&object, ("v1", "Service"), enabled, reason, message));
-            }
+            hint_reports.iter().for_each(|report| plan.push(report.event(&object)));
         }
 
         plan

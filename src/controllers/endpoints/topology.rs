@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{Node, Service};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointHints, ForZone};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::objects::{self, NODES};
+use raftsman_controller::{Action, TypeMeta};
 use raftsman_state::{Change, Object, View};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -22,6 +23,46 @@ const OVERLOAD_THRESHOLD: f64 = 0.2;
 
 /// Each zone's fraction of the allocatable CPU.
 type Shares = BTreeMap<String, f64>;
+
+/// Why the endpoints of an address family get no hints. The texts are upstream's.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+enum HintError {
+    #[error("Insufficient Node information: allocatable CPU or zone not specified on one or more nodes")]
+    IncompleteNode,
+    #[error("Nodes only ready in one zone")]
+    SingleZone,
+    #[error("Insufficient number of endpoints ({endpoints} endpoints, {zones} zones)")]
+    TooFewEndpoints { endpoints: usize, zones: usize },
+    #[error(
+        "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold ({endpoints} endpoints, {zones} zones)"
+    )]
+    Overload { endpoints: usize, zones: usize },
+    #[error("One or more endpoints do not have a zone specified")]
+    EndpointWithoutZone,
+}
+
+/// The endpoints of an address family got their first hints, or cannot have any.
+pub(super) struct HintReport {
+    family: String,
+    outcome: Result<(), HintError>,
+}
+
+impl HintReport {
+    pub fn event(&self, service: &Object) -> Action {
+        let family = &self.family;
+
+        match self.outcome {
+            Ok(()) => {
+                let message = format!("Topology Aware Hints has been enabled, addressType: {family}");
+                objects::normal_event(service, TypeMeta::SERVICE, "TopologyAwareHintsEnabled", message)
+            }
+            Err(error) => {
+                let message = format!("{error}, addressType: {family}");
+                objects::warning_event(service, TypeMeta::SERVICE, "TopologyAwareHintsDisabled", message)
+            }
+        }
+    }
+}
 
 /// Whether a Service enables topology aware routing.
 pub(super) fn is_auto(service: &Service) -> bool {
@@ -69,23 +110,18 @@ fn zone_and_cpu(node: &Node) -> Option<(Option<String>, i64)> {
     Some((label(ZONE).filter(|zone| !zone.is_empty()).cloned(), cpu.map_or(0, Quantity::milli_value)))
 }
 
-/// The zones' shares, or the reason why hints are disabled.
-fn shares(view: &View) -> Result<Shares, &'static str> {
+fn shares(view: &View) -> Result<Shares, HintError> {
     let mut by_zone = Shares::new();
     for node in view.list(&NODES, None) {
         match capacity(node).cloned() {
             Some((Some(zone), cpu @ 1..)) => *by_zone.entry(zone).or_default() += cpu as f64,
-            Some(_) => {
-                return Err(
-                    "Insufficient Node information: allocatable CPU or zone not specified on one or more nodes",
-                );
-            }
+            Some(_) => return Err(HintError::IncompleteNode),
             None => {}
         }
     }
 
     if by_zone.len() < 2 {
-        return Err("Nodes only ready in one zone");
+        return Err(HintError::SingleZone);
     }
 
     let total: f64 = by_zone.values().sum();
@@ -93,15 +129,16 @@ fn shares(view: &View) -> Result<Shares, &'static str> {
     Ok(by_zone)
 }
 
-/// Sets zone hints on the ready endpoints. Returns Event messages, each with whether hints are enabled.
+/// Sets zone hints on the ready endpoints.
 pub(super) fn add_hints(
     view: &View,
     groups: &mut BTreeMap<GroupKey, Vec<Endpoint>>,
     existing: &[Slice],
-) -> Vec<(bool, String)> {
+) -> Vec<HintReport> {
     let shares = shares(view);
     let families: BTreeSet<String> = groups.keys().map(|(family, _)| family.clone()).collect();
-    let mut events = Vec::new();
+    let mut reports = Vec::new();
+
     for family in families {
         let own = groups
             .iter_mut()
@@ -125,25 +162,24 @@ pub(super) fn add_hints(
 
         let allocation = match &shares {
             Ok(shares) => allocate(shares, &zones, &before),
-            Err(error) => Err((*error).to_owned()),
+            Err(error) => Err(*error),
         };
 
-        let message = |text: &str| format!("{text}, addressType: {family}");
         match allocation {
             Ok(zones) => {
                 if old_hints.is_empty() {
-                    events.push((true, message("Topology Aware Hints has been enabled")));
+                    reports.push(HintReport { family, outcome: Ok(()) });
                 }
                 for (endpoint, name) in endpoints.iter_mut().zip(zones) {
                     let for_zones = Some(vec![ForZone { name }]);
                     endpoint.hints = Some(EndpointHints { for_zones, for_nodes: None });
                 }
             }
-            Err(error) => events.push((false, message(&error))),
+            Err(error) => reports.push(HintReport { family, outcome: Err(error) }),
         }
     }
 
-    events
+    reports
 }
 
 /// The zone in an endpoint's hint.
@@ -154,11 +190,10 @@ fn hint(endpoint: &Endpoint) -> Option<&str> {
 
 /// Chooses each endpoint's hint, given the zones that they are in. The previous hints are kept while every zone has
 /// enough endpoints.
-fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) -> Result<Vec<String>, String> {
+fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) -> Result<Vec<String>, HintError> {
     let total = zones.len() as f64;
-    let counts = format!("({} endpoints, {} zones)", zones.len(), shares.len());
     if shares.len() > zones.len() {
-        return Err(format!("Insufficient number of endpoints {counts}"));
+        return Err(HintError::TooFewEndpoints { endpoints: zones.len(), zones: shares.len() });
     }
 
     let minimum: BTreeMap<&str, f64> = shares
@@ -166,13 +201,11 @@ fn allocate(shares: &Shares, zones: &[Option<&str>], before: &[Option<&str>]) ->
         .map(|(zone, share)| (zone.as_str(), (share * total / (1.0 + OVERLOAD_THRESHOLD)).ceil()))
         .collect();
     if minimum.values().sum::<f64>() > total {
-        return Err(format!(
-            "Unable to allocate minimum required endpoints to each zone without exceeding overload threshold {counts}"
-        ));
+        return Err(HintError::Overload { endpoints: zones.len(), zones: shares.len() });
     }
 
     let own: Option<Vec<&str>> = zones.iter().map(|zone| zone.filter(|zone| !zone.is_empty())).collect();
-    let own = own.ok_or("One or more endpoints do not have a zone specified")?;
+    let own = own.ok_or(HintError::EndpointWithoutZone)?;
 
     if let Some(before) = before.iter().copied().collect::<Option<Vec<&str>>>() {
         let assigned = count_by_zone(&before);
@@ -238,7 +271,9 @@ mod tests {
         let letters: Vec<String> = zones.chars().map(String::from).collect();
         let zones: Vec<Option<&str>> =
             letters.iter().map(|zone| Some(zone.as_str()).filter(|zone| *zone != "-")).collect();
-        allocate(&shares(parts), &zones, &vec![None; zones.len()]).map(|zones| zones.concat())
+        allocate(&shares(parts), &zones, &vec![None; zones.len()])
+            .map(|zones| zones.concat())
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -5,7 +5,7 @@ use crate::aggregation::{self, API_SERVICES};
 use raftsman_apimachinery::meta::{self, OwnerRef};
 use raftsman_apimachinery::value::At;
 use raftsman_controller::ownership::can_own;
-use raftsman_controller::{Action, objects};
+use raftsman_controller::{Action, TypeMeta, objects};
 use raftsman_registry::crd::KIND_INDEX;
 use raftsman_registry::kind::intern;
 use raftsman_registry::registry;
@@ -88,6 +88,6 @@ pub(super) fn invalid_owner_event(object: &Object, owner: &OwnerRef<'_>) -> Acti
         "ownerRef [{}/{}, namespace: {namespace}, name: {}, uid: {}] does not exist in namespace {namespace:?}",
         owner.api_version, owner.kind, owner.name, owner.uid
     );
-    let type_meta = (intern(json.text("apiVersion")), intern(json.text("kind")));
-    objects::event(object, type_meta, false, "OwnerRefInvalidNamespace", message)
+    let type_meta = TypeMeta { api_version: intern(json.text("apiVersion")), kind: intern(json.text("kind")) };
+    objects::warning_event(object, type_meta, "OwnerRefInvalidNamespace", message)
 }

@@ -143,7 +143,7 @@ pub(super) fn sync_suspended(ctx: &mut SyncContext<'_>) {
     let condition = new_condition("Suspended", value, reason, message, ctx.now);
     add(&mut ctx.status, condition);
 
-    let event = ctx.subject.event(true, if suspended { "Suspended" } else { "Resumed" }, message.to_owned());
+    let event = ctx.subject.normal_event(if suspended { "Suspended" } else { "Resumed" }, message.to_owned());
     ctx.plan.push(event);
     ctx.status.start_time = (!suspended).then_some(Time(ctx.now.time));
 }

@@ -63,7 +63,7 @@ pub(super) fn manage(ctx: &mut SyncContext<'_>, summary: &PodResults, active: us
     let missing = desired.saturating_sub(active + terminating);
     let allowed = pods::creation_limit(&ctx.subject, missing, running.iter().map(|member| member.summary()));
     if missing > 0 && allowed == 0 {
-        let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
+        let event = ctx.subject.warning_event("FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         ctx.plan.push(event);
     }
 

@@ -25,7 +25,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, JOBS, POD_ORPHAN, PODS};
 use raftsman_controller::plan::BURST;
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, WorkKey, ownership, patch, selector};
+use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, selector};
 use raftsman_state::{Change, Object, Resource, View};
 use std::sync::Arc;
 use std::time::Duration;
@@ -151,7 +151,7 @@ impl Controller for JobController {
         };
 
         let status = job.status.clone().unwrap_or_default();
-        let subject = Subject { object, type_meta: ("batch/v1", "Job") };
+        let subject = Subject { object, type_meta: TypeMeta::JOB };
         let mut ctx = SyncContext { view, now, subject, job, spec, status, plan: Plan::none() };
         reconcile(&mut ctx, &selector);
         ctx.plan
@@ -257,13 +257,13 @@ fn finish(ctx: &mut SyncContext<'_>, target: &JobCondition) {
         let succeeded = ctx.status.succeeded.unwrap_or(0);
         if ctx.spec.completions.is_some_and(|completions| succeeded > completions) {
             let message = "Too many succeeded pods running after completion count reached".to_owned();
-            let event = ctx.subject.event(false, "TooManySucceededPods", message);
+            let event = ctx.subject.warning_event("TooManySucceededPods", message);
             ctx.plan.push(event);
         }
-        ctx.subject.event(true, "Completed", "Job completed".to_owned())
+        ctx.subject.normal_event("Completed", "Job completed".to_owned())
     } else {
         let reason = conditions::known_reason(terminal.reason.as_deref());
-        ctx.subject.event(false, reason, terminal.message.clone().unwrap_or_default())
+        ctx.subject.warning_event(reason, terminal.message.clone().unwrap_or_default())
     };
 
     ctx.plan.push(event);

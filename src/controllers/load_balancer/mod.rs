@@ -15,7 +15,7 @@ use raftsman_api::load_balancer::{self, RESERVATIONS};
 use raftsman_config::LoadBalancerConfig;
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, SERVICES};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::{Value, json};
 use std::net::IpAddr;
@@ -104,13 +104,13 @@ impl Controller for LoadBalancerController {
             return node_addresses::plan(view, &object, &service, &self.node_ports, now);
         }
 
-        let subject = Subject { object: object.clone(), type_meta: ("v1", "Service") };
+        let subject = Subject { object: object.clone(), type_meta: TypeMeta::SERVICE };
         let allocator = Allocator { view, config: &self.config, key };
         let current_ips = status_ips(&service);
         let Allocation { assigned, missing } = allocator.allocate(&service, &current_ips);
         if let Some(error) = missing {
             let message = format!("Error syncing load balancer: failed to ensure load balancer: {error}");
-            plan.push(subject.event(false, "SyncLoadBalancerFailed", message));
+            plan.push(subject.warning_event("SyncLoadBalancerFailed", message));
         }
 
         let texts: Vec<String> = assigned.iter().map(IpAddr::to_string).collect();
@@ -141,7 +141,7 @@ impl Controller for LoadBalancerController {
 
         if texts != current_ips {
             let message = format!("Ensured load balancer: {}", texts.join(", "));
-            let event = subject.event(true, "EnsuredLoadBalancer", message);
+            let event = subject.normal_event("EnsuredLoadBalancer", message);
             plan.chain(vec![Action::patch_status(&object, status(ingresses.into())), event]);
         } else if !same_ports {
             plan.chain(vec![Action::patch_status(&object, status(ingresses.into()))]);

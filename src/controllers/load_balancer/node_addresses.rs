@@ -14,7 +14,7 @@ use raftsman_api::tenant;
 use raftsman_apimachinery::time::format_seconds;
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, NODES, SERVICES};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Now, Plan};
+use raftsman_controller::{Action, Now, Plan, TypeMeta};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -137,12 +137,10 @@ pub(super) fn plan(
     let chosen = match spec.map(|spec| choose(view, &object.key, service, spec, node_ports)) {
         Some(Ok(addresses)) => Some(addresses),
         Some(Err(refusal)) => {
-            let subject = Subject { object: object.clone(), type_meta: ("v1", "Service") };
-            plan.push(subject.event(
-                false,
-                "SyncLoadBalancerFailed",
-                format!("Error syncing load balancer: {refusal}"),
-            ));
+            let subject = Subject { object: object.clone(), type_meta: TypeMeta::SERVICE };
+            plan.push(
+                subject.warning_event("SyncLoadBalancerFailed", format!("Error syncing load balancer: {refusal}")),
+            );
             None
         }
         None => None,

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use raftsman_controller::{Action, Now, objects};
+use raftsman_controller::{Action, Now, TypeMeta, objects};
 use raftsman_state::Object;
 use serde_json::json;
 
@@ -51,10 +51,9 @@ pub(super) fn mark_unknown(object: &Object, node: &Node, now: &Now) -> Vec<Actio
     let name = object.key.name();
     vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
-        objects::event(
+        objects::normal_event(
             object,
-            ("v1", "Node"),
-            true,
+            TypeMeta::NODE,
             "NodeNotReady",
             format!("Node {name} status is now: NodeNotReady"),
         ),

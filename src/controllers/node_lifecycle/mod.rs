@@ -15,7 +15,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use raftsman_api::heartbeat;
 use raftsman_controller::objects::{self, LEASES, NODES, POD_NODE};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
@@ -191,6 +191,6 @@ fn mark_not_ready(object: &Object, now: &Now) -> Vec<Action> {
 
     vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
-        objects::event(object, ("v1", "Pod"), false, "NodeNotReady", "Node is not ready".to_owned()),
+        objects::warning_event(object, TypeMeta::POD, "NodeNotReady", "Node is not ready".to_owned()),
     ]
 }

@@ -13,7 +13,7 @@ use raftsman_api::fencing::{Mobility, has_identity, unrevocable_volume};
 use raftsman_config::FencingMode;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
@@ -128,7 +128,7 @@ impl Controller for PodGc {
             let message = format!(
                 "Node {node} has sent no heartbeat since the cluster was restored and may still be running this pod; delete the Node if the machine is gone"
             );
-            plan.push(objects::event(&object, ("v1", "Pod"), false, "NodeNotReady", message));
+            plan.push(objects::warning_event(&object, TypeMeta::POD, "NodeNotReady", message));
             return plan;
         }
 
@@ -155,7 +155,7 @@ impl Controller for PodGc {
                     let message = format!(
                         "Node {name} sent no heartbeat for {silent} s: it has frozen this pod or will not start it, so the pod can be replaced"
                     );
-                    chain.push(objects::event(&object, ("v1", "Pod"), true, "GivenAway", message));
+                    chain.push(objects::normal_event(&object, TypeMeta::POD, "GivenAway", message));
                 }
 
                 plan.chain(chain);
@@ -169,7 +169,7 @@ impl Controller for PodGc {
                 let message = format!(
                     "Node {name} is unresponsive, but too few of its witnesses confirm that it has stopped this pod. If the machine is off, run `kubectl delete node {name}`"
                 );
-                plan.push(objects::event(&object, ("v1", "Pod"), false, "FencingUnconfirmed", message));
+                plan.push(objects::warning_event(&object, TypeMeta::POD, "FencingUnconfirmed", message));
                 plan.requeue(CONFIRMATION_TIMEOUT);
             }
             ReleaseDecision::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL),
@@ -179,7 +179,7 @@ impl Controller for PodGc {
                     let message = format!(
                         "Fencing cannot revoke the writes that node {name} may have queued for volume {volume:?}. If the machine is off, run `kubectl delete node {name}`"
                     );
-                    plan.push(objects::event(&object, ("v1", "Pod"), false, "UnrevocableVolume", message));
+                    plan.push(objects::warning_event(&object, TypeMeta::POD, "UnrevocableVolume", message));
                 }
             }
         }

@@ -105,11 +105,8 @@ fn manage(plan: &mut Plan, view: &View, owner: &Owner, active: &mut [SummarizedP
     if active.len() < desired {
         let missing = pods::creation_limit(&owner.subject, desired - active.len(), active.iter().map(|(_, pod)| *pod));
         if missing == 0 {
-            return plan.push(owner.subject.event(
-                false,
-                "FailedCreate",
-                pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned(),
-            ));
+            return plan
+                .push(owner.subject.warning_event("FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned()));
         }
         let prefix = format!("{}-", owner.subject.name());
         for salt in 0..missing {

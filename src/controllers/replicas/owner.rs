@@ -7,7 +7,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, REPLICA_SETS, REPLICATION_CONTROLLERS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{ownership, selector};
+use raftsman_controller::{TypeMeta, ownership, selector};
 use raftsman_decode::FromJson;
 use raftsman_state::{Object, Resource};
 use serde::Serialize;
@@ -42,7 +42,7 @@ pub(crate) trait Replicated: FromJson + Send + Sync + 'static {
 
 fn owner(
     object: &Arc<Object>,
-    type_meta: (&'static str, &'static str),
+    type_meta: TypeMeta,
     metadata: &ObjectMeta,
     (replicas, min_ready): (Option<i32>, Option<i32>),
     selector: Selector,
@@ -74,7 +74,7 @@ impl Replicated for ReplicaSet {
         let spec = self.spec.as_ref()?;
         let numbers = (spec.replicas, spec.min_ready_seconds);
         let selector = selector::for_workload(&spec.selector)?;
-        owner(object, ("apps/v1", "ReplicaSet"), &self.metadata, numbers, selector, spec.template.clone())
+        owner(object, TypeMeta::REPLICA_SET, &self.metadata, numbers, selector, spec.template.clone())
     }
 
     fn status(&self) -> &Option<Self::Status> {
@@ -108,7 +108,7 @@ impl Replicated for ReplicationController {
         let labels = template.as_ref().and_then(|template| template.metadata.as_ref()?.labels.clone());
         let selector = spec.selector.clone().filter(|selector| !selector.is_empty()).or(labels)?;
         let numbers = (spec.replicas, spec.min_ready_seconds);
-        let type_meta = ("v1", "ReplicationController");
+        let type_meta = TypeMeta::REPLICATION_CONTROLLER;
         owner(object, type_meta, &self.metadata, numbers, Selector::from_map(&selector), template)
     }
 

@@ -6,7 +6,7 @@ use k8s_openapi::api::resource::v1::{ResourceClaim, ResourceClaimTemplate};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM, POD_CLAIM_NAME_ANNOTATION};
 use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
-use raftsman_controller::{Action, Now, Plan, pods};
+use raftsman_controller::{Action, Now, Plan, TypeMeta, pods};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::json;
@@ -40,7 +40,7 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
 
         let failed = |error: &str| {
             let message = format!("PodResourceClaim {entry}: {error}");
-            objects::event(&object, ("v1", "Pod"), false, "FailedResourceClaimCreation", message)
+            objects::warning_event(&object, TypeMeta::POD, "FailedResourceClaimCreation", message)
         };
         let name = match find_existing_claim(view, &object, entry) {
             Some(name) => name,

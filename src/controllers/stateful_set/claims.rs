@@ -63,7 +63,7 @@ pub(super) fn create_missing(ctx: &SyncContext<'_>, ordinal: i64) -> Vec<Action>
         let pod = identity::pod_name(ctx, ordinal);
         let message = format!("create Claim {claim} Pod {pod} in StatefulSet {} success", ctx.subject.name());
         actions.push(Action::Create { key, object });
-        actions.push(ctx.subject.event(true, "SuccessfulCreate", message));
+        actions.push(ctx.subject.normal_event("SuccessfulCreate", message));
     }
 
     actions

@@ -83,7 +83,7 @@ fn create_missing(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
     let missing = usize::try_from(ordinals.end - ordinals.start).unwrap_or(usize::MAX).saturating_sub(replicas.len());
     let allowed = pods::creation_limit(&ctx.subject, missing, replicas.values().map(Member::pod));
     if allowed == 0 && missing > 0 {
-        let event = ctx.subject.event(false, "FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
+        let event = ctx.subject.warning_event("FailedCreate", pods::TOO_MANY_UNSCHEDULED_MESSAGE.to_owned());
         return ctx.plan.push(event);
     }
 
@@ -119,7 +119,7 @@ fn create_pod(ctx: &mut SyncContext<'_>, revisions: &Revisions, ordinal: i64) ->
     let mut chain = claims::create_missing(ctx, ordinal);
     chain.push(Action::Create { key, object });
     let message = format!("create Pod {name} in StatefulSet {} successful", ctx.subject.name());
-    chain.push(ctx.subject.event(true, "SuccessfulCreate", message));
+    chain.push(ctx.subject.normal_event("SuccessfulCreate", message));
     ctx.plan.push_slow_start(chain);
 
     Step::Wait
@@ -151,7 +151,7 @@ fn sync_replica(ctx: &mut SyncContext<'_>, member: &Member) -> Step {
             member.object.key.name(),
             ctx.subject.name()
         );
-        let event = ctx.subject.event(false, "FailedUpdate", event);
+        let event = ctx.subject.warning_event("FailedUpdate", event);
         ctx.plan.push(event);
     }
 
@@ -179,7 +179,7 @@ fn delete_pod(ctx: &mut SyncContext<'_>, member: &Member) {
     }
     let name = member.object.key.name();
     let event = format!("delete Pod {name} in StatefulSet {} successful", ctx.subject.name());
-    let event = ctx.subject.event(true, "SuccessfulDelete", event);
+    let event = ctx.subject.normal_event("SuccessfulDelete", event);
     ctx.plan.chain(vec![Action::delete(&member.object), event]);
 }
 

@@ -19,7 +19,7 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_controller::objects::{self, CLAIMS, CONTROLLER_REVISIONS, PODS, STATEFUL_SETS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Controller, Now, Plan, WorkKey, ownership, selector};
+use raftsman_controller::{Controller, Now, Plan, TypeMeta, WorkKey, ownership, selector};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use std::ops::Range;
@@ -121,7 +121,7 @@ impl Controller for StatefulSetController {
         let (Some(spec), Some(selector)) = (&typed.spec, selector(&typed)) else {
             return Plan::none();
         };
-        let subject = Subject { object, type_meta: ("apps/v1", "StatefulSet") };
+        let subject = Subject { object, type_meta: TypeMeta::STATEFUL_SET };
         let mut ctx = SyncContext { view, now, subject, set, spec, plan: Plan::none() };
         reconcile(&mut ctx, &selector);
         ctx.plan
@@ -131,7 +131,7 @@ impl Controller for StatefulSetController {
 fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector) {
     if let Some(failure) = &ctx.now.failure {
         let reason = if failure.verb == "delete" { "FailedDelete" } else { "FailedCreate" };
-        let event = ctx.subject.event(false, reason, format!("{} failed error: {}", failure.verb, failure.message));
+        let event = ctx.subject.warning_event(reason, format!("{} failed error: {}", failure.verb, failure.message));
         ctx.plan.push(event);
     }
 

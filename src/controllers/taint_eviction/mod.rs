@@ -18,7 +18,7 @@ use raftsman_api::taints::{WATCHED_ANNOTATION, tolerates};
 use raftsman_config::FencingMode;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::placement::PlacementCheck;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
@@ -259,7 +259,7 @@ fn sync_pod(controller: &TaintEviction, view: &View, key: &WorkKey, now: &Now) -
                 // Later rechecks do not repeat the Event.
                 if let Some(obstacle) = obstacle.filter(|_| elapsed < OTHER_NODE_RECHECK_INTERVAL) {
                     let message = format!("The pod waits up to {seconds} s for its lost node: {obstacle}");
-                    plan.push(objects::event(&object, ("v1", "Pod"), false, "FailoverDelayed", message));
+                    plan.push(objects::warning_event(&object, TypeMeta::POD, "FailoverDelayed", message));
                 }
 
                 tolerated.saturating_sub(elapsed)
@@ -287,7 +287,12 @@ fn evict(object: &Object, pod: &Pod, now: &Now) -> Plan {
     plan.chain(vec![
         Action::patch_status(object, json!({ "status": { "conditions": conditions } })),
         Action::delete(object),
-        objects::event(object, ("v1", "Pod"), true, "TaintManagerEviction", format!("Marking for deletion Pod {name}")),
+        objects::normal_event(
+            object,
+            TypeMeta::POD,
+            "TaintManagerEviction",
+            format!("Marking for deletion Pod {name}"),
+        ),
     ]);
     plan
 }

@@ -12,7 +12,7 @@ use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_api::volumes::{LOCAL_PATH, POD_CLAIM_INDEX, VOLUME_ATTACHMENT_INDEX, VOLUME_NODE_INDEX};
 use raftsman_controller::objects::{self, ATTACHMENTS, CLAIMS, CSI_DRIVERS, NODES, POD_NODE, PODS, VOLUMES};
 use raftsman_controller::volume_matching as select;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
@@ -156,7 +156,7 @@ fn detach_after_delay(plan: &mut Plan, object: &Object, attachment: &VolumeAttac
 
 fn warn(plan: &mut Plan, pods: &[Arc<Object>], message: &str) {
     for pod in pods {
-        plan.push(objects::event(pod, ("v1", "Pod"), false, "FailedAttachVolume", message.to_owned()));
+        plan.push(objects::warning_event(pod, TypeMeta::POD, "FailedAttachVolume", message.to_owned()));
     }
 }
 

@@ -11,7 +11,7 @@ use raftsman_api::volumes::{
 };
 use raftsman_controller::objects::{self, NAMESPACES, NODES, VOLUMES};
 use raftsman_controller::volume_matching as select;
-use raftsman_controller::{Action, Now, Plan, patch, pods};
+use raftsman_controller::{Action, Now, Plan, TypeMeta, patch, pods};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
@@ -19,8 +19,12 @@ use serde_json::{Value, json};
 /// The provisioner of classes whose volumes are created manually.
 const NO_PROVISIONER: &str = "kubernetes.io/no-provisioner";
 
-fn event(object: &Object, is_normal: bool, reason: &'static str, message: String) -> Action {
-    objects::event(object, ("v1", "PersistentVolumeClaim"), is_normal, reason, message)
+fn normal_event(claim: &Object, reason: &'static str, message: String) -> Action {
+    objects::normal_event(claim, TypeMeta::PERSISTENT_VOLUME_CLAIM, reason, message)
+}
+
+fn warning_event(claim: &Object, reason: &'static str, message: String) -> Action {
+    objects::warning_event(claim, TypeMeta::PERSISTENT_VOLUME_CLAIM, reason, message)
 }
 
 pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, claim: &PersistentVolumeClaim, now: &Now) {
@@ -29,9 +33,8 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, claim: &Persis
     }
 
     if let Some(failure) = now.failure.as_ref().filter(|failure| failure.verb == "create") {
-        plan.push(event(
+        plan.push(warning_event(
             object,
-            false,
             PROVISIONING_FAILED,
             format!("failed to provision volume: {}", failure.message),
         ));
@@ -90,14 +93,14 @@ fn sync_bound(
             set_status(plan, object, claim, &PersistentVolumeClaimStatus { phase: Some("Lost".to_owned()), ..old });
         }
         let text = format!("volume {:?} is bound to another claim", volume_object.key.name());
-        return plan.push(event(object, false, if was_bound { "ClaimMisbound" } else { "FailedBinding" }, text));
+        return plan.push(warning_event(object, if was_bound { "ClaimMisbound" } else { "FailedBinding" }, text));
     }
 
     // An established binding is restored as it was: the claim may have grown since.
     let is_new = reference.is_none() && !was_bound && !has_completed_binding(view, object, claim);
     if let Some(cause) = select::mismatch(volume, claim).filter(|_| is_new) {
         let message = format!("Cannot bind to requested volume {:?}: {cause}", volume_object.key.name());
-        return plan.push(event(object, false, "VolumeMismatch", message));
+        return plan.push(warning_event(object, "VolumeMismatch", message));
     }
 
     if reference.and_then(|reference| reference.uid.as_deref()).unwrap_or("").is_empty() {
@@ -142,7 +145,7 @@ fn mark_lost(plan: &mut Plan, object: &Object, claim: &PersistentVolumeClaim) {
     }
     set_status(plan, object, claim, &PersistentVolumeClaimStatus { phase: Some("Lost".to_owned()), ..old });
     let message = "Bound claim has lost its PersistentVolume. Data on the volume is lost!".to_owned();
-    plan.push(event(object, false, "ClaimLost", message));
+    plan.push(warning_event(object, "ClaimLost", message));
 }
 
 fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &PersistentVolumeClaim) {
@@ -174,9 +177,8 @@ fn find_or_provision(
     let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
 
     if let Some(cause) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
-        return plan.push(event(
+        return plan.push(warning_event(
             object,
-            false,
             PROVISIONING_FAILED,
             format!("failed to provision volume with StorageClass {name:?}: {cause}"),
         ));
@@ -187,7 +189,7 @@ fn find_or_provision(
         Some(candidate) => Some(candidate),
         None if delays_binding && node.is_none() => {
             let message = "waiting for first consumer to be created before binding".to_owned();
-            return plan.push(event(object, true, "WaitForFirstConsumer", message));
+            return plan.push(normal_event(object, "WaitForFirstConsumer", message));
         }
         None => select::available(view, name, claim, node.map(String::as_str)),
     };
@@ -208,12 +210,7 @@ fn find_or_provision(
     }
 
     let Some((_, class)) = class else {
-        let (reason, message) = if name.is_empty() {
-            ("FailedBinding", "no persistent volumes available for this claim and no storage class is set".to_owned())
-        } else {
-            (PROVISIONING_FAILED, format!("storageclass.storage.k8s.io {name:?} not found"))
-        };
-        return plan.push(event(object, name.is_empty(), reason, message));
+        return plan.push(missing_class_event(object, name));
     };
 
     // Clear a selected node that cannot work, so that the scheduler picks another.
@@ -223,7 +220,7 @@ fn find_or_provision(
         let message = format!("node {node:?} cannot serve the claim: the scheduler will select another node");
         return plan.chain(vec![
             Action::patch(object, json!({ "metadata": { "annotations": { SELECTED_NODE: null } } })),
-            event(object, false, PROVISIONING_FAILED, message),
+            warning_event(object, PROVISIONING_FAILED, message),
         ]);
     }
 
@@ -231,16 +228,14 @@ fn find_or_provision(
         (LOCAL_PATH, Some(node)) => match provision::local_path(view, object, claim, name, class, node) {
             Ok(provisioned) => plan.chain(vec![
                 provisioned,
-                event(
+                normal_event(
                     object,
-                    true,
                     "ProvisioningSucceeded",
                     format!("Successfully provisioned volume {}", provision::name(object)),
                 ),
             ]),
-            Err(cause) => plan.push(event(
+            Err(cause) => plan.push(warning_event(
                 object,
-                false,
                 PROVISIONING_FAILED,
                 format!("failed to provision volume with StorageClass {name:?}: {cause}"),
             )),
@@ -249,17 +244,17 @@ fn find_or_provision(
             let message = format!(
                 "StorageClass {name:?} must have volumeBindingMode WaitForFirstConsumer: the directory is created on the node where the pod runs"
             );
-            plan.push(event(object, false, PROVISIONING_FAILED, message));
+            plan.push(warning_event(object, PROVISIONING_FAILED, message));
         }
         (NO_PROVISIONER, _) => {
             let message = "no volume plugin matched: storageclass has no provisioner, and no volume fits".to_owned();
-            plan.push(event(object, true, "FailedBinding", message));
+            plan.push(normal_event(object, "FailedBinding", message));
         }
         (other, _) => {
             let message = format!(
                 "Waiting for a volume to be created either by the external provisioner '{other}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
             );
-            let mut chain = vec![event(object, true, "ExternalProvisioning", message)];
+            let mut chain = vec![normal_event(object, "ExternalProvisioning", message)];
             if annotations.and_then(|all| all.get(PROVISIONER)).is_none_or(|candidate| candidate != other) {
                 // The external provisioner waits for these annotations.
                 let names = json!({ PROVISIONER: other, BETA_PROVISIONER: other });
@@ -268,6 +263,16 @@ fn find_or_provision(
             plan.chain(chain);
         }
     }
+}
+
+/// The Event for a claim that no volume matches and that has no StorageClass to provision one.
+fn missing_class_event(claim: &Object, class_name: &str) -> Action {
+    if class_name.is_empty() {
+        let message = "no persistent volumes available for this claim and no storage class is set";
+        return normal_event(claim, "FailedBinding", message.to_owned());
+    }
+
+    warning_event(claim, PROVISIONING_FAILED, format!("storageclass.storage.k8s.io {class_name:?} not found"))
 }
 
 pub(super) fn volume_key(name: &str) -> Key {

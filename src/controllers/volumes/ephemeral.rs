@@ -3,7 +3,7 @@
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use raftsman_api::volumes::POD_CLAIM_INDEX;
 use raftsman_controller::objects::{self, CLAIMS, PODS};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 
@@ -63,7 +63,7 @@ impl Controller for EphemeralVolumeController {
                 if !is_owned {
                     let message =
                         format!("PVC {}/{name} was not created for pod {key} (pod is not owner)", key.namespace());
-                    plan.push(objects::event(&object, ("v1", "Pod"), false, "FailedBinding", message));
+                    plan.push(objects::warning_event(&object, TypeMeta::POD, "FailedBinding", message));
                 }
                 continue;
             }

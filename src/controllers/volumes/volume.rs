@@ -11,7 +11,7 @@ use raftsman_api::volumes::{
     is_reachable_from, recycle_epoch,
 };
 use raftsman_controller::objects::{self, NODES};
-use raftsman_controller::{Action, Now, Plan, patch};
+use raftsman_controller::{Action, Now, Plan, TypeMeta, patch};
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::{Value, json};
@@ -99,7 +99,7 @@ fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &Per
         Reclaim::Wait => return,
         Reclaim::Finish => None,
         Reclaim::Abandon(warning_text) => {
-            Some(objects::event(object, ("v1", "PersistentVolume"), false, "DirectoryKept", warning_text))
+            Some(objects::warning_event(object, TypeMeta::PERSISTENT_VOLUME, "DirectoryKept", warning_text))
         }
     };
 

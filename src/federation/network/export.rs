@@ -8,8 +8,8 @@ use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::backend::{BACKEND, Backend, REACHABILITY_ANNOTATION, Reachability, SETTINGS_RESOURCE};
 use raftsman_api::federation::{ClusterNetwork, TunnelNode};
-use raftsman_controller::objects::{NODES, decode, event};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::objects::{NODES, decode, warning_event};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey};
 use raftsman_state::{Change, Key, Object, Resource, View};
 use serde_json::json;
 use std::net::IpAddr;
@@ -54,7 +54,7 @@ impl Controller for NetworkExportController {
                 Ok(()) => nodes.push(node),
                 Err(error) => {
                     let message = format!("other clusters cannot reach this node's pods: {error}");
-                    plan.push(event(object, ("v1", "Node"), false, "NotFederated", message));
+                    plan.push(warning_event(object, TypeMeta::NODE, "NotFederated", message));
                 }
             }
         }

@@ -10,7 +10,7 @@ use raftsman_api::clusterset::{IMPORT_CONTROLLER, derived_name, is_derived_name}
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, ownership, templates};
+use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::{Value, json};
 
@@ -96,7 +96,8 @@ impl Controller for ImportController {
             Some(stored) if is_managed_import(stored) => plan = reconcile(view, &import, stored, &service, now),
             Some(stored) => {
                 let message = "raftsman did not create this ServiceImport. Delete it to import the Service.".to_owned();
-                plan.push(objects::event(stored, (API_VERSION, "ServiceImport"), false, "NotManaged", message));
+                let type_meta = TypeMeta { api_version: API_VERSION, kind: "ServiceImport" };
+                plan.push(objects::warning_event(stored, type_meta, "NotManaged", message));
             }
         }
         plan

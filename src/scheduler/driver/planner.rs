@@ -10,7 +10,7 @@ use crate::plugins::PluginMask;
 use crate::preemption::Preemption;
 use crate::{Decision, PodInfo, VolumeRequirements, actions};
 use k8s_openapi::api::core::v1::Pod;
-use raftsman_controller::{Action, Now, Plan, objects};
+use raftsman_controller::{Action, Now, Plan, TypeMeta, objects};
 use raftsman_state::{Key, Object};
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -262,7 +262,7 @@ impl Planner<'_> {
         let status_update =
             actions::mark_unschedulable(object, &pod, ("Unschedulable", &message), nominated.as_deref(), self.now);
         let mut chain: Vec<Action> = status_update.into_iter().collect();
-        chain.push(objects::event(object, ("v1", "Pod"), false, "FailedScheduling", message.clone()));
+        chain.push(objects::warning_event(object, TypeMeta::POD, "FailedScheduling", message.clone()));
         self.plan.chain(chain);
 
         if nominated.is_some() {

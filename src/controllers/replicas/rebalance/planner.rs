@@ -181,7 +181,7 @@ impl<'a> Planner<'a> {
             }
 
             let message = format!("Stopped spreading replicas to node {}: {reason}", surge.returned_node);
-            self.actions.push(self.owner.subject.event(false, "FailedRebalance", message));
+            self.actions.push(self.owner.subject.warning_event("FailedRebalance", message));
         }
 
         match self.surge_pod {
@@ -209,7 +209,7 @@ impl<'a> Planner<'a> {
         }
 
         let message = format!("Replaced pod {} with one on node {target} after a failover", object.key.name());
-        self.actions.extend([Action::delete(object), self.owner.subject.event(true, "Rebalanced", message)]);
+        self.actions.extend([Action::delete(object), self.owner.subject.normal_event("Rebalanced", message)]);
     }
 
     /// Of the replicas created since `lost_node` failed, the one whose move to `target` gains most.
