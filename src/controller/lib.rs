@@ -4,6 +4,7 @@
 //! on the leader. This crate does no I/O: the runner works through [`Executor`], [`ViewSource`] and [`Clock`].
 
 mod action;
+mod condition_status;
 mod controller;
 mod dispatcher;
 pub mod events;
@@ -32,6 +33,7 @@ pub mod volume_matching;
 mod worker;
 
 pub use action::{Action, EventSpec, EventType, ObjectRef};
+pub use condition_status::ConditionStatus;
 pub use controller::Controller;
 pub use events::{EventCorrelator, EventRecorder, EventSource, record as record_event};
 pub use executor::{Clock, ExecuteError, Executor, SystemClock, ViewSource};

@@ -15,11 +15,26 @@ pub(crate) struct ScalableKind {
     pub resource: Resource,
     /// The qualified resource name, such as `deployments.apps`.
     pub name: String,
-    /// The paths of the desired replicas, the current replicas and the selector. `None`: the kind has no scale
-    /// subresource.
-    paths: Option<[String; 3]>,
+    /// `None` if the kind has no scale subresource.
+    paths: Option<ScalePaths>,
     /// The paths come from a CRD, so they can change while an object does not.
     is_custom: bool,
+}
+
+/// Where a kind keeps the fields of its [`Scale`].
+struct ScalePaths {
+    replicas: String,
+    status_replicas: String,
+    selector: String,
+}
+
+/// Why an object's scale cannot be read. It is `Clone` because the result is kept with the object.
+#[derive(Debug, Clone, thiserror::Error)]
+pub(crate) enum ScaleError {
+    #[error("{resource} does not implement the scale subresource")]
+    NotScalable { resource: String },
+    #[error(transparent)]
+    Decode(Arc<serde_json::Error>),
 }
 
 #[derive(Debug, Clone, PartialEq)]
@@ -30,10 +45,35 @@ pub(crate) struct Scale {
     pub selector: Option<Selector>,
 }
 
+impl ScalePaths {
+    fn of(kind: &dyn Strategy) -> Self {
+        let [replicas, status_replicas, selector] = kind.scale_paths().map(str::to_owned);
+
+        Self { replicas, status_replicas, selector }
+    }
+
+    fn read(&self, json: &[u8]) -> Result<Scale, ScaleError> {
+        let json: Value = serde_json::from_slice(json).map_err(|error| ScaleError::Decode(Arc::new(error)))?;
+
+        let selector = json.at(&self.selector);
+        let selector = match selector.as_str() {
+            Some(text) => Selector::parse(text).ok(),
+            None => Selector::from_json(selector).ok(),
+        };
+
+        Ok(Scale {
+            replicas: json.int(&self.replicas).unwrap_or(0),
+            status_replicas: json.int(&self.status_replicas).unwrap_or(0),
+            selector: selector.filter(|selector| !selector.is_everything()),
+        })
+    }
+}
+
 impl ScalableKind {
     fn from_strategy(kind: &dyn Strategy) -> Self {
         let info = kind.info();
-        let paths = info.has_subresource(Subresource::Scale).then(|| kind.scale_paths().map(str::to_owned));
+        let paths = info.has_subresource(Subresource::Scale).then(|| ScalePaths::of(kind));
+
         Self {
             resource: Resource::new(info.group, info.plural),
             name: info.qualified_resource(),
@@ -65,46 +105,24 @@ impl ScalableKind {
         built_in.or_else(|| view.get(&crd_key(resource)).and_then(Self::from_crd))
     }
 
-    fn paths(&self) -> Result<&[String; 3], String> {
-        self.paths.as_ref().ok_or_else(|| format!("{} does not implement the scale subresource", self.name))
-    }
-
     /// The scale of an object of this kind.
-    ///
-    /// # Errors
-    ///
-    /// The kind has no scale subresource.
-    pub fn scale(&self, object: &Object) -> Result<Scale, String> {
-        let paths = self.paths()?;
+    pub fn scale(&self, object: &Object) -> Result<Scale, ScaleError> {
+        let paths = self.paths.as_ref().ok_or_else(|| ScaleError::NotScalable { resource: self.name.clone() })?;
         if self.is_custom {
-            return Self::parse_scale(paths, &object.json());
+            return paths.read(&object.json());
         }
+
         // Kept with the object, because every plan of an HPA reads its target several times.
-        object.summary(|json| Self::parse_scale(paths, json)).clone()
-    }
-
-    fn parse_scale([spec_path, status_path, selector_path]: &[String; 3], json: &[u8]) -> Result<Scale, String> {
-        let json: Value = serde_json::from_slice(json).map_err(|error| error.to_string())?;
-        let selector = json.at(selector_path);
-        let selector = match selector.as_str() {
-            Some(text) => Selector::parse(text).ok(),
-            None => Selector::from_json(selector).ok(),
-        };
-        let selector = selector.filter(|selector| !selector.is_everything());
-
-        Ok(Scale {
-            replicas: json.int(spec_path).unwrap_or(0),
-            status_replicas: json.int(status_path).unwrap_or(0),
-            selector,
-        })
+        object.summary(|json| paths.read(json)).clone()
     }
 
     /// A patch that sets the desired replicas of an object of this kind.
     pub fn scale_patch(&self, replicas: i32) -> Value {
         let mut patch = json!({});
-        if let Ok([spec_path, ..]) = self.paths() {
-            set(&mut patch, spec_path, replicas);
+        if let Some(paths) = &self.paths {
+            set(&mut patch, &paths.replicas, replicas);
         }
+
         patch
     }
 }
@@ -144,7 +162,7 @@ mod tests {
         assert_eq!((scale.replicas, scale.selector.unwrap().to_string()), (2, "app=shop".to_owned()));
 
         let secrets = ScalableKind::by_kind(&view, "", "Secret").unwrap();
-        assert_eq!(secrets.scale(&shop).unwrap_err(), "secrets does not implement the scale subresource");
+        assert_eq!(secrets.scale(&shop).unwrap_err().to_string(), "secrets does not implement the scale subresource");
         assert!(ScalableKind::by_kind(&view, "x.io", "Other").is_none());
     }
 
@@ -155,7 +173,7 @@ mod tests {
         let web = cluster
             .put(json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": metadata, "spec": {"replicas": 2}}));
         ScalableKind::by_kind(&cluster.view(), "apps", "Deployment").unwrap().scale(&web).unwrap();
-        let kept = web.summary::<Result<Scale, String>>(|_| panic!("parsed again"));
+        let kept = web.summary::<Result<Scale, ScaleError>>(|_| panic!("parsed again"));
         assert_eq!(kept.as_ref().unwrap().replicas, 2);
     }
 }

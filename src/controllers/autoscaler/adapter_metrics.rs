@@ -7,6 +7,7 @@ use raftsman_state::Key;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::HashMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -25,6 +26,15 @@ pub enum MetricsApi {
     Custom,
     /// `external.metrics.k8s.io`: metrics of anything else.
     External,
+}
+
+impl fmt::Display for MetricsApi {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Custom => "custom",
+            Self::External => "external",
+        })
+    }
 }
 
 /// One request to an adapter.

@@ -1,6 +1,8 @@
 //! HPA scaling behavior: stabilization windows and rate limits, based on recent recommendations and scale events.
 
-use k8s_openapi::api::autoscaling::v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerSpec};
+use k8s_openapi::api::autoscaling::v2::{
+    HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerBehavior, HorizontalPodAutoscalerSpec,
+};
 use std::time::Duration;
 
 /// The stabilization window for scaling down, unless the rules set one.
@@ -15,31 +17,68 @@ pub(super) struct ScaleHistory {
     recommendations: Vec<(Duration, i32)>,
     /// Replicas added (positive) or removed (negative).
     scale_events: Vec<(Duration, i32)>,
-    /// The replica counts before and after the last scale operation, until it is observed.
-    pending: Option<(i32, i32)>,
+    /// The last scale operation, until it is observed.
+    pending: Option<ScaleOperation>,
 }
 
-/// A condition's status, reason and message.
-pub(super) type ConditionState = (bool, &'static str, &'static str);
+#[derive(Debug, Clone, Copy)]
+struct ScaleOperation {
+    from: i32,
+    to: i32,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Up,
+    Down,
+}
+
+/// A condition's reason and message.
+#[derive(Clone, Copy)]
+pub(super) struct Explanation {
+    pub reason: &'static str,
+    pub message: &'static str,
+}
 
 /// A recommendation after stabilization and rate limits.
 pub(super) struct Normalized {
     pub replicas: i32,
-    pub able_to_scale: ConditionState,
-    pub scaling_limited: ConditionState,
+    /// The effect of the stabilization windows, for the condition `AbleToScale`.
+    pub stabilization: Explanation,
+    /// Whether a bound or rate limit changed the stabilized count.
+    pub is_limited: bool,
+    /// The limit that applied, for the condition `ScalingLimited`.
+    pub limit: Explanation,
 }
 
-const WITHIN_RANGE: (&str, &str) = ("DesiredWithinRange", "the desired count is within the acceptable range");
-const TOO_FEW: (&str, &str) = ("TooFewReplicas", "the desired replica count is less than the minimum replica count");
-const TOO_MANY: (&str, &str) = ("TooManyReplicas", "the desired replica count is more than the maximum replica count");
-const SCALE_UP_LIMIT: (&str, &str) =
-    ("ScaleUpLimit", "the desired replica count is increasing faster than the maximum scale rate");
-const SCALE_DOWN_LIMIT: (&str, &str) =
-    ("ScaleDownLimit", "the desired replica count is decreasing faster than the maximum scale rate");
-const SCALE_UP_STABILIZED: &str =
-    "recent recommendations were lower than current one, applying the lowest recent recommendation";
-const SCALE_DOWN_STABILIZED: &str =
-    "recent recommendations were higher than current one, applying the highest recent recommendation";
+const READY: Explanation = Explanation { reason: "ReadyForNewScale", message: "recommended size matches current size" };
+const SCALE_UP_STABILIZED: Explanation = Explanation {
+    reason: "ScaleUpStabilized",
+    message: "recent recommendations were lower than current one, applying the lowest recent recommendation",
+};
+const SCALE_DOWN_STABILIZED: Explanation = Explanation {
+    reason: "ScaleDownStabilized",
+    message: "recent recommendations were higher than current one, applying the highest recent recommendation",
+};
+
+const WITHIN_RANGE: Explanation =
+    Explanation { reason: "DesiredWithinRange", message: "the desired count is within the acceptable range" };
+const TOO_FEW: Explanation = Explanation {
+    reason: "TooFewReplicas",
+    message: "the desired replica count is less than the minimum replica count",
+};
+const TOO_MANY: Explanation = Explanation {
+    reason: "TooManyReplicas",
+    message: "the desired replica count is more than the maximum replica count",
+};
+const SCALE_UP_LIMIT: Explanation = Explanation {
+    reason: "ScaleUpLimit",
+    message: "the desired replica count is increasing faster than the maximum scale rate",
+};
+const SCALE_DOWN_LIMIT: Explanation = Explanation {
+    reason: "ScaleDownLimit",
+    message: "the desired replica count is decreasing faster than the maximum scale rate",
+};
 
 fn seconds(number: Option<i32>) -> Option<Duration> {
     number.map(|number| Duration::from_secs(number.max(0).unsigned_abs().into()))
@@ -51,17 +90,18 @@ impl ScaleHistory {
         let recent = |(at, _): &(Duration, i32)| now.saturating_sub(*at) < HISTORY_TTL;
         self.recommendations.retain(recent);
         self.scale_events.retain(recent);
-        if let Some((_, to)) = self.pending.filter(|(_, to)| *to == current) {
-            let (from, _) = self.pending.take().unwrap_or((to, to));
+
+        if let Some(ScaleOperation { from, to }) = self.pending.take_if(|operation| operation.to == current) {
             self.scale_events.push((now, to.saturating_sub(from)));
         }
+
         if self.recommendations.is_empty() {
             self.recommendations.push((now, current));
         }
     }
 
     pub fn start_scaling(&mut self, from: i32, to: i32) {
-        self.pending = Some((from, to));
+        self.pending = Some(ScaleOperation { from, to });
     }
 
     fn recent_recommendations(&self, window: Duration, now: Duration) -> impl Iterator<Item = i32> {
@@ -99,31 +139,33 @@ impl ScaleHistory {
         let stabilized = if rules.is_some() { current.max(lowest).min(highest) } else { highest };
         self.recommendations.push((now, desired));
 
-        let able_to_scale = match desired >= current {
-            _ if stabilized == desired => (true, "ReadyForNewScale", "recommended size matches current size"),
-            true if rules.is_some() => (true, "ScaleUpStabilized", SCALE_UP_STABILIZED),
-            _ => (true, "ScaleDownStabilized", SCALE_DOWN_STABILIZED),
-        };
-
-        let (replicas, (reason, message)) = if rules.is_some() {
-            self.limit_by_rules(spec, (up, down), current, stabilized, now)
+        let stabilization = if stabilized == desired {
+            READY
+        } else if desired >= current && rules.is_some() {
+            SCALE_UP_STABILIZED
         } else {
-            limit_by_default(spec, current, stabilized)
+            SCALE_DOWN_STABILIZED
         };
 
-        Normalized { replicas, able_to_scale, scaling_limited: (replicas != stabilized, reason, message) }
+        let (replicas, limit) = match rules {
+            Some(behavior) => self.limit_by_rules(spec, behavior, current, stabilized, now),
+            None => limit_by_default(spec, current, stabilized),
+        };
+
+        Normalized { replicas, stabilization, is_limited: replicas != stabilized, limit }
     }
 
     fn limit_by_rules(
         &self,
         spec: &HorizontalPodAutoscalerSpec,
-        (up, down): (Option<&HPAScalingRules>, Option<&HPAScalingRules>),
+        behavior: &HorizontalPodAutoscalerBehavior,
         current: i32,
         desired: i32,
         now: Duration,
-    ) -> (i32, (&'static str, &'static str)) {
+    ) -> (i32, Explanation) {
         if desired > current {
-            let rate_limit = up.map_or(i32::MAX, |rules| self.limit(rules, current, now, true)).max(current);
+            let allowed = behavior.scale_up.as_ref().map(|rules| self.limit(rules, Direction::Up, current, now));
+            let rate_limit = allowed.unwrap_or(i32::MAX).max(current);
             let (max, reason) = if spec.max_replicas > rate_limit {
                 (rate_limit, SCALE_UP_LIMIT)
             } else {
@@ -133,7 +175,8 @@ impl ScaleHistory {
                 return (max, reason);
             }
         } else if desired < current {
-            let rate_limit = down.map_or(0, |rules| self.limit(rules, current, now, false)).min(current);
+            let allowed = behavior.scale_down.as_ref().map(|rules| self.limit(rules, Direction::Down, current, now));
+            let rate_limit = allowed.unwrap_or(0).min(current);
             let floor = spec.min_replicas.unwrap_or(1);
             let (min, reason) = if floor < rate_limit { (rate_limit, SCALE_DOWN_LIMIT) } else { (floor, TOO_FEW) };
             if desired < min {
@@ -145,7 +188,7 @@ impl ScaleHistory {
     }
 
     /// The furthest replica count that the policies currently allow.
-    fn limit(&self, rules: &HPAScalingRules, current: i32, now: Duration, up: bool) -> i32 {
+    fn limit(&self, rules: &HPAScalingRules, direction: Direction, current: i32, now: Duration) -> i32 {
         let select = rules.select_policy.as_deref().unwrap_or("Max");
         if select == "Disabled" {
             return current;
@@ -154,27 +197,23 @@ impl ScaleHistory {
         let size = |policy: &HPAScalingPolicy| {
             let start = self.replicas_at_period_start(policy.period_seconds, current, now);
             let value = policy.value;
-            match (policy.type_ == "Pods", up) {
-                (true, true) => start.saturating_add(value),
-                (true, false) => start.saturating_sub(value),
-                (false, true) => (f64::from(start) * (1.0 + f64::from(value) / 100.0)).ceil() as i32,
-                (false, false) => (f64::from(start) * (1.0 - f64::from(value) / 100.0)) as i32,
+            match (policy.type_.as_str(), direction) {
+                ("Pods", Direction::Up) => start.saturating_add(value),
+                ("Pods", Direction::Down) => start.saturating_sub(value),
+                (_, Direction::Up) => (f64::from(start) * (1.0 + f64::from(value) / 100.0)).ceil() as i32,
+                (_, Direction::Down) => (f64::from(start) * (1.0 - f64::from(value) / 100.0)) as i32,
             }
         };
 
         let sizes = rules.policies.iter().flatten().map(size);
         // The policy that changes most is the highest size on the way up, and the lowest on the way down.
-        let limit = if (select == "Min") == up { sizes.min() } else { sizes.max() };
+        let limit = if (select == "Min") == (direction == Direction::Up) { sizes.min() } else { sizes.max() };
         limit.unwrap_or(current)
     }
 }
 
 /// Without rules, scale up to at most twice the current count, or four if that is more.
-fn limit_by_default(
-    spec: &HorizontalPodAutoscalerSpec,
-    current: i32,
-    desired: i32,
-) -> (i32, (&'static str, &'static str)) {
+fn limit_by_default(spec: &HorizontalPodAutoscalerSpec, current: i32, desired: i32) -> (i32, Explanation) {
     let rate_limit = current.saturating_mul(2).max(4);
     let (max, reason) =
         if spec.max_replicas > rate_limit { (rate_limit, SCALE_UP_LIMIT) } else { (spec.max_replicas, TOO_MANY) };

@@ -2,7 +2,8 @@
 
 use super::PodObject;
 use super::adapter_metrics::MetricQuery;
-use super::metrics::{MetricError, MetricInputs, Proposal};
+use super::error::{MetricError, ObjectQueryError, ProposalError, QueryError, ReplicaError};
+use super::metrics::{MetricInputs, Proposal};
 use super::query;
 use super::replicas::{self, ReplicaRequest, Sample, UsageTarget};
 use k8s_openapi::api::autoscaling::v2::{
@@ -15,43 +16,32 @@ use raftsman_controller::pods;
 use std::collections::HashMap;
 use std::time::Duration;
 
-/// Metric values by object name, or an error message.
-type Values<'a> = Result<Vec<(&'a str, i64)>, String>;
+/// Metric values by object name.
+type Values<'a> = Result<Vec<(&'a str, i64)>, QueryError>;
 
 /// The proposal for one metric; `None` if adapters do not serve its type.
 pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Option<Result<Proposal, MetricError>> {
     let read = |query: MetricQuery| query::values(inputs.responses, &query);
     let values = inputs.scope.query(spec)?.and_then(read);
 
-    let (reason, metric_type, proposal) = match spec.type_.as_str() {
-        "Pods" => ("FailedGetPodsMetric", "pods".to_owned(), propose_for_pods(inputs, spec.pods.as_ref()?, values)),
-        "Object" => {
-            ("FailedGetObjectMetric", "object".to_owned(), propose_for_object(inputs, spec.object.as_ref()?, values))
-        }
+    Some(match spec.type_.as_str() {
+        "Pods" => propose_for_pods(inputs, spec.pods.as_ref()?, values).map_err(MetricError::Pods),
+        "Object" => propose_for_object(inputs, spec.object.as_ref()?, values).map_err(MetricError::Object),
         _ => {
-            let source = spec.external.as_ref()?;
-            (
-                "FailedGetExternalMetric",
-                format!("{} external", source.metric.name),
-                propose_for_external(inputs, source, values),
-            )
+            let external = spec.external.as_ref()?;
+            propose_for_external(inputs, external, values)
+                .map_err(|source| MetricError::External { metric: external.metric.name.clone(), source })
         }
-    };
-
-    Some(proposal.map_err(|error| MetricError {
-        reason,
-        summary: format!("failed to get {metric_type} metric value: {error}"),
-        message: error,
-    }))
+    })
 }
 
 fn propose_for_pods(
     inputs: &MetricInputs<'_>,
     source: &PodsMetricSource,
     values: Values<'_>,
-) -> Result<Proposal, String> {
+) -> Result<Proposal, ProposalError> {
     let name = &source.metric.name;
-    let values = values.map_err(|error| format!("unable to get metric {name}: {error}"))?;
+    let values = values.map_err(|source| ProposalError::PodsQuery { metric: name.clone(), source })?;
     let values: HashMap<&str, i64> = values.into_iter().collect();
     let value = |(object, _): &PodObject| {
         Some(Sample { usage: *values.get(object.key.name())?, time: inputs.now, window: Duration::ZERO })
@@ -72,35 +62,39 @@ fn propose_for_object(
     inputs: &MetricInputs<'_>,
     source: &ObjectMetricSource,
     values: Values<'_>,
-) -> Result<Proposal, String> {
+) -> Result<Proposal, ProposalError> {
     let ObjectMetricSource { described_object: object, metric, target } = source;
     let name = &metric.name;
     let kind = &object.kind;
 
     let usage = values.and_then(|values| match values[..] {
         [(_, usage)] => Ok(usage),
-        _ => Err(format!(
-            "the custom metrics API server returned {} results when we asked for exactly one",
-            values.len()
-        )),
+        _ => Err(QueryError::NotOneValue { count: values.len() }),
     });
-    let usage = usage.map_err(|error| {
-        format!("unable to get metric {name}: {kind} on {} {}/{error}", inputs.scope.namespace, object.name)
+    let usage = usage.map_err(|source| {
+        Box::new(ObjectQueryError {
+            metric: name.clone(),
+            kind: kind.clone(),
+            namespace: inputs.scope.namespace.to_owned(),
+            name: object.name.clone(),
+            source,
+        })
     });
 
     let ((replicas, current), description) = match (target.type_.as_str(), &target.value, &target.average_value) {
         ("Value", Some(target_value), _) => {
-            (replicas_for_value(inputs, usage?, target_value)?, format!("{kind} metric {name}"))
+            let usage = usage.map_err(ProposalError::ObjectQuery)?;
+            (replicas_for_value(inputs, usage, target_value)?, format!("{kind} metric {name}"))
         }
         ("AverageValue", _, Some(target_value)) => {
-            let usage = usage.map_err(|error| format!("failed to get {name} object metric: {error}"))?;
+            let usage = usage.map_err(|source| ProposalError::ObjectAverageQuery { source })?;
             // Upstream says "external metric" here too, and users search for its messages.
             (
                 replicas_for_average_value(inputs, usage, target_value),
                 format!("external metric {name}({})", format_selector(metric)),
             )
         }
-        _ => return Err(no_target("object")),
+        _ => return Err(ProposalError::NoValueTarget { source_type: "object" }),
     };
 
     let object = Some(ObjectMetricStatus { described_object: object.clone(), metric: metric.clone(), current });
@@ -112,20 +106,23 @@ fn propose_for_external(
     inputs: &MetricInputs<'_>,
     source: &ExternalMetricSource,
     values: Values<'_>,
-) -> Result<Proposal, String> {
+) -> Result<Proposal, ProposalError> {
     let ExternalMetricSource { metric, target } = source;
     let name = &metric.name;
     let selector = format_selector(metric);
 
-    let values = values.map_err(|error| {
-        format!("unable to get external metric {}/{name}/{selector}: {error}", inputs.scope.namespace)
+    let values = values.map_err(|error| ProposalError::ExternalQuery {
+        namespace: inputs.scope.namespace.to_owned(),
+        metric: name.clone(),
+        selector: selector.clone(),
+        source: error.into(),
     })?;
     let usage = values.into_iter().map(|(_, usage)| usage).fold(0, i64::saturating_add);
 
     let (replicas, current) = match (&target.average_value, &target.value) {
         (Some(target_value), _) => replicas_for_average_value(inputs, usage, target_value),
         (None, Some(target_value)) => replicas_for_value(inputs, usage, target_value)?,
-        (None, None) => return Err(no_target("external")),
+        (None, None) => return Err(ProposalError::NoValueTarget { source_type: "external" }),
     };
 
     let external = Some(ExternalMetricStatus { metric: metric.clone(), current });
@@ -133,12 +130,12 @@ fn propose_for_external(
     Ok(Proposal { replicas, metric: format!("external metric {name}({selector})"), status })
 }
 
-/// A `Sample` target: scales the number of ready pods by the ratio of the value to the target.
+/// A `Value` target: scales the number of ready pods by the ratio of the value to the target.
 fn replicas_for_value(
     inputs: &MetricInputs<'_>,
     usage: i64,
     target_value: &resource::Quantity,
-) -> Result<(i32, MetricValueStatus), String> {
+) -> Result<(i32, MetricValueStatus), ProposalError> {
     let ratio = usage as f64 / milli(target_value).max(1) as f64;
     let status = MetricValueStatus { value: to_quantity(usage), ..MetricValueStatus::default() };
 
@@ -146,7 +143,7 @@ fn replicas_for_value(
         return Ok((inputs.current, status));
     }
     if inputs.pods.is_empty() {
-        return Err(format!("unable to calculate ready pods: {}", replicas::NO_PODS));
+        return Err(ProposalError::ReadyPods(ReplicaError::NoPods));
     }
 
     let ready = inputs.pods.iter().filter(|(_, pod)| pods::phase(pod) == "Running" && pods::is_ready(pod));
@@ -164,10 +161,6 @@ fn replicas_for_average_value(
     let average = (usage as f64 / f64::from(inputs.status_replicas.max(1))).ceil() as i64;
     let status = MetricValueStatus { average_value: to_quantity(average), ..MetricValueStatus::default() };
     (if within_tolerance { inputs.status_replicas } else { replicas::count(needed, 1) }, status)
-}
-
-fn no_target(kind: &str) -> String {
-    format!("invalid {kind} metric source: neither a value target nor an average value target was set")
 }
 
 fn milli(quantity: &resource::Quantity) -> i64 {

@@ -3,12 +3,14 @@
 use super::PodObject;
 use super::adapter_metrics::MetricResponses;
 use super::custom_metrics;
+use super::error::{MetricError, ProposalError};
 use super::query::QueryScope;
 use super::replicas::{self, ReplicaRequest, ReplicaResult, Sample, Tolerance, UsageTarget};
 use super::usage::{PodUsage, UsageSource};
 use jiff::Timestamp;
 use k8s_openapi::api::autoscaling::v2::{
-    ContainerResourceMetricStatus, MetricSpec, MetricStatus, MetricTarget, MetricValueStatus, ResourceMetricStatus,
+    ContainerResourceMetricSource, ContainerResourceMetricStatus, MetricSpec, MetricStatus, MetricTarget,
+    MetricValueStatus, ResourceMetricSource, ResourceMetricStatus,
 };
 use k8s_openapi::apimachinery::pkg::api::resource;
 use raftsman_apimachinery::quantity::Quantity;
@@ -33,65 +35,51 @@ pub(super) struct Proposal {
     pub status: MetricStatus,
 }
 
-/// A failed metric: the condition's reason and message, and the `summary` for the Event that covers all metrics.
-pub(super) struct MetricError {
-    pub reason: &'static str,
-    pub message: String,
-    pub summary: String,
-}
-
 /// Evaluates one metric.
-///
-/// # Errors
-///
-/// The metric is invalid or has no value.
 pub(super) fn propose(inputs: &MetricInputs<'_>, spec: &MetricSpec) -> Result<Proposal, MetricError> {
-    let kind = spec.type_.as_str();
-    match (&spec.resource, &spec.container_resource) {
-        (Some(source), _) if kind == "Resource" => {
-            let (result, metric) =
-                propose_for_resource(inputs, &source.name, None, &source.target).map_err(|message| MetricError {
-                    reason: "FailedGetResourceMetric",
-                    summary: format!("failed to get {} resource metric value: {message}", source.name),
-                    message,
-                })?;
-
-            let current = value_status(&source.name, result);
-            let resource = Some(ResourceMetricStatus { name: source.name.clone(), current });
-            let status = MetricStatus { type_: kind.to_owned(), resource, ..MetricStatus::default() };
-            Ok(Proposal { replicas: result.replicas, metric, status })
-        }
-        (_, Some(source)) if kind == "ContainerResource" => {
-            let container = Some(source.container.as_str());
-            let (result, metric) =
-                propose_for_resource(inputs, &source.name, container, &source.target).map_err(|message| {
-                    MetricError {
-                        reason: "FailedGetContainerResourceMetric",
-                        summary: format!("failed to get {} container metric value: {message}", source.container),
-                        message,
-                    }
-                })?;
-
-            let name = source.name.clone();
-            let container = source.container.clone();
-            let current = value_status(&source.name, result);
-            let container_resource = Some(ContainerResourceMetricStatus { container, current, name });
-            let status = MetricStatus { type_: kind.to_owned(), container_resource, ..MetricStatus::default() };
-            Ok(Proposal { replicas: result.replicas, metric, status })
-        }
-        _ => custom_metrics::propose(inputs, spec).unwrap_or_else(|| {
-            let message = format!("unknown metric source type {kind:?}");
-            Err(MetricError { reason: "InvalidMetricSourceType", summary: message.clone(), message })
-        }),
+    match (spec.type_.as_str(), &spec.resource, &spec.container_resource) {
+        ("Resource", Some(resource), _) => propose_for_resource(inputs, resource)
+            .map_err(|source| MetricError::Resource { resource: resource.name.clone(), source }),
+        ("ContainerResource", _, Some(resource)) => propose_for_container(inputs, resource)
+            .map_err(|source| MetricError::ContainerResource { container: resource.container.clone(), source }),
+        _ => custom_metrics::propose(inputs, spec)
+            .unwrap_or_else(|| Err(MetricError::UnknownType { source_type: spec.type_.clone() })),
     }
 }
 
-fn propose_for_resource(
+fn propose_for_resource(inputs: &MetricInputs<'_>, source: &ResourceMetricSource) -> Result<Proposal, ProposalError> {
+    let (result, metric) = replicas_for_resource(inputs, &source.name, None, &source.target)?;
+
+    let current = value_status(&source.name, result);
+    let resource = Some(ResourceMetricStatus { name: source.name.clone(), current });
+    let status = MetricStatus { type_: "Resource".to_owned(), resource, ..MetricStatus::default() };
+
+    Ok(Proposal { replicas: result.replicas, metric, status })
+}
+
+fn propose_for_container(
+    inputs: &MetricInputs<'_>,
+    source: &ContainerResourceMetricSource,
+) -> Result<Proposal, ProposalError> {
+    let (result, metric) = replicas_for_resource(inputs, &source.name, Some(&source.container), &source.target)?;
+
+    let container_resource = Some(ContainerResourceMetricStatus {
+        container: source.container.clone(),
+        current: value_status(&source.name, result),
+        name: source.name.clone(),
+    });
+    let status = MetricStatus { type_: "ContainerResource".to_owned(), container_resource, ..MetricStatus::default() };
+
+    Ok(Proposal { replicas: result.replicas, metric, status })
+}
+
+/// The replicas for a resource of whole pods or of one container, and the description of the metric.
+fn replicas_for_resource(
     inputs: &MetricInputs<'_>,
     name: &str,
     container: Option<&str>,
     target: &MetricTarget,
-) -> Result<(ReplicaResult, String), String> {
+) -> Result<(ReplicaResult, String), ProposalError> {
     let value = |(object, _): &PodObject| {
         let used = inputs.usage.get(&object.meta.uid)?;
         Some(Sample { usage: milli_usage(&used, name, container)?, time: used.time, window: used.window })
@@ -108,18 +96,17 @@ fn propose_for_resource(
     if let Some(average) = &target.average_value {
         let average = average.0.parse::<Quantity>().map_or(0, Quantity::milli_value);
         let result = replicas::result(&request, &UsageTarget::Average(average));
-        let result = result.map_err(|message| format!("failed to get {name} usage: {message}"))?;
+        let result =
+            result.map_err(|error| ProposalError::Usage { resource: name.to_owned(), source: error.into() })?;
         return Ok((result, format!("{name} resource")));
     }
 
-    let Some(percent) = target.average_utilization else {
-        let message = "invalid resource metric source: neither an average utilization target nor an average value (usage) target was set";
-        return Err(message.to_owned());
-    };
-
+    let percent = target.average_utilization.ok_or(ProposalError::NoResourceTarget)?;
     let requests = replicas::requests(inputs.pods, name, container);
     let result = requests.and_then(|requests| replicas::result(&request, &UsageTarget::Utilization(percent, requests)));
-    let result = result.map_err(|message| format!("failed to get {name} utilization: {message}"))?;
+    let result =
+        result.map_err(|error| ProposalError::Utilization { resource: name.to_owned(), source: error.into() })?;
+
     let source_type = if container.is_some() { "container resource" } else { "resource" };
     Ok((result, format!("{name} {source_type} utilization (percentage of request)")))
 }

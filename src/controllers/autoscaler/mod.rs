@@ -6,6 +6,7 @@
 mod adapter_metrics;
 mod behavior;
 mod custom_metrics;
+mod error;
 mod metrics;
 mod query;
 mod replicas;
@@ -19,20 +20,21 @@ pub use adapter_metrics::{AdapterMetrics, MetricQuery, MetricResponses, MetricsA
 pub use usage::{ContainerUsage, PodUsage, UsageSource, UsageTable, autoscaled_pods};
 
 use crate::label_index::LabelIndex;
-use behavior::{ConditionState, ScaleHistory};
+use behavior::{Normalized, ScaleHistory};
+use error::{MetricError, PodSelectorError};
 use k8s_openapi::api::autoscaling::v2::{
-    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricStatus,
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus, MetricSpec, MetricStatus,
 };
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
-use metrics::{MetricError, MetricInputs, Proposal};
+use metrics::{MetricInputs, Proposal};
 use parking_lot::Mutex;
 use query::QueryScope;
 use raftsman_apimachinery::conditions;
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_controller::objects::{self, AUTOSCALERS, PODS};
 use raftsman_controller::subject::Subject;
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, patch};
+use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, TypeMeta, WorkKey, patch};
 use raftsman_state::{Change, Object, Resource, View};
 use replicas::Tolerance;
 use std::collections::HashMap;
@@ -82,10 +84,10 @@ struct SyncContext<'a> {
 }
 
 impl SyncContext<'_> {
-    fn set_condition(&mut self, kind: &str, (is_true, reason, message): (bool, &str, &str)) {
+    fn set_condition(&mut self, kind: &str, status: ConditionStatus, reason: &str, message: &str) {
         let condition = HorizontalPodAutoscalerCondition {
             type_: kind.to_owned(),
-            status: if is_true { "True" } else { "False" }.to_owned(),
+            status: status.as_str().to_owned(),
             reason: Some(reason.to_owned()),
             message: Some(message.to_owned()),
             last_transition_time: Some(Time(self.now.time)),
@@ -179,16 +181,16 @@ fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Actio
     let spec = &ctx.hpa.spec;
     let target = match target::find(ctx.view, ctx.subject.namespace(), &spec.scale_target_ref) {
         Ok(target) => target,
-        Err(reason) => {
-            let message = format!("the HPA controller was unable to get the target's current scale: {reason}");
-            ctx.set_condition("AbleToScale", (false, "FailedGetScale", &message));
-            ctx.warn("FailedGetScale", reason);
+        Err(error) => {
+            let message = format!("the HPA controller was unable to get the target's current scale: {error}");
+            ctx.set_condition("AbleToScale", ConditionStatus::False, "FailedGetScale", &message);
+            ctx.warn("FailedGetScale", error.to_string());
             return Vec::new();
         }
     };
 
-    let able = (true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
-    ctx.set_condition("AbleToScale", able);
+    let message = "the HPA controller was able to get the target's current scale";
+    ctx.set_condition("AbleToScale", ConditionStatus::True, "SucceededGetScale", message);
 
     let current = target.replicas;
     let min_replicas = spec.min_replicas.unwrap_or(1);
@@ -196,31 +198,33 @@ fn reconcile(ctx: &mut SyncContext<'_>, history: &mut ScaleHistory) -> Vec<Actio
     ctx.status.current_replicas = Some(current);
 
     let (desired, reason) = if current == 0 {
-        let message = (false, "ScalingDisabled", "scaling is disabled since the replica count of the target is zero");
-        ctx.set_condition("ScalingActive", message);
+        let message = "scaling is disabled since the replica count of the target is zero";
+        ctx.set_condition("ScalingActive", ConditionStatus::False, "ScalingDisabled", message);
         (0, String::new())
     } else if current > spec.max_replicas {
         (spec.max_replicas, "Current number of replicas above Spec.MaxReplicas".to_owned())
     } else if current < min_replicas {
         (min_replicas, "Current number of replicas below Spec.MinReplicas".to_owned())
     } else {
-        let Some((proposed, metric)) = compute_replicas(ctx, &target) else {
+        let Some(Recommendation { replicas: proposed, metric }) = compute_replicas(ctx, &target) else {
             return Vec::new();
         };
         let reason =
             if proposed > current { format!("{metric} above target") } else { "All metrics below target".to_owned() };
 
-        let limited = history.normalize(spec, current, proposed, ctx.now.mono);
-        let message: [(&str, ConditionState); 2] =
-            [("AbleToScale", limited.able_to_scale), ("ScalingLimited", limited.scaling_limited)];
-        message.into_iter().for_each(|(kind, message)| ctx.set_condition(kind, message));
-        (limited.replicas, reason)
+        let Normalized { replicas, stabilization, is_limited, limit } =
+            history.normalize(spec, current, proposed, ctx.now.mono);
+        ctx.set_condition("AbleToScale", ConditionStatus::True, stabilization.reason, stabilization.message);
+        ctx.set_condition("ScalingLimited", is_limited.into(), limit.reason, limit.message);
+
+        (replicas, reason)
     };
 
     let reserved = if desired < current { target.reserved_replicas() } else { None };
     let minimum = reserved.unwrap_or(0).min(current).min(spec.max_replicas);
     if desired < minimum {
-        ctx.set_condition("ScalingLimited", (true, "TooFewReplicas", "the replicas replace those of another cluster"));
+        let message = "the replicas replace those of another cluster";
+        ctx.set_condition("ScalingLimited", ConditionStatus::True, "TooFewReplicas", message);
     }
 
     let desired = desired.max(minimum);
@@ -237,7 +241,7 @@ fn rescale(
 ) -> Vec<Action> {
     if let Some(failure) = ctx.now.failure.clone().filter(|failure| failure.verb == "patch") {
         let message = format!("the HPA controller was unable to update the target scale: {}", failure.message);
-        ctx.set_condition("AbleToScale", (false, "FailedUpdateScale", &message));
+        ctx.set_condition("AbleToScale", ConditionStatus::False, "FailedUpdateScale", &message);
         ctx.warn("FailedRescale", format!("New size: {desired}; reason: {reason}; error: {}", failure.message));
         // A rejected update is retried; meanwhile the status reports the failure.
         let patch = patch::status(&ctx.hpa.status, &ctx.status);
@@ -246,7 +250,7 @@ fn rescale(
 
     history.start_scaling(target.replicas, desired);
     let message = format!("the HPA controller was able to update the target scale to {desired}");
-    ctx.set_condition("AbleToScale", (true, "SucceededRescale", &message));
+    ctx.set_condition("AbleToScale", ConditionStatus::True, "SucceededRescale", &message);
     ctx.status.last_scale_time = Some(Time(ctx.now.time));
 
     vec![
@@ -255,16 +259,24 @@ fn rescale(
     ]
 }
 
-/// The highest replica count that a metric proposes, and that metric's name. `None` if no count can be computed.
-fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(i32, String)> {
+/// The highest replica count that a metric proposes.
+struct Recommendation {
+    replicas: i32,
+    /// The description of that metric.
+    metric: String,
+}
+
+/// Reads the target's pods and metrics. `None` if no count can be computed, or adapters must be queried first.
+fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<Recommendation> {
     let all = target.pods(ctx.view, ctx.pods).into_iter();
     let pods: Vec<PodObject> =
         all.filter_map(|object| Some((object.clone(), objects::decode::<Pod>(object)?))).collect();
 
-    if let Err((reason, cause)) = check_selector(ctx, target, &pods) {
-        ctx.set_condition("ScalingActive", (false, reason, &cause));
-        ctx.warn(reason, cause.clone());
-        ctx.warn("FailedComputeMetricsReplicas", cause);
+    if let Err(error) = check_selector(ctx, target, &pods) {
+        let message = error.to_string();
+        ctx.set_condition("ScalingActive", ConditionStatus::False, error.reason(), &message);
+        ctx.warn(error.reason(), message.clone());
+        ctx.warn("FailedComputeMetricsReplicas", message);
         return None;
     }
 
@@ -279,35 +291,40 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
         return None;
     };
 
-    let usage = ctx.usage;
-    let current = target.replicas;
-    let status_replicas = target.status_replicas;
-    let tolerance = tolerance(ctx.hpa);
-    let now = ctx.now.time;
     let inputs = MetricInputs {
         pods: &pods,
-        usage,
+        usage: ctx.usage,
         scope: &scope,
         responses: &responses,
-        current,
-        status_replicas,
-        tolerance,
-        now,
+        current: target.replicas,
+        status_replicas: target.status_replicas,
+        tolerance: tolerance(ctx.hpa),
+        now: ctx.now.time,
     };
+    evaluate_metrics(ctx, &inputs, specs)
+}
 
+/// Evaluates every metric, and reports the results in `currentMetrics`, `ScalingActive` and Events.
+fn evaluate_metrics(
+    ctx: &mut SyncContext<'_>,
+    inputs: &MetricInputs<'_>,
+    specs: &[MetricSpec],
+) -> Option<Recommendation> {
     let mut statuses = Vec::new();
-    let mut best = None::<(i32, String)>;
-    let mut errors = Vec::<MetricError>::new();
+    let mut highest: Option<Recommendation> = None;
+    let mut errors = Vec::new();
+
     for spec in specs {
-        match metrics::propose(&inputs, spec) {
+        match metrics::propose(inputs, spec) {
             Ok(Proposal { replicas, metric, status }) => {
                 statuses.push(status);
-                if best.as_ref().is_none_or(|(highest, _)| replicas > *highest) {
-                    best = Some((replicas, metric));
+                if highest.as_ref().is_none_or(|highest| replicas > highest.replicas) {
+                    highest = Some(Recommendation { replicas, metric });
                 }
             }
             Err(error) => {
                 statuses.push(MetricStatus::default());
+                ctx.warn(error.reason(), error.message());
                 errors.push(error);
             }
         }
@@ -315,52 +332,44 @@ fn compute_replicas(ctx: &mut SyncContext<'_>, target: &ScaleTarget) -> Option<(
     ctx.status.current_metrics = (!statuses.is_empty()).then_some(statuses);
 
     // A failed metric might have proposed more replicas, so never scale down without it.
-    let best = best.filter(|(highest, _)| errors.is_empty() || *highest >= current);
-    let count = errors.len();
-    let total = specs.len();
-    let first = errors.first().map(|first| (first.reason, first.message.clone(), first.summary.clone()));
-    for error in errors {
-        ctx.warn(error.reason, error.message);
-    }
+    let Some(recommendation) = highest.filter(|highest| errors.is_empty() || highest.replicas >= inputs.current) else {
+        report_failed_metrics(ctx, &errors, specs.len());
+        return None;
+    };
 
-    match (best, first) {
-        (Some((replicas, metric)), _) => {
-            let message = format!("the HPA was able to successfully calculate a replica count from {metric}");
-            ctx.set_condition("ScalingActive", (true, "ValidMetricFound", &message));
-            Some((replicas, metric))
-        }
-        (None, Some((reason, cause, first))) => {
-            let message = format!("the HPA was unable to compute the replica count: {cause}");
-            ctx.set_condition("ScalingActive", (false, reason, &message));
-            let message = format!("invalid metrics ({count} invalid out of {total}), first error is: {first}");
-            ctx.warn("FailedComputeMetricsReplicas", message);
-            None
-        }
-        (None, None) => None,
-    }
+    let message = format!("the HPA was able to successfully calculate a replica count from {}", recommendation.metric);
+    ctx.set_condition("ScalingActive", ConditionStatus::True, "ValidMetricFound", &message);
+
+    Some(recommendation)
+}
+
+/// Reports that scaling is inactive because `errors` of the `total` metrics have failed.
+fn report_failed_metrics(ctx: &mut SyncContext<'_>, errors: &[MetricError], total: usize) {
+    let Some(first) = errors.first() else { return };
+
+    let message = format!("the HPA was unable to compute the replica count: {}", first.message());
+    ctx.set_condition("ScalingActive", ConditionStatus::False, first.reason(), &message);
+
+    let message = format!("invalid metrics ({} invalid out of {total}), first error is: {first}", errors.len());
+    ctx.warn("FailedComputeMetricsReplicas", message);
 }
 
 /// Checks that the target has a selector and that no other HPA scales the same pods.
-fn check_selector(
-    ctx: &SyncContext<'_>,
-    target: &ScaleTarget,
-    pods: &[PodObject],
-) -> Result<(), (&'static str, String)> {
-    if target.selector().is_empty() {
-        return Err(("InvalidSelector", "the HPA target's scale is missing a selector".to_owned()));
+fn check_selector(ctx: &SyncContext<'_>, target: &ScaleTarget, pods: &[PodObject]) -> Result<(), PodSelectorError> {
+    let selector = target.selector();
+    if selector.is_empty() {
+        return Err(PodSelectorError::Missing);
     }
 
     let namespace = ctx.subject.namespace();
     let pods: Vec<&Object> = pods.iter().map(|(pod, _)| &**pod).collect();
     let hpas = ctx.targets.selecting(ctx.view, namespace, &pods);
-    let controllers: Vec<String> = hpas.iter().map(|hpa| format!("{namespace}/{}", hpa.name())).collect();
-    if controllers.len() < 2 {
+    if hpas.len() < 2 {
         return Ok(());
     }
 
-    let selector = target.selector();
-    let controllers = controllers.join(" ");
-    Err(("AmbiguousSelector", format!("pods by selector {selector} are controlled by multiple HPAs: [{controllers}]")))
+    let hpas = hpas.iter().map(|hpa| format!("{namespace}/{}", hpa.name())).collect();
+    Err(PodSelectorError::Ambiguous { selector, hpas })
 }
 
 fn tolerance(hpa: &HorizontalPodAutoscaler) -> Tolerance {

@@ -1,10 +1,11 @@
 //! Builds queries for the custom and external metrics APIs, and parses their responses.
 
 use super::adapter_metrics::{MetricQuery, MetricResponses, MetricsApi};
+use super::error::QueryError;
 use crate::scale::ScalableKind;
 use k8s_openapi::api::autoscaling::v2::{CrossVersionObjectReference, MetricIdentifier, MetricSpec};
 use raftsman_apimachinery::quantity::Quantity;
-use raftsman_apimachinery::selector::Selector;
+use raftsman_apimachinery::selector::{Selector, SelectorError};
 use raftsman_apimachinery::value::At;
 use raftsman_state::View;
 use serde_json::Value;
@@ -18,19 +19,14 @@ pub(super) struct QueryScope<'a> {
 
 impl QueryScope<'_> {
     /// The query for a metric; `None` if adapters do not serve its type.
-    pub fn query(&self, spec: &MetricSpec) -> Option<Result<MetricQuery, String>> {
+    pub fn query(&self, spec: &MetricSpec) -> Option<Result<MetricQuery, QueryError>> {
         Some(match spec.type_.as_str() {
             "Pods" => self.custom(&["pods", "*"], &spec.pods.as_ref()?.metric, &self.pod_selector),
             "Object" => {
                 let source = spec.object.as_ref()?;
                 self.object_query(&source.described_object, &source.metric)
             }
-            "External" => {
-                let metric = &spec.external.as_ref()?.metric;
-                selector(metric).map(|metric_selector| {
-                    self.build(MetricsApi::External, &[], metric, &[("labelSelector", &metric_selector)])
-                })
-            }
+            "External" => self.external(&spec.external.as_ref()?.metric),
             _ => return None,
         })
     }
@@ -39,7 +35,7 @@ impl QueryScope<'_> {
         &self,
         object: &CrossVersionObjectReference,
         metric: &MetricIdentifier,
-    ) -> Result<MetricQuery, String> {
+    ) -> Result<MetricQuery, QueryError> {
         let version = object.api_version.as_deref().unwrap_or("");
         let group = version.split_once('/').map_or("", |(group, _)| group);
         let kind = &object.kind;
@@ -49,13 +45,12 @@ impl QueryScope<'_> {
             return self.custom(&["metrics"], metric, "");
         }
 
-        let scalable = ScalableKind::by_kind(self.view, group, kind).ok_or_else(|| {
-            format!("unable to map kind {kind} to resource: no matches for kind {kind:?} in group {group:?}")
-        })?;
+        let scalable = ScalableKind::by_kind(self.view, group, kind)
+            .ok_or_else(|| QueryError::UnknownKind { kind: kind.clone(), group: group.to_owned() })?;
         self.custom(&[&scalable.name, &object.name], metric, "")
     }
 
-    fn custom(&self, segments: &[&str], metric: &MetricIdentifier, objects: &str) -> Result<MetricQuery, String> {
+    fn custom(&self, segments: &[&str], metric: &MetricIdentifier, objects: &str) -> Result<MetricQuery, QueryError> {
         let metric_selector = selector(metric)?;
         Ok(self.build(
             MetricsApi::Custom,
@@ -63,6 +58,11 @@ impl QueryScope<'_> {
             metric,
             &[("labelSelector", objects), ("metricLabelSelector", &metric_selector)],
         ))
+    }
+
+    fn external(&self, metric: &MetricIdentifier) -> Result<MetricQuery, QueryError> {
+        let metric_selector = selector(metric)?;
+        Ok(self.build(MetricsApi::External, &[], metric, &[("labelSelector", &metric_selector)]))
     }
 
     fn build(
@@ -80,30 +80,28 @@ impl QueryScope<'_> {
     }
 }
 
-fn selector(metric: &MetricIdentifier) -> Result<String, String> {
+fn selector(metric: &MetricIdentifier) -> Result<String, SelectorError> {
     let Some(selector) = &metric.selector else { return Ok(String::new()) };
-    Selector::from_label_selector(selector).map(|selector| selector.to_string()).map_err(|error| error.to_string())
+    Selector::from_label_selector(selector).map(|selector| selector.to_string())
 }
 
 /// The values in the response to `query`, in milli-units, each with the name of its object.
-///
-/// # Errors
-///
-/// The query failed, or returned no or invalid values.
-pub(super) fn values<'a>(responses: &'a MetricResponses, query: &MetricQuery) -> Result<Vec<(&'a str, i64)>, String> {
-    let api = if query.api == MetricsApi::Custom { "custom" } else { "external" };
-    let failed = |error: &str| format!("unable to fetch metrics from {api} metrics API: {error}");
+pub(super) fn values<'a>(
+    responses: &'a MetricResponses,
+    query: &MetricQuery,
+) -> Result<Vec<(&'a str, i64)>, QueryError> {
+    let api = query.api;
+    let (_, response) = responses.iter().find(|(sent, _)| sent == query).ok_or(QueryError::NotSent { api })?;
+    let list = response.as_ref().map_err(|message| QueryError::Request { api, message: message.clone() })?;
 
-    let (_, response) =
-        responses.iter().find(|(sent, _)| sent == query).ok_or_else(|| failed("the query was not sent"))?;
-    let items = response.as_ref().map_err(|error| failed(error))?.list("items");
+    let items = list.list("items");
     if items.is_empty() {
-        return Err(format!("no metrics returned from {api} metrics API"));
+        return Err(QueryError::NoValues { api });
     }
 
     let value = |item: &'a Value| {
         let text = item.at("value").as_str().map_or_else(|| item.at("value").to_string(), str::to_owned);
-        let value = text.parse::<Quantity>().map_err(|error| failed(&error.to_string()))?;
+        let value = text.parse::<Quantity>().map_err(|source| QueryError::InvalidValue { api, source })?;
         Ok((item.text("describedObject.name"), value.milli_value()))
     };
     items.iter().map(value).collect()

@@ -3,6 +3,7 @@
 //! Pods that are unready or lack metrics are assumed to have the value that changes the replica count least.
 
 use super::PodObject;
+use super::error::ReplicaError;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::quantity::Quantity;
@@ -14,8 +15,6 @@ use std::time::Duration;
 const CPU_INITIALIZATION_PERIOD: Duration = Duration::from_secs(300);
 /// An unready pod whose readiness last changed within this long of its start has never been ready.
 const INITIAL_READINESS_DELAY: Duration = Duration::from_secs(30);
-
-pub(super) const NO_PODS: &str = "no pods returned by selector while calculating replica count";
 
 /// The deviation from the target that causes no scaling.
 #[derive(Debug, Clone, Copy)]
@@ -67,23 +66,34 @@ pub(super) struct ReplicaResult {
 
 type PodValues<'a> = BTreeMap<&'a str, i64>;
 
-/// The ratio of usage to target, then the average and the utilization for the status.
-fn ratio(measured: &PodValues<'_>, usage_target: &UsageTarget) -> Result<(f64, i64, Option<i32>), String> {
+/// The usage of some pods, relative to the target.
+struct Usage {
+    /// The ratio of usage to target.
+    ratio: f64,
+    average: i64,
+    utilization: Option<i32>,
+}
+
+fn usage(measured: &PodValues<'_>, usage_target: &UsageTarget) -> Result<Usage, ReplicaError> {
     let total: i128 = measured.values().map(|usage| i128::from(*usage)).sum();
     let count = i128::try_from(measured.len()).unwrap_or(1).max(1);
     let average = i64::try_from(total / count).unwrap_or(i64::MAX);
 
     match usage_target {
-        UsageTarget::Average(target) => Ok((average as f64 / (*target).max(1) as f64, average, None)),
+        UsageTarget::Average(target) => {
+            let ratio = average as f64 / (*target).max(1) as f64;
+            Ok(Usage { ratio, average, utilization: None })
+        }
         UsageTarget::Utilization(target, requests) => {
             let requested: i128 =
                 measured.keys().filter_map(|pod| requests.get(*pod)).map(|requested| i128::from(*requested)).sum();
             if requested <= 0 {
-                return Err("no metrics returned matched known pods".to_owned());
+                return Err(ReplicaError::NothingRequested);
             }
 
             let utilization = i32::try_from(total.saturating_mul(100) / requested).unwrap_or(i32::MAX);
-            Ok((f64::from(utilization) / f64::from((*target).max(1)), average, Some(utilization)))
+            let ratio = f64::from(utilization) / f64::from((*target).max(1));
+            Ok(Usage { ratio, average, utilization: Some(utilization) })
         }
     }
 }
@@ -94,13 +104,9 @@ pub(super) fn count(ratio: f64, pods: usize) -> i32 {
 }
 
 /// Computes the desired replicas.
-///
-/// # Errors
-///
-/// There are no pods, or none with usable metrics.
-pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -> Result<ReplicaResult, String> {
+pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -> Result<ReplicaResult, ReplicaError> {
     if request.pods.is_empty() {
-        return Err(NO_PODS.to_owned());
+        return Err(ReplicaError::NoPods);
     }
 
     let mut measured = PodValues::new();
@@ -124,10 +130,10 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
     }
 
     if measured.is_empty() {
-        return Err("did not receive metrics for targeted pods (pods might be unready)".to_owned());
+        return Err(ReplicaError::NoMeasuredPods);
     }
 
-    let (before, average, utilization) = ratio(&measured, usage_target)?;
+    let Usage { ratio: before, average, utilization } = usage(&measured, usage_target)?;
     let result = |replicas: i32| ReplicaResult { replicas, average, utilization };
     let scaling_up = before > 1.0;
     if missing.is_empty() && (unready.is_empty() || !scaling_up) {
@@ -154,7 +160,7 @@ pub(super) fn result(request: &ReplicaRequest<'_>, usage_target: &UsageTarget) -
         measured.extend(unready.into_iter().map(|pod| (pod, 0)));
     }
 
-    let (after, _, _) = ratio(&measured, usage_target)?;
+    let after = usage(&measured, usage_target)?.ratio;
     let reversed = before < 1.0 && after > 1.0 || before > 1.0 && after < 1.0;
     let replicas = count(after, measured.len());
     let wrong_way = after < 1.0 && replicas > request.current || after > 1.0 && replicas < request.current;
@@ -181,15 +187,11 @@ fn is_initializing(pod: &Pod, value: &Sample, now: Timestamp) -> bool {
 }
 
 /// Each pod's request for a resource, by pod name: of the whole pod, or of one container.
-///
-/// # Errors
-///
-/// A pod lacks the request or the container.
 pub(super) fn requests(
     pods: &[PodObject],
     resource: &str,
     container: Option<&str>,
-) -> Result<BTreeMap<String, i64>, String> {
+) -> Result<BTreeMap<String, i64>, ReplicaError> {
     let milli = |text: &str| text.parse::<Quantity>().map_or(0, Quantity::milli_value);
     let mut all = BTreeMap::new();
 
@@ -199,8 +201,10 @@ pub(super) fn requests(
         let pod_level = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
         if let Some(pod_level) = pod_level.filter(|pod_level| container.is_none() && !pod_level.is_empty()) {
             let requested = pod_level.get(resource);
-            let requested =
-                requested.ok_or_else(|| format!("missing pod-level request for {resource} in Pod {name}"))?;
+            let requested = requested.ok_or_else(|| ReplicaError::MissingPodRequest {
+                resource: resource.to_owned(),
+                pod: name.to_owned(),
+            })?;
             all.insert(name.to_owned(), milli(&requested.0));
             continue;
         }
@@ -213,14 +217,21 @@ pub(super) fn requests(
             None => containers.collect(),
             Some(only) => {
                 let named = containers.find(|container| container.name == only);
-                vec![named.ok_or_else(|| format!("container {only} not found in Pod {name}"))?]
+                vec![named.ok_or_else(|| ReplicaError::UnknownContainer {
+                    container: only.to_owned(),
+                    pod: name.to_owned(),
+                })?]
             }
         };
 
         for container in selected {
             let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
             let request = requests.and_then(|requests| requests.get(resource)).ok_or_else(|| {
-                format!("missing request for {resource} in container {} of Pod {name}", container.name)
+                ReplicaError::MissingContainerRequest {
+                    resource: resource.to_owned(),
+                    container: container.name.clone(),
+                    pod: name.to_owned(),
+                }
             })?;
             requested = requested.saturating_add(milli(&request.0));
         }

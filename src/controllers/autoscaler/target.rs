@@ -1,5 +1,6 @@
 //! The scale target of an HPA.
 
+use super::error::TargetError;
 use crate::label_index::LabelIndex;
 use crate::scale::ScalableKind;
 use k8s_openapi::api::autoscaling::v2::CrossVersionObjectReference;
@@ -27,29 +28,28 @@ pub(super) struct ScaleTarget {
 }
 
 /// Resolves a `scaleTargetRef`.
-///
-/// # Errors
-///
-/// The kind or object does not exist, or has no scale subresource.
 pub(super) fn find(
     view: &View,
     namespace: &str,
     reference: &CrossVersionObjectReference,
-) -> Result<ScaleTarget, String> {
+) -> Result<ScaleTarget, TargetError> {
     #[cfg(test)]
     LOOKUPS.set(LOOKUPS.get() + 1);
 
     let version = reference.api_version.as_deref().unwrap_or("");
     let group = version.split_once('/').map_or("", |(group, _)| group);
     let kind = ScalableKind::by_kind(view, group, &reference.kind);
-    let kind = kind.ok_or_else(|| format!("no matches for kind {:?} in group {group:?}", reference.kind))?;
+    let kind =
+        kind.ok_or_else(|| TargetError::UnknownKind { kind: reference.kind.clone(), group: group.to_owned() })?;
 
     let object = view.get(&Key::new(&kind.resource, namespace, &reference.name));
-    let object = object.ok_or_else(|| format!("{} {:?} not found", kind.name, reference.name))?;
+    let object =
+        object.ok_or_else(|| TargetError::NotFound { resource: kind.name.clone(), name: reference.name.clone() })?;
 
     let scale = kind.scale(object)?;
-    let [replicas, status_replicas] =
-        [scale.replicas, scale.status_replicas].map(|count| i32::try_from(count).unwrap_or(i32::MAX));
+    let replicas = i32::try_from(scale.replicas).unwrap_or(i32::MAX);
+    let status_replicas = i32::try_from(scale.status_replicas).unwrap_or(i32::MAX);
+
     Ok(ScaleTarget { object: object.clone(), kind, replicas, status_replicas, selector: scale.selector })
 }
 

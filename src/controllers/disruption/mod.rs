@@ -20,6 +20,7 @@ use raftsman_controller::objects::{self, BUDGETS, PODS, REPLICA_SETS};
 use raftsman_controller::subject::Subject;
 use raftsman_controller::{Action, Controller, Now, Plan, PodSummary, TypeMeta, WorkKey, ownership, patch, pods};
 use raftsman_state::{Change, Object, Resource, View};
+use scale::{ExpectedScale, ExpectedScaleError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -152,7 +153,7 @@ fn compute_status(
             plan.push(subject.warning_event("CalculateExpectedPodCountFailed", message));
             // Fail safe: allow no disruptions if the expected count is unknown.
             status.disruptions_allowed = Some(0);
-            disruption::set_allowed_condition(&mut status, "False", SYNC_FAILED, error, now.time);
+            disruption::set_allowed_condition(&mut status, "False", SYNC_FAILED, error.to_string(), now.time);
             return (status, plan);
         }
     };
@@ -209,11 +210,11 @@ fn expected_counts(
     view: &View,
     spec: &PodDisruptionBudgetSpec,
     covered: &[&Arc<Object>],
-) -> Result<ExpectedCounts, String> {
+) -> Result<ExpectedCounts, ExpectedScaleError> {
     let count = i64::try_from(covered.len()).unwrap_or(i64::MAX);
     match (&spec.max_unavailable, &spec.min_available) {
         (Some(max_unavailable), _) => {
-            let (pods, unmanaged) = scale::expected_scale(view, covered)?;
+            let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
             Ok(ExpectedCounts {
                 pods,
                 healthy: pods.saturating_sub(scaled_value(max_unavailable, pods, true)).max(0),
@@ -224,7 +225,7 @@ fn expected_counts(
             Ok(ExpectedCounts { pods: count, healthy: (*min_available).into(), unmanaged: false })
         }
         (None, Some(min_available)) => {
-            let (pods, unmanaged) = scale::expected_scale(view, covered)?;
+            let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
             Ok(ExpectedCounts { pods, healthy: scaled_value(min_available, pods, true), unmanaged })
         }
         (None, None) => Ok(ExpectedCounts { pods: 0, healthy: 0, unmanaged: false }),

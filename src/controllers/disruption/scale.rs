@@ -1,11 +1,30 @@
 //! The desired replicas of the controllers of a budget's pods.
 
-use crate::scale::ScalableKind;
+use crate::scale::{ScalableKind, ScaleError};
 use raftsman_controller::objects::{DEPLOYMENTS, REPLICA_SETS};
 use raftsman_controller::ownership::controller_of;
-use raftsman_state::{Object, View};
+use raftsman_state::{Object, Resource, View};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// The scale of the controllers of a budget's pods.
+pub(super) struct ExpectedScale {
+    /// The sum of their desired replicas.
+    pub replicas: i64,
+    /// Some pods have no controller.
+    pub unmanaged: bool,
+}
+
+/// Why the expected number of pods is unknown.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ExpectedScaleError {
+    #[error("found no controllers for pod {pod:?}")]
+    NoController { pod: String },
+    #[error("found no kind for {0}")]
+    UnknownResource(Resource),
+    #[error(transparent)]
+    Scale(#[from] ScaleError),
+}
 
 /// An object's desired replicas; `None` if it has no scale subresource.
 pub(super) fn replicas(view: &View, object: &Object) -> Option<i64> {
@@ -13,12 +32,7 @@ pub(super) fn replicas(view: &View, object: &Object) -> Option<i64> {
     kind.scale(object).ok().map(|scale| scale.replicas)
 }
 
-/// The sum of the desired replicas of the pods' controllers, and whether some pods have no controller.
-///
-/// # Errors
-///
-/// A controller is missing or has no scale subresource.
-pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64, bool), String> {
+pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<ExpectedScale, ExpectedScaleError> {
     let mut scales = BTreeMap::new();
     let mut unmanaged = false;
     for pod in pods {
@@ -32,17 +46,17 @@ pub(super) fn expected_scale(view: &View, pods: &[&Arc<Object>]) -> Result<(i64,
 
         let namespace = pod.key.namespace();
         let direct = controller_of(view, namespace, &pod.meta)
-            .ok_or_else(|| format!("found no controllers for pod {:?}", pod.key.name()))?;
+            .ok_or_else(|| ExpectedScaleError::NoController { pod: pod.key.name().to_owned() })?;
         // A Deployment's scale covers all of its ReplicaSets. Any other owner of a ReplicaSet need not have a scale.
         let deployment = controller_of(view, namespace, &direct.meta)
             .filter(|parent| direct.key.resource == *REPLICA_SETS && parent.key.resource == *DEPLOYMENTS);
         let owner = deployment.unwrap_or(direct);
 
         let kind = ScalableKind::by_resource(view, &owner.key.resource);
-        let kind = kind.ok_or_else(|| format!("found no kind for {}", owner.key.resource))?;
+        let kind = kind.ok_or_else(|| ExpectedScaleError::UnknownResource(owner.key.resource.clone()))?;
         scales.insert(&*reference.uid, (owner.meta.uid.clone(), kind.scale(owner)?.replicas));
     }
 
     let owners: BTreeMap<_, _> = scales.into_values().collect();
-    Ok((owners.values().sum(), unmanaged))
+    Ok(ExpectedScale { replicas: owners.values().sum(), unmanaged })
 }

@@ -1,5 +1,6 @@
 //! Chooses a Service's load balancer IPs from the pools.
 
+use super::error::AllocationError;
 use super::sharing;
 use k8s_openapi::api::core::v1::{Node, Service};
 use raftsman_api::load_balancer::{ADDRESSES_ANNOTATION, POOL_ANNOTATION, RESERVATIONS, Reservation};
@@ -9,6 +10,7 @@ use raftsman_controller::objects::{self, NODES};
 use raftsman_state::Key;
 use raftsman_state::{Resource, Table, View};
 use std::collections::HashSet;
+use std::fmt;
 use std::net::IpAddr;
 
 /// Allowance for shared addresses that are between two reservations.
@@ -25,12 +27,41 @@ pub(super) struct Allocator<'a> {
 pub(super) struct Allocation {
     /// At most one IP per family, in the Service's order.
     pub assigned: Vec<IpAddr>,
-    /// Why an IP is missing.
-    pub missing: Option<String>,
+    /// Why the IPs that the Service needs are missing.
+    pub errors: Vec<AllocationError>,
 }
 
-fn family(ipv4: bool) -> &'static str {
-    if ipv4 { "IPv4" } else { "IPv6" }
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum IpFamily {
+    V4,
+    V6,
+}
+
+impl IpFamily {
+    fn of(ip: IpAddr) -> Self {
+        if ip.is_ipv4() { Self::V4 } else { Self::V6 }
+    }
+
+    fn of_range(range: &AddressRange) -> Self {
+        if range.is_ipv4() { Self::V4 } else { Self::V6 }
+    }
+
+    /// The Service's families, in its order.
+    fn of_service(service: &Service) -> Vec<Self> {
+        match service.spec.as_ref().and_then(|spec| spec.ip_families.as_ref()) {
+            Some(names) => names.iter().map(|name| if name == "IPv6" { Self::V6 } else { Self::V4 }).collect(),
+            None => vec![Self::V4],
+        }
+    }
+}
+
+impl fmt::Display for IpFamily {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::V4 => "IPv4",
+            Self::V6 => "IPv6",
+        })
+    }
 }
 
 impl Allocator<'_> {
@@ -50,7 +81,7 @@ impl Allocator<'_> {
     }
 
     /// Checks that the Service may use an IP: its own, a free one or a shared one.
-    fn check(&self, service: &Service, ip: IpAddr) -> Result<(), String> {
+    fn check(&self, service: &Service, ip: IpAddr) -> Result<(), AllocationError> {
         match self.holder(ip) {
             Some(_) if self.is_own(ip) => Ok(()),
             holder => sharing::check(self.view, service, ip, holder.as_ref()),
@@ -64,34 +95,33 @@ impl Allocator<'_> {
 
     /// Chooses an IP for each of the Service's families; `current_ips` are those in its status.
     pub fn allocate(&self, service: &Service, current_ips: &[&str]) -> Allocation {
-        let spec = service.spec.as_ref();
-        let families: Vec<bool> = spec
-            .and_then(|spec| spec.ip_families.as_ref())
-            .map_or_else(|| vec![true], |all| all.iter().map(|family| family != "IPv6").collect());
-        let both_needed = spec.and_then(|spec| spec.ip_family_policy.as_deref()) != Some("PreferDualStack");
         let current_ips: Vec<IpAddr> = current_ips.iter().filter_map(|ip| ip.parse().ok()).collect();
-
-        let mut assigned = Vec::new();
-        let mut reasons = Vec::new();
         let request = match IpRequest::from_service(service) {
             Ok(request) => request,
-            Err(error) => return Allocation { assigned: self.retained(service, &current_ips), missing: Some(error) },
+            Err(error) => return Allocation { assigned: self.retained(service, &current_ips), errors: vec![error] },
         };
 
-        for ipv4 in families {
-            let current = current_ips.iter().copied().find(|ip| ip.is_ipv4() == ipv4 && self.may_keep(service, *ip));
-            match self.allocate_family(service, ipv4, &request, current) {
+        let mut assigned = Vec::new();
+        let mut errors = Vec::new();
+        for family in IpFamily::of_service(service) {
+            let current =
+                current_ips.iter().copied().find(|ip| IpFamily::of(*ip) == family && self.may_keep(service, *ip));
+            match self.allocate_family(service, family, &request, current) {
                 Ok(ip) => assigned.push(ip),
                 Err(error) => {
                     // Keep the current IP until the requested one is available.
                     assigned.extend(current);
-                    reasons.push(error);
+                    errors.push(error);
                 }
             }
         }
 
-        let missing = (!reasons.is_empty() && (both_needed || assigned.is_empty())).then(|| reasons.join("; "));
-        Allocation { assigned, missing }
+        let policy = service.spec.as_ref().and_then(|spec| spec.ip_family_policy.as_deref());
+        if policy == Some("PreferDualStack") && !assigned.is_empty() {
+            errors.clear();
+        }
+
+        Allocation { assigned, errors }
     }
 
     fn retained(&self, service: &Service, current_ips: &[IpAddr]) -> Vec<IpAddr> {
@@ -101,25 +131,21 @@ impl Allocator<'_> {
     fn allocate_family(
         &self,
         service: &Service,
-        ipv4: bool,
+        family: IpFamily,
         request: &IpRequest<'_>,
         current: Option<IpAddr>,
-    ) -> Result<IpAddr, String> {
-        let family = family(ipv4);
+    ) -> Result<IpAddr, AllocationError> {
         let pools: Vec<&AddressPool> = match request.pool {
             Some(name) => self.config.pools.iter().filter(|pool| pool.name == name).collect(),
             None => self.config.pools.iter().collect(),
         };
         let ranges: Vec<&AddressRange> =
-            pools.iter().flat_map(|pool| &pool.addresses).filter(|range| range.is_ipv4() == ipv4).collect();
+            pools.iter().flat_map(|pool| &pool.addresses).filter(|range| IpFamily::of_range(range) == family).collect();
         let in_pool = |ip: IpAddr| ranges.iter().any(|range| range.contains(ip));
 
-        if let Some(ip) = request.addresses.iter().copied().find(|ip| ip.is_ipv4() == ipv4) {
+        if let Some(ip) = request.addresses.iter().copied().find(|ip| IpFamily::of(*ip) == family) {
             self.check(service, ip)?;
-            return match in_pool(ip) {
-                true => Ok(ip),
-                false => Err(format!("address {ip} is not in any pool (network.loadBalancer.pools)")),
-            };
+            return if in_pool(ip) { Ok(ip) } else { Err(AllocationError::OutsidePools { ip }) };
         }
 
         if let Some(current) =
@@ -130,19 +156,17 @@ impl Allocator<'_> {
 
         if ranges.is_empty() {
             return Err(match request.pool {
-                Some(name) => format!("there is no pool {name:?} with {family} addresses (network.loadBalancer.pools)"),
-                None => format!(
-                    "no {family} load balancer addresses are configured: set network.loadBalancer.pools in the masters' configuration"
-                ),
+                Some(name) => AllocationError::UnknownPool { pool: name.to_owned(), family },
+                None => AllocationError::NoPools { family },
             });
         }
 
         let shared = sharing::addresses(self.view, service)
             .into_iter()
             .find(|ip| in_pool(*ip) && self.check(service, *ip).is_ok());
-        shared.or_else(|| self.find_free(service, &ranges)).ok_or_else(|| {
-            let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
-            format!("all {family} addresses of {} are taken", ranges.join(", "))
+        shared.or_else(|| self.find_free(service, &ranges)).ok_or_else(|| AllocationError::Exhausted {
+            family,
+            ranges: ranges.iter().map(ToString::to_string).collect(),
         })
     }
 
@@ -179,7 +203,7 @@ struct IpRequest<'a> {
 }
 
 impl<'a> IpRequest<'a> {
-    fn from_service(service: &'a Service) -> Result<Self, String> {
+    fn from_service(service: &'a Service) -> Result<Self, AllocationError> {
         let annotation = |name: &str| {
             let annotated = service.metadata.annotations.as_ref().and_then(|all| all.get(name));
             annotated.map(|text| text.trim()).filter(|text| !text.is_empty())
@@ -190,7 +214,8 @@ impl<'a> IpRequest<'a> {
         let texts = annotation(ADDRESSES_ANNOTATION).or(field).into_iter().flat_map(|texts| texts.split(','));
 
         let parse = |text: &str| {
-            text.trim().parse::<IpAddr>().map_err(|_| format!("{:?} is not a valid IP address", text.trim()))
+            let text = text.trim();
+            text.parse::<IpAddr>().map_err(|source| AllocationError::InvalidAddress { text: text.to_owned(), source })
         };
         Ok(Self { addresses: texts.map(parse).collect::<Result<_, _>>()?, pool: annotation(POOL_ANNOTATION) })
     }

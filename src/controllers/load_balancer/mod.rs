@@ -4,6 +4,7 @@
 //! announcing node separately.
 
 mod allocator;
+mod error;
 mod node_addresses;
 mod sharing;
 #[cfg(test)]
@@ -107,9 +108,10 @@ impl Controller for LoadBalancerController {
         let subject = Subject { object: object.clone(), type_meta: TypeMeta::SERVICE };
         let allocator = Allocator { view, config: &self.config, key };
         let current_ips = status_ips(&service);
-        let Allocation { assigned, missing } = allocator.allocate(&service, &current_ips);
-        if let Some(error) = missing {
-            let message = format!("Error syncing load balancer: failed to ensure load balancer: {error}");
+        let Allocation { assigned, errors } = allocator.allocate(&service, &current_ips);
+        if !errors.is_empty() {
+            let causes: Vec<String> = errors.iter().map(ToString::to_string).collect();
+            let message = format!("Error syncing load balancer: failed to ensure load balancer: {}", causes.join("; "));
             plan.push(subject.warning_event("SyncLoadBalancerFailed", message));
         }
 

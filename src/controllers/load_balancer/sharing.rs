@@ -3,9 +3,10 @@
 //! One of them holds the reservation, which also determines the announcing node. The others only list the IP in their
 //! status.
 
+use super::error::{AllocationError, SharingConflict};
 use super::{managed_service, status_ips};
 use k8s_openapi::api::core::v1::Service;
-use raftsman_api::load_balancer::{Reservation, SHARING_ANNOTATIONS, sharing_key};
+use raftsman_api::load_balancer::{Reservation, sharing_key};
 use raftsman_controller::objects::{self, SERVICES};
 use raftsman_state::Key;
 use raftsman_state::View;
@@ -25,12 +26,19 @@ pub(super) fn addresses(view: &View, service: &Service) -> Vec<IpAddr> {
 }
 
 /// Checks that `service` may use an IP that is reserved by `holder`, another Service, or is unreserved.
-pub(super) fn check(view: &View, service: &Service, ip: IpAddr, holder: Option<&Reservation>) -> Result<(), String> {
+pub(super) fn check(
+    view: &View,
+    service: &Service,
+    ip: IpAddr,
+    holder: Option<&Reservation>,
+) -> Result<(), AllocationError> {
     let holder_service = |reservation: &Reservation| {
         let stored_holder =
             objects::get::<Service>(view, &Key::new(&SERVICES, &reservation.namespace, &reservation.service));
-        stored_holder.map(|(_, holder)| holder).ok_or_else(|| {
-            format!("address {ip} is in use by Service {}/{}", reservation.namespace, reservation.service)
+        stored_holder.map(|(_, holder)| holder).ok_or_else(|| AllocationError::Reserved {
+            ip,
+            namespace: reservation.namespace.clone(),
+            name: reservation.service.clone(),
         })
     };
     let holder_service = holder.map(holder_service).transpose()?;
@@ -44,9 +52,10 @@ pub(super) fn check(view: &View, service: &Service, ip: IpAddr, holder: Option<&
     let uses_it = parsed_status_ips(service).contains(&ip);
     let has_priority = |other: &Arc<Service>| !uses_it || seniority(other) < seniority(service);
     for other in holder_service.into_iter().chain(sharers.filter(has_priority)) {
-        if let Some(conflict) = conflict(service, &other) {
-            let (_, namespace, name) = seniority(&other);
-            return Err(format!("address {ip} is in use by Service {namespace}/{name}, and {conflict}"));
+        if let Some(source) = conflict(service, &other) {
+            let namespace = other.metadata.namespace.clone().unwrap_or_default();
+            let name = other.metadata.name.clone().unwrap_or_default();
+            return Err(AllocationError::NotShareable { ip, namespace, name, source });
         }
     }
 
@@ -58,17 +67,16 @@ pub(super) fn port_statuses(service: &Service) -> Vec<Value> {
     ports(service).map(|(protocol, port)| json!({ "port": port, "protocol": protocol })).collect()
 }
 
-fn conflict(candidate: &Service, other: &Service) -> Option<String> {
+fn conflict(candidate: &Service, other: &Service) -> Option<SharingConflict> {
     if candidate.metadata.namespace != other.metadata.namespace
         || key(candidate).is_none()
         || key(candidate) != key(other)
     {
-        let annotation = SHARING_ANNOTATIONS[0];
-        return Some(format!("only Services of one namespace with the same annotation {annotation} share an address"));
+        return Some(SharingConflict::DifferentKey);
     }
 
     if let Some((protocol, port)) = ports(candidate).find(|port| ports(other).any(|taken| taken == *port)) {
-        return Some(format!("both Services use {protocol} port {port}"));
+        return Some(SharingConflict::SamePort { protocol: protocol.to_owned(), port });
     }
 
     // One node announces the address, and with `Local` it needs an endpoint of each Service.
@@ -78,8 +86,7 @@ fn conflict(candidate: &Service, other: &Service) -> Option<String> {
     let selector = |service: &Service| service.spec.as_ref().and_then(|spec| spec.selector.clone());
     let compatible =
         is_local(candidate) == is_local(other) && (!is_local(candidate) || selector(candidate) == selector(other));
-    (!compatible)
-        .then(|| "sharing it needs the same externalTrafficPolicy, and with Local the same selector".to_owned())
+    (!compatible).then_some(SharingConflict::TrafficPolicy)
 }
 
 fn ports(service: &Service) -> impl Iterator<Item = (&str, i32)> {
@@ -91,9 +98,20 @@ fn parsed_status_ips(service: &Service) -> Vec<IpAddr> {
     status_ips(service).into_iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
-/// Creation time, namespace and name.
-fn seniority(service: &Service) -> (Option<i64>, &str, &str) {
+/// Orders Services from the oldest to the newest.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Seniority<'a> {
+    created_second: Option<i64>,
+    namespace: &'a str,
+    name: &'a str,
+}
+
+fn seniority(service: &Service) -> Seniority<'_> {
     let metadata = &service.metadata;
-    let created = metadata.creation_timestamp.as_ref().map(|time| time.0.as_second());
-    (created, metadata.namespace.as_deref().unwrap_or_default(), metadata.name.as_deref().unwrap_or_default())
+
+    Seniority {
+        created_second: metadata.creation_timestamp.as_ref().map(|time| time.0.as_second()),
+        namespace: metadata.namespace.as_deref().unwrap_or_default(),
+        name: metadata.name.as_deref().unwrap_or_default(),
+    }
 }

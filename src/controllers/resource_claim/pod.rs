@@ -11,6 +11,15 @@ use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::json;
 
+/// Why a claim cannot be built from its template.
+#[derive(Debug, thiserror::Error)]
+enum TemplateError {
+    #[error("resource claim template {name:?}: resourceclaimtemplate.resource.k8s.io {name:?} not found")]
+    NotFound { name: String },
+    #[error(transparent)]
+    Serialize(#[from] serde_json::Error),
+}
+
 pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
     let mut plan = Plan::none();
     let Some((object, pod)) = objects::get::<Pod>(view, key) else { return plan };
@@ -44,7 +53,7 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
         };
         let name = match find_existing_claim(view, &object, entry) {
             Some(name) => name,
-            None => match create_claim(view, &object, (entry, template), |prefix| now.generate_name(prefix, salt)) {
+            None => match create_claim(view, &object, entry, template, |prefix| now.generate_name(prefix, salt)) {
                 Ok(create) => {
                     if let Some(failure) = now.failure.as_ref().filter(|failure| failure.verb == "create") {
                         plan.push(failed(&format!("create ResourceClaim: {}", failure.message)));
@@ -54,7 +63,7 @@ pub(super) fn plan(view: &View, key: &Key, now: &Now) -> Plan {
                     name
                 }
                 Err(error) => {
-                    plan.push(failed(&error));
+                    plan.push(failed(&error.to_string()));
                     continue;
                 }
             },
@@ -87,14 +96,13 @@ fn find_existing_claim(view: &View, pod: &Object, entry: &str) -> Option<String>
 fn create_claim(
     view: &View,
     pod: &Object,
-    (entry, template): (&str, &str),
+    entry: &str,
+    template: &str,
     generate: impl Fn(&str) -> String,
-) -> Result<Action, String> {
+) -> Result<Action, TemplateError> {
     let namespace = pod.key.namespace();
     let stored = objects::get::<ResourceClaimTemplate>(view, &Key::new(&DEVICE_TEMPLATES, namespace, template));
-    let (_, claim_template) = stored.ok_or_else(|| {
-        format!("resource claim template {template:?}: resourceclaimtemplate.resource.k8s.io {template:?} not found")
-    })?;
+    let (_, claim_template) = stored.ok_or_else(|| TemplateError::NotFound { name: template.to_owned() })?;
     let template_meta = claim_template.spec.metadata.clone().unwrap_or_default();
 
     let prefix = prefix(pod.key.name(), entry);
@@ -111,7 +119,7 @@ fn create_claim(
     metadata.annotations.get_or_insert_default().insert(POD_CLAIM_NAME_ANNOTATION.to_owned(), entry.to_owned());
     metadata.owner_references = Some(vec![OwnerReference { block_owner_deletion: None, ..owner }]);
 
-    Ok(Action::Create { key, object: serde_json::to_value(&claim).map_err(|error| error.to_string())? })
+    Ok(Action::Create { key, object: serde_json::to_value(&claim)? })
 }
 
 /// `POD-ENTRY-`, with both parts shortened proportionally if it is too long for a name.

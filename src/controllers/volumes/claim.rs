@@ -1,9 +1,9 @@
 //! Syncs a PersistentVolumeClaim: binds it to a volume, or has one provisioned.
 
-use super::{
-    PROVISIONING_FAILED, class, default_class, full_name, provision, uses_claim, volume_of, waits_for_consumer,
-};
+use super::provision::{self, ProvisionError};
+use super::{PROVISIONING_FAILED, class, default_class, full_name, uses_claim, volume_of, waits_for_consumer};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimStatus, Pod};
+use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::tenant;
 use raftsman_api::volumes::{
     BETA_CLASS_ANNOTATION, BETA_PROVISIONER, BIND_COMPLETED, BOUND_BY_CONTROLLER, CLAIM_PROTECTION, LOCAL_PATH,
@@ -163,60 +163,39 @@ fn sync_unbound(plan: &mut Plan, view: &View, object: &Object, claim: &Persisten
     find_or_provision(plan, view, object, claim, name, class(view, name).as_ref());
 }
 
+/// Binds a claim to a matching volume, or else has its class provision one.
 fn find_or_provision(
     plan: &mut Plan,
     view: &View,
     object: &Object,
     claim: &PersistentVolumeClaim,
-    name: &str,
+    class_name: &str,
     class: Option<&super::Class>,
 ) {
-    let annotations = claim.metadata.annotations.as_ref();
-    let node = annotations.and_then(|all| all.get(SELECTED_NODE)).filter(|node| !node.is_empty());
     let prebound = select::prebound(view, object, claim);
     let is_local_path = class.is_some_and(|(_, class)| class.provisioner == LOCAL_PATH);
-
-    if let Some(cause) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
-        return plan.push(warning_event(
-            object,
-            PROVISIONING_FAILED,
-            format!("failed to provision volume with StorageClass {name:?}: {cause}"),
-        ));
+    if let Some(error) = provision::unsupported_source(claim).filter(|_| is_local_path && prebound.is_none()) {
+        return plan.push(provision_error_event(object, class_name, &error));
     }
 
+    let node = selected_node(claim);
     let delays_binding = class.is_some_and(|(_, class)| waits_for_consumer(class));
-    let matching_volume = match prebound {
-        Some(candidate) => Some(candidate),
-        None if delays_binding && node.is_none() => {
-            let message = "waiting for first consumer to be created before binding".to_owned();
-            return plan.push(normal_event(object, "WaitForFirstConsumer", message));
-        }
-        None => select::available(view, name, claim, node.map(String::as_str)),
-    };
+    if prebound.is_none() && delays_binding && node.is_none() {
+        let message = "waiting for first consumer to be created before binding".to_owned();
+        return plan.push(normal_event(object, "WaitForFirstConsumer", message));
+    }
 
-    if let Some(candidate) = matching_volume {
-        let mut chain = Vec::new();
-        let complete = objects::decode::<PersistentVolume>(&candidate)
-            .and_then(|volume| volume.spec.as_ref()?.claim_ref.as_ref()?.uid.clone())
-            .is_some_and(|uid| *uid == *object.meta.uid);
-        if !complete {
-            chain.push(select::bind_volume(&candidate, object));
-        }
-
-        let bound = json!({ BIND_COMPLETED: "yes", BOUND_BY_CONTROLLER: "yes" });
-        let patch = json!({ "metadata": { "annotations": bound }, "spec": { "volumeName": candidate.key.name() } });
-        chain.push(Action::patch(object, patch));
-        return plan.chain(chain);
+    if let Some(volume) = prebound.or_else(|| select::available(view, class_name, claim, node)) {
+        return plan.chain(bind_actions(object, &volume));
     }
 
     let Some((_, class)) = class else {
-        return plan.push(missing_class_event(object, name));
+        return plan.push(missing_class_event(object, class_name));
     };
 
     // Clear a selected node that cannot work, so that the scheduler picks another.
-    let gone = |node: &str| view.get(&Key::new(&NODES, "", node)).is_none();
-    let no_provisioner = class.provisioner == NO_PROVISIONER;
-    if let Some(node) = node.filter(|node| delays_binding && (no_provisioner || gone(node.as_str()))) {
+    let is_gone = |node: &str| view.get(&Key::new(&NODES, "", node)).is_none();
+    if let Some(node) = node.filter(|node| delays_binding && (class.provisioner == NO_PROVISIONER || is_gone(node))) {
         let message = format!("node {node:?} cannot serve the claim: the scheduler will select another node");
         return plan.chain(vec![
             Action::patch(object, json!({ "metadata": { "annotations": { SELECTED_NODE: null } } })),
@@ -224,45 +203,86 @@ fn find_or_provision(
         ]);
     }
 
-    match (class.provisioner.as_str(), node) {
-        (LOCAL_PATH, Some(node)) => match provision::local_path(view, object, claim, name, class, node) {
-            Ok(provisioned) => plan.chain(vec![
-                provisioned,
-                normal_event(
-                    object,
-                    "ProvisioningSucceeded",
-                    format!("Successfully provisioned volume {}", provision::name(object)),
-                ),
-            ]),
-            Err(cause) => plan.push(warning_event(
-                object,
-                PROVISIONING_FAILED,
-                format!("failed to provision volume with StorageClass {name:?}: {cause}"),
-            )),
-        },
-        (LOCAL_PATH, None) => {
-            let message = format!(
-                "StorageClass {name:?} must have volumeBindingMode WaitForFirstConsumer: the directory is created on the node where the pod runs"
-            );
-            plan.push(warning_event(object, PROVISIONING_FAILED, message));
-        }
-        (NO_PROVISIONER, _) => {
+    plan.chain(match class.provisioner.as_str() {
+        LOCAL_PATH => local_path_actions(view, object, claim, class_name, class),
+        NO_PROVISIONER => {
             let message = "no volume plugin matched: storageclass has no provisioner, and no volume fits".to_owned();
-            plan.push(normal_event(object, "FailedBinding", message));
+            vec![normal_event(object, "FailedBinding", message)]
         }
-        (other, _) => {
-            let message = format!(
-                "Waiting for a volume to be created either by the external provisioner '{other}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
-            );
-            let mut chain = vec![normal_event(object, "ExternalProvisioning", message)];
-            if annotations.and_then(|all| all.get(PROVISIONER)).is_none_or(|candidate| candidate != other) {
-                // The external provisioner waits for these annotations.
-                let names = json!({ PROVISIONER: other, BETA_PROVISIONER: other });
-                chain.insert(0, Action::patch(object, json!({ "metadata": { "annotations": names } })));
-            }
-            plan.chain(chain);
-        }
+        provisioner => external_provisioner_actions(object, claim, provisioner),
+    });
+}
+
+fn annotation<'a>(claim: &'a PersistentVolumeClaim, name: &str) -> Option<&'a str> {
+    claim.metadata.annotations.as_ref()?.get(name).map(String::as_str)
+}
+
+/// The node that the scheduler has chosen for the claim's first pod.
+fn selected_node(claim: &PersistentVolumeClaim) -> Option<&str> {
+    annotation(claim, SELECTED_NODE).filter(|node| !node.is_empty())
+}
+
+/// Makes the volume reference the claim, unless it does already, and then the claim the volume.
+fn bind_actions(claim: &Object, volume: &Object) -> Vec<Action> {
+    let mut chain = Vec::new();
+
+    let references_claim = objects::decode::<PersistentVolume>(volume)
+        .and_then(|volume| volume.spec.as_ref()?.claim_ref.as_ref()?.uid.clone())
+        .is_some_and(|uid| *uid == *claim.meta.uid);
+    if !references_claim {
+        chain.push(select::bind_volume(volume, claim));
     }
+
+    let annotations = json!({ BIND_COMPLETED: "yes", BOUND_BY_CONTROLLER: "yes" });
+    let patch = json!({ "metadata": { "annotations": annotations }, "spec": { "volumeName": volume.key.name() } });
+    chain.push(Action::patch(claim, patch));
+
+    chain
+}
+
+/// Creates a directory volume on the selected node, or reports why not.
+fn local_path_actions(
+    view: &View,
+    object: &Object,
+    claim: &PersistentVolumeClaim,
+    class_name: &str,
+    class: &StorageClass,
+) -> Vec<Action> {
+    let Some(node) = selected_node(claim) else {
+        let message = format!(
+            "StorageClass {class_name:?} must have volumeBindingMode WaitForFirstConsumer: the directory is created on the node where the pod runs"
+        );
+        return vec![warning_event(object, PROVISIONING_FAILED, message)];
+    };
+
+    match provision::local_path(view, object, claim, class_name, class, node) {
+        Ok(create) => {
+            let message = format!("Successfully provisioned volume {}", provision::name(object));
+            vec![create, normal_event(object, "ProvisioningSucceeded", message)]
+        }
+        Err(error) => vec![provision_error_event(object, class_name, &error)],
+    }
+}
+
+/// Hands the claim to an external provisioner, which waits for an annotation with its name.
+fn external_provisioner_actions(object: &Object, claim: &PersistentVolumeClaim, provisioner: &str) -> Vec<Action> {
+    let mut chain = Vec::new();
+    if annotation(claim, PROVISIONER) != Some(provisioner) {
+        let annotations = json!({ PROVISIONER: provisioner, BETA_PROVISIONER: provisioner });
+        chain.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
+    }
+
+    let message = format!(
+        "Waiting for a volume to be created either by the external provisioner '{provisioner}' or manually by the system administrator. If volume creation is delayed, please verify that the provisioner is running and correctly registered."
+    );
+    chain.push(normal_event(object, "ExternalProvisioning", message));
+
+    chain
+}
+
+fn provision_error_event(claim: &Object, class_name: &str, error: &ProvisionError) -> Action {
+    let message = format!("failed to provision volume with StorageClass {class_name:?}: {error}");
+    warning_event(claim, PROVISIONING_FAILED, message)
 }
 
 /// The Event for a claim that no volume matches and that has no StorageClass to provision one.

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{
     CSIPersistentVolumeSource, Node, NodeSelector, NodeSelectorRequirement, NodeSelectorTerm, PersistentVolume,
-    PersistentVolumeClaim, PersistentVolumeSpec, VolumeNodeAffinity,
+    PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeSpec, VolumeNodeAffinity,
 };
 use k8s_openapi::api::storage::v1::StorageClass;
 use raftsman_api::volumes::{HOSTNAME, LOCAL_PATH, LOCAL_PATH_NODE, PROVISIONED_BY};
@@ -13,6 +13,27 @@ use raftsman_controller::volume_matching::claim_reference;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use std::collections::BTreeMap;
+
+/// Why a claim cannot be served by a directory.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ProvisionError {
+    #[error(
+        "dataSource {kind} {name:?} is not supported: this class cannot clone or restore volumes; use the class of a CSI driver that can, or copy the files with a pod"
+    )]
+    DataSource { kind: String, name: String },
+    #[error("volumeMode Block is not supported: a directory is not a block device")]
+    BlockMode,
+    #[error("access mode {mode} is not supported: a directory is accessible only from its own node")]
+    SharedAccess { mode: String },
+    #[error("a selector is not supported for dynamically provisioned volumes")]
+    Selector,
+    #[error("volumeAttributesClassName is not supported: a directory has no attributes")]
+    AttributesClass,
+    #[error("node {node:?} is not in the cluster")]
+    UnknownNode { node: String },
+    #[error(transparent)]
+    Serialize(#[from] serde_json::Error),
+}
 
 /// The name of the volume provisioned for a claim; the same on every attempt.
 pub(super) fn name(claim: &Object) -> String {
@@ -35,13 +56,34 @@ pub(super) fn expanded_capacity(claim: &PersistentVolumeClaim, volume: &Persiste
 }
 
 /// Why a claim that asks for initial content cannot be a directory, which always starts empty.
-pub(super) fn unsupported_source(claim: &PersistentVolumeClaim) -> Option<String> {
+pub(super) fn unsupported_source(claim: &PersistentVolumeClaim) -> Option<ProvisionError> {
     let spec = claim.spec.as_ref()?;
     let source = spec.data_source.as_ref().map(|source| (&source.kind, &source.name));
     let (kind, name) = source.or(spec.data_source_ref.as_ref().map(|source| (&source.kind, &source.name)))?;
-    Some(format!(
-        "dataSource {kind} {name:?} is not supported: this class cannot clone or restore volumes; use the class of a CSI driver that can, or copy the files with a pod"
-    ))
+
+    Some(ProvisionError::DataSource { kind: kind.clone(), name: name.clone() })
+}
+
+/// Checks that the claim asks for nothing that a directory lacks.
+fn check_supported(spec: &PersistentVolumeClaimSpec) -> Result<(), ProvisionError> {
+    if spec.volume_mode.as_deref() == Some("Block") {
+        return Err(ProvisionError::BlockMode);
+    }
+
+    let mut modes = spec.access_modes.iter().flatten();
+    if let Some(mode) = modes.find(|mode| matches!(mode.as_str(), "ReadWriteMany" | "ReadOnlyMany")) {
+        return Err(ProvisionError::SharedAccess { mode: mode.clone() });
+    }
+
+    if spec.selector.is_some() {
+        return Err(ProvisionError::Selector);
+    }
+
+    if spec.volume_attributes_class_name.as_deref().is_some_and(|name| !name.is_empty()) {
+        return Err(ProvisionError::AttributesClass);
+    }
+
+    Ok(())
 }
 
 /// The action that creates the volume for a claim on a node.
@@ -52,25 +94,12 @@ pub(super) fn local_path(
     class_name: &str,
     class: &StorageClass,
     node: &str,
-) -> Result<Action, String> {
+) -> Result<Action, ProvisionError> {
     let spec = claim.spec.clone().unwrap_or_default();
-    if spec.volume_mode.as_deref() == Some("Block") {
-        return Err("volumeMode Block is not supported: a directory is not a block device".to_owned());
-    }
-    let shared =
-        spec.access_modes.iter().flatten().find(|mode| matches!(mode.as_str(), "ReadWriteMany" | "ReadOnlyMany"));
-    if let Some(mode) = shared {
-        return Err(format!("access mode {mode} is not supported: a directory is accessible only from its own node"));
-    }
-    if spec.selector.is_some() {
-        return Err("a selector is not supported for dynamically provisioned volumes".to_owned());
-    }
-    if spec.volume_attributes_class_name.as_deref().is_some_and(|name| !name.is_empty()) {
-        return Err("volumeAttributesClassName is not supported: a directory has no attributes".to_owned());
-    }
+    check_supported(&spec)?;
 
     let (_, typed) = objects::get::<Node>(view, &Key::new(&NODES, "", node))
-        .ok_or_else(|| format!("node {node:?} is not in the cluster"))?;
+        .ok_or_else(|| ProvisionError::UnknownNode { node: node.to_owned() })?;
     let hostname = typed.metadata.labels.as_ref().and_then(|labels| labels.get(HOSTNAME)).cloned();
     let hostname = hostname.unwrap_or_else(|| node.to_owned());
 
@@ -99,6 +128,6 @@ pub(super) fn local_path(
         ..PersistentVolumeSpec::default()
     });
 
-    let object = serde_json::to_value(&volume).map_err(|error| error.to_string())?;
+    let object = serde_json::to_value(&volume)?;
     Ok(Action::Create { key: super::claim::volume_key(&name), object })
 }
