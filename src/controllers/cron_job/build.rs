@@ -1,7 +1,7 @@
 //! Builds the Job for a scheduled time.
 
-use super::SyncContext;
-use super::schedule::{self, Due};
+use super::schedule::Due;
+use super::{SCHEDULED_TIMESTAMP_ANNOTATION, SyncContext};
 use jiff::Timestamp;
 use k8s_openapi::api::batch::v1::Job;
 use raftsman_controller::objects::JOBS;
@@ -14,15 +14,19 @@ pub(super) fn key(ctx: &SyncContext<'_>, time: Timestamp) -> Key {
     Key::new(&JOBS, ctx.subject.namespace(), &format!("{}-{minute}", ctx.subject.name()))
 }
 
-pub(super) fn job(ctx: &SyncContext<'_>, due: &Due, time: Timestamp, key: &Key) -> Option<Value> {
+pub(super) fn job(ctx: &SyncContext<'_>, due: &Due, key: &Key) -> Option<Value> {
     let template = &ctx.spec.job_template;
+    let template_metadata = template.metadata.clone().unwrap_or_default();
+
+    let mut annotations = template_metadata.annotations.unwrap_or_default();
+    annotations.insert(SCHEDULED_TIMESTAMP_ANNOTATION.to_owned(), due.local_time());
+
     let mut job = Job { spec: template.spec.clone(), ..Job::default() };
-    let metadata = template.metadata.clone().unwrap_or_default();
-    job.metadata.labels = metadata.labels;
-    job.metadata.annotations = metadata.annotations;
-    job.metadata.annotations.get_or_insert_default().extend([schedule::scheduled_annotation(due, time)]);
     job.metadata.name = Some(key.name().to_owned());
     job.metadata.namespace = Some(key.namespace().to_owned());
+    job.metadata.labels = template_metadata.labels;
+    job.metadata.annotations = Some(annotations);
     job.metadata.owner_references = Some(vec![ctx.subject.reference()]);
+
     serde_json::to_value(&job).ok()
 }

@@ -41,6 +41,12 @@ struct SyncContext<'a> {
     plan: Plan,
 }
 
+impl SyncContext<'_> {
+    fn warn(&mut self, reason: &'static str, message: String) {
+        self.plan.push(self.subject.warning_event(reason, message));
+    }
+}
+
 struct OwnedJob {
     object: Arc<Object>,
     job: Arc<Job>,
@@ -153,8 +159,8 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
                 continue;
             }
             Some((_, Some(condition))) => {
-                let event = format!("Saw completed job: {name}, condition: {}", condition.type_);
-                ctx.subject.normal_event("SawCompletedJob", event)
+                let message = format!("Saw completed job: {name}, condition: {}", condition.type_);
+                ctx.subject.normal_event("SawCompletedJob", message)
             }
         };
         ctx.plan.push(event);
@@ -178,14 +184,13 @@ fn update_status(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob]) {
 
 /// Starts the due Job according to the concurrency policy. Returns the actions to run before the status is written.
 fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) -> Option<Vec<Action>> {
-    let time = due.time?;
+    let time = due.time;
     let key = build::key(ctx, time);
     if let Some(object) = ctx.view.get(&key) {
         // Either a previous leader created it, or an unrelated Job has the name and this run is skipped.
         if !owned_jobs.iter().any(|owned| owned.object.key == key) {
-            let event = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
-            let event = ctx.subject.warning_event("FailedCreate", event);
-            ctx.plan.push(event);
+            let message = format!("Error creating job: jobs.batch {:?} already exists", object.key.name());
+            ctx.warn("FailedCreate", message);
         }
         ctx.status.last_schedule_time = Some(Time(time));
         return None;
@@ -195,9 +200,8 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
     let active = owned_jobs.iter().filter(|owned| !owned.is_finished() && scheduled_time(&owned.job).is_some());
     match ctx.spec.concurrency_policy.as_deref() {
         Some("Forbid") if ctx.status.active.is_some() => {
-            let event = "Not starting job because prior execution is running and concurrency policy is Forbid";
-            let event = ctx.subject.normal_event("JobAlreadyActive", event.to_owned());
-            ctx.plan.push(event);
+            let message = "Not starting job because prior execution is running and concurrency policy is Forbid";
+            ctx.plan.push(ctx.subject.normal_event("JobAlreadyActive", message.to_owned()));
             return None;
         }
         Some("Replace") => {
@@ -208,7 +212,7 @@ fn start_due_job(ctx: &mut SyncContext<'_>, owned_jobs: &[OwnedJob], due: &Due) 
     }
 
     let event = ctx.subject.normal_event("SuccessfulCreate", format!("Created job {}", key.name()));
-    chain.push(Action::Create { object: build::job(ctx, due, time, &key)?, key });
+    chain.push(Action::Create { object: build::job(ctx, due, &key)?, key });
     chain.push(event);
 
     // The Job is added to `active` by the plan that its creation triggers.
