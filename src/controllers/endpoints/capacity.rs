@@ -3,8 +3,9 @@
 use k8s_openapi::api::core::v1::EndpointSubset;
 
 pub(super) const MAX_ADDRESSES: usize = 1000;
-/// The annotation key and value of a truncated object.
-pub(super) const OVER_CAPACITY: (&str, &str) = ("endpoints.kubernetes.io/over-capacity", "truncated");
+/// Set to [`TRUNCATED`] on a truncated object.
+pub(super) const OVER_CAPACITY_ANNOTATION: &str = "endpoints.kubernetes.io/over-capacity";
+pub(super) const TRUNCATED: &str = "truncated";
 
 /// Truncates the subsets proportionally, preferring ready addresses. Returns true if any were dropped.
 pub(super) fn truncate(subsets: &mut Vec<EndpointSubset>) -> bool {

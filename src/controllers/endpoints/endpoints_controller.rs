@@ -1,13 +1,13 @@
 //! Endpoints controller: maintains one `v1 Endpoints` per Service, with the same name.
 
-use super::capacity::{OVER_CAPACITY, truncate};
+use super::capacity::{OVER_CAPACITY_ANNOTATION, TRUNCATED, truncate};
 use super::member::{Member, family};
 use super::{ServiceIndex, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
 use raftsman_controller::objects::{self, ENDPOINTS, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
-use raftsman_state::Key;
 use raftsman_state::{Change, Resource, View};
+use raftsman_state::{Key, Object};
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -84,58 +84,91 @@ impl Controller for EndpointsController {
             return plan;
         }
 
-        let mut labels = service.metadata.labels.clone().unwrap_or_default();
-        labels.remove(HEADLESS);
-        if is_headless(&service) {
-            labels.insert(HEADLESS.to_owned(), String::new());
-        }
-        labels.insert(MANAGED_BY.to_owned(), CONTROLLER.to_owned());
-
-        let mut subsets = subsets(&service, members(&pods));
-        let truncated = truncate(&mut subsets).then_some(OVER_CAPACITY.1);
-        let mut desired = v1::Endpoints::default();
-        desired.metadata.labels = Some(labels);
-        desired.subsets = (!subsets.is_empty()).then_some(subsets);
-
-        match existing {
-            None if view.get(&endpoints_key).is_some() => {}
-            None => {
-                desired.metadata.name = Some(key.name().to_owned());
-                desired.metadata.namespace = Some(key.namespace().to_owned());
-                let annotation = |value: &str| BTreeMap::from([(OVER_CAPACITY.0.to_owned(), value.to_owned())]);
-                desired.metadata.annotations = truncated.map(annotation);
-                if let Ok(object) = serde_json::to_value(&desired) {
-                    plan.push(Action::Create { key: endpoints_key, object });
-                }
-            }
-            Some((object, old)) => {
-                let labels = patch::between(&old.metadata.labels, &desired.metadata.labels);
-                let subsets =
-                    (old.subsets != desired.subsets).then(|| patch::between(&old.subsets, &desired.subsets)).flatten();
-
-                let mut body = json!({});
-                if let Some(labels) = labels {
-                    body["metadata"]["labels"] = labels;
-                }
-                let annotation =
-                    old.metadata.annotations.as_ref().and_then(|annotations| annotations.get(OVER_CAPACITY.0));
-                if annotation.map(String::as_str) != truncated {
-                    body["metadata"]["annotations"] = json!({ OVER_CAPACITY.0: truncated });
-                }
-                if let Some(subsets) = subsets {
-                    body["subsets"] = subsets;
-                }
-
-                if body != json!({}) {
-                    let uid = object.meta.uid.clone();
-                    let revision = Some(object.revision);
-                    plan.push(Action::Patch { key: endpoints_key, uid, revision, patch: body, subresource: None });
-                }
-            }
-        }
+        let desired = desired_endpoints(&service, members(&pods));
+        let write = match existing {
+            Some((object, current)) => update(&object, &current, &desired),
+            // It exists, but cannot be decoded.
+            None if view.get(&endpoints_key).is_some() => None,
+            None => create(endpoints_key, desired),
+        };
+        plan.chain(write.into_iter().collect());
 
         plan
     }
+}
+
+/// A Service's Endpoints, without a name.
+fn desired_endpoints<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> v1::Endpoints {
+    let mut labels = service.metadata.labels.clone().unwrap_or_default();
+    labels.remove(HEADLESS);
+    if is_headless(service) {
+        labels.insert(HEADLESS.to_owned(), String::new());
+    }
+    labels.insert(MANAGED_BY.to_owned(), CONTROLLER.to_owned());
+
+    let mut subsets = subsets(service, members);
+    let is_truncated = truncate(&mut subsets);
+
+    let mut endpoints = v1::Endpoints::default();
+    endpoints.metadata.labels = Some(labels);
+    endpoints.metadata.annotations =
+        is_truncated.then(|| BTreeMap::from([(OVER_CAPACITY_ANNOTATION.to_owned(), TRUNCATED.to_owned())]));
+    endpoints.subsets = (!subsets.is_empty()).then_some(subsets);
+
+    endpoints
+}
+
+fn create(key: Key, mut endpoints: v1::Endpoints) -> Option<Action> {
+    endpoints.metadata.name = Some(key.name().to_owned());
+    endpoints.metadata.namespace = Some(key.namespace().to_owned());
+
+    Some(Action::Create { key, object: serde_json::to_value(&endpoints).ok()? })
+}
+
+/// Patches the labels, the subsets and this controller's annotation, if they differ.
+fn update(object: &Object, current: &v1::Endpoints, desired: &v1::Endpoints) -> Option<Action> {
+    let mut body = json!({});
+
+    if let Some(labels) = patch::between(&current.metadata.labels, &desired.metadata.labels) {
+        body["metadata"]["labels"] = labels;
+    }
+
+    if over_capacity(current) != over_capacity(desired) {
+        body["metadata"]["annotations"] = json!({ OVER_CAPACITY_ANNOTATION: over_capacity(desired) });
+    }
+
+    if current.subsets != desired.subsets
+        && let Some(subsets) = patch::between(&current.subsets, &desired.subsets)
+    {
+        body["subsets"] = subsets;
+    }
+
+    (body != json!({})).then(|| Action::patch(object, body))
+}
+
+fn over_capacity(endpoints: &v1::Endpoints) -> Option<&String> {
+    endpoints.metadata.annotations.as_ref()?.get(OVER_CAPACITY_ANNOTATION)
+}
+
+/// An `EndpointPort` that can be a map key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct SubsetPort {
+    name: Option<String>,
+    port: i32,
+    protocol: Option<String>,
+    app_protocol: Option<String>,
+}
+
+impl From<SubsetPort> for EndpointPort {
+    fn from(SubsetPort { name, port, protocol, app_protocol }: SubsetPort) -> Self {
+        Self { name, port, protocol, app_protocol }
+    }
+}
+
+#[derive(Default)]
+struct SubsetAddresses {
+    ready: Vec<EndpointAddress>,
+    not_ready: Vec<EndpointAddress>,
 }
 
 /// Addresses grouped by their ports.
@@ -149,9 +182,7 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
         None => family(spec.cluster_ip.as_deref().unwrap_or("")),
     };
 
-    // Ports as a sort key: (name, number, protocol, application protocol).
-    type Ports = Vec<(Option<String>, i32, Option<String>, Option<String>)>;
-    let mut groups: BTreeMap<Ports, (Vec<EndpointAddress>, Vec<EndpointAddress>)> = BTreeMap::new();
+    let mut groups: BTreeMap<Vec<SubsetPort>, SubsetAddresses> = BTreeMap::new();
     for member in members {
         if member.terminating && !publishes_not_ready(service) {
             continue;
@@ -167,20 +198,24 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
             target_ref: Some(member.reference()),
         };
 
-        let ports: Ports = spec
+        let ports: Vec<SubsetPort> = spec
             .ports
             .iter()
             .flatten()
             .filter_map(|port| {
-                let number = member.port(port)?;
-                Some((port.name.clone(), number, port.protocol.clone(), port.app_protocol.clone()))
+                Some(SubsetPort {
+                    port: member.port(port)?,
+                    name: port.name.clone(),
+                    protocol: port.protocol.clone(),
+                    app_protocol: port.app_protocol.clone(),
+                })
             })
             .collect();
         if ports.is_empty() && !(is_headless(service) && spec.ports.as_ref().is_none_or(Vec::is_empty)) {
             continue;
         }
 
-        let (ready, not_ready) = groups.entry(ports).or_default();
+        let SubsetAddresses { ready, not_ready } = groups.entry(ports).or_default();
         if member.serving || publishes_not_ready(service) { ready.push(address) } else { not_ready.push(address) }
     }
 
@@ -188,15 +223,10 @@ fn subsets<'a>(service: &Service, members: impl Iterator<Item = Member<'a>>) -> 
         addresses.sort_by(|a, b| a.ip.cmp(&b.ip));
         (!addresses.is_empty()).then_some(addresses)
     };
-    let subset = |(ports, (ready, not_ready)): (Ports, (Vec<_>, Vec<_>))| EndpointSubset {
-        addresses: sorted(ready),
-        not_ready_addresses: sorted(not_ready),
-        ports: (!ports.is_empty()).then(|| {
-            ports
-                .into_iter()
-                .map(|(name, port, protocol, app_protocol)| EndpointPort { name, port, protocol, app_protocol })
-                .collect()
-        }),
+    let subset = |(ports, addresses): (Vec<SubsetPort>, SubsetAddresses)| EndpointSubset {
+        addresses: sorted(addresses.ready),
+        not_ready_addresses: sorted(addresses.not_ready),
+        ports: (!ports.is_empty()).then(|| ports.into_iter().map(EndpointPort::from).collect()),
     };
 
     groups.into_iter().map(subset).collect()

@@ -4,6 +4,10 @@
 //! A terminating pod is deleted only when [`fencing::release_decision`] says that it has stopped, because its name is
 //! free from then on.
 
+mod events;
+#[cfg(test)]
+mod tests;
+
 use crate::Heartbeats;
 use crate::fencing::{
     self, CONFIRMATION_RECHECK_INTERVAL, CONFIRMATION_TIMEOUT, PodStorage, ReleaseDecision, is_unseen_since_restore,
@@ -13,7 +17,7 @@ use raftsman_api::fencing::{Mobility, has_identity, unrevocable_volume};
 use raftsman_config::FencingMode;
 use raftsman_controller::objects::{self, NODES, POD_NODE, PODS};
 use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, pods};
+use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, pods};
 use raftsman_state::Key;
 use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
@@ -91,100 +95,14 @@ impl Controller for PodGc {
     }
 
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
-        let mut plan = Plan::none();
         if *key == terminated_pods_key() {
-            let terminated = self.is_terminated(view);
-            terminated.iter().take(BURST).for_each(|pod| plan.push(delete(pod, None)));
-            plan.requeue(if terminated.len() > BURST { Duration::ZERO } else { TERMINATED_CHECK_INTERVAL });
-            return plan;
+            return self.plan_terminated(view);
         }
 
-        let Some((object, pod)) = objects::get::<Pod>(view, key) else {
-            return plan;
-        };
-
-        let node = pods::node_name(&pod).map(|node| Key::new(&NODES, "", node));
-        let node = node.and_then(|node| objects::get::<Node>(view, &node)).map(|(_, node)| node);
-        let lost = pods::node_name(&pod).is_some() && node.is_none();
-        if !lost && !object.meta.deleting {
-            return plan;
+        match objects::get::<Pod>(view, key) {
+            Some((object, pod)) => self.plan_pod(view, &object, &pod, now),
+            None => Plan::none(),
         }
-
-        // Read after the View: a grant issued to the node in between has changed the pod's revision.
-        let last_seen = pods::node_name(&pod).and_then(|node| self.heartbeats.last_seen(node));
-        // The out-of-service taint applies whether or not the node has sent a heartbeat since a restore.
-        let out_of_service = node.as_deref().is_some_and(fencing::is_out_of_service);
-        let stale = !out_of_service
-            && last_seen.is_none()
-            && pods::node_name(&pod).is_some_and(|node| is_unseen_since_restore(view, node));
-
-        let mobility = fencing::mobility(&pod, view);
-        let storage = PodStorage { pod: &pod, view };
-        let unrevocable = unrevocable_volume(&pod, self.fencing_mode, &storage).filter(|_| has_identity(&pod));
-        let movable = lost || (mobility == Mobility::Movable && unrevocable.is_none());
-
-        if stale && !lost && (!movable || has_unfenced_identity(&pod, node.as_deref(), self.fencing_deadline)) {
-            let node = pods::node_name(&pod).unwrap_or_default();
-            let message = format!(
-                "Node {node} has sent no heartbeat since the cluster was restored and may still be running this pod; delete the Node if the machine is gone"
-            );
-            plan.push(objects::warning_event(&object, TypeMeta::POD, "NodeNotReady", message));
-            return plan;
-        }
-
-        let registered = node.clone();
-        let (lost, node) = if stale { (true, None) } else { (lost, node) };
-        let left = if lost { remaining_quarantine(&pod, last_seen, now) } else { Duration::ZERO };
-        if !left.is_zero() {
-            plan.requeue(left);
-            return plan;
-        }
-
-        let confirmed = pods::node_name(&pod).and_then(|node| self.heartbeats.silence_confirmed(node));
-        let lease = fencing::lease(&pod, node.as_deref(), last_seen, self.fencing_deadline)
-            .filter(|_| movable)
-            .map(|lease| lease.with_witnesses(&pod, registered.as_deref(), confirmed));
-
-        match fencing::release_decision(&pod, node.as_deref(), now, lease.as_ref()) {
-            ReleaseDecision::Now => {
-                let mut chain = force_delete(&object, &pod, lost, lease.is_some(), now);
-                let released = lease.is_some() && matches!(chain.last(), Some(Action::Delete { .. }));
-
-                if let Some(name) = pods::node_name(&pod).filter(|_| released) {
-                    let silent = now.mono.saturating_sub(last_seen.unwrap_or_default()).as_secs();
-                    let message = format!(
-                        "Node {name} sent no heartbeat for {silent} s: it has frozen this pod or will not start it, so the pod can be replaced"
-                    );
-                    chain.push(objects::normal_event(&object, TypeMeta::POD, "GivenAway", message));
-                }
-
-                plan.chain(chain);
-            }
-            ReleaseDecision::After(left) => plan.requeue(left),
-            ReleaseDecision::Unconfirmed(overdue) if overdue < CONFIRMATION_TIMEOUT => {
-                plan.requeue(CONFIRMATION_RECHECK_INTERVAL)
-            }
-            ReleaseDecision::Unconfirmed(_) => {
-                let name = pods::node_name(&pod).unwrap_or_default();
-                let message = format!(
-                    "Node {name} is unresponsive, but too few of its witnesses confirm that it has stopped this pod. If the machine is off, run `kubectl delete node {name}`"
-                );
-                plan.push(objects::warning_event(&object, TypeMeta::POD, "FencingUnconfirmed", message));
-                plan.requeue(CONFIRMATION_TIMEOUT);
-            }
-            ReleaseDecision::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL),
-            ReleaseDecision::Never => {
-                if let Some(volume) = unrevocable.filter(|_| !node.as_deref().is_some_and(fencing::is_ready)) {
-                    let name = pods::node_name(&pod).unwrap_or_default();
-                    let message = format!(
-                        "Fencing cannot revoke the writes that node {name} may have queued for volume {volume:?}. If the machine is off, run `kubectl delete node {name}`"
-                    );
-                    plan.push(objects::warning_event(&object, TypeMeta::POD, "UnrevocableVolume", message));
-                }
-            }
-        }
-
-        plan
     }
 }
 
@@ -206,40 +124,134 @@ fn remaining_quarantine(pod: &Pod, last_seen: Option<Duration>, now: &Now) -> Du
     QUARANTINE_PERIOD.saturating_sub(silent.min(age))
 }
 
+/// The grounds on which a pod counts as stopped.
+struct Release {
+    is_node_lost: bool,
+    /// The pod has a fencing lease.
+    is_fenced: bool,
+    /// The last heartbeat of its node.
+    last_seen: Option<Duration>,
+}
+
 /// Deletes a pod on behalf of its node, first marking it `Failed` so that the Job controller can count it.
-fn force_delete(object: &Object, pod: &Pod, lost: bool, fenced: bool, now: &Now) -> Vec<Action> {
+fn force_delete(object: &Object, pod: &Pod, release: &Release, now: &Now) -> Vec<Action> {
     let has_finalizers = pod.metadata.finalizers.as_ref().is_some_and(|finalizers| !finalizers.is_empty());
     let already_forced = object.meta.deleting && pod.metadata.deletion_grace_period_seconds == Some(0);
     let mut chain = Vec::new();
 
     // A fenced pod without finalizers is deleted in one write: until then its node may still get a grant to run it.
-    let failed = !pods::is_terminal(pod) && (has_finalizers || !fenced);
+    let failed = !pods::is_terminal(pod) && (has_finalizers || !release.is_fenced);
     if failed {
         let mut status = json!({ "phase": "Failed" });
-        if lost {
+        if release.is_node_lost {
             let message = "PodGC: node no longer exists";
             status["conditions"] = json!(pods::with_disruption_target(pod, "DeletionByPodGC", message, now.time));
         }
         chain.push(Action::patch_status(object, json!({ "status": status })));
     }
 
-    if failed && fenced {
+    if failed && release.is_fenced {
         // The next plan rechecks the pod before deleting it.
         return chain;
     }
 
-    if !(has_finalizers && already_forced) {
-        // Require the observed revision, so that a later grant to the node keeps the pod.
-        chain.push(delete(object, (!failed).then_some(object.revision)));
+    if has_finalizers && already_forced {
+        return chain;
+    }
+
+    // Require the observed revision, so that a later grant to the node keeps the pod.
+    chain.push(delete(object, (!failed).then_some(object.revision)));
+
+    if let Some(node) = pods::node_name(pod).filter(|_| release.is_fenced) {
+        let silence = now.mono.saturating_sub(release.last_seen.unwrap_or_default());
+        chain.push(events::released(object, node, silence));
     }
 
     chain
 }
 
 impl PodGc {
+    /// Force-deletes a pod that is terminating or whose node is gone, once it is known to have stopped.
+    fn plan_pod(&self, view: &View, object: &Object, pod: &Pod, now: &Now) -> Plan {
+        let mut plan = Plan::none();
+        let node_name = pods::node_name(pod);
+        let registered = node_name.and_then(|name| objects::get::<Node>(view, &Key::new(&NODES, "", name)));
+        let registered = registered.as_ref().map(|(_, node)| &**node);
+
+        let is_node_gone = node_name.is_some() && registered.is_none();
+        if !is_node_gone && !object.meta.deleting {
+            return plan;
+        }
+
+        // Read after the View: a grant issued to the node in between has changed the pod's revision.
+        let last_seen = node_name.and_then(|name| self.heartbeats.last_seen(name));
+        // The out-of-service taint applies whether or not the node has sent a heartbeat since a restore.
+        let is_stale = !registered.is_some_and(fencing::is_out_of_service)
+            && last_seen.is_none()
+            && node_name.is_some_and(|name| is_unseen_since_restore(view, name));
+
+        let mobility = fencing::mobility(pod, view);
+        let storage = PodStorage { pod, view };
+        let unrevocable = unrevocable_volume(pod, self.fencing_mode, &storage).filter(|_| has_identity(pod));
+        let is_movable = is_node_gone || (mobility == Mobility::Movable && unrevocable.is_none());
+
+        if is_stale && !is_node_gone && (!is_movable || has_unfenced_identity(pod, registered, self.fencing_deadline)) {
+            plan.push(events::unseen_since_restore(object, node_name.unwrap_or_default()));
+            return plan;
+        }
+
+        // From here on, a Node that exists only in the restored data counts as gone.
+        let is_node_lost = is_node_gone || is_stale;
+        let node = registered.filter(|_| !is_stale);
+
+        let quarantine = if is_node_lost { remaining_quarantine(pod, last_seen, now) } else { Duration::ZERO };
+        if !quarantine.is_zero() {
+            plan.requeue(quarantine);
+            return plan;
+        }
+
+        let confirmed = node_name.and_then(|name| self.heartbeats.silence_confirmed(name));
+        let lease = fencing::lease(pod, node, last_seen, self.fencing_deadline)
+            .filter(|_| is_movable)
+            .map(|lease| lease.with_witnesses(pod, registered, confirmed));
+
+        match fencing::release_decision(pod, node, now, lease.as_ref()) {
+            ReleaseDecision::Now => {
+                let release = Release { is_node_lost, is_fenced: lease.is_some(), last_seen };
+                plan.chain(force_delete(object, pod, &release, now));
+            }
+            ReleaseDecision::After(left) => plan.requeue(left),
+            ReleaseDecision::Unconfirmed(overdue) if overdue < CONFIRMATION_TIMEOUT => {
+                plan.requeue(CONFIRMATION_RECHECK_INTERVAL)
+            }
+            ReleaseDecision::Unconfirmed(_) => {
+                plan.push(events::fencing_unconfirmed(object, node_name.unwrap_or_default()));
+                plan.requeue(CONFIRMATION_TIMEOUT);
+            }
+            ReleaseDecision::Never if mobility == Mobility::Unknown => plan.requeue(UNBOUND_CLAIM_RECHECK_INTERVAL),
+            ReleaseDecision::Never => {
+                if let Some(volume) = unrevocable.filter(|_| !node.is_some_and(fencing::is_ready)) {
+                    plan.push(events::unrevocable_volume(object, node_name.unwrap_or_default(), volume));
+                }
+            }
+        }
+
+        plan
+    }
+
+    fn plan_terminated(&self, view: &View) -> Plan {
+        let excess = self.excess_terminated(view);
+
+        let mut plan = Plan::none();
+        excess.iter().take(BURST).for_each(|pod| plan.push(delete(pod, None)));
+        plan.requeue(if excess.len() > BURST { Duration::ZERO } else { TERMINATED_CHECK_INTERVAL });
+
+        plan
+    }
+
     /// Terminated pods beyond the threshold: evicted ones first, then the oldest. Uses extracted fields, so nothing is
     /// decoded unless there are too many.
-    fn is_terminated(&self, view: &View) -> Vec<Arc<Object>> {
+    fn excess_terminated(&self, view: &View) -> Vec<Arc<Object>> {
         if view.table(&PODS).is_none_or(|pods| pods.len() <= self.terminated_threshold) {
             return Vec::new();
         }
@@ -271,6 +283,3 @@ fn delete(pod: &Object, revision: Option<u64>) -> Action {
     let uid = pod.meta.uid.clone();
     Action::Delete { key, uid, revision, grace: Some(0), propagation: None }
 }
-
-#[cfg(test)]
-mod tests;

@@ -42,12 +42,68 @@ pub struct AttachDetachController {
     pub fencing_deadline: Duration,
 }
 
-/// A volume's CSI driver and handle, if it needs attaching.
-fn driver(view: &View, volume: &PersistentVolume) -> Option<(String, String)> {
-    let source = volume.spec.as_ref()?.csi.as_ref().filter(|source| source.driver != LOCAL_PATH)?;
-    let csi_driver = objects::get::<CSIDriver>(view, &Key::new(&CSI_DRIVERS, "", &source.driver));
-    let needed = csi_driver.is_none_or(|(_, driver)| driver.spec.attach_required != Some(false));
-    needed.then(|| (source.driver.clone(), source.volume_handle.clone()))
+/// A CSI volume that needs attaching, with its desired and its actual attachments.
+struct AttachableVolume<'a> {
+    /// The PersistentVolume's name.
+    name: &'a str,
+    driver: &'a str,
+    handle: &'a str,
+    /// Its name in a node's status.
+    unique_name: String,
+    /// Whether it may be attached to several nodes at once.
+    is_multi_attach: bool,
+    /// Whether it is bound to a claim.
+    is_claimed: bool,
+    /// The pods that need it, by node.
+    consumers: BTreeMap<String, Vec<Arc<Object>>>,
+    attachments: Vec<(&'a Arc<Object>, Arc<VolumeAttachment>)>,
+}
+
+impl<'a> AttachableVolume<'a> {
+    /// `None` if the volume needs no attaching.
+    fn read(view: &'a View, key: &'a Key, volume: &'a PersistentVolume) -> Option<Self> {
+        let spec = volume.spec.as_ref()?;
+        let source = spec.csi.as_ref().filter(|source| requires_attach(view, &source.driver))?;
+        let mut modes = spec.access_modes.iter().flatten();
+
+        let claim = super::claim_of(volume).and_then(|claim| objects::get::<PersistentVolumeClaim>(view, &claim));
+        let claim = claim.filter(|(object, claim)| {
+            volume_of(claim).as_ref() == Some(key) && select::references_claim(volume, object)
+        });
+
+        Some(Self {
+            name: key.name(),
+            driver: &source.driver,
+            handle: &source.volume_handle,
+            unique_name: format!("kubernetes.io/csi/{}^{}", source.driver, source.volume_handle),
+            is_multi_attach: modes.any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany"),
+            is_claimed: claim.is_some(),
+            consumers: claim.map(|(object, claim)| pods_by_node(view, &object.key, &claim)).unwrap_or_default(),
+            attachments: attachments_of(view, key.name())
+                .filter_map(|object| Some((object, objects::decode::<VolumeAttachment>(object)?)))
+                .collect(),
+        })
+    }
+
+    fn create_attachment(&self, node: &str) -> Action {
+        let name = attachment_name(self.driver, self.handle, node);
+        let object = json!({
+            "apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": { "name": name },
+            "spec": { "attacher": self.driver, "nodeName": node, "source": { "persistentVolumeName": self.name } },
+        });
+
+        Action::Create { key: Key::new(&ATTACHMENTS, "", &name), object }
+    }
+}
+
+fn requires_attach(view: &View, driver: &str) -> bool {
+    driver != LOCAL_PATH
+        && objects::get::<CSIDriver>(view, &Key::new(&CSI_DRIVERS, "", driver))
+            .is_none_or(|(_, driver)| driver.spec.attach_required != Some(false))
+}
+
+fn attachments_of<'a>(view: &'a View, volume: &'a str) -> impl Iterator<Item = &'a Arc<Object>> {
+    view.by_index(VOLUME_ATTACHMENT_INDEX, volume).filter(|object| object.key.resource == *ATTACHMENTS)
 }
 
 /// The kubelet's name for an attachment.
@@ -182,31 +238,115 @@ fn volume_of_attachment(object: &Object) -> Option<WorkKey> {
     Some(Key::new(&VOLUMES, "", attachment.spec.source.persistent_volume_name.as_deref()?))
 }
 
+/// Deletes the attachments of a PersistentVolume that is gone. Those that others created are left alone.
+fn detach_deleted_volume(plan: &mut Plan, view: &View, volume: &str, now: &Now) {
+    let managed = attachments_of(view, volume).filter(|object| object.key.name().starts_with(NAME_PREFIX));
+
+    for attachment in managed.filter(|object| !object.meta.deleting) {
+        match mount_state_without_volume(view, attachment, now) {
+            MountState::Released | MountState::Unmounted => plan.push(Action::delete_if_unchanged(attachment)),
+            MountState::Mounted => {}
+            MountState::Unreachable(left) => plan.requeue(left),
+        }
+    }
+}
+
+/// Keeps an attachment that `pods` need: tells them of its error, and cancels a delayed detach.
+fn keep_attached(plan: &mut Plan, volume: &str, object: &Object, attachment: &VolumeAttachment, pods: &[Arc<Object>]) {
+    let error = attachment.status.as_ref().and_then(|status| status.attach_error.as_ref()?.message.as_deref());
+    if let Some(error) = error {
+        warn(plan, pods, &format!("AttachVolume.Attach failed for volume {volume:?} : {error}"));
+    }
+
+    if idle_since(attachment).is_some() && !object.meta.deleting {
+        let annotations = json!({ IDLE_SINCE_ANNOTATION: null });
+        plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
+    }
+}
+
+/// Attaches a volume to the nodes that need it, as far as its access modes allow.
+fn attach_missing(plan: &mut Plan, view: &View, volume: &AttachableVolume<'_>) {
+    let name = volume.name;
+    let attached_nodes = || volume.attachments.iter().map(|(_, attachment)| &attachment.spec.node_name);
+    let mut first_node = attached_nodes().next();
+
+    for (node, pods) in &volume.consumers {
+        if attached_nodes().any(|attached| attached == node) {
+            continue;
+        }
+
+        if let Some(other) = first_node.filter(|_| !volume.is_multi_attach) {
+            // No warning if the other node is about to be detached.
+            if volume.consumers.contains_key(other) {
+                let message = format!(
+                    "Multi-Attach error for volume {name:?} Volume is already attached to node {other} and can't be attached to another"
+                );
+                warn(plan, pods, &message);
+            }
+            continue;
+        }
+
+        // Attaching would let the writes through that are still queued for the earlier mount.
+        if has_stale_mount(view, node, &volume.unique_name) {
+            let message = format!(
+                "Volume {name:?} was detached from node {node} while mounted, and is attached again once the pods that used it there have ended"
+            );
+            warn(plan, pods, &message);
+            continue;
+        }
+
+        first_node.get_or_insert(node);
+        plan.push(volume.create_attachment(node));
+    }
+}
+
 impl AttachDetachController {
-    /// Detaches a volume from a node that is not ready, if the node has fenced it. Otherwise tells the `waiting` pods
+    /// Detaches a volume from a node whose pods no longer need it, once that is safe.
+    fn detach(
+        &self,
+        plan: &mut Plan,
+        view: &View,
+        volume: &AttachableVolume<'_>,
+        object: &Object,
+        attachment: &VolumeAttachment,
+        now: &Now,
+    ) {
+        match mount_state(view, &attachment.spec.node_name, &volume.unique_name, now) {
+            MountState::Unmounted if volume.is_claimed && volume.consumers.is_empty() => {
+                detach_after_delay(plan, object, attachment, now)
+            }
+            MountState::Released | MountState::Unmounted => plan.push(Action::delete_if_unchanged(object)),
+            MountState::Mounted => {}
+            MountState::Unreachable(left) => {
+                plan.requeue(left);
+                self.detach_if_fenced(plan, view, volume, object, attachment, now);
+            }
+        }
+    }
+
+    /// Detaches a volume from a node that is not ready, if the node has fenced it. Otherwise tells the waiting pods
     /// why not.
     fn detach_if_fenced(
         &self,
         plan: &mut Plan,
         view: &View,
-        (object, attachment): (&Object, &VolumeAttachment),
-        unique_name: &str,
-        waiting: &BTreeMap<String, Vec<Arc<Object>>>,
+        volume: &AttachableVolume<'_>,
+        object: &Object,
+        attachment: &VolumeAttachment,
         now: &Now,
     ) {
-        let node = attachment.spec.node_name.as_str();
-        let driver = attachment.spec.attacher.as_str();
         let heartbeats = self.heartbeats.as_ref();
 
-        match fenced_detach::decide(view, (node, driver, unique_name), heartbeats, self.fencing_deadline, now) {
+        match fenced_detach::decide(view, attachment, &volume.unique_name, heartbeats, self.fencing_deadline, now) {
             FencedDetach::Now => plan.push(Action::delete_if_unchanged(object)),
             FencedDetach::After(left) => plan.requeue(left),
             FencedDetach::NotFenced(reason) => {
-                let volume = attachment.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
+                let name = attachment.spec.source.persistent_volume_name.as_deref().unwrap_or_default();
+                let node = &attachment.spec.node_name;
                 let message = format!(
-                    "Volume {volume:?} stays attached to lost node {node} for six minutes, because {reason}. If the machine is off, taint the Node with {OUT_OF_SERVICE}"
+                    "Volume {name:?} stays attached to lost node {node} for six minutes, because {reason}. If the machine is off, taint the Node with {OUT_OF_SERVICE}"
                 );
-                waiting.values().for_each(|pods| warn(plan, pods, &message));
+                volume.consumers.values().for_each(|pods| warn(plan, pods, &message));
             }
         }
     }
@@ -274,106 +414,21 @@ impl Controller for AttachDetachController {
     fn plan(&self, view: &View, key: &WorkKey, now: &Now) -> Plan {
         let mut plan = Plan::none();
         let Some((_, volume)) = objects::get::<PersistentVolume>(view, key) else {
-            // Attachments that others created are left alone.
-            let left =
-                view.by_index(VOLUME_ATTACHMENT_INDEX, key.name()).filter(|item| item.key.resource == *ATTACHMENTS);
-            let managed = left.filter(|item| item.key.name().starts_with(NAME_PREFIX) && !item.meta.deleting);
-            for attachment in managed {
-                match mount_state_without_volume(view, attachment, now) {
-                    MountState::Released | MountState::Unmounted => plan.push(Action::delete_if_unchanged(attachment)),
-                    MountState::Mounted => {}
-                    MountState::Unreachable(left) => plan.requeue(left),
-                }
-            }
+            detach_deleted_volume(&mut plan, view, key.name(), now);
             return plan;
         };
+        let Some(volume) = AttachableVolume::read(view, key, &volume) else { return plan };
 
-        let Some((driver, handle)) = driver(view, &volume) else { return plan };
-        let unique_name = format!("kubernetes.io/csi/{driver}^{handle}");
-
-        let claim = super::claim_of(&volume).and_then(|claim| objects::get::<PersistentVolumeClaim>(view, &claim));
-        let claim = claim.filter(|(object, claim)| {
-            volume_of(claim).as_ref() == Some(key) && select::references_claim(&volume, object)
-        });
-        let claimed = claim.is_some();
-        let desired = claim.map(|(object, claim)| pods_by_node(view, &object.key, &claim)).unwrap_or_default();
-
-        let attached =
-            view.by_index(VOLUME_ATTACHMENT_INDEX, key.name()).filter(|item| item.key.resource == *ATTACHMENTS);
-        let attached: Vec<_> =
-            attached.filter_map(|item| Some((item, objects::decode::<VolumeAttachment>(item)?))).collect();
-
-        for (object, attachment) in &attached {
-            let node = &attachment.spec.node_name;
-            if let Some(pods) = desired.get(node) {
-                let error = attachment.status.as_ref().and_then(|status| status.attach_error.as_ref()?.message.clone());
-                if let Some(error) = error {
-                    warn(&mut plan, pods, &format!("AttachVolume.Attach failed for volume {:?} : {error}", key.name()));
-                }
-
-                if idle_since(attachment).is_some() && !object.meta.deleting {
-                    let annotations = json!({ IDLE_SINCE_ANNOTATION: null });
-                    plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
-                }
-                continue;
-            }
-
-            // Attachments of another attacher are left alone.
-            if object.meta.deleting || attachment.spec.attacher != driver {
-                continue;
-            }
-
-            match mount_state(view, node, &unique_name, now) {
-                MountState::Unmounted if claimed && desired.is_empty() => {
-                    detach_after_delay(&mut plan, object, attachment, now)
-                }
-                MountState::Released | MountState::Unmounted => plan.push(Action::delete_if_unchanged(object)),
-                MountState::Mounted => {}
-                MountState::Unreachable(left) => {
-                    plan.requeue(left);
-                    self.detach_if_fenced(&mut plan, view, (object, attachment), &unique_name, &desired, now);
-                }
+        for (object, attachment) in &volume.attachments {
+            match volume.consumers.get(&attachment.spec.node_name) {
+                Some(pods) => keep_attached(&mut plan, volume.name, object, attachment, pods),
+                // Attachments of another attacher are left alone.
+                None if object.meta.deleting || attachment.spec.attacher != volume.driver => {}
+                None => self.detach(&mut plan, view, &volume, object, attachment, now),
             }
         }
 
-        let modes = volume.spec.as_ref().and_then(|spec| spec.access_modes.as_deref()).unwrap_or_default();
-        let multi_attach = modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
-        let mut attached_node = attached.iter().map(|(_, attachment)| attachment.spec.node_name.clone()).next();
-        for (node, pods) in &desired {
-            if attached.iter().any(|(_, attachment)| attachment.spec.node_name == *node) {
-                continue;
-            }
-
-            if let Some(other) = attached_node.as_ref().filter(|_| !multi_attach) {
-                let message = format!(
-                    "Multi-Attach error for volume {:?} Volume is already attached to node {other} and can't be attached to another",
-                    key.name()
-                );
-                // No warning if the other node is about to be detached.
-                if desired.contains_key(other) {
-                    warn(&mut plan, pods, &message);
-                }
-                continue;
-            }
-
-            // Attaching would let the writes through that are still queued for the earlier mount.
-            if has_stale_mount(view, node, &unique_name) {
-                let volume = key.name();
-                let message = format!(
-                    "Volume {volume:?} was detached from node {node} while mounted, and is attached again once the pods that used it there have ended"
-                );
-                warn(&mut plan, pods, &message);
-                continue;
-            }
-
-            attached_node.get_or_insert_with(|| node.clone());
-            let name = attachment_name(&driver, &handle, node);
-            let object = json!({
-                "apiVersion": "storage.k8s.io/v1", "kind": "VolumeAttachment", "metadata": { "name": name },
-                "spec": { "attacher": driver, "nodeName": node, "source": { "persistentVolumeName": key.name() } },
-            });
-            plan.push(Action::Create { key: Key::new(&ATTACHMENTS, "", &name), object });
-        }
+        attach_missing(&mut plan, view, &volume);
 
         plan
     }

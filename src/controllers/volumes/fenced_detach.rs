@@ -4,7 +4,7 @@
 use crate::Heartbeats;
 use crate::fencing::{self, ReleaseDecision};
 use k8s_openapi::api::core::v1::Node;
-use k8s_openapi::api::storage::v1::CSIDriver;
+use k8s_openapi::api::storage::v1::{CSIDriver, VolumeAttachment};
 use raftsman_api::fencing::{VOLUME_FENCING_ANNOTATION, VolumeFencingReport, fences_volumes};
 use raftsman_controller::Now;
 use raftsman_controller::objects::{self, CSI_DRIVERS, NODES};
@@ -29,17 +29,20 @@ fn is_enabled(view: &View, driver: &str) -> bool {
 /// `unique_name` is the volume's name in the node's status. `min_deadline` is the cluster's fencing deadline.
 pub(super) fn decide(
     view: &View,
-    (node_name, driver, unique_name): (&str, &str, &str),
+    attachment: &VolumeAttachment,
+    unique_name: &str,
     heartbeats: &dyn Heartbeats,
     min_deadline: Duration,
     now: &Now,
 ) -> FencedDetach {
+    let driver = attachment.spec.attacher.as_str();
     if !is_enabled(view, driver) {
         return FencedDetach::NotFenced(format!(
             "CSIDriver {driver} is not annotated {VOLUME_FENCING_ANNOTATION}=true"
         ));
     }
 
+    let node_name = attachment.spec.node_name.as_str();
     let node = objects::get::<Node>(view, &Key::new(&NODES, "", node_name)).map(|(_, node)| node);
     let mut report = node.as_deref().map(VolumeFencingReport::of).unwrap_or_default();
     let Some(node) = node.filter(|_| report.fenced.contains(unique_name)) else {

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// Retry delay while no ready node can recycle a volume.
 const NO_NODE_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-#[derive(PartialEq)]
+#[derive(Clone, Copy, PartialEq)]
 enum Binding {
     Available,
     /// A claim names it, or is about to.
@@ -29,6 +29,13 @@ enum Binding {
     Released,
     /// Its claim was bound to another volume.
     Superseded,
+}
+
+enum Phase {
+    Available,
+    Bound,
+    Released,
+    Failed { reason: &'static str, message: String },
 }
 
 fn binding_of(view: &View, object: &Object, volume: &PersistentVolume) -> Binding {
@@ -111,9 +118,74 @@ fn reclaim_directory(plan: &mut Plan, view: &View, object: &Object, volume: &Per
     plan.chain(warning.into_iter().collect());
 }
 
+fn current_phase(volume: &PersistentVolume) -> Option<&str> {
+    volume.status.as_ref()?.phase.as_deref()
+}
+
+/// Removes an order or a finalizer that no longer applies to a volume whose directory is not being deleted.
+fn clean_up_metadata(object: &Object, volume: &PersistentVolume, binding: Binding) -> Option<Action> {
+    if volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETE_ORDER)) {
+        return Some(annotate(object, DELETE_ORDER, None));
+    }
+
+    // An order to recycle must not outlive the release that it was issued for.
+    if recycle_epoch(volume).is_some() && binding != Binding::Released {
+        let annotations = json!({ SCRUBBED_BY: null, RECYCLE_EPOCH: null });
+        return Some(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
+    }
+
+    unprotect(object, volume).filter(|_| object.meta.deleting && binding != Binding::Bound)
+}
+
+/// Plans the next step for a released volume with policy Recycle. Returns its phase, or `None` to leave it as it is.
+fn recycle(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume) -> Option<Phase> {
+    // Recycling failed and needs an administrator.
+    if current_phase(volume) == Some("Failed") {
+        return None;
+    }
+
+    let Some(epoch) = recycle_epoch(volume) else {
+        plan.push(annotate(object, RECYCLE_EPOCH, Some(view.epoch().to_string())));
+        return None;
+    };
+    if epoch != view.epoch() {
+        return Some(Phase::Failed { reason: "VolumeFailedRecycle", message: RECYCLE_PREDATES_RESTORE.to_owned() });
+    }
+
+    if current_phase(volume) == Some("Released") {
+        match choose_recycler(view, volume) {
+            Some(Some(node)) => plan.push(annotate(object, SCRUBBED_BY, Some(node))),
+            Some(None) => {}
+            None => plan.requeue(NO_NODE_RETRY_DELAY),
+        }
+    }
+
+    Some(Phase::Released)
+}
+
+/// The status patch for a new phase; `None` if the volume is in that phase already.
+fn set_phase(object: &Object, volume: &PersistentVolume, phase: Phase, now: &Now) -> Option<Action> {
+    let (name, reason, message) = match phase {
+        Phase::Available => ("Available", None, None),
+        Phase::Bound => ("Bound", None, None),
+        Phase::Released => ("Released", None, None),
+        Phase::Failed { reason, message } => ("Failed", Some(reason.to_owned()), Some(message)),
+    };
+    if current_phase(volume) == Some(name) {
+        return None;
+    }
+
+    let status = PersistentVolumeStatus {
+        phase: Some(name.to_owned()),
+        last_phase_transition_time: Some(Time(now.time)),
+        reason,
+        message,
+    };
+    Some(Action::merge_status(object, patch::status(&volume.status, &status)?))
+}
+
 pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &PersistentVolume, now: &Now) {
     let spec = volume.spec.as_ref();
-    let status = volume.status.clone().unwrap_or_default();
     let policy = spec.and_then(|spec| spec.persistent_volume_reclaim_policy.as_deref()).unwrap_or("Retain");
 
     let binding = match binding_of(view, object, volume) {
@@ -123,75 +195,36 @@ pub(super) fn plan(plan: &mut Plan, view: &View, object: &Object, volume: &Persi
     };
 
     let deletes_directory = binding == Binding::Released && policy == "Delete" && is_directory(volume);
-    if !deletes_directory {
-        if volume.metadata.annotations.as_ref().is_some_and(|all| all.contains_key(DELETE_ORDER)) {
-            return plan.push(annotate(object, DELETE_ORDER, None));
-        }
-
-        // An order to recycle must not outlive the release that it was issued for.
-        if recycle_epoch(volume).is_some() && binding != Binding::Released {
-            let annotations = json!({ SCRUBBED_BY: null, RECYCLE_EPOCH: null });
-            return plan.push(Action::patch(object, json!({ "metadata": { "annotations": annotations } })));
-        }
-
-        if let Some(action) = unprotect(object, volume).filter(|_| object.meta.deleting && binding != Binding::Bound) {
-            return plan.push(action);
-        }
+    if !deletes_directory && let Some(action) = clean_up_metadata(object, volume, binding) {
+        return plan.push(action);
     }
 
     // A terminating volume changes phase too: an external provisioner deletes its storage only once it is Released.
-    let mut failure: Option<(&str, String)> = None;
     let phase = match binding {
-        Binding::Available => "Available",
-        Binding::Bound => "Bound",
+        Binding::Available => Phase::Available,
+        Binding::Bound => Phase::Bound,
         // Its claim never used it: its data is not that claim's to reclaim.
         Binding::Superseded => {
             return plan.push(Action::patch(object, json!({ "spec": { "claimRef": { "uid": null } } })));
         }
         Binding::Released if deletes_directory => {
-            if status.phase.as_deref() == Some("Released") {
+            if current_phase(volume) == Some("Released") {
                 reclaim_directory(plan, view, object, volume);
             }
-            "Released"
+            Phase::Released
         }
-        Binding::Released if object.meta.deleting => "Released",
-        Binding::Released if policy == "Retain" => "Released",
+        Binding::Released if object.meta.deleting || policy == "Retain" => Phase::Released,
         // The provisioner deletes the volume once it is Released.
-        Binding::Released if policy == "Delete" && is_dynamically_provisioned(volume) => "Released",
+        Binding::Released if policy == "Delete" && is_dynamically_provisioned(volume) => Phase::Released,
         Binding::Released if policy == "Recycle" && is_recyclable(volume) => {
-            match (status.phase.as_deref(), recycle_epoch(volume)) {
-                // Recycling failed and needs an administrator.
-                (Some("Failed"), _) => return,
-                (_, None) => return plan.push(annotate(object, RECYCLE_EPOCH, Some(view.epoch().to_string()))),
-                (_, Some(epoch)) if epoch != view.epoch() => {
-                    failure = Some(("VolumeFailedRecycle", RECYCLE_PREDATES_RESTORE.to_owned()));
-                }
-                (Some("Released"), _) => match choose_recycler(view, volume) {
-                    Some(Some(node)) => plan.push(annotate(object, SCRUBBED_BY, Some(node))),
-                    Some(None) => {}
-                    None => plan.requeue(NO_NODE_RETRY_DELAY),
-                },
-                _ => {}
-            }
-            if failure.is_some() { "Failed" } else { "Released" }
+            let Some(phase) = recycle(plan, view, object, volume) else { return };
+            phase
         }
-        Binding::Released => {
-            let message =
-                format!("reclaim policy {policy} is not supported for this type of volume: delete it by hand");
-            failure = Some(("VolumeFailedDelete", message));
-            "Failed"
-        }
+        Binding::Released => Phase::Failed {
+            reason: "VolumeFailedDelete",
+            message: format!("reclaim policy {policy} is not supported for this type of volume: delete it by hand"),
+        },
     };
 
-    if status.phase.as_deref() != Some(phase) {
-        let new = PersistentVolumeStatus {
-            phase: Some(phase.to_owned()),
-            last_phase_transition_time: Some(Time(now.time)),
-            reason: failure.as_ref().map(|(reason, _)| (*reason).to_owned()),
-            message: failure.map(|(_, message)| message),
-        };
-        if let Some(patch) = patch::status(&volume.status, &new) {
-            plan.push(Action::merge_status(object, patch));
-        }
-    }
+    plan.chain(set_phase(object, volume, phase, now).into_iter().collect());
 }
