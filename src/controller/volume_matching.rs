@@ -11,6 +11,7 @@ use raftsman_apimachinery::selector::Selector;
 use raftsman_state::Key;
 use raftsman_state::{Object, View};
 use serde_json::json;
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 fn storage(
@@ -117,16 +118,22 @@ pub type Candidate = (Arc<Object>, Arc<PersistentVolume>);
 
 /// The unclaimed volumes of a class that fit a claim, regardless of node affinity. The smallest comes first.
 pub fn matching_volumes(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<Candidate> {
-    let mut all = fitting(view, class, claim);
-    all.sort_by(|a, b| a.0.partial_cmp(&b.0).unwrap_or(std::cmp::Ordering::Equal).then_with(|| a.1.key.cmp(&b.1.key)));
-    all.into_iter().map(|(_, object, volume)| (object, volume)).collect()
+    let mut volumes = fitting(view, class, claim);
+    volumes.sort_by(|a, b| {
+        let by_size = a.size.partial_cmp(&b.size).unwrap_or(Ordering::Equal);
+        by_size.then_with(|| a.object.key.cmp(&b.object.key))
+    });
+
+    volumes.into_iter().map(|SizedVolume { object, volume, .. }| (object, volume)).collect()
 }
 
-fn fitting(
-    view: &View,
-    class: &str,
-    claim: &PersistentVolumeClaim,
-) -> Vec<(Quantity, Arc<Object>, Arc<PersistentVolume>)> {
+struct SizedVolume {
+    size: Quantity,
+    object: Arc<Object>,
+    volume: Arc<PersistentVolume>,
+}
+
+fn fitting(view: &View, class: &str, claim: &PersistentVolumeClaim) -> Vec<SizedVolume> {
     let spec = claim.spec.clone().unwrap_or_default();
     let Ok(selector) = spec.selector.as_ref().map(Selector::from_label_selector).transpose() else {
         return Vec::new();
@@ -147,7 +154,7 @@ fn fitting(
     let sized = candidates.into_iter().filter_map(|object| {
         let volume = objects::decode::<PersistentVolume>(object).filter(|volume| fits(&object, volume))?;
         let size = storage(volume.spec.as_ref()?.capacity.as_ref());
-        Some((size, object.clone(), volume))
+        Some(SizedVolume { size, object: object.clone(), volume })
     });
     sized.collect()
 }

@@ -58,6 +58,14 @@ fn coalesce(outcome: Outcome, now: Duration) -> Outcome {
     }
 }
 
+/// A plan that awaits execution.
+struct PendingPlan {
+    key: WorkKey,
+    plan: Plan,
+    /// The span in which it was planned, and is executed.
+    span: Span,
+}
+
 impl Worker {
     pub fn new(
         controller: Arc<dyn Controller>,
@@ -177,14 +185,14 @@ impl Worker {
             },
         };
 
-        for (key, plan, span) in plans {
+        for PendingPlan { key, plan, span } in plans {
             let task = in_flight.tasks.spawn(self.executor.clone().execute(plan).instrument(span));
             in_flight.keys.insert(task.id(), key);
         }
     }
 
-    /// The plans that have something to do, each with the span in which to execute it.
-    fn plan_batch(&self, origin: Origin) -> Vec<(WorkKey, Plan, Span)> {
+    /// The plans that have something to do.
+    fn plan_batch(&self, origin: Origin) -> Vec<PendingPlan> {
         let start = Instant::now();
         let mut plans = Vec::new();
 
@@ -203,7 +211,7 @@ impl Worker {
             // The error level keeps the span enabled at every log level.
             let span = tracing::error_span!("reconcile", controller = self.name(), %key);
             let plan = span.in_scope(|| self.plan(&key, failure));
-            plans.extend(plan.map(|plan| (key, plan, span)));
+            plans.extend(plan.map(|plan| PendingPlan { key, plan, span }));
         }
 
         plans

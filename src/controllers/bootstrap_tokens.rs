@@ -15,7 +15,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Namespace and name of the public ConfigMap that says how to reach the cluster.
-const CLUSTER_INFO: (&str, &str) = ("kube-public", "cluster-info");
+const PUBLIC_NAMESPACE: &str = "kube-public";
+const CLUSTER_INFO: &str = "cluster-info";
 /// The entry that is signed.
 const KUBECONFIG_KEY: &str = "kubeconfig";
 /// The prefix of signature keys, followed by the token's ID.
@@ -80,12 +81,13 @@ impl Controller for BootstrapSigner {
 
     fn affected_keys(&self, change: &Change, view: &View) -> Vec<WorkKey> {
         let key = change.key();
-        let is_cluster_info = key.resource == *CONFIG_MAPS && (key.namespace(), key.name()) == CLUSTER_INFO;
+        let is_cluster_info =
+            key.resource == *CONFIG_MAPS && key.namespace() == PUBLIC_NAMESPACE && key.name() == CLUSTER_INFO;
         if is_cluster_info || is_token(key) { self.all_keys(view) } else { Vec::new() }
     }
 
     fn all_keys(&self, _view: &View) -> Vec<WorkKey> {
-        vec![Key::new(&CONFIG_MAPS, CLUSTER_INFO.0, CLUSTER_INFO.1)]
+        vec![Key::new(&CONFIG_MAPS, PUBLIC_NAMESPACE, CLUSTER_INFO)]
     }
 
     fn plan(&self, view: &View, key: &WorkKey, _now: &Now) -> Plan {
@@ -148,7 +150,7 @@ mod tests {
         cluster.put(token("silent", &[]));
         let signing = cluster.put(token("abcdef", &signs));
         let map = json!({
-            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": CLUSTER_INFO.1, "namespace": CLUSTER_INFO.0 },
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": CLUSTER_INFO, "namespace": PUBLIC_NAMESPACE },
             "data": { KUBECONFIG_KEY: "content", "jws-kubeconfig-old111": "x", "other": "y" },
         });
         let map = cluster.put(map);

@@ -5,7 +5,7 @@ use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::{meta, time};
 use raftsman_controller::ownership::dependents;
 use raftsman_controller::plan::BURST;
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};
+use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, WorkKey};
 use raftsman_registry::crd::{CRDS, is_reserved};
 use raftsman_registry::registry;
 use raftsman_state::Key;
@@ -78,16 +78,21 @@ fn with_status(object: &Object, crd: &Value, changed: Value, conditions: &[Value
     (status != *crd.at("status")).then(|| Action::patch_status(object, json!({ "status": status })))
 }
 
-fn condition(kind: &str, is_true: bool, reason: &str, message: &str) -> Value {
-    json!({ "type": kind, "status": if is_true { "True" } else { "False" }, "reason": reason, "message": message })
+fn condition(kind: &str, status: ConditionStatus, reason: &str, message: &str) -> Value {
+    json!({ "type": kind, "status": status.as_str(), "reason": reason, "message": message })
 }
 
-/// The resource names and the kind names in a CRD's `names`.
-fn claimed_names(names: &Value) -> (Vec<&str>, Vec<&str>) {
+/// Whether a CRD's `names` include this name of a resource.
+fn claims_resource_name(names: &Value, name: &str) -> bool {
     let short = names.list("shortNames").iter().filter_map(Value::as_str);
-    let resources = [names.text("plural"), names.text("singular")].into_iter().chain(short);
-    let kinds = [names.text("kind"), names.text("listKind")];
-    (resources.filter(|name| !name.is_empty()).collect(), kinds.into_iter().filter(|name| !name.is_empty()).collect())
+    let mut claimed = [names.text("plural"), names.text("singular")].into_iter().chain(short);
+
+    !name.is_empty() && claimed.any(|claimed| claimed == name)
+}
+
+/// Whether a CRD's `names` include this name of a kind.
+fn claims_kind_name(names: &Value, name: &str) -> bool {
+    !name.is_empty() && [names.text("kind"), names.text("listKind")].contains(&name)
 }
 
 /// Accepts the names that no other resource of the group uses.
@@ -105,13 +110,12 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     let built_in: Vec<(&str, &str)> = built_in.map(|info| (info.plural, info.kind)).collect();
 
     let is_resource = |name: &str| {
-        others.iter().any(|names| claimed_names(names).0.contains(&name))
+        others.iter().any(|names| claims_resource_name(names, name))
             || built_in.iter().any(|(plural, _)| *plural == name)
             || is_reserved(group, name)
     };
     let is_kind = |name: &str| {
-        others.iter().any(|names| claimed_names(names).1.contains(&name))
-            || built_in.iter().any(|(_, kind)| *kind == name)
+        others.iter().any(|names| claims_kind_name(names, name)) || built_in.iter().any(|(_, kind)| *kind == name)
     };
 
     let wanted = crd.at("spec.names");
@@ -139,14 +143,19 @@ fn accept_names(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
     set(&mut accepted, "categories", wanted.at("categories").clone());
 
     let mut conditions = vec![match &conflict {
-        None => condition("NamesAccepted", true, "NoConflicts", "no conflicts found"),
-        Some((reason, message)) => condition("NamesAccepted", false, reason, message),
+        None => condition("NamesAccepted", ConditionStatus::True, "NoConflicts", "no conflicts found"),
+        Some((reason, message)) => condition("NamesAccepted", ConditionStatus::False, reason, message),
     }];
     // An established CRD stays established under its accepted names.
     if !meta::condition_is_true(crd, "Established") {
         conditions.push(match conflict {
-            None => condition("Established", true, "InitialNamesAccepted", "the initial names have been accepted"),
-            Some(_) => condition("Established", false, "NotAccepted", "not all names are accepted"),
+            None => condition(
+                "Established",
+                ConditionStatus::True,
+                "InitialNamesAccepted",
+                "the initial names have been accepted",
+            ),
+            Some(_) => condition("Established", ConditionStatus::False, "NotAccepted", "not all names are accepted"),
         });
     }
 
@@ -189,7 +198,7 @@ fn clean_up(view: &View, object: &Object, crd: &Value, now: &Now) -> Plan {
             plan.push(Action::delete(instance));
         }
         let message = "CustomResource deletion is in progress";
-        let terminating = condition("Terminating", true, "InstanceDeletionInProgress", message);
+        let terminating = condition("Terminating", ConditionStatus::True, "InstanceDeletionInProgress", message);
         plan.chain(with_status(object, crd, json!({}), &[terminating], now).into_iter().collect());
         return plan;
     }

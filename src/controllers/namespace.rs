@@ -146,76 +146,93 @@ impl Content {
             }
         }
 
-        let mut status = old;
-        status.phase = Some("Terminating".to_owned());
-        // Upstream's discovery steps cannot fail here: the View knows all resources.
-        for (kind, reason, ok_message) in [
-            ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
-            (
-                "NamespaceDeletionGroupVersionParsingFailure",
-                "ParsedGroupVersions",
-                "All legacy kube types successfully parsed",
-            ),
-        ] {
-            set_condition(&mut status, kind, ("", reason), None, ok_message, &now);
-        }
-
-        set_condition(
-            &mut status,
-            "NamespaceDeletionContentFailure",
-            ("ContentDeletionFailed", "ContentDeleted"),
-            failure.map(|failure| format!("Failed to delete all resource types, 1 remaining: {}", failure.message)),
-            "All content successfully deleted, may be waiting on finalization",
-            &now,
-        );
-
         let describe = |all: &BTreeMap<String, usize>, format: fn(&str, &usize) -> String| {
             all.iter().map(|(name, count)| format(name, count)).collect::<Vec<_>>().join(", ")
         };
         let remaining = describe(&resources, |name, count| format!("{name} has {count} resource instances"));
-        set_condition(
-            &mut status,
-            "NamespaceContentRemaining",
-            ("SomeResourcesRemain", "ContentRemoved"),
-            (!remaining.is_empty()).then(|| format!("Some resources are remaining: {remaining}")),
-            "All content successfully removed",
-            &now,
-        );
-
         let waiting = describe(&finalizers, |name, count| format!("{name} in {count} resource instances"));
-        set_condition(
-            &mut status,
-            "NamespaceFinalizersRemaining",
-            ("SomeFinalizersRemain", "ContentHasNoFinalizers"),
-            (!waiting.is_empty()).then(|| format!("Some content in the namespace has finalizers remaining: {waiting}")),
-            "All content-preserving finalizers finished",
-            &now,
-        );
+
+        let failure = failure.map(|failure| Problem {
+            reason: "ContentDeletionFailed",
+            message: format!("Failed to delete all resource types, 1 remaining: {}", failure.message),
+        });
+        let remaining = (!remaining.is_empty()).then(|| Problem {
+            reason: "SomeResourcesRemain",
+            message: format!("Some resources are remaining: {remaining}"),
+        });
+        let waiting = (!waiting.is_empty()).then(|| Problem {
+            reason: "SomeFinalizersRemain",
+            message: format!("Some content in the namespace has finalizers remaining: {waiting}"),
+        });
+
+        let mut status = old;
+        status.phase = Some("Terminating".to_owned());
+
+        // Upstream's discovery steps cannot fail here: the View knows all resources.
+        DISCOVERY_FAILURE.set(&mut status, None, &now);
+        PARSING_FAILURE.set(&mut status, None, &now);
+        CONTENT_FAILURE.set(&mut status, failure, &now);
+        CONTENT_REMAINING.set(&mut status, remaining, &now);
+        FINALIZERS_REMAINING.set(&mut status, waiting, &now);
 
         status
     }
 }
 
-fn set_condition(
-    status: &mut NamespaceStatus,
-    kind: &str,
-    reasons: (&str, &str),
-    problem: Option<String>,
-    ok_message: &str,
-    now: &Time,
-) {
-    let value = if problem.is_some() { "True" } else { "False" };
-    let reason = if problem.is_some() { reasons.0 } else { reasons.1 };
-    let message = problem.unwrap_or_else(|| ok_message.to_owned());
+/// A condition of a terminating namespace. It is true while a problem holds up the deletion.
+struct DeletionCondition {
+    kind: &'static str,
+    ok_reason: &'static str,
+    ok_message: &'static str,
+}
 
-    let condition = NamespaceCondition {
-        type_: kind.to_owned(),
-        status: value.to_owned(),
-        reason: Some(reason.to_owned()),
-        message: Some(message),
-        last_transition_time: Some(now.clone()),
-    };
-    conditions::set(&mut status.conditions, condition);
+struct Problem {
+    reason: &'static str,
+    message: String,
+}
+
+const DISCOVERY_FAILURE: DeletionCondition = DeletionCondition {
+    kind: "NamespaceDeletionDiscoveryFailure",
+    ok_reason: "ResourcesDiscovered",
+    ok_message: "All resources successfully discovered",
+};
+const PARSING_FAILURE: DeletionCondition = DeletionCondition {
+    kind: "NamespaceDeletionGroupVersionParsingFailure",
+    ok_reason: "ParsedGroupVersions",
+    ok_message: "All legacy kube types successfully parsed",
+};
+const CONTENT_FAILURE: DeletionCondition = DeletionCondition {
+    kind: "NamespaceDeletionContentFailure",
+    ok_reason: "ContentDeleted",
+    ok_message: "All content successfully deleted, may be waiting on finalization",
+};
+const CONTENT_REMAINING: DeletionCondition = DeletionCondition {
+    kind: "NamespaceContentRemaining",
+    ok_reason: "ContentRemoved",
+    ok_message: "All content successfully removed",
+};
+const FINALIZERS_REMAINING: DeletionCondition = DeletionCondition {
+    kind: "NamespaceFinalizersRemaining",
+    ok_reason: "ContentHasNoFinalizers",
+    ok_message: "All content-preserving finalizers finished",
+};
+
+impl DeletionCondition {
+    fn set(&self, status: &mut NamespaceStatus, problem: Option<Problem>, now: &Time) {
+        let (value, reason, message) = match problem {
+            Some(Problem { reason, message }) => ("True", reason, message),
+            None => ("False", self.ok_reason, self.ok_message.to_owned()),
+        };
+
+        let condition = NamespaceCondition {
+            type_: self.kind.to_owned(),
+            status: value.to_owned(),
+            reason: Some(reason.to_owned()),
+            message: Some(message),
+            last_transition_time: Some(now.clone()),
+        };
+        conditions::set(&mut status.conditions, condition);
+    }
 }
 
 /// Removes this controller's finalizer. Removing the last finalizer deletes the namespace.

@@ -61,10 +61,17 @@ pub struct PodSummary {
 pub struct PodNetwork {
     /// Separated by spaces, to save allocations.
     ips: Box<str>,
-    /// `spec.hostname` and `spec.subdomain`, if both are set.
-    pub hostname: Option<Box<(String, String)>>,
+    /// `None` unless both parts are set.
+    pub dns_name: Option<Box<DnsName>>,
     /// Of containers, then of sidecars.
     named_ports: Box<[NamedPort]>,
+}
+
+/// A pod's `spec.hostname` and `spec.subdomain`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DnsName {
+    pub hostname: String,
+    pub subdomain: String,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

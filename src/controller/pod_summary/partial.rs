@@ -1,6 +1,6 @@
 //! Parses only the fields of a pod that its summary needs, borrowing strings from the JSON.
 
-use super::{JOB_TRACKING_FINALIZER, NamedPort, Phase, PodNetwork, PodSummary};
+use super::{DnsName, JOB_TRACKING_FINALIZER, NamedPort, Phase, PodNetwork, PodSummary};
 use crate::pods::DISRUPTION_TARGET;
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -242,11 +242,12 @@ fn network(spec: &Spec<'_>, status: &Status<'_>) -> Option<PodNetwork> {
 
     let hostname = text(&spec.hostname);
     let subdomain = text(&spec.subdomain);
-    let has_hostname = !hostname.is_empty() && !subdomain.is_empty();
+    let has_dns_name = !hostname.is_empty() && !subdomain.is_empty();
 
     Some(PodNetwork {
         ips: ips.join(" ").into_boxed_str(),
-        hostname: has_hostname.then(|| Box::new((hostname.to_owned(), subdomain.to_owned()))),
+        dns_name: has_dns_name
+            .then(|| Box::new(DnsName { hostname: hostname.to_owned(), subdomain: subdomain.to_owned() })),
         named_ports: named_ports.collect(),
     })
 }

@@ -1,5 +1,5 @@
 use super::partial::summarize;
-use super::{JOB_TRACKING_FINALIZER, Phase, PodSummary};
+use super::{DnsName, JOB_TRACKING_FINALIZER, Phase, PodSummary};
 use crate::pods;
 use k8s_openapi::api::core::v1::Pod;
 use proptest::prelude::*;
@@ -40,7 +40,7 @@ fn the_network_has_the_named_ports_of_containers_and_sidecars() {
     assert_eq!(network.ips().collect::<Vec<_>>(), ["10.0.0.1", "fd00::1"]);
     assert_eq!(["http", "setup", "proxy"].map(|name| network.port(name, "TCP")), [Some(80), None, Some(2)]);
     assert_eq!(network.port("http", "UDP"), None);
-    assert_eq!(network.hostname, Some(Box::new(("db-0".to_owned(), "db".to_owned()))));
+    assert_eq!(network.dns_name, Some(Box::new(DnsName { hostname: "db-0".to_owned(), subdomain: "db".to_owned() })));
 
     pod["status"]["phase"] = json!("Failed");
     assert_eq!(summary(&pod).network, None);

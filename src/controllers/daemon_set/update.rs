@@ -2,7 +2,7 @@
 
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create};
-use crate::int_or_percent::scaled_value;
+use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::api::apps::v1::RollingUpdateDaemonSet;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_controller::plan::BURST;
@@ -15,22 +15,26 @@ fn rolling<'a>(ctx: &SyncContext<'a>) -> Option<&'a RollingUpdateDaemonSet> {
 }
 
 fn resolve(value: Option<&IntOrString>, total: i64) -> i64 {
-    value.map_or(0, |value| scaled_value(value, total, true)).max(0)
+    value.map_or(0, |value| scaled_value(value, total, Rounding::Up)).max(0)
 }
 
 pub(super) fn is_surge_enabled(ctx: &SyncContext<'_>) -> bool {
     resolve(rolling(ctx).and_then(|rolling| rolling.max_surge.as_ref()), 1) > 0
 }
 
-/// A node's new and old pod; `None` if it has more than one of either.
-fn new_and_old_pod<'a>(
-    ctx: &SyncContext<'_>,
-    state: &NodeState<'a>,
-) -> Option<(Option<SummarizedPod<'a>>, Option<SummarizedPod<'a>>)> {
+/// A node's pods during an update.
+struct PodVersions<'a> {
+    new: Option<SummarizedPod<'a>>,
+    old: Option<SummarizedPod<'a>>,
+}
+
+/// `None` if the node has more than one new or more than one old pod.
+fn pod_versions<'a>(ctx: &SyncContext<'_>, state: &NodeState<'a>) -> Option<PodVersions<'a>> {
     let live = state.pods.iter().copied().filter(|(object, _)| !object.meta.deleting);
     let (new, old): (Vec<SummarizedPod<'_>>, Vec<SummarizedPod<'_>>) =
         live.partition(|(object, _)| node_pods::is_updated(ctx, object));
-    (new.len() <= 1 && old.len() <= 1).then(|| (new.first().copied(), old.first().copied()))
+
+    (new.len() <= 1 && old.len() <= 1).then(|| PodVersions { new: new.first().copied(), old: old.first().copied() })
 }
 
 /// Takes the next step of an update.
@@ -58,14 +62,14 @@ fn update_without_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, max_u
     let mut healthy = Vec::new();
 
     for state in nodes.values().filter(|state| state.fit.should_run || !state.pods.is_empty()) {
-        match new_and_old_pod(ctx, state) {
-            Some((None, Some(old))) if node_pods::is_available(ctx, old.1) => healthy.push(old),
-            Some((None, Some(old))) => {
+        match pod_versions(ctx, state) {
+            Some(PodVersions { new: None, old: Some(old) }) if node_pods::is_available(ctx, old.1) => healthy.push(old),
+            Some(PodVersions { new: None, old: Some(old) }) => {
                 // Deleting an unavailable pod costs no availability.
                 unhealthy.push(old);
                 unavailable += 1;
             }
-            Some((Some((_, new)), None)) if node_pods::is_available(ctx, new) => {}
+            Some(PodVersions { new: Some((_, new)), old: None }) if node_pods::is_available(ctx, new) => {}
             _ => unavailable += 1,
         }
     }
@@ -84,7 +88,7 @@ fn update_with_surge(ctx: &mut SyncContext<'_>, nodes: &NodeStates<'_>, desired:
     let mut healthy = Vec::new();
 
     for (node, state) in nodes.iter().filter(|(_, state)| state.fit.should_run || !state.pods.is_empty()) {
-        let Some((new, old)) = new_and_old_pod(ctx, state) else {
+        let Some(PodVersions { new, old }) = pod_versions(ctx, state) else {
             surging += 1;
             continue;
         };

@@ -1,6 +1,6 @@
 //! Resolves `maxSurge` and `maxUnavailable` to pod counts.
 
-use crate::int_or_percent::scaled_value;
+use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::api::apps::v1::DeploymentSpec;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
@@ -18,32 +18,38 @@ fn is_rolling_update(spec: &DeploymentSpec) -> bool {
     spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) != Some("Recreate")
 }
 
-fn resolve(value: Option<&IntOrString>, total: i64, round_up: bool) -> i64 {
+fn resolve(value: Option<&IntOrString>, total: i64, rounding: Rounding) -> i64 {
     // The API's default.
     value.map_or_else(
-        || scaled_value(&IntOrString::String("25%".to_owned()), total, round_up),
-        |value| scaled_value(value, total, round_up),
+        || scaled_value(&IntOrString::String("25%".to_owned()), total, rounding),
+        |value| scaled_value(value, total, rounding),
     )
 }
 
-/// Surge (rounded up) and unavailable (rounded down); never both zero, or nothing could move.
-fn resolve_fenceposts(spec: &DeploymentSpec) -> (i64, i64) {
+/// The pod counts of a rolling update. They are never both zero, or nothing could move.
+struct RollingLimits {
+    surge: i64,
+    unavailable: i64,
+}
+
+fn rolling_limits(spec: &DeploymentSpec) -> RollingLimits {
     let update = spec.strategy.as_ref().and_then(|strategy| strategy.rolling_update.as_ref());
     let replicas = replicas(spec);
-    let surge = resolve(update.and_then(|update| update.max_surge.as_ref()), replicas, true);
-    let unavailable = resolve(update.and_then(|update| update.max_unavailable.as_ref()), replicas, false);
-    if surge == 0 && unavailable == 0 { (0, 1) } else { (surge, unavailable) }
+    let surge = resolve(update.and_then(|update| update.max_surge.as_ref()), replicas, Rounding::Up);
+    let unavailable = resolve(update.and_then(|update| update.max_unavailable.as_ref()), replicas, Rounding::Down);
+
+    RollingLimits { surge, unavailable: if surge == 0 && unavailable == 0 { 1 } else { unavailable } }
 }
 
 /// The resolved `maxSurge`.
 pub(super) fn surge(spec: &DeploymentSpec) -> i64 {
-    if is_rolling_update(spec) { resolve_fenceposts(spec).0 } else { 0 }
+    if is_rolling_update(spec) { rolling_limits(spec).surge } else { 0 }
 }
 
 /// The resolved `maxUnavailable`.
 pub(super) fn unavailable(spec: &DeploymentSpec) -> i64 {
     let replicas = replicas(spec);
-    if !is_rolling_update(spec) || replicas == 0 { 0 } else { resolve_fenceposts(spec).1.min(replicas) }
+    if !is_rolling_update(spec) || replicas == 0 { 0 } else { rolling_limits(spec).unavailable.min(replicas) }
 }
 
 #[cfg(test)]

@@ -116,7 +116,7 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
     }
 
     if ctx.subject.is_deleting() {
-        return status::sync(ctx, &sets, false);
+        return status::sync(ctx, &sets);
     }
 
     let paused = ctx.spec.paused == Some(true);
@@ -125,14 +125,14 @@ fn reconcile(ctx: &mut SyncContext<'_>, selector: &Selector, index: &LabelIndex)
     }
 
     if paused || is_scaling(ctx, &sets) {
-        if !revisions::sync(ctx, &mut sets, false) {
-            return status::sync(ctx, &sets, false);
+        if !revisions::sync(ctx, &sets) {
+            return status::sync(ctx, &sets);
         }
         scale::scale(ctx, &mut sets);
         if paused {
             rollout::clean_up(ctx, &sets);
         }
-        return status::sync(ctx, &sets, false);
+        return status::sync(ctx, &sets);
     }
 
     let recreate = ctx.spec.strategy.as_ref().and_then(|strategy| strategy.type_.as_deref()) == Some("Recreate");

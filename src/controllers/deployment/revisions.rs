@@ -29,17 +29,28 @@ pub(crate) fn revision(annotations: Option<&BTreeMap<String, String>>) -> i64 {
     annotations.and_then(|all| all.get(REVISION)?.parse().ok()).unwrap_or(0)
 }
 
-/// Updates the new ReplicaSet's annotations and the Deployment's revision; creates the ReplicaSet if `create`. Returns
-/// false if the rest must wait for these writes.
-pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets, create: bool) -> bool {
-    let newest = all.old.iter().map(|set| revision(set.typed.metadata.annotations.as_ref())).max().unwrap_or(0);
-    let next_revision = newest.saturating_add(1);
-    let Some(new) = &all.new else {
-        if create {
-            create_replica_set(ctx, all, next_revision);
-        }
-        return !create;
-    };
+/// The revision number for the new ReplicaSet: one more than any old one has.
+fn next_revision(all: &OwnedReplicaSets) -> i64 {
+    let newest = all.old.iter().map(|set| revision(set.typed.metadata.annotations.as_ref())).max();
+
+    newest.unwrap_or(0).saturating_add(1)
+}
+
+/// Like [`sync`], but creates the new ReplicaSet if it is missing.
+pub(super) fn sync_or_create(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets) -> bool {
+    if all.new.is_some() {
+        return sync(ctx, all);
+    }
+
+    create_replica_set(ctx, all, next_revision(all));
+    false
+}
+
+/// Updates the annotations of the new ReplicaSet, if it exists, and the Deployment's revision. Returns false if the rest
+/// must wait for these writes.
+pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets) -> bool {
+    let Some(new) = &all.new else { return true };
+    let next_revision = next_revision(all);
 
     let mut changes = inherited(ctx, new.typed.metadata.annotations.as_ref());
     let before = new.annotation(REVISION).unwrap_or("");

@@ -5,20 +5,20 @@ use super::{OwnedReplicaSets, SyncContext, limits, replica_sets, revisions, stat
 use raftsman_controller::Action;
 
 pub(super) fn rolling_update(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
-    if !revisions::sync(ctx, all, true) {
-        return status::sync(ctx, all, true);
+    if !revisions::sync_or_create(ctx, all) {
+        return status::sync_with_progress(ctx, all);
     }
     if !scale_new(ctx, all) && !scale_down_old(ctx, all) && status::is_complete(ctx, all) {
         clean_up(ctx, all);
     }
-    status::sync(ctx, all, true);
+    status::sync_with_progress(ctx, all);
 }
 
 /// Old pods terminate before new ones are created.
 pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
     let has_new = all.new.is_some();
-    if has_new && !revisions::sync(ctx, all, false) {
-        return status::sync(ctx, all, true);
+    if has_new && !revisions::sync(ctx, all) {
+        return status::sync_with_progress(ctx, all);
     }
 
     let mut scaled_down = false;
@@ -28,12 +28,12 @@ pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
         }
     }
     if scaled_down || replica_sets::old_pods_running(all) {
-        return status::sync(ctx, all, true);
+        return status::sync_with_progress(ctx, all);
     }
 
     if !has_new {
-        revisions::sync(ctx, all, true);
-        return status::sync(ctx, all, true);
+        revisions::sync_or_create(ctx, all);
+        return status::sync_with_progress(ctx, all);
     }
 
     let desired = ctx.replicas();
@@ -45,7 +45,7 @@ pub(super) fn recreate(ctx: &mut SyncContext<'_>, all: &mut OwnedReplicaSets) {
         clean_up(ctx, all);
     }
 
-    status::sync(ctx, all, true);
+    status::sync_with_progress(ctx, all);
 }
 
 /// Scales the new ReplicaSet towards the desired size. Returns true if its size changed.

@@ -53,37 +53,50 @@ pub(super) fn is_complete(ctx: &SyncContext<'_>, all: &OwnedReplicaSets) -> bool
     complete(ctx, &ctx.deployment.status.clone().unwrap_or_default()) && complete(ctx, &calculate(ctx, all))
 }
 
-/// Updates the status; with `progress`, also the rollout's conditions.
-pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets, progress: bool) {
-    // Do not overwrite a condition that an earlier step of this plan writes.
+/// Updates the counts and `Available`.
+pub(super) fn sync(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets) {
+    if !has_planned_write(ctx) {
+        let status = calculate(ctx, all);
+        write(ctx, &status);
+    }
+}
+
+/// Like [`sync`], and also updates the rollout's conditions.
+pub(super) fn sync_with_progress(ctx: &mut SyncContext<'_>, all: &OwnedReplicaSets) {
+    if !has_planned_write(ctx) {
+        let mut status = calculate(ctx, all);
+        update_progress(ctx, all, &mut status);
+        write(ctx, &status);
+    }
+}
+
+/// Whether an earlier step of this plan writes the status. Its condition must not be overwritten.
+fn has_planned_write(ctx: &SyncContext<'_>) -> bool {
     let is_status_patch =
         |action: &Action| matches!(action, Action::Patch { subresource: Some(Subresource::Status), .. });
-    if ctx.plan.actions().any(|action| is_status_patch(action) && *action.key() == ctx.subject.object.key) {
-        return;
-    }
 
-    let mut status = calculate(ctx, all);
-    if progress {
-        update_progress(ctx, all, &mut status);
-    }
+    ctx.plan.actions().any(|action| is_status_patch(action) && *action.key() == ctx.subject.object.key)
+}
 
-    if let Some(patch) = patch::status(&ctx.deployment.status, &status) {
-        // Clients wait for these fields, so their changes are written immediately.
-        let old = ctx.deployment.status.clone().unwrap_or_default();
-        let summary = |status: &DeploymentStatus| {
-            let all = [AVAILABLE, PROGRESSING].map(|kind| {
-                conditions::get(status, kind).map(|condition| (condition.status.clone(), condition.reason.clone()))
-            });
-            (status.observed_generation, all)
-        };
+/// Patches the status if it has changed, or defers that while only the counts are moving.
+fn write(ctx: &mut SyncContext<'_>, status: &DeploymentStatus) {
+    let Some(patch) = patch::status(&ctx.deployment.status, status) else { return };
 
-        match ctx.now.status_delay(complete(ctx, &status) || summary(&old) != summary(&status)) {
-            Duration::ZERO => {
-                let patch = ctx.patch_status(patch);
-                ctx.plan.push(patch);
-            }
-            wait => ctx.plan.requeue(wait),
+    // Clients wait for these fields, so their changes are written immediately.
+    let old = ctx.deployment.status.clone().unwrap_or_default();
+    let summary = |status: &DeploymentStatus| {
+        let all = [AVAILABLE, PROGRESSING].map(|kind| {
+            conditions::get(status, kind).map(|condition| (condition.status.clone(), condition.reason.clone()))
+        });
+        (status.observed_generation, all)
+    };
+
+    match ctx.now.status_delay(complete(ctx, status) || summary(&old) != summary(status)) {
+        Duration::ZERO => {
+            let patch = ctx.patch_status(patch);
+            ctx.plan.push(patch);
         }
+        wait => ctx.plan.requeue(wait),
     }
 }
 

@@ -6,7 +6,7 @@ mod stale;
 #[cfg(test)]
 mod tests;
 
-use crate::int_or_percent::scaled_value;
+use crate::int_or_percent::{Rounding, scaled_value};
 use crate::label_index::LabelIndex;
 use crate::pod_counts::saturating_i32;
 use crate::selector_index::SelectorIndex;
@@ -217,7 +217,7 @@ fn expected_counts(
             let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
             Ok(ExpectedCounts {
                 pods,
-                healthy: pods.saturating_sub(scaled_value(max_unavailable, pods, true)).max(0),
+                healthy: pods.saturating_sub(scaled_value(max_unavailable, pods, Rounding::Up)).max(0),
                 unmanaged,
             })
         }
@@ -226,7 +226,7 @@ fn expected_counts(
         }
         (None, Some(min_available)) => {
             let ExpectedScale { replicas: pods, unmanaged } = scale::expected_scale(view, covered)?;
-            Ok(ExpectedCounts { pods, healthy: scaled_value(min_available, pods, true), unmanaged })
+            Ok(ExpectedCounts { pods, healthy: scaled_value(min_available, pods, Rounding::Up), unmanaged })
         }
         (None, None) => Ok(ExpectedCounts { pods: 0, healthy: 0, unmanaged: false }),
     }

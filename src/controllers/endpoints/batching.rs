@@ -9,8 +9,12 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// An address that may receive traffic, and whether it is ready. One that is not is terminating but still serving.
-pub(super) type Published<'a> = (&'a str, bool);
+/// An address that may receive traffic.
+pub(super) struct Published<'a> {
+    pub address: &'a str,
+    /// If not, its pod is terminating but still serving.
+    pub is_ready: bool,
+}
 
 /// How long to defer the next write; `None` means now.
 ///
@@ -38,7 +42,7 @@ pub(super) fn delay<'a, 'b>(
     }
 
     let mut any_ready = false;
-    for (address, is_ready) in published {
+    for Published { address, is_ready } in published {
         if desired.get(address) != Some(&is_ready) {
             return None;
         }

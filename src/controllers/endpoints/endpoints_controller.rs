@@ -1,8 +1,9 @@
 //! Endpoints controller: maintains one `v1 Endpoints` per Service, with the same name.
 
+use super::batching::{self, Published};
 use super::capacity::{OVER_CAPACITY_ANNOTATION, TRUNCATED, truncate};
 use super::member::{Member, family};
-use super::{ServiceIndex, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels};
+use super::{ServiceIndex, affected_services, is_headless, members, publishes_not_ready, selected_labels};
 use k8s_openapi::api::core::v1::{self, EndpointAddress, EndpointPort, EndpointSubset, Service};
 use raftsman_controller::objects::{self, ENDPOINTS, SERVICES};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, patch};
@@ -76,9 +77,11 @@ impl Controller for EndpointsController {
 
         let pods = self.index.pods(view, key, selector);
         let existing = objects::get::<v1::Endpoints>(view, &endpoints_key);
-        let published = existing.iter().flat_map(|(_, endpoints)| endpoints.subsets.iter().flatten());
-        let published =
-            published.flat_map(|subset| subset.addresses.iter().flatten()).map(|address| (address.ip.as_str(), true));
+        let published = existing
+            .iter()
+            .flat_map(|(_, endpoints)| endpoints.subsets.iter().flatten())
+            .flat_map(|subset| subset.addresses.iter().flatten())
+            .map(|address| Published { address: &address.ip, is_ready: true });
         if let Some(delay) = batching::delay(&service, &pods, members(&pods), published, now) {
             plan.requeue(delay);
             return plan;

@@ -2,7 +2,7 @@
 
 use k8s_openapi::api::core::v1::{ObjectReference, Service, ServicePort};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
-use raftsman_controller::pod_summary::PodNetwork;
+use raftsman_controller::pod_summary::{DnsName, PodNetwork};
 use raftsman_controller::{PodSummary, pods};
 use raftsman_state::{Key, Object};
 
@@ -49,7 +49,7 @@ impl<'a> Member<'a> {
 
     /// The pod's hostname, if its subdomain is this Service.
     pub fn hostname(&self, service: &Service) -> Option<String> {
-        let (hostname, subdomain) = self.network.hostname.as_deref()?;
+        let DnsName { hostname, subdomain } = self.network.dns_name.as_deref()?;
         (service.metadata.name.as_ref() == Some(subdomain)).then(|| hostname.clone())
     }
 

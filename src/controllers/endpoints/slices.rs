@@ -1,10 +1,10 @@
 //! EndpointSlice controller: at most 100 endpoints per slice, rewriting as few slices per change as possible.
 
+use super::batching::{self, Published};
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};
 use super::member::{Member, family};
 use super::{
-    ServiceIndex, ZONE, affected_services, batching, is_headless, members, publishes_not_ready, selected_labels,
-    topology, zone,
+    ServiceIndex, ZONE, affected_services, is_headless, members, publishes_not_ready, selected_labels, topology, zone,
 };
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Service;
@@ -146,13 +146,13 @@ fn node_is_deleted(view: &View, member: &Member<'_>) -> bool {
     member.node.is_some_and(|node| view.get(&Key::new(&NODES, "", node)).is_none())
 }
 
-fn published(slices: &[Slice]) -> impl Iterator<Item = batching::Published<'_>> {
+fn published(slices: &[Slice]) -> impl Iterator<Item = Published<'_>> {
     let endpoints = slices.iter().flat_map(|(_, slice)| slice.endpoints.iter().flatten());
     endpoints.filter_map(|endpoint| {
         let address = endpoint.addresses.first()?;
         let conditions = endpoint.conditions.as_ref()?;
         let is_ready = conditions.ready == Some(true);
-        (is_ready || conditions.serving == Some(true)).then_some((address.as_str(), is_ready))
+        (is_ready || conditions.serving == Some(true)).then_some(Published { address, is_ready })
     })
 }
 
@@ -282,10 +282,18 @@ fn hints(service: &Service, node: Option<&str>, zone: Option<&str>) -> Option<En
     (nodes.is_some() || zones.is_some()).then_some(EndpointHints { for_nodes: nodes, for_zones: zones })
 }
 
-/// An endpoint's identity: its pod's UID and its address.
-pub(super) fn identity(endpoint: &Endpoint) -> (Option<&str>, Option<&str>) {
-    let uid = endpoint.target_ref.as_ref().and_then(|reference| reference.uid.as_deref());
-    (uid, endpoint.addresses.first().map(String::as_str))
+/// What identifies an endpoint across updates.
+#[derive(PartialEq, Eq, Hash)]
+pub(super) struct Identity<'a> {
+    pod_uid: Option<&'a str>,
+    address: Option<&'a str>,
+}
+
+pub(super) fn identity(endpoint: &Endpoint) -> Identity<'_> {
+    Identity {
+        pod_uid: endpoint.target_ref.as_ref().and_then(|reference| reference.uid.as_deref()),
+        address: endpoint.addresses.first().map(String::as_str),
+    }
 }
 
 /// An existing slice and its desired endpoints.

@@ -21,7 +21,7 @@ fn get<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
     raftsman_apimachinery::conditions::get(&status.conditions, kind)
 }
 
-fn is_true<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
+fn true_condition<'a>(status: &'a JobStatus, kind: &str) -> Option<&'a JobCondition> {
     get(status, kind).filter(|condition| condition.status == "True")
 }
 
@@ -30,12 +30,12 @@ pub(crate) fn is_finished(status: &JobStatus) -> bool {
 }
 
 pub(crate) fn terminal(status: &JobStatus) -> Option<&JobCondition> {
-    is_true(status, "Complete").or_else(|| is_true(status, "Failed"))
+    true_condition(status, "Complete").or_else(|| true_condition(status, "Failed"))
 }
 
 /// The persisted outcome: `SuccessCriteriaMet` or `FailureTarget`.
 pub(super) fn target(status: &JobStatus) -> Option<&JobCondition> {
-    is_true(status, "SuccessCriteriaMet").or_else(|| is_true(status, "FailureTarget"))
+    true_condition(status, "SuccessCriteriaMet").or_else(|| true_condition(status, "FailureTarget"))
 }
 
 /// Adds a condition, or replaces the one of the same type.

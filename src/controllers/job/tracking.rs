@@ -13,39 +13,51 @@ fn uids(list: Option<&Vec<String>>) -> BTreeSet<String> {
     list.into_iter().flatten().cloned().collect()
 }
 
-fn uncounted(status: &JobStatus) -> (BTreeSet<String>, BTreeSet<String>) {
-    let lists = status.uncounted_terminated_pods.as_ref();
-    (uids(lists.and_then(|lists| lists.succeeded.as_ref())), uids(lists.and_then(|lists| lists.failed.as_ref())))
+/// The UIDs in `uncountedTerminatedPods`.
+struct Uncounted {
+    succeeded: BTreeSet<String>,
+    failed: BTreeSet<String>,
+}
+
+impl Uncounted {
+    fn of(status: &JobStatus) -> Self {
+        let lists = status.uncounted_terminated_pods.as_ref();
+
+        Self {
+            succeeded: uids(lists.and_then(|lists| lists.succeeded.as_ref())),
+            failed: uids(lists.and_then(|lists| lists.failed.as_ref())),
+        }
+    }
 }
 
 /// Whether `uncountedTerminatedPods` is empty.
 pub(super) fn is_settled(status: &JobStatus) -> bool {
-    let (succeeded, failed) = uncounted(status);
+    let Uncounted { succeeded, failed } = Uncounted::of(status);
     succeeded.is_empty() && failed.is_empty()
 }
 
 pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodResults {
-    let (uncounted_succeeded, uncounted_failed) = uncounted(&ctx.status);
+    let uncounted = Uncounted::of(&ctx.status);
     let completions = ctx.completions().unwrap_or(0);
     let fresh = |listed: &BTreeSet<String>, member: &&JobPod| {
         member.tracked && !listed.contains(member.uid()) && member.is_valid(ctx)
     };
 
     // A pod that was recorded as failed stays failed, whatever its final phase.
-    let new_succeeded = members.iter().filter(|member| fresh(&uncounted_succeeded, member) && member.has_succeeded());
-    let new_succeeded = new_succeeded.filter(|member| !uncounted_failed.contains(member.uid())).count();
-    let new_failed = members.iter().filter(|member| fresh(&uncounted_failed, member) && member.has_failed(ctx));
+    let new_succeeded = members.iter().filter(|member| fresh(&uncounted.succeeded, member) && member.has_succeeded());
+    let new_succeeded = new_succeeded.filter(|member| !uncounted.failed.contains(member.uid())).count();
+    let new_failed = members.iter().filter(|member| fresh(&uncounted.failed, member) && member.has_failed(ctx));
     let new_failed = new_failed.filter(|member| failure_policy::counts(ctx.spec, &member.decoded())).count();
 
     let counted = |count: Option<i32>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
     let mut completed = IndexSet::default();
     let mut failed_indexes = None;
-    let mut succeeded = counted(ctx.status.succeeded) + uncounted_succeeded.len() + new_succeeded;
+    let mut succeeded = counted(ctx.status.succeeded) + uncounted.succeeded.len() + new_succeeded;
 
     if ctx.is_indexed() {
         let before = IndexSet::parse_lenient(ctx.status.completed_indexes.as_deref().unwrap_or(""), completions);
         let fresh = members.iter().filter(|member| member.tracked && member.is_valid(ctx) && member.has_succeeded());
-        let fresh = fresh.filter(|member| !uncounted_failed.contains(member.uid()));
+        let fresh = fresh.filter(|member| !uncounted.failed.contains(member.uid()));
         completed = before.union(&IndexSet::from_indexes(fresh.filter_map(|member| member.index)));
         succeeded = completed.len();
         if let Some(limit) = ctx.spec.backoff_limit_per_index {
@@ -57,7 +69,7 @@ pub(super) fn summarize(ctx: &SyncContext<'_>, members: Vec<JobPod>) -> PodResul
         }
     }
 
-    let failed = counted(ctx.status.failed) + uncounted_failed.len() + new_failed;
+    let failed = counted(ctx.status.failed) + uncounted.failed.len() + new_failed;
     PodResults { members, succeeded, failed, completed_indexes: completed, failed_indexes }
 }
 
@@ -93,17 +105,17 @@ pub(super) fn pending_replacements<'a>(ctx: &SyncContext<'_>, summary: &'a PodRe
 /// Updates the counters, adds finished pods to `uncountedTerminatedPods`, and removes the finalizers of pods already
 /// listed there.
 pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, outcome: Option<&JobCondition>) {
-    let (listed_succeeded, listed_failed) = uncounted(&ctx.status);
+    let listed = Uncounted::of(&ctx.status);
     let tracked: BTreeSet<&str> = summary.members.iter().filter(|member| member.tracked).map(JobPod::uid).collect();
-    let settled = |listed: &BTreeSet<String>| listed.iter().filter(|uid| !tracked.contains(uid.as_str())).count();
-    let newly_succeeded = settled(&listed_succeeded);
-    let newly_failed = settled(&listed_failed);
+    let settled = |uids: &BTreeSet<String>| uids.iter().filter(|uid| !tracked.contains(uid.as_str())).count();
+    let newly_succeeded = settled(&listed.succeeded);
+    let newly_failed = settled(&listed.failed);
 
-    let kept = |listed: &BTreeSet<String>| -> Vec<String> {
-        listed.iter().filter(|uid| tracked.contains(uid.as_str())).cloned().collect()
+    let kept = |uids: &BTreeSet<String>| -> Vec<String> {
+        uids.iter().filter(|uid| tracked.contains(uid.as_str())).cloned().collect()
     };
-    let mut uncounted_succeeded = kept(&listed_succeeded);
-    let mut uncounted_failed = kept(&listed_failed);
+    let mut uncounted_succeeded = kept(&listed.succeeded);
+    let mut uncounted_failed = kept(&listed.failed);
 
     let counted =
         IndexSet::parse_lenient(ctx.status.completed_indexes.as_deref().unwrap_or(""), ctx.completions().unwrap_or(0));
@@ -121,7 +133,7 @@ pub(super) fn update_status(ctx: &mut SyncContext<'_>, summary: &PodResults, out
 
         let uid = member.uid();
         let deleting = ctx.subject.is_deleting();
-        if listed_succeeded.contains(uid) || listed_failed.contains(uid) {
+        if listed.succeeded.contains(uid) || listed.failed.contains(uid) {
             to_untrack.push(member);
         } else if member.has_succeeded() {
             match member.index.filter(|_| member.is_valid(ctx)) {

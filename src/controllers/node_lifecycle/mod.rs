@@ -20,6 +20,7 @@ use raftsman_state::{Change, Object, Resource, View};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
+use taints::Eviction;
 
 /// How long a cluster that has just started waits for a node's first heartbeat (upstream `--node-startup-grace-period`).
 const STARTUP_GRACE_PERIOD: Duration = Duration::from_secs(60);
@@ -162,7 +163,7 @@ impl Controller for NodeLifecycle {
         }
 
         let alive = conditions::ready_status(&node) == Some("True");
-        if let Some(desired) = taints::desired(&node, false, now) {
+        if let Some(desired) = taints::desired(&node, Eviction::Continue, now) {
             plan.push(Action::patch(object, json!({ "spec": { "taints": desired } })));
         }
         if !alive {

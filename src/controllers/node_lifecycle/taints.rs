@@ -42,10 +42,17 @@ pub(super) fn without_eviction(node: &Node) -> Option<Vec<&Taint>> {
     (kept.len() < current.len()).then_some(kept)
 }
 
-/// The taints that the node should have; `None` if they are current. `NoExecute` taints are added only with `evict`, or
-/// if the node has one already.
-pub(super) fn desired(node: &Node, evict: bool, now: &Now) -> Option<Vec<Taint>> {
-    let evict = evict || evicted_since(node).is_some();
+/// Whether an unready node may get its first `NoExecute` taint. Only the rate-limited eviction of its zone starts one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Eviction {
+    Start,
+    /// Keep the `NoExecute` taint current if the node has one already.
+    Continue,
+}
+
+/// The taints that the node should have; `None` if they are current.
+pub(super) fn desired(node: &Node, eviction: Eviction, now: &Now) -> Option<Vec<Taint>> {
+    let evict = eviction == Eviction::Start || evicted_since(node).is_some();
     let current = node.spec.as_ref().and_then(|spec| spec.taints.clone()).unwrap_or_default();
     let state = match conditions::ready_status(node) {
         Some("True") => None,

@@ -5,6 +5,7 @@
 //! `--secondary-node-eviction-rate`), except for `--node-eviction-rate`: outside a disruption, lost nodes are evicted
 //! without a rate limit.
 
+use super::taints::Eviction;
 use super::{NodeLifecycle, conditions, taints};
 use crate::NodeSummary;
 use jiff::Timestamp;
@@ -147,7 +148,7 @@ pub(super) fn evict(lifecycle: &NodeLifecycle, view: &View, now: &Now) -> Plan {
         };
 
         for member in &chosen {
-            if let Some(desired) = member.node().and_then(|node| taints::desired(&node, true, now)) {
+            if let Some(desired) = member.node().and_then(|node| taints::desired(&node, Eviction::Start, now)) {
                 plan.push(member.patch(desired));
             }
         }

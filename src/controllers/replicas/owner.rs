@@ -44,7 +44,8 @@ fn owner(
     object: &Arc<Object>,
     type_meta: TypeMeta,
     metadata: &ObjectMeta,
-    (replicas, min_ready): (Option<i32>, Option<i32>),
+    replicas: Option<i32>,
+    min_ready_seconds: Option<i32>,
     selector: Selector,
     template: Option<PodTemplateSpec>,
 ) -> Option<Owner> {
@@ -55,7 +56,7 @@ fn owner(
         subject: Subject { object: object.clone(), type_meta },
         generation: metadata.generation,
         replicas: replicas.unwrap_or(1),
-        min_ready_seconds: min_ready.unwrap_or(0),
+        min_ready_seconds: min_ready_seconds.unwrap_or(0),
         selector,
         template,
         rebalance: Record::from_annotations(metadata.annotations.as_ref()),
@@ -72,9 +73,10 @@ impl Replicated for ReplicaSet {
 
     fn owner(&self, object: &Arc<Object>) -> Option<Owner> {
         let spec = self.spec.as_ref()?;
-        let numbers = (spec.replicas, spec.min_ready_seconds);
         let selector = selector::for_workload(&spec.selector)?;
-        owner(object, TypeMeta::REPLICA_SET, &self.metadata, numbers, selector, spec.template.clone())
+        let template = spec.template.clone();
+
+        owner(object, TypeMeta::REPLICA_SET, &self.metadata, spec.replicas, spec.min_ready_seconds, selector, template)
     }
 
     fn status(&self) -> &Option<Self::Status> {
@@ -107,9 +109,17 @@ impl Replicated for ReplicationController {
         let template = spec.template.clone();
         let labels = template.as_ref().and_then(|template| template.metadata.as_ref()?.labels.clone());
         let selector = spec.selector.clone().filter(|selector| !selector.is_empty()).or(labels)?;
-        let numbers = (spec.replicas, spec.min_ready_seconds);
-        let type_meta = TypeMeta::REPLICATION_CONTROLLER;
-        owner(object, type_meta, &self.metadata, numbers, Selector::from_map(&selector), template)
+        let selector = Selector::from_map(&selector);
+
+        owner(
+            object,
+            TypeMeta::REPLICATION_CONTROLLER,
+            &self.metadata,
+            spec.replicas,
+            spec.min_ready_seconds,
+            selector,
+            template,
+        )
     }
 
     fn status(&self) -> &Option<Self::Status> {

@@ -69,12 +69,13 @@ pub fn runs_until_deleted(object: &Object) -> bool {
         && metadata.owner_references.iter().all(|owner| owner.kind != "Job")
 }
 
-fn container_statuses(pod: &Pod, state: &Value, ready: bool) -> Vec<Value> {
+fn container_statuses(pod: &Pod, state: &Value) -> Vec<Value> {
+    let is_running = state.get("running").is_some();
     let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
     let status = |container: &k8s_openapi::api::core::v1::Container| {
         json!({
             "name": container.name, "image": container.image.as_deref().unwrap_or_default(), "imageID": "",
-            "ready": ready, "started": ready, "restartCount": 0, "state": state,
+            "ready": is_running, "started": is_running, "restartCount": 0, "state": state,
         })
     };
     containers.map(status).collect()
@@ -104,7 +105,7 @@ pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut
         let running = json!({ "running": { "startedAt": stamp } });
         let status = json!({
             "phase": "Running", "startTime": stamp, "conditions": conditions("True", Value::Null),
-            "containerStatuses": container_statuses(pod, &running, true),
+            "containerStatuses": container_statuses(pod, &running),
         });
         return plan.push(Action::patch_status(object, json!({ "status": status })));
     };
@@ -116,7 +117,7 @@ pub fn plan(object: &Object, pod: &Pod, starts_pods: bool, now: &Now, plan: &mut
             let terminated = json!({ "terminated": { "exitCode": 0, "reason": "Completed", "finishedAt": stamp } });
             let status = json!({
                 "phase": "Succeeded", "conditions": conditions("False", "PodCompleted".into()),
-                "containerStatuses": container_statuses(pod, &terminated, false),
+                "containerStatuses": container_statuses(pod, &terminated),
             });
             plan.push(Action::patch_status(object, json!({ "status": status })));
         }

@@ -3,7 +3,7 @@
 use super::members::{Member, Members};
 use super::revisions::{self, Revisions};
 use super::{SyncContext, claims, identity};
-use crate::int_or_percent::scaled_value;
+use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use raftsman_controller::plan::BURST;
 use raftsman_controller::pod_summary::Phase;
@@ -227,5 +227,5 @@ fn rolling_update(ctx: &mut SyncContext<'_>, revisions: &Revisions, replicas: &M
 
 /// `maxUnavailable` as a number of pods, at least one.
 fn max_unavailable(limit: Option<&IntOrString>, replicas: i64) -> i64 {
-    limit.map_or(1, |limit| scaled_value(limit, replicas, false)).max(1)
+    limit.map_or(1, |limit| scaled_value(limit, replicas, Rounding::Down)).max(1)
 }
