@@ -39,7 +39,7 @@ pub use events::{EventCorrelator, EventRecorder, EventSource, record as record_e
 pub use executor::{Clock, ExecuteError, Executor, SystemClock, ViewSource};
 pub use metrics::work_queue_metrics;
 pub use ownership::controller_of;
-pub use patch::{between as patch_between, diff as patch_difference, status as patch_status};
+pub use patch::diff as patch_difference;
 pub use plan::{Failure, Now, Plan};
 pub use pod_summary::PodSummary;
 pub use raftsman_api::propagation::Propagation;

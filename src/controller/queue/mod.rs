@@ -150,23 +150,6 @@ impl WorkQueue {
         self.ready.push(&namespace, key);
     }
 
-    /// Queues a key for `due`, unless it is already queued for earlier.
-    pub fn add_at(&mut self, key: WorkKey, due: Duration) {
-        let item = self.items.entry(key.clone()).or_default();
-        if item.running.is_some() {
-            item.dirty = true;
-            return;
-        }
-        if item.ready || item.due.is_some_and(|earlier| earlier <= due) {
-            return;
-        }
-
-        if let Some(later) = item.due.replace(due) {
-            self.delayed.remove(&(later, key.clone()));
-        }
-        self.delayed.insert((due, key));
-    }
-
     /// Moves the delayed keys that are due to the ready queue.
     pub fn promote(&mut self, now: Duration) {
         self.promoted_at = now;

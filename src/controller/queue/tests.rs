@@ -35,18 +35,6 @@ fn key_added_while_running_is_requeued() {
 }
 
 #[test]
-fn delayed_key_uses_the_earliest_deadline() {
-    let mut queue = WorkQueue::default();
-    for due in [30, 20, 40] {
-        queue.add_at(key("a"), ms(due));
-    }
-    assert_eq!(queue.next_due(), Some(ms(20)));
-    queue.promote(ms(20));
-    assert_eq!(names(&mut queue), ["a"]);
-    assert_eq!(queue.next_due(), None);
-}
-
-#[test]
 fn failures_back_off_and_a_success_forgets_them() {
     let mut queue = WorkQueue::default();
     let failure = Arc::new(Failure { verb: "create", message: "no".into() });

@@ -18,8 +18,8 @@
 //!
 //! # Reports
 //!
-//! A controller writes [`report`] objects into its own cluster, and reads those of all clusters, its own included, with
-//! [`peer_reports`]. To remove a ClusterReport, set `withdrawn`. The mirror deletes it once the hub has that, and
+//! A controller writes [`report`] objects into its own cluster, and reads those of all clusters, its own included, from
+//! [`PEER_REPORTS`]. To remove a ClusterReport, set `withdrawn`. The mirror deletes it once the hub has that, and
 //! deletes the PeerReports on all members. When a cluster leaves, the hub withdraws its reports.
 //!
 //! # Works
@@ -45,7 +45,7 @@ pub use cluster::{
     json_of, local_cluster, member, members, membership_key, profile_key,
 };
 pub use components::{all_crds, controllers, import_controllers};
-pub use reports::{CLUSTER_REPORTS, PEER_REPORTS, WORKS, peer_reports, report, report_key, report_spec};
+pub use reports::{CLUSTER_REPORTS, PEER_REPORTS, WORKS, report, report_key, report_spec};
 
 use serde_json::Value;
 

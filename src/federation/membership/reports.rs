@@ -1,12 +1,12 @@
 //! Builds and reads ClusterReports and PeerReports.
 
-use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, VERSION};
+use crate::model::{GROUP, NAMESPACE, ReportSpec, VERSION};
 use jiff::Timestamp;
 use raftsman_apimachinery::{meta, time};
-use raftsman_state::{Key, Object, Resource, View};
+use raftsman_state::{Key, Object, Resource};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 pub static CLUSTER_REPORTS: LazyLock<Resource> = LazyLock::new(|| Resource::new(GROUP, "clusterreports"));
 /// Named `CLUSTER.REPORT`.
@@ -42,11 +42,4 @@ pub fn report_spec(report: &Object) -> Option<ReportSpec> {
         spec: ReportSpec,
     }
     serde_json::from_slice(&report.json()).ok().map(|report: Report| report.spec)
-}
-
-/// This cluster's copies of the PeerReports of one type, without the withdrawn ones. Decodes every PeerReport.
-pub fn peer_reports(view: &View, report_type: ReportType) -> impl Iterator<Item = (&Arc<Object>, ReportSpec)> {
-    view.list(&PEER_REPORTS, Some(NAMESPACE))
-        .filter_map(|report| Some((report, report_spec(report)?)))
-        .filter(move |(_, spec)| spec.report_type == report_type && !spec.withdrawn)
 }
