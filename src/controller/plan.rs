@@ -5,6 +5,7 @@ use crate::objects::NAMESPACES;
 use jiff::Timestamp;
 use raftsman_state::Key;
 use raftsman_state::View;
+use raftsman_util::splitmix::{GAMMA, SplitMix64};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,15 +55,9 @@ impl Now {
 
     /// A name as from `generateName`: `prefix` and five characters derived from the seed and `salt`.
     pub fn generate_name(&self, prefix: &str, salt: u64) -> String {
-        let mut state = self.seed ^ salt.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        raftsman_apimachinery::names::generate(prefix, move || {
-            // splitmix64: neighbouring salts give unrelated letters.
-            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mut mixed = state;
-            mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            ((mixed ^ (mixed >> 31)) >> 16) as u32
-        })
+        let mut rng = SplitMix64::new(self.seed ^ salt.wrapping_mul(GAMMA));
+
+        raftsman_apimachinery::names::generate(prefix, move || (rng.next_u64() >> 16) as u32)
     }
 }
 

@@ -171,7 +171,7 @@ mod tests {
         let mut key_counts = std::collections::BTreeMap::new();
         for seed in 0..16 {
             let mut cluster = extremes::cluster(seed);
-            let mut rng = extremes::Rng(seed);
+            let mut rng = extremes::Rng::new(seed);
             let heartbeats = Arc::new(HeartbeatTable::default());
             let usage = Arc::new(UsageTable::default());
 

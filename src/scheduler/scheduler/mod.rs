@@ -11,6 +11,7 @@ use crate::preemption::{self, Preemption};
 use crate::reasons::Reasons;
 use crate::{Index, NodeInfo, PodInfo};
 use raftsman_controller::objects;
+use raftsman_util::splitmix::GAMMA;
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -62,7 +63,7 @@ fn num_feasible_nodes_to_find(total: usize, percentage: Option<usize>) -> usize 
 fn start_index(pod: &PodInfo, total: usize) -> usize {
     let hash = objects::hash(&[&pod.meta.uid]);
     // UIDs may differ only slightly, so mix all bits.
-    let mixed = (hash ^ (hash >> 32)).wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
+    let mixed = (hash ^ (hash >> 32)).wrapping_mul(GAMMA) >> 32;
     usize::try_from(mixed % total.max(1) as u64).unwrap_or(0)
 }
 

@@ -7,6 +7,7 @@ mod system_objects;
 use super::Cluster;
 use crate::{Action, Plan};
 use raftsman_registry::registry;
+use raftsman_util::splitmix::SplitMix64;
 use serde_json::{Value, json};
 
 /// Chains allowed per plan for creations and deletions.
@@ -18,18 +19,19 @@ const COUNTS: [i64; 9] = [0, 1, 3, 1000, 50_000_000, i32::MAX as i64 - 1, i32::M
 const QUANTITIES: [&str; 8] = ["0", "1n", "100m", "3", "8Gi", "7Ei", "9223372036854775807", "1e30"];
 const PERCENTAGES: [&str; 4] = ["0%", "33%", "100%", "99999999999%"];
 
-/// A seeded random number generator (splitmix64).
-pub struct Rng(pub u64);
+/// A seeded generator of extreme values.
+pub struct Rng(SplitMix64);
 
 /// A JSON pointer and a generator of values for it.
 type Mutation<'a> = (&'a str, fn(&mut Rng) -> Value);
 
 impl Rng {
+    pub fn new(seed: u64) -> Self {
+        Self(SplitMix64::new(seed))
+    }
+
     pub fn next_u64(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.next_u64()
     }
 
     pub fn choose<T: Clone>(&mut self, choices: &[T]) -> T {
@@ -133,7 +135,7 @@ fn pod(rng: &mut Rng, name: &str, app: &str) -> Value {
 
 /// A small cluster with an object of every kind that has numeric fields.
 pub fn cluster(seed: u64) -> Cluster {
-    let mut rng = Rng(seed);
+    let mut rng = Rng::new(seed);
     let rng = &mut rng;
     let mut cluster = Cluster::default();
 

@@ -5,6 +5,7 @@ use proptest::prelude::*;
 use raftsman_controller::objects;
 use raftsman_controller::testing::Cluster;
 use raftsman_state::Key;
+use raftsman_util::splitmix::SplitMix64;
 
 fn object(name: &str, owners: &[(&str, &str, bool)]) -> Value {
     let owners: Vec<Value> = owners
@@ -52,9 +53,10 @@ fn background_deletion_removes_all_descendants() {
     assert_eq!(names(&cluster), ["unrelated"]);
 }
 
-/// Processes the keys affected by changes after `cursor`, in an order seeded by `random`, until the queue is empty.
+/// Processes the keys affected by changes after `cursor`, in an order seeded by `seed`, until the queue is empty.
 /// Returns the names in order of deletion.
-fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String> {
+fn drive(cluster: &mut Cluster, mut cursor: u64, seed: u64) -> Vec<String> {
+    let mut rng = SplitMix64::new(seed);
     let mut queue = Vec::<Key>::new();
     let mut gone = Vec::new();
 
@@ -70,19 +72,18 @@ fn drive(cluster: &mut Cluster, mut cursor: u64, mut random: u64) -> Vec<String>
             return gone;
         }
 
-        random = random.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        let key = queue.swap_remove(usize::try_from(random >> 33).unwrap() % queue.len());
+        let key = queue.swap_remove(rng.below(queue.len() as u64) as usize);
         cluster.step(&GarbageCollector, &key);
     }
 }
 
 #[test]
 fn foreground_deletion_starts_at_the_leaves() {
-    for random in 0..20 {
+    for order in 0..20 {
         let mut cluster = family();
         let cursor = cluster.state.revision();
         delete_owner(&mut cluster, Propagation::Foreground);
-        assert_eq!(drive(&mut cluster, cursor, random), ["grandchild", "child", "owner"]);
+        assert_eq!(drive(&mut cluster, cursor, order), ["grandchild", "child", "owner"]);
     }
 }
 
