@@ -46,4 +46,4 @@ pub use pod_info::{Placement, PodInfo, Requirements};
 pub use preemption::Preemption;
 pub use queue::SchedulingQueue;
 pub use scheduler::{Decision, Scheduler};
-pub use volumes::VolumeRequirements;
+pub use volumes::{VolumeClaimError, VolumeRequirements};

@@ -26,7 +26,26 @@ pub struct VolumeRequirements {
     /// A PVC is still waiting to be provisioned or bound.
     pub waiting: bool,
     /// Why the pod is currently unschedulable on every node.
-    pub error: Option<String>,
+    pub error: Option<Box<VolumeClaimError>>,
+}
+
+/// Why a PVC keeps its pod off every node. The texts are upstream's.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum VolumeClaimError {
+    #[error("persistentvolumeclaim {claim:?} not found")]
+    NotFound { claim: String },
+    #[error("waiting for ephemeral volume controller to create the persistentvolumeclaim {claim:?}")]
+    EphemeralNotCreated { claim: String },
+    #[error("PVC {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)")]
+    EphemeralNotOwned { namespace: String, claim: String, pod: String },
+    #[error("persistentvolumeclaim {claim:?} is being deleted")]
+    Deleting { claim: String },
+    #[error("persistentvolumeclaim {claim:?} bound to non-existent persistentvolume {volume:?}")]
+    Lost { claim: String, volume: String },
+    #[error("persistentvolume {volume:?} not found")]
+    VolumeNotFound { volume: String },
+    #[error("pod has unbound immediate PersistentVolumeClaims")]
+    UnboundImmediate,
 }
 
 impl VolumeRequirements {
@@ -34,13 +53,6 @@ impl VolumeRequirements {
         let mut requirements = Self::default();
         let volumes = pod.spec.as_ref().and_then(|spec| spec.volumes.as_deref()).unwrap_or_default();
         for volume in volumes {
-            let missing = |name: &str| match &volume.ephemeral {
-                Some(_) => {
-                    format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}")
-                }
-                None => format!("persistentvolumeclaim {name:?} not found"),
-            };
-
             let name = match (&volume.persistent_volume_claim, &volume.ephemeral) {
                 (Some(source), _) => source.claim_name.clone(),
                 (None, Some(_)) => format!("{}-{}", object.key.name(), volume.name),
@@ -50,25 +62,33 @@ impl VolumeRequirements {
             let key = Key::new(&objects::CLAIMS, object.key.namespace(), &name);
             let result = match objects::get::<PersistentVolumeClaim>(view, &key) {
                 Some((_, claim)) if volume.ephemeral.is_some() && !is_owned_by(&claim, pod) => {
-                    let namespace = object.key.namespace();
-                    let pod = object.key.name();
-                    Err(format!("PVC {namespace}/{name} was not created for pod {namespace}/{pod} (pod is not owner)"))
+                    Err(VolumeClaimError::EphemeralNotOwned {
+                        namespace: object.key.namespace().to_owned(),
+                        claim: name,
+                        pod: object.key.name().to_owned(),
+                    })
                 }
                 Some((object, claim)) => requirements.add_claim(view, object, &claim),
-                None => Err(missing(&name)),
+                None if volume.ephemeral.is_some() => Err(VolumeClaimError::EphemeralNotCreated { claim: name }),
+                None => Err(VolumeClaimError::NotFound { claim: name }),
             };
-            if let Err(reason) = result {
-                requirements.error.get_or_insert(reason);
+            if let Err(error) = result {
+                requirements.error.get_or_insert_with(|| error.into());
             }
         }
 
         requirements
     }
 
-    fn add_claim(&mut self, view: &View, object: Arc<Object>, claim: &PersistentVolumeClaim) -> Result<(), String> {
+    fn add_claim(
+        &mut self,
+        view: &View,
+        object: Arc<Object>,
+        claim: &PersistentVolumeClaim,
+    ) -> Result<(), VolumeClaimError> {
         let name = object.key.name();
         if object.meta.deleting {
-            return Err(format!("persistentvolumeclaim {name:?} is being deleted"));
+            return Err(VolumeClaimError::Deleting { claim: name.to_owned() });
         }
 
         let spec = claim.spec.clone().unwrap_or_default();
@@ -82,14 +102,12 @@ impl VolumeRequirements {
 
         if let Some(volume) = spec.volume_name.as_deref().filter(|name| !name.is_empty()) {
             if phase == "Lost" {
-                return Err(format!(
-                    "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {volume:?}"
-                ));
+                return Err(VolumeClaimError::Lost { claim: name.to_owned(), volume: volume.to_owned() });
             }
 
             let key = Key::new(&objects::VOLUMES, "", volume);
             let (_, typed) = objects::get::<PersistentVolume>(view, &key)
-                .ok_or_else(|| format!("persistentvolume {volume:?} not found"))?;
+                .ok_or_else(|| VolumeClaimError::VolumeNotFound { volume: volume.to_owned() })?;
             if phase != "Bound" {
                 self.mark_waiting(selected_node);
             }
@@ -97,12 +115,15 @@ impl VolumeRequirements {
             return Ok(());
         }
 
-        let unbound = || "pod has unbound immediate PersistentVolumeClaims".to_owned();
-        let class = spec.storage_class_name.as_deref().filter(|class| !class.is_empty()).ok_or_else(unbound)?;
+        let class = spec
+            .storage_class_name
+            .as_deref()
+            .filter(|class| !class.is_empty())
+            .ok_or(VolumeClaimError::UnboundImmediate)?;
         let class_key = Key::new(&objects::STORAGE_CLASSES, "", class);
-        let (_, typed) = objects::get::<StorageClass>(view, &class_key).ok_or_else(unbound)?;
+        let (_, typed) = objects::get::<StorageClass>(view, &class_key).ok_or(VolumeClaimError::UnboundImmediate)?;
         if typed.volume_binding_mode.as_deref() != Some("WaitForFirstConsumer") {
-            return Err(unbound());
+            return Err(VolumeClaimError::UnboundImmediate);
         }
 
         if selected_node.is_some() || volume_matching::prebound(view, &object, claim).is_some() {

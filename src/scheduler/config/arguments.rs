@@ -9,6 +9,30 @@ use serde_json::Value;
 
 /// Maximum score in a shape, as upstream. It is scaled to node scores of up to 100.
 const MAX_SHAPE_SCORE: i64 = 10;
+const SHAPE_FIELD: &str = "scoringStrategy.requestedToCapacityRatio.shape";
+
+/// Why a plugin's arguments are invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum ArgumentError {
+    #[error(transparent)]
+    Decode(#[from] serde_json::Error),
+    #[error("{plugin:?} takes no arguments")]
+    NoArguments { plugin: String },
+    #[error("{field}: {value} is not between 0 and {max}")]
+    OutOfRange { field: String, value: i64, max: i64 },
+    #[error("scoringStrategy.type: {name:?} is not one of LeastAllocated, MostAllocated, RequestedToCapacityRatio")]
+    UnknownStrategy { name: String },
+    #[error("{SHAPE_FIELD}: at least one point must be specified")]
+    EmptyShape,
+    #[error("{SHAPE_FIELD}: utilization values must be sorted in increasing order")]
+    UnsortedShape,
+    #[error("defaultingType: {name:?} is not one of System, List")]
+    UnknownDefaultingType { name: String },
+    #[error("defaultConstraints: requires defaultingType List instead of System")]
+    ConstraintsWithSystemDefaults,
+    #[error("defaultConstraints.labelSelector: must be empty; it is derived from the pod's Services and workload")]
+    ConstraintSelector,
+}
 
 /// The plugin arguments of one profile.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -147,7 +171,7 @@ struct VolumeArgs {
     _bind_timeout_seconds: IgnoredAny,
 }
 
-fn parse_args<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, String> {
+fn parse_args<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, serde_json::Error> {
     let mut args = args.clone();
     if let Some(fields) = args.as_object_mut() {
         fields.remove("apiVersion");
@@ -156,32 +180,33 @@ fn parse_args<T: for<'de> Deserialize<'de>>(args: &Value) -> Result<T, String> {
     if args.is_null() {
         args = Value::Object(serde_json::Map::new());
     }
-    serde_json::from_value(args).map_err(|error| error.to_string())
+
+    serde_json::from_value(args)
 }
 
-fn check_range(name: &str, number: i64, min: i64, max: i64) -> Result<i64, String> {
-    let out_of_range = || format!("{name}: {number} is not between {min} and {max}");
-    (min..=max).contains(&number).then_some(number).ok_or_else(out_of_range)
+/// Checks that a value is in `0..=max`.
+fn check_range(field: &str, value: i64, max: i64) -> Result<i64, ArgumentError> {
+    if (0..=max).contains(&value) {
+        Ok(value)
+    } else {
+        Err(ArgumentError::OutOfRange { field: field.to_owned(), value, max })
+    }
 }
 
-fn resources(specs: &[ResourceSpec]) -> Result<Vec<(ResourceName, i64)>, String> {
+fn resources(specs: &[ResourceSpec]) -> Result<Vec<(ResourceName, i64)>, ArgumentError> {
     let parse = |spec: &ResourceSpec| {
-        let weight = check_range("resources.weight", spec.weight, 0, 100)?.max(1);
+        let weight = check_range("resources.weight", spec.weight, 100)?.max(1);
         Ok((ResourceName::from_name(&spec.name), weight))
     };
     specs.iter().map(parse).collect()
 }
 
-fn scoring(file: &StrategyFile) -> Result<Scoring, String> {
+fn scoring(file: &StrategyFile) -> Result<Scoring, ArgumentError> {
     let strategy = match file.kind.as_str() {
         "" | "LeastAllocated" => Strategy::LeastAllocated,
         "MostAllocated" => Strategy::MostAllocated,
         "RequestedToCapacityRatio" => Strategy::RequestedToCapacityRatio(shape(file)?),
-        other => {
-            return Err(format!(
-                "scoringStrategy.type: {other:?} is not one of LeastAllocated, MostAllocated, RequestedToCapacityRatio"
-            ));
-        }
+        other => return Err(ArgumentError::UnknownStrategy { name: other.to_owned() }),
     };
 
     let resources = resources(&file.resources)?;
@@ -189,19 +214,18 @@ fn scoring(file: &StrategyFile) -> Result<Scoring, String> {
     Ok(Scoring { strategy, resources: if resources.is_empty() { default.resources } else { resources } })
 }
 
-fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
+fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, ArgumentError> {
     let points = file.requested_to_capacity_ratio.as_ref().map(|ratio| &ratio.shape[..]).unwrap_or_default();
-    let name = "scoringStrategy.requestedToCapacityRatio.shape";
     if points.is_empty() {
-        return Err(format!("{name}: at least one point must be specified"));
+        return Err(ArgumentError::EmptyShape);
     }
 
     let mut shape: Vec<(i64, i64)> = Vec::new();
     for point in points {
-        let used = check_range(&format!("{name}.utilization"), point.utilization, 0, 100)?;
-        let score = check_range(&format!("{name}.score"), point.score, 0, MAX_SHAPE_SCORE)?;
+        let used = check_range(&format!("{SHAPE_FIELD}.utilization"), point.utilization, 100)?;
+        let score = check_range(&format!("{SHAPE_FIELD}.score"), point.score, MAX_SHAPE_SCORE)?;
         if shape.last().is_some_and(|(before, _)| *before >= used) {
-            return Err(format!("{name}: utilization values must be sorted in increasing order"));
+            return Err(ArgumentError::UnsortedShape);
         }
         shape.push((used, score * (crate::plugins::MAX_NODE_SCORE / MAX_SHAPE_SCORE)));
     }
@@ -209,25 +233,21 @@ fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, String> {
     Ok(shape)
 }
 
-fn constraints(args: SpreadArgs) -> Result<Option<Vec<TopologySpreadConstraint>>, String> {
+fn constraints(args: SpreadArgs) -> Result<Option<Vec<TopologySpreadConstraint>>, ArgumentError> {
     match args.defaulting_type.as_str() {
         "" | "System" if args.default_constraints.is_empty() => Ok(None),
-        "" | "System" => Err("defaultConstraints: requires defaultingType List instead of System".to_owned()),
+        "" | "System" => Err(ArgumentError::ConstraintsWithSystemDefaults),
         "List" if args.default_constraints.iter().any(|constraint| constraint.label_selector.is_some()) => {
-            Err("defaultConstraints.labelSelector: must be empty; it is derived from the pod's Services and workload"
-                .into())
+            Err(ArgumentError::ConstraintSelector)
         }
         "List" => Ok(Some(args.default_constraints)),
-        other => Err(format!("defaultingType: {other:?} is not one of System, List")),
+        other => Err(ArgumentError::UnknownDefaultingType { name: other.to_owned() }),
     }
 }
 
 impl PluginArgs {
     /// Applies one plugin's arguments.
-    ///
-    /// # Errors
-    /// The invalid field and the reason.
-    pub fn apply(&mut self, plugin: &str, args: &Value) -> Result<(), String> {
+    pub fn apply(&mut self, plugin: &str, args: &Value) -> Result<(), ArgumentError> {
         match plugin {
             "NodeResourcesFit" => {
                 let args: FitArgs = parse_args(args)?;
@@ -244,7 +264,7 @@ impl PluginArgs {
             "InterPodAffinity" => {
                 let args: PodAffinityArgs = parse_args(args)?;
                 let required = args.hard_pod_affinity_weight.unwrap_or(AffinityWeights::default().required);
-                let required = check_range("hardPodAffinityWeight", required, 0, 100)?;
+                let required = check_range("hardPodAffinityWeight", required, 100)?;
                 self.affinity = AffinityWeights {
                     required,
                     ignore_existing_preferred: args.ignore_preferred_terms_of_existing_pods,
@@ -255,7 +275,7 @@ impl PluginArgs {
                 let default = CandidateLimits::default();
                 let number = |name, value: Option<i64>, default: usize, max| {
                     let Some(value) = value else { return Ok(default) };
-                    check_range(name, value, 0, max).map(|number| usize::try_from(number).unwrap_or(default))
+                    check_range(name, value, max).map(|number| usize::try_from(number).unwrap_or(default))
                 };
 
                 let percent = args.min_candidate_nodes_percentage;
@@ -267,7 +287,7 @@ impl PluginArgs {
             "VolumeBinding" => {
                 parse_args::<VolumeArgs>(args)?;
             }
-            other => return Err(format!("{other:?} takes no arguments")),
+            other => return Err(ArgumentError::NoArguments { plugin: other.to_owned() }),
         }
 
         Ok(())

@@ -93,8 +93,8 @@ fn profile(file: &ProfileFile, is_only: bool, global_percentage: Option<usize>) 
         if !seen.insert(&config.name) {
             problems.push(format!("pluginConfig: duplicate entry for {}", config.name));
         }
-        if let Err(reason) = arguments.apply(&config.name, &config.args) {
-            problems.push(format!("pluginConfig {}: {reason}", config.name));
+        if let Err(error) = arguments.apply(&config.name, &config.args) {
+            problems.push(format!("pluginConfig {}: {error}", config.name));
         }
     }
 

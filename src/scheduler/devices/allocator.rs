@@ -1,6 +1,7 @@
 //! Allocates devices for one pod's unallocated ResourceClaims, per node.
 
 use super::claims::Claims;
+use super::error::{ClaimError, MatchError, SelectorError};
 use super::pool::PoolDevice;
 use super::request::{Alternative, Request};
 use super::search::{Candidates, Exhausted, MAX_DEVICES_PER_POD, Pick, Search};
@@ -11,6 +12,7 @@ use crate::{Index, PodInfo};
 use raftsman_cel::Budget;
 use std::cell::{Cell, RefCell};
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 const MAX_STEPS_PER_NODE: usize = 200_000;
@@ -21,28 +23,38 @@ const MIN_STEPS_PER_NODE: usize = 1000;
 
 type Pair = (*const Alternative, *const PoolDevice);
 
+/// Whether an alternative's selectors match a device.
+type MatchResult = Result<bool, Arc<SelectorError>>;
+
+/// A pool whose devices cannot all be known.
+#[derive(Clone, Copy)]
+struct UnusablePool<'a> {
+    id: &'a str,
+    problem: &'static str,
+}
+
 /// Allocation state for one pod. Its work is bounded, whatever the claims request.
 pub struct Allocator<'a> {
     index: &'a Index,
     pub(super) claims: Claims,
     pub(super) requests: Vec<Request>,
     /// Selector results, keyed by the addresses of alternative and device, because many nodes may reach one device.
-    match_cache: RefCell<HashMap<Pair, Result<bool, String>>>,
+    match_cache: RefCell<HashMap<Pair, MatchResult>>,
     budget: RefCell<Budget>,
     steps: Cell<usize>,
 }
 
 impl<'a> Allocator<'a> {
-    /// # Errors
-    /// Why the pod is currently unschedulable on every node.
-    pub fn new(pod: &PodInfo, index: &'a Index) -> Result<Self, String> {
+    pub fn new(pod: &PodInfo, index: &'a Index) -> Result<Self, ClaimError> {
         let claims = Claims::for_pod(&index.view, pod)?;
         let requests = Request::from_claims(&claims.unallocated, index)?;
+
         let min_count =
             requests.iter().filter_map(|item| item.alternatives.iter().map(|item| item.count.unwrap_or(1)).min());
         if min_count.sum::<usize>() > MAX_DEVICES_PER_POD {
-            return Err(format!("the pod's claims ask for more than {MAX_DEVICES_PER_POD} devices together"));
+            return Err(ClaimError::PodTooLarge);
         }
+
         let match_cache = RefCell::default();
         let budget = RefCell::new(Budget::for_request());
         Ok(Self { index, claims, requests, match_cache, budget, steps: Cell::new(MAX_STEPS_PER_POD) })
@@ -58,14 +70,15 @@ impl<'a> Allocator<'a> {
         }
 
         let pools: Vec<_> = self.index.devices.pools(&node.name).filter(|(_, pool)| pool.may_serve(node)).collect();
-        let problem = pools.iter().find_map(|(id, pool)| Some((*id, pool.problem?)));
+        let unusable = pools.iter().find_map(|(id, pool)| Some(UnusablePool { id, problem: pool.problem? }));
         let devices = pools.iter().flat_map(|(_, pool)| &pool.devices);
         let devices: Vec<&'a PoolDevice> = devices.filter(|device| device.scope().contains(node)).collect();
 
         let mut candidates = Vec::new();
         for request in &self.requests {
-            let candidates_for = |alternative| self.candidates(request, alternative, &devices, problem);
-            candidates.push(request.alternatives.iter().map(candidates_for).collect::<Result<Vec<_>, String>>()?);
+            let candidates_for = |alternative| self.candidates(request, alternative, &devices, unusable);
+            let by_alternative: Result<Vec<_>, MatchError> = request.alternatives.iter().map(candidates_for).collect();
+            candidates.push(by_alternative.map_err(|error| error.to_string())?);
         }
 
         let steps = self.steps.get().clamp(MIN_STEPS_PER_NODE, MAX_STEPS_PER_NODE);
@@ -103,15 +116,16 @@ impl<'a> Allocator<'a> {
         request: &Request,
         alternative: &Alternative,
         devices: &[&'a PoolDevice],
-        problem: Option<(&str, &str)>,
-    ) -> Result<Option<Candidates<'a>>, String> {
+        unusable: Option<UnusablePool<'_>>,
+    ) -> Result<Option<Candidates<'a>>, MatchError> {
         let claim = &self.claims.unallocated[request.claim];
-        if let (None, Some((pool, problem))) = (alternative.count, problem) {
-            let claim = claim.display_name();
-            let name = &alternative.name;
-            return Err(format!(
-                "{claim}, request {name}: asks for all devices, but resource pool {pool} is currently {problem}"
-            ));
+        if let Some(pool) = unusable.filter(|_| alternative.count.is_none()) {
+            return Err(MatchError::UnusablePool {
+                claim: claim.display_name(),
+                request: alternative.name.clone(),
+                pool: pool.id.to_owned(),
+                problem: pool.problem,
+            });
         }
 
         let mut matching = Vec::new();
@@ -131,14 +145,14 @@ impl<'a> Allocator<'a> {
         Ok((1..=matching.len()).contains(&count).then_some(Candidates { count, devices: matching }))
     }
 
-    fn matches(&self, alternative: &Alternative, device: &PoolDevice) -> Result<bool, String> {
+    fn matches(&self, alternative: &Alternative, device: &PoolDevice) -> MatchResult {
         let key = (std::ptr::from_ref(alternative), std::ptr::from_ref(device));
         let evaluate = || {
             let mut budget = self.budget.borrow_mut();
             let before = budget.remaining();
             let matched = selectors::matches_all(&alternative.selectors, device, &mut budget);
             self.index.devices.spent.fetch_add(before - budget.remaining(), Ordering::Relaxed);
-            matched
+            matched.map_err(Arc::new)
         };
 
         if alternative.has_capacity(device) {

@@ -1,9 +1,10 @@
 //! The ResourceClaims of a pending pod.
 
+use super::error::ClaimError;
 use super::pool::NodeScope;
 use crate::PodInfo;
 use crate::index::NodeAttributes;
-use k8s_openapi::api::resource::v1::ResourceClaim;
+use k8s_openapi::api::resource::v1::{DeviceConstraint, DeviceRequest, ResourceClaim};
 use raftsman_api::devices::{self, ClaimSource, MAX_CONSUMERS_PER_CLAIM};
 use raftsman_controller::objects::{self, DEVICE_CLAIMS, DEVICE_TEMPLATES};
 use raftsman_state::Key;
@@ -23,6 +24,14 @@ impl Claim {
         format!("claim {}/{}", self.object.key.namespace(), self.object.key.name())
     }
 
+    pub fn requests(&self) -> &[DeviceRequest] {
+        self.typed.spec.devices.as_ref().and_then(|devices| devices.requests.as_deref()).unwrap_or_default()
+    }
+
+    pub fn constraints(&self) -> &[DeviceConstraint] {
+        self.typed.spec.devices.as_ref().and_then(|devices| devices.constraints.as_deref()).unwrap_or_default()
+    }
+
     /// Whether the claim's allocated devices, if any, are accessible from the node.
     pub fn is_available_on(&self, node: &NodeAttributes) -> bool {
         let allocation = self.typed.status.as_ref().and_then(|status| status.allocation.as_ref());
@@ -40,34 +49,34 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// # Errors
-    /// Why the pod is currently unschedulable on every node.
-    pub fn for_pod(view: &View, pod: &PodInfo) -> Result<Self, String> {
+    pub fn for_pod(view: &View, pod: &PodInfo) -> Result<Self, ClaimError> {
         let namespace = pod.key.namespace();
-        let pod_name = format!("{}/{}", pod.key.namespace(), pod.key.name());
+        let pod_name = || format!("{namespace}/{}", pod.key.name());
 
         let mut claims = Self::default();
         for source in pod.device_claims() {
-            let name = source.claim().ok_or_else(|| format!("pod {pod_name:?}: ResourceClaim not created yet"))?;
+            let name = source.claim().ok_or_else(|| ClaimError::NotCreated { pod: pod_name() })?;
             let key = Key::new(&DEVICE_CLAIMS, namespace, name);
             let (object, typed) = objects::get::<ResourceClaim>(view, &key)
-                .ok_or_else(|| format!("could not find ResourceClaim \"{namespace}/{name}\""))?;
+                .ok_or_else(|| ClaimError::NotFound { namespace: namespace.to_owned(), name: name.to_owned() })?;
 
             if object.meta.deleting {
-                return Err(format!("resourceclaim {name:?} is being deleted"));
+                return Err(ClaimError::Deleting { name: name.to_owned() });
             }
 
             let is_own = object.meta.owners.iter().any(|owner| owner.controller && owner.uid == pod.meta.uid);
             if matches!(source, ClaimSource::Generated(_)) && !is_own {
-                return Err(format!(
-                    "ResourceClaim {namespace}/{name} was not created for Pod {pod_name} (Pod is not owner)"
-                ));
+                return Err(ClaimError::NotOwned {
+                    namespace: namespace.to_owned(),
+                    name: name.to_owned(),
+                    pod: pod_name(),
+                });
             }
 
             if devices::consumers(&typed).len() >= MAX_CONSUMERS_PER_CLAIM
                 && !devices::is_reserved_for(&typed, &pod.meta.uid)
             {
-                return Err("resourceclaim in use".to_owned());
+                return Err(ClaimError::TooManyConsumers);
             }
 
             let list = if devices::is_allocated(&typed) { &mut claims.allocated } else { &mut claims.unallocated };

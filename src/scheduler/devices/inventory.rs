@@ -20,8 +20,16 @@ struct InFlightAllocation {
     /// The write's revision precondition. Any change to the claim therefore resolves it.
     revision: u64,
     devices: Vec<String>,
-    /// The write only adds the finalizer, so the devices are held only until the end of the plan.
-    finalizer_only: bool,
+    write: WriteKind,
+}
+
+/// What a write to a claim changes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum WriteKind {
+    /// Only the finalizer, so the devices are held only until the end of the plan.
+    Finalizer,
+    /// The allocation or the reservations.
+    Status,
 }
 
 /// Search budget per plan, in steps plus CEL cost units. Beyond it, further pods with claims are deferred.
@@ -51,7 +59,7 @@ impl Inventory {
     pub fn sync(&mut self, view: &View, events: &mut ClusterEvents) {
         self.spent = AtomicU64::default();
         for key in std::mem::take(&mut self.written) {
-            if self.in_flight.get(&key).is_some_and(|assumed| assumed.finalizer_only)
+            if self.in_flight.get(&key).is_some_and(|assumed| assumed.write == WriteKind::Finalizer)
                 && let Some(assumed) = self.in_flight.remove(&key)
                 && self.release(&key, assumed.devices)
             {
@@ -178,10 +186,10 @@ impl Inventory {
     }
 
     /// Records a write to the claim in the current plan. The claim holds `devices` until it changes.
-    pub(super) fn assume(&mut self, claim: &Object, devices: impl Iterator<Item = String>, finalizer_only: bool) {
+    pub(super) fn assume(&mut self, claim: &Object, devices: impl Iterator<Item = String>, write: WriteKind) {
         self.written.insert(claim.key.clone());
         for device in devices {
-            let new = || InFlightAllocation { revision: claim.revision, devices: Vec::new(), finalizer_only };
+            let new = || InFlightAllocation { revision: claim.revision, devices: Vec::new(), write };
             let assumed = self.in_flight.entry(claim.key.clone()).or_insert_with(new);
             if !assumed.devices.contains(&device) {
                 self.holders.entry(device.clone()).or_default().push(claim.key.clone());

@@ -7,6 +7,7 @@
 
 mod allocator;
 mod claims;
+mod error;
 mod inventory;
 mod pool;
 mod request;

@@ -1,12 +1,11 @@
 //! Device requests, compiled for matching.
 
 use super::claims::Claim;
+use super::error::ClaimError;
 use super::pool::PoolDevice;
 use super::selectors::Selector;
 use crate::Index;
-use k8s_openapi::api::resource::v1::{
-    DeviceClass, DeviceConstraint, DeviceRequest, DeviceSubRequest, DeviceTaint, DeviceToleration,
-};
+use k8s_openapi::api::resource::v1::{DeviceClass, DeviceRequest, DeviceSubRequest, DeviceTaint, DeviceToleration};
 use raftsman_api::devices::MAX_DEVICES_PER_CLAIM;
 use raftsman_apimachinery::names::split_qualified_name;
 use raftsman_apimachinery::quantity::Quantity;
@@ -36,20 +35,12 @@ pub struct Alternative {
     capacity: Vec<(String, Quantity)>,
 }
 
-pub fn requests_and_constraints(claim: &Claim) -> (&[DeviceRequest], &[DeviceConstraint]) {
-    let devices = claim.typed.spec.devices.as_ref();
-    let requests = devices.and_then(|devices| devices.requests.as_deref());
-    (requests.unwrap_or_default(), devices.and_then(|devices| devices.constraints.as_deref()).unwrap_or_default())
-}
-
 impl Request {
-    /// # Errors
-    /// Why no node can satisfy the claims.
-    pub fn from_claims(claims: &[Claim], index: &Index) -> Result<Vec<Self>, String> {
+    pub fn from_claims(claims: &[Claim], index: &Index) -> Result<Vec<Self>, ClaimError> {
         let mut all = Vec::new();
         for (position, claim) in claims.iter().enumerate() {
             let mut minimum = 0_usize;
-            for request in requests_and_constraints(claim).0 {
+            for request in claim.requests() {
                 let alternatives = alternatives(claim, request, index)?;
                 minimum = minimum.saturating_add(
                     alternatives.iter().map(|alternative| alternative.count.unwrap_or(1)).min().unwrap_or(0),
@@ -58,10 +49,7 @@ impl Request {
             }
 
             if minimum > MAX_DEVICES_PER_CLAIM {
-                let claim = claim.display_name();
-                return Err(format!(
-                    "{claim}: number of requested devices {minimum} exceeds the claim limit of {MAX_DEVICES_PER_CLAIM}"
-                ));
+                return Err(ClaimError::ClaimTooLarge { claim: claim.display_name(), requested: minimum });
             }
         }
 
@@ -69,7 +57,7 @@ impl Request {
     }
 }
 
-fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result<Vec<Alternative>, String> {
+fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result<Vec<Alternative>, ClaimError> {
     let Some(exactly) = request.exactly.clone() else {
         let compile =
             |sub: &DeviceSubRequest| Alternative::new(claim, format!("{}/{}", request.name, sub.name), sub, index);
@@ -91,17 +79,21 @@ fn alternatives(claim: &Claim, request: &DeviceRequest, index: &Index) -> Result
 }
 
 impl Alternative {
-    fn new(claim: &Claim, name: String, request: &DeviceSubRequest, index: &Index) -> Result<Self, String> {
+    fn new(claim: &Claim, name: String, request: &DeviceSubRequest, index: &Index) -> Result<Self, ClaimError> {
         let class_name = &request.device_class_name;
         let (_, class) = objects::get::<DeviceClass>(&index.view, &Key::new(&DEVICE_CLASSES, "", class_name))
-            .ok_or_else(|| format!("request {name}: device class {class_name} does not exist"))?;
+            .ok_or_else(|| ClaimError::UnknownClass { request: name.clone(), class: class_name.clone() })?;
+
         let mut selectors = index.devices.selectors.compile(&format!("class {class_name}"), &class.spec.selectors)?;
         selectors.extend(index.devices.selectors.compile(&claim.display_name(), &request.selectors)?);
+
         let count = usize::try_from(request.count.unwrap_or(1)).unwrap_or(usize::MAX);
         let count = (request.allocation_mode.as_deref() != Some("All")).then_some(count);
+
         let capacity = request.capacity.iter().flat_map(|capacity| capacity.requests.iter().flatten());
         let capacity = capacity.map(|(name, amount)| (name.clone(), amount.0.parse().unwrap_or_default())).collect();
         let tolerations = request.tolerations.clone().unwrap_or_default();
+
         Ok(Self { name, count, admin: false, class, selectors, tolerations, capacity })
     }
 

@@ -3,7 +3,7 @@
 
 use super::claims::Claim;
 use super::pool::PoolDevice;
-use super::request::{self, Alternative, Request};
+use super::request::{Alternative, Request};
 use k8s_openapi::api::resource::v1::{DeviceAttribute, DeviceConstraint};
 use raftsman_api::devices::MAX_DEVICES_PER_CLAIM;
 use raftsman_apimachinery::names::split_qualified_name;
@@ -79,7 +79,7 @@ impl<'s, 'a> Search<'s, 'a> {
             if let Some(Candidates { count, devices }) = candidates
                 && picked + count <= MAX_DEVICES_PER_CLAIM
                 && self.picks.len() + count <= MAX_DEVICES_PER_POD
-                && self.pick((request, alternative), *count, devices)?
+                && self.pick(request, alternative, *count, devices)?
             {
                 return Ok(true);
             }
@@ -89,8 +89,13 @@ impl<'s, 'a> Search<'s, 'a> {
     }
 
     /// Picks `missing` more of these devices, then continues with the next request.
-    fn pick(&mut self, target: (usize, usize), missing: usize, devices: &[&'a PoolDevice]) -> Result<bool, Exhausted> {
-        let (request, alternative) = target;
+    fn pick(
+        &mut self,
+        request: usize,
+        alternative: usize,
+        missing: usize,
+        devices: &[&'a PoolDevice],
+    ) -> Result<bool, Exhausted> {
         if missing == 0 {
             return self.satisfy(request + 1);
         }
@@ -103,7 +108,7 @@ impl<'s, 'a> Search<'s, 'a> {
             }
 
             self.picks.push(pick);
-            if self.pick(target, missing - 1, &devices[position + 1..])? {
+            if self.pick(request, alternative, missing - 1, &devices[position + 1..])? {
                 return Ok(true);
             }
             self.picks.pop();
@@ -128,7 +133,7 @@ impl<'s, 'a> Search<'s, 'a> {
             return false;
         }
 
-        let constraints = request::requests_and_constraints(&self.claims[claim]).1.iter();
+        let constraints = self.claims[claim].constraints().iter();
         constraints.filter(|constraint| alternative.is_targeted_by(&constraint.requests)).all(|constraint| {
             let others = self.picks.iter().filter(|other| {
                 let (other_claim, other) = self.resolve(other);

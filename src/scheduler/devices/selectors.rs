@@ -1,5 +1,6 @@
 //! CEL device selectors and their compilation cache.
 
+use super::error::{ClaimError, SelectorError};
 use super::pool::PoolDevice;
 use k8s_openapi::api::resource::v1::DeviceSelector;
 use parking_lot::Mutex;
@@ -21,33 +22,38 @@ pub struct Selector {
 
 impl SelectorCache {
     /// Compiles the selectors of a class or claim; `owner` names it in error messages.
-    pub fn compile(&self, owner: &str, all: &Option<Vec<DeviceSelector>>) -> Result<Vec<Selector>, String> {
+    pub fn compile(&self, owner: &str, all: &Option<Vec<DeviceSelector>>) -> Result<Vec<Selector>, ClaimError> {
         let compile = |(position, selector): (usize, &DeviceSelector)| {
             let label = format!("{owner}: selector #{position}");
             let text = selector.cel.as_ref().map_or("", |cel| &cel.expression);
-            let expression = self.get(text).map_err(|error| format!("{label}: CEL compile error: {error}"))?;
+            let expression = self.get_or_compile(&label, text)?;
             Ok(Selector { label, expression })
         };
         all.iter().flatten().enumerate().map(compile).collect()
     }
 
-    fn get(&self, text: &str) -> Result<Expression, String> {
+    fn get_or_compile(&self, label: &str, text: &str) -> Result<Expression, ClaimError> {
         let mut cache = self.0.lock();
         if let Some(expression) = cache.get(text) {
             return Ok(expression.clone());
         }
-        let expression = Environment::for_devices().compile(text)?;
+
+        let expression = Environment::for_devices()
+            .compile(text)
+            .map_err(|diagnostic| ClaimError::InvalidSelector { selector: label.to_owned(), diagnostic })?;
+
         if cache.len() >= CACHE_CAPACITY {
             cache.clear();
         }
         cache.insert(text.to_owned(), expression.clone());
+
         Ok(expression)
     }
 }
 
 /// Whether all selectors match. Stops at the first mismatch, so a class's selectors shield a claim's from other
 /// drivers' devices.
-pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Budget) -> Result<bool, String> {
+pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Budget) -> Result<bool, SelectorError> {
     if selectors.is_empty() {
         return Ok(true);
     }
@@ -57,8 +63,8 @@ pub fn matches_all(selectors: &[Selector], device: &PoolDevice, budget: &mut Bud
         match expression.evaluate(&inputs, budget) {
             Ok(Value::Bool(true)) => {}
             Ok(Value::Bool(false)) => return Ok(false),
-            Ok(_) => return Err(format!("{label}: CEL runtime error: CEL result could not be converted to bool")),
-            Err(error) => return Err(format!("{label}: CEL runtime error: {error}")),
+            Ok(_) => return Err(SelectorError::NotBool { selector: label.clone() }),
+            Err(source) => return Err(SelectorError::Evaluation { selector: label.clone(), source }),
         }
     }
 

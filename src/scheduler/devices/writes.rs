@@ -2,6 +2,8 @@
 
 use super::allocator::Allocator;
 use super::claims::{Claim, Claims};
+use super::error::ReserveError;
+use super::inventory::WriteKind;
 use super::result;
 use crate::{Index, PodInfo};
 use k8s_openapi::api::resource::v1::AllocationResult;
@@ -18,10 +20,7 @@ pub enum ClaimWrites {
 }
 
 /// Computes the writes. The devices count as allocated from now on.
-///
-/// # Errors
-/// Why the node cannot run the pod.
-pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrites, String> {
+pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrites, ReserveError> {
     let mut written = allocations(index, pod, node)?;
 
     let lacks_finalizer =
@@ -29,9 +28,10 @@ pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrit
     let needs_finalizers = written.iter().any(lacks_finalizer);
     written.retain(|entry| !needs_finalizers || lacks_finalizer(entry));
 
+    let write = if needs_finalizers { WriteKind::Finalizer } else { WriteKind::Status };
     for (claim, allocation) in &written {
         let results = allocation.as_ref().and_then(|allocation| allocation.devices.as_ref()?.results.as_deref());
-        index.devices.assume(&claim.object, devices::exclusive_ids(results.unwrap_or_default()), needs_finalizers);
+        index.devices.assume(&claim.object, devices::exclusive_ids(results.unwrap_or_default()), write);
     }
 
     if needs_finalizers {
@@ -50,9 +50,15 @@ pub fn reserve(index: &mut Index, pod: &PodInfo, node: &str) -> Result<ClaimWrit
 }
 
 /// The claims not yet reserved for the pod, each with its new allocation if it needs one.
-fn allocations(index: &Index, pod: &PodInfo, node: &str) -> Result<Vec<(Claim, Option<AllocationResult>)>, String> {
+fn allocations(
+    index: &Index,
+    pod: &PodInfo,
+    node: &str,
+) -> Result<Vec<(Claim, Option<AllocationResult>)>, ReserveError> {
     let allocator = Allocator::new(pod, index)?;
-    let picks = allocator.allocate(index.nodes.find(node).ok_or_else(|| format!("node {node} no longer exists"))?)?;
+    let attributes = index.nodes.find(node).ok_or_else(|| ReserveError::NodeGone { node: node.to_owned() })?;
+    let picks = allocator.allocate(attributes).map_err(ReserveError::NodeRejected)?;
+
     let unallocated = allocator.claims.unallocated.iter().enumerate().map(|(position, claim)| {
         let own = picks.iter().filter(|pick| allocator.requests[pick.request].claim == position);
         let assignments: Vec<_> =
@@ -78,6 +84,6 @@ pub fn deallocate_stale(index: &mut Index, pod: &PodInfo) -> Option<Action> {
             && devices::consumers(&claim.typed).iter().all(|consumer| *consumer.uid == *pod.meta.uid)
             && index.nodes.iter().any(|node| !claim.is_available_on(node))
     })?;
-    index.devices.assume(&claim.object, std::iter::empty(), false);
+    index.devices.assume(&claim.object, std::iter::empty(), WriteKind::Status);
     Some(Action::patch_status(&claim.object, json!({ "status": { "reservedFor": null, "allocation": null } })))
 }

@@ -194,7 +194,8 @@ impl Planner<'_> {
                         index.assume(&info, &node, true);
                         return queue.wait_for(key, now.mono, scheduler.plugin_mask(devices::PLUGIN_NAME));
                     }
-                    Err(reason) => {
+                    Err(error) => {
+                        let reason = error.to_string();
                         let plugins = scheduler.plugin_mask(devices::PLUGIN_NAME);
                         let preemption = Preemption::NotEligible(String::new());
                         return self.mark_unschedulable(&object, &info, (reason, plugins, preemption));

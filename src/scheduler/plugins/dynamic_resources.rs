@@ -32,7 +32,7 @@ impl Plugin for DynamicResources {
         }
         match Allocator::new(pod, index) {
             Ok(allocator) => PreFilterResult::evaluate(Devices { allocator, results: RefCell::default() }),
-            Err(reason) => PreFilterResult::Unschedulable(reason),
+            Err(error) => PreFilterResult::Unschedulable(error.to_string()),
         }
     }
 

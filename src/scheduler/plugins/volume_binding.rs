@@ -36,8 +36,8 @@ impl Plugin for VolumeBinding {
         let Some(volumes) = pod.placement.as_ref().map(|placement| &placement.volumes) else {
             return PreFilterResult::Skip;
         };
-        if let Some(reason) = &volumes.error {
-            return PreFilterResult::Unschedulable(reason.clone());
+        if let Some(error) = &volumes.error {
+            return PreFilterResult::Unschedulable(error.to_string());
         }
         if volumes.bound.is_empty() && volumes.supplies.is_empty() {
             return PreFilterResult::Skip;
