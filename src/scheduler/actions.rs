@@ -80,7 +80,8 @@ fn with_condition(pod: &Pod, condition: PodCondition) -> Vec<PodCondition> {
 pub fn mark_unschedulable(
     object: &Object,
     pod: &Pod,
-    (reason, message): (&str, &str),
+    reason: &str,
+    message: &str,
     nominated: Option<&str>,
     now: &Now,
 ) -> Option<Action> {

@@ -172,7 +172,7 @@ mod tests {
                 let pod = testing::pod_info(&cluster, name);
 
                 let node = position(&batch.schedule(&scheduler, &index, &pod, ExtenderInput::default()));
-                index.assume(&pod, &node.to_string(), false);
+                index.assume(&pod, &node.to_string(), crate::Assumption::UntilNextSync);
                 node
             });
 

@@ -13,6 +13,12 @@ struct ActivePlugin<'a> {
     evaluator: Box<dyn NodeEvaluator<'a> + 'a>,
 }
 
+/// The only nodes that a plugin allows for a pod.
+pub struct Restriction<'a> {
+    pub plugin: usize,
+    pub nodes: Vec<&'a NodeInfo>,
+}
+
 pub struct CycleState<'a> {
     pub pod: &'a PodInfo,
     pub index: &'a Index,
@@ -45,11 +51,12 @@ impl<'a> CycleState<'a> {
         Ok(Self { pod, index, plugins })
     }
 
-    /// The first plugin that restricts the pod to specific nodes, and those nodes.
-    pub fn candidate_nodes(&self) -> Option<(usize, Vec<&'a NodeInfo>)> {
+    /// The restriction of the first plugin that names specific nodes.
+    pub fn restriction(&self) -> Option<Restriction<'a>> {
         self.plugins.iter().filter(|active| active.settings.filters).find_map(|active| {
             let names = active.evaluator.candidate_nodes()?;
-            Some((active.plugin, names.into_iter().filter_map(|name| self.index.nodes.find(name)).collect()))
+            let nodes = names.into_iter().filter_map(|name| self.index.nodes.find(name)).collect();
+            Some(Restriction { plugin: active.plugin, nodes })
         })
     }
 

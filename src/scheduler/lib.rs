@@ -39,7 +39,7 @@ pub use events::{ClusterEvent, ClusterEvents};
 pub use extender::{
     ExtenderCall, ExtenderRequest, ExtenderResponse, ExtenderResults, NodeResults, NodeVictims, Victim,
 };
-pub use index::{Index, IsConnected, NodeInfo};
+pub use index::{Assumption, Index, IsConnected, NodeInfo};
 pub use metrics::SchedulerMetrics;
 pub use plugins::{NodeEvaluator, Plugin, PluginMask, PreFilterResult, Rejection};
 pub use pod_info::{Placement, PodInfo, Requirements};

@@ -1,4 +1,5 @@
 use super::*;
+use crate::Assumption;
 use crate::testing::{self, merged, node, pod};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -55,7 +56,7 @@ proptest! {
                         let score_of = |id: NodeId| scores.iter().find(|score| score.node == id).map(|score| score.total);
                         let best = scores.iter().map(|score| score.total).max();
                         prop_assert_eq!(score_of(index.nodes.find(&node).unwrap().id), best, "{} to {}", name, node);
-                        index.assume(&info, &node, false);
+                        index.assume(&info, &node, Assumption::UntilNextSync);
                     }
                     _ => prop_assert!(matches!(unbatched, Decision::Unschedulable { .. }), "{} fits", name),
                 }

@@ -58,8 +58,14 @@ struct Schedulers {
 struct State {
     index: Index,
     queue: SchedulingQueue,
-    /// The key, UID and node of pods bound while the queue was busy. Their `Scheduled` Events are emitted later.
-    deferred_events: VecDeque<(Key, Arc<str>, Arc<str>)>,
+    deferred_events: VecDeque<DeferredEvent>,
+}
+
+/// The `Scheduled` Event of a pod that was bound while the queue was busy.
+struct DeferredEvent {
+    pod: Key,
+    uid: Arc<str>,
+    node: Arc<str>,
 }
 
 impl State {

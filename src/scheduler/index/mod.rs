@@ -38,6 +38,15 @@ pub static CSI_NODES: LazyLock<Resource> = LazyLock::new(|| Resource::from("stor
 /// Whether the named node is known to have a stream to a master.
 pub type IsConnected = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
+/// How long an assumed pod is counted on its node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Assumption {
+    /// The current plan binds the pod, so the next View shows the outcome.
+    UntilNextSync,
+    /// The pod waits for its volumes or claims, and keeps its place meanwhile.
+    UntilNextAttempt,
+}
+
 /// The cache. Every use or release of capacity is recorded here, whether or not it has been written yet.
 #[derive(Default)]
 pub struct Index {
@@ -60,8 +69,8 @@ pub struct Index {
     /// Nominated pods by node name.
     nominees: HashMap<Arc<str>, Vec<Arc<PodInfo>>>,
     nominated: HashMap<Key, Arc<str>>,
-    /// Pods counted on a node before they are bound. `true` keeps the pod there until its next attempt.
-    assumed: HashMap<Key, bool>,
+    /// Pods counted on a node before they are bound.
+    assumed: HashMap<Key, Assumption>,
     preempted: Vec<Key>,
     /// Events for capacity that decisions released, delivered by the next sync.
     freed: Vec<ClusterEvent>,
@@ -86,7 +95,8 @@ impl Index {
             self.pods.set_preempted(&key, false);
         }
 
-        let written: Vec<Key> = self.assumed.extract_if(|_, keep| !*keep).map(|(key, _)| key).collect();
+        let expired = self.assumed.extract_if(|_, assumption| *assumption == Assumption::UntilNextSync);
+        let written: Vec<Key> = expired.map(|(key, _)| key).collect();
         let taken: Vec<(Arc<PodInfo>, NodeId)> = written.iter().filter_map(|key| self.unplace(key)).collect();
         if view.revision() != self.revision || !self.synced {
             self.apply_changes(view, queue, &mut events);
@@ -105,7 +115,7 @@ impl Index {
     /// Syncs, and forgets whatever a past leadership decided but `view` does not show: assumed pods, nominations,
     /// device allocations and backoffs. Reads only the pending pods and the devices again.
     pub fn discard_decisions(&mut self, view: &View, queue: &mut SchedulingQueue) {
-        self.assumed.values_mut().for_each(|keep| *keep = false);
+        self.assumed.values_mut().for_each(|assumption| *assumption = Assumption::UntilNextSync);
         self.devices = Inventory::default();
         let mut events = self.sync(view, queue);
         for object in queue.take_all() {
@@ -363,13 +373,12 @@ impl Index {
         result
     }
 
-    /// Counts a pod on a node before its binding is written. With `keep`, it stays there while it waits for something
-    /// else.
-    pub fn assume(&mut self, info: &Arc<PodInfo>, node: &str, keep: bool) {
+    /// Counts a pod on a node before its binding is written.
+    pub fn assume(&mut self, info: &Arc<PodInfo>, node: &str, assumption: Assumption) {
         self.remove_nomination(&info.key);
         self.unplace(&info.key);
         self.place(info.clone(), node);
-        self.assumed.insert(info.key.clone(), keep);
+        self.assumed.insert(info.key.clone(), assumption);
     }
 
     /// Removes an assumed pod before its next attempt, so that it does not compete with itself. Returns where it was

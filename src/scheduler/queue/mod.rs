@@ -89,6 +89,15 @@ impl Default for SchedulingQueue {
     }
 }
 
+/// One of the attempts to schedule a pod.
+#[derive(Debug, Clone, Copy)]
+pub struct Attempt {
+    /// Counts from 1.
+    pub number: u32,
+    /// The time since the pod's first attempt.
+    pub since_first: Duration,
+}
+
 impl SchedulingQueue {
     pub fn new(config: QueueConfig) -> Self {
         let ready = ReadyPods::default();
@@ -212,10 +221,12 @@ impl SchedulingQueue {
         self.pods.get(key)
     }
 
-    /// Returns the number of the pod's current attempt, and the time since its first one.
-    pub fn begin_attempt(&mut self, key: &Key, now: Duration) -> Option<(u32, Duration)> {
+    /// `None` if the pod is gated or no longer queued.
+    pub fn begin_attempt(&mut self, key: &Key, now: Duration) -> Option<Attempt> {
         let queued = self.pods.get_mut(key).filter(|queued| !queued.gated)?;
-        Some((queued.attempts + 1, now.saturating_sub(*queued.first_attempt.get_or_insert(now))))
+        let first_attempt = *queued.first_attempt.get_or_insert(now);
+
+        Some(Attempt { number: queued.attempts + 1, since_first: now.saturating_sub(first_attempt) })
     }
 
     pub fn lengths(&self) -> QueueLengths {

@@ -11,7 +11,8 @@ use std::sync::Arc;
 struct GroupKey {
     rejected_by: PluginMask,
     /// The addresses of the shared requirements and placement, which the group's representative keeps allocated.
-    template: (usize, Option<usize>),
+    requirements: usize,
+    placement: Option<usize>,
     namespace: Arc<str>,
     labels: Vec<(Arc<str>, Arc<str>)>,
     /// The controller's UID, which determines the default spread constraints.
@@ -20,10 +21,10 @@ struct GroupKey {
 
 impl GroupKey {
     fn new(rejected_by: PluginMask, pod: &PodInfo) -> Self {
-        let placement = pod.placement.as_ref().map(|placement| Arc::as_ptr(placement).addr());
         Self {
             rejected_by,
-            template: (Arc::as_ptr(&pod.requirements).addr(), placement),
+            requirements: Arc::as_ptr(&pod.requirements).addr(),
+            placement: pod.placement.as_ref().map(|placement| Arc::as_ptr(placement).addr()),
             namespace: pod.key.object.namespace.clone(),
             labels: pod.meta.labels.to_vec(),
             controller: pod.meta.controller().map(|owner| owner.uid.clone()),

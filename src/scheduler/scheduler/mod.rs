@@ -3,7 +3,7 @@
 use crate::batch::NodeScore;
 use crate::config::{CandidateLimits, PluginSettings, Profile};
 use crate::connected;
-use crate::cycle_state::CycleState;
+use crate::cycle_state::{CycleState, Restriction};
 use crate::events::{ClusterEvent, ClusterEvents};
 use crate::extender::{ExtenderCall, ExtenderInput, ExtenderResponse};
 use crate::plugins::{self, Plugin, PluginMask, Rejection};
@@ -31,6 +31,16 @@ pub enum Decision {
         plugins: PluginMask,
         preemption: Preemption,
     },
+}
+
+/// Why no node passed the filters.
+struct Diagnosis<'a> {
+    /// The number of nodes per rejection reason.
+    message: String,
+    /// The plugins that rejected the pod.
+    plugins: PluginMask,
+    /// The nodes on which preemption might help.
+    resolvable: Vec<&'a NodeInfo>,
 }
 
 /// A plugin and its settings in a profile.
@@ -165,11 +175,11 @@ impl Scheduler {
             return self.select_node(&state, &[node], extenders);
         }
 
-        let restricted = state.candidate_nodes();
+        let restriction = state.restriction();
         let start = start_index(pod, total);
         let nodes = || {
-            let named = restricted.iter().flat_map(|(_, nodes)| nodes.iter().copied());
-            named.chain(restricted.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
+            let named = restriction.iter().flat_map(|restriction| restriction.nodes.iter().copied());
+            named.chain(restriction.is_none().then(|| index.nodes.iter_from(start)).into_iter().flatten())
         };
 
         let feasible =
@@ -179,10 +189,24 @@ impl Scheduler {
             return self.select_node(&state, &feasible, extenders);
         }
 
+        let diagnosis = self.diagnose(&mut state, nodes(), restriction.as_ref(), extenders);
+        (self.post_filter(&mut state, diagnosis, extenders), Vec::new())
+    }
+
+    /// Filters the nodes again, this time collecting why each rejects the pod.
+    fn diagnose<'a>(
+        &self,
+        state: &mut CycleState<'a>,
+        nodes: impl Iterator<Item = &'a NodeInfo>,
+        restriction: Option<&Restriction<'a>>,
+        extenders: ExtenderInput<'_>,
+    ) -> Diagnosis<'a> {
+        let total = state.index.nodes.len();
         let mut reasons = Reasons::default();
         let mut plugins = PluginMask::default();
         let mut resolvable = Vec::new();
-        for node in nodes() {
+
+        for node in nodes {
             let rejected =
                 state.filter(node, node).map(|(plugin, rejection)| (PluginMask::default().with(plugin), rejection));
             // Any event may change an extender's decision.
@@ -196,27 +220,38 @@ impl Scheduler {
             }
         }
 
-        if let Some((plugin, restricted)) = &restricted {
+        if let Some(Restriction { plugin, nodes }) = restriction {
             plugins = plugins.with(*plugin);
             let name = self.plugins.get(*plugin).map_or("", |entry| entry.plugin.name());
-            reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(restricted.len()));
+            reasons.add(format!("node(s) didn't satisfy plugin(s) [{name}]"), total.saturating_sub(nodes.len()));
         }
 
-        let mut message = reasons.message(total);
+        Diagnosis { message: reasons.message(total), plugins, resolvable }
+    }
+
+    /// Decides on a pod that fits nowhere: tries preemption, if the profile enables it.
+    fn post_filter<'a>(
+        &self,
+        state: &mut CycleState<'a>,
+        diagnosis: Diagnosis<'a>,
+        extenders: ExtenderInput<'_>,
+    ) -> Decision {
+        let Diagnosis { mut message, plugins, resolvable } = diagnosis;
         if !self.preempts {
-            return unschedulable(message, plugins, Preemption::NotHelpful(String::new()));
+            return Decision::Unschedulable { message, plugins, preemption: Preemption::NotHelpful(String::new()) };
         }
 
-        let preemption =
-            match preemption::find_candidate(&mut state, &resolvable, self.candidates.for_cluster(total), extenders) {
-                Ok(preemption) => preemption,
-                Err(candidates) => return (Decision::CallExtenders(ExtenderCall::Victims(candidates)), Vec::new()),
-            };
+        let min_candidates = self.candidates.for_cluster(state.index.nodes.len());
+        let preemption = match preemption::find_candidate(state, &resolvable, min_candidates, extenders) {
+            Ok(preemption) => preemption,
+            Err(candidates) => return Decision::CallExtenders(ExtenderCall::Victims(candidates)),
+        };
+
         if let Preemption::NotHelpful(reason) | Preemption::NotEligible(reason) = &preemption {
             message = format!("{message} preemption: {reason}");
         }
 
-        unschedulable(message, plugins, preemption)
+        Decision::Unschedulable { message, plugins, preemption }
     }
 
     /// Picks the best feasible node, or requests an extender call if one is still needed.
