@@ -154,7 +154,7 @@ impl Amounts {
     }
 
     /// The resources whose request exceeds `allocatable` minus `used`.
-    pub fn is_insufficient(&self, allocatable: &Self, used: &Self) -> Vec<&str> {
+    pub fn insufficient(&self, allocatable: &Self, used: &Self) -> Vec<&str> {
         let common = [
             (PODS, self.pods, allocatable.pods, used.pods),
             (CPU, self.cpu, allocatable.cpu, used.cpu),

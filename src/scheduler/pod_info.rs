@@ -19,8 +19,24 @@ use std::sync::Arc;
 /// Requests assumed in scoring for a container that sets none: CPU in millicores, memory in bytes.
 const DEFAULT_SCORING_REQUESTS: [(&str, i128); 2] = [(CPU, 100), (MEMORY, 200 * 1024 * 1024)];
 
-/// A host port: IP (`0.0.0.0` for all), protocol and port number.
-pub type HostPort = (String, String, i32);
+/// The IP of a host port that is bound on all addresses.
+const WILDCARD_IP: &str = "0.0.0.0";
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HostPort {
+    ip: String,
+    protocol: String,
+    number: i32,
+}
+
+impl HostPort {
+    /// Whether the two cannot be bound on one node.
+    pub fn conflicts_with(&self, other: &Self) -> bool {
+        self.number == other.number
+            && self.protocol == other.protocol
+            && (self.ip == other.ip || self.ip == WILDCARD_IP || other.ip == WILDCARD_IP)
+    }
+}
 
 /// The parts of a pod that plugins read. A new field of the pod must also be added to `parser/fields.rs`.
 #[derive(Debug, Clone)]
@@ -306,7 +322,9 @@ fn ports<'a>(spec: &PodSpec, container: &'a Container) -> impl Iterator<Item = H
     let host = spec.host_network == Some(true);
     container.ports.iter().flatten().filter_map(move |port| {
         let number = port.host_port.filter(|number| *number != 0).or(host.then_some(port.container_port))?;
-        let ip = port.host_ip.clone().filter(|ip| !ip.is_empty()).unwrap_or_else(|| "0.0.0.0".to_owned());
-        Some((ip, port.protocol.clone().unwrap_or_else(|| "TCP".to_owned()), number))
+        let ip = port.host_ip.clone().filter(|ip| !ip.is_empty()).unwrap_or_else(|| WILDCARD_IP.to_owned());
+        let protocol = port.protocol.clone().unwrap_or_else(|| "TCP".to_owned());
+
+        Some(HostPort { ip, protocol, number })
     })
 }

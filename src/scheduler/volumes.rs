@@ -167,16 +167,25 @@ pub(crate) fn is_accessible(volume: &PersistentVolume, node: &NodeInfo) -> bool 
     })
 }
 
-/// The CSI driver and a unique ID of the volume that a PVC has or will have.
-pub(crate) fn csi_volume(view: &View, namespace: &str, claim: &str) -> Option<(String, String)> {
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct CsiVolume {
+    pub driver: String,
+    /// The volume's handle, or its claim until it is provisioned.
+    id: String,
+}
+
+/// The volume that a PVC has or will have.
+pub(crate) fn csi_volume(view: &View, namespace: &str, claim: &str) -> Option<CsiVolume> {
     let (_, typed) = objects::get::<PersistentVolumeClaim>(view, &Key::new(&objects::CLAIMS, namespace, claim))?;
     let spec = typed.spec.as_ref()?;
+
     if let Some(volume) = spec.volume_name.as_deref().filter(|name| !name.is_empty()) {
         let (_, volume) = objects::get::<PersistentVolume>(view, &Key::new(&objects::VOLUMES, "", volume))?;
         let csi = volume.spec.as_ref()?.csi.as_ref()?;
-        return Some((csi.driver.clone(), csi.volume_handle.clone()));
+        return Some(CsiVolume { driver: csi.driver.clone(), id: csi.volume_handle.clone() });
     }
+
     let class = Key::new(&objects::STORAGE_CLASSES, "", spec.storage_class_name.as_deref()?);
     let (_, class) = objects::get::<StorageClass>(view, &class)?;
-    Some((class.provisioner.clone(), format!("claim {namespace}/{claim}")))
+    Some(CsiVolume { driver: class.provisioner.clone(), id: format!("claim {namespace}/{claim}") })
 }

@@ -1,7 +1,7 @@
 //! Plugin arguments (`pluginConfig`) and their defaults.
 
 use crate::amounts::ResourceName;
-use crate::plugins::{Scoring, Strategy};
+use crate::plugins::{MAX_NODE_SCORE, Scoring, ShapePoint, Strategy};
 use k8s_openapi::api::core::v1::{NodeAffinity, TopologySpreadConstraint};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -214,20 +214,21 @@ fn scoring(file: &StrategyFile) -> Result<Scoring, ArgumentError> {
     Ok(Scoring { strategy, resources: if resources.is_empty() { default.resources } else { resources } })
 }
 
-fn shape(file: &StrategyFile) -> Result<Vec<(i64, i64)>, ArgumentError> {
+fn shape(file: &StrategyFile) -> Result<Vec<ShapePoint>, ArgumentError> {
     let points = file.requested_to_capacity_ratio.as_ref().map(|ratio| &ratio.shape[..]).unwrap_or_default();
     if points.is_empty() {
         return Err(ArgumentError::EmptyShape);
     }
 
-    let mut shape: Vec<(i64, i64)> = Vec::new();
+    let mut shape: Vec<ShapePoint> = Vec::new();
     for point in points {
-        let used = check_range(&format!("{SHAPE_FIELD}.utilization"), point.utilization, 100)?;
+        let utilization = check_range(&format!("{SHAPE_FIELD}.utilization"), point.utilization, 100)?;
         let score = check_range(&format!("{SHAPE_FIELD}.score"), point.score, MAX_SHAPE_SCORE)?;
-        if shape.last().is_some_and(|(before, _)| *before >= used) {
+        if shape.last().is_some_and(|previous| previous.utilization >= utilization) {
             return Err(ArgumentError::UnsortedShape);
         }
-        shape.push((used, score * (crate::plugins::MAX_NODE_SCORE / MAX_SHAPE_SCORE)));
+
+        shape.push(ShapePoint { utilization, score: score * (MAX_NODE_SCORE / MAX_SHAPE_SCORE) });
     }
 
     Ok(shape)

@@ -18,32 +18,43 @@ pub const PREEMPTION: &str = "DefaultPreemption";
 const UNIMPLEMENTED: [&str; 4] =
     ["NodeDeclaredFeatures", "GangScheduling", "TopologyPlacementGenerator", "PodGroupPodsCount"];
 
-/// Whether a set enables a plugin, and its weight; `None` if the set does not mention it.
-fn lookup(set: &PluginSet, name: &str) -> Option<(bool, Option<i64>)> {
-    if let Some(plugin) = set.enabled.iter().find(|plugin| plugin.name == name) {
-        return Some((true, plugin.weight));
-    }
-    set.disabled.iter().any(|plugin| plugin.name == name || plugin.name == "*").then_some((false, None))
+/// What a profile says about a plugin at one extension point.
+#[derive(Clone, Copy)]
+struct Entry {
+    is_enabled: bool,
+    weight: Option<i64>,
 }
 
-/// Whether a default plugin is enabled at an extension point, and its weight there.
-fn resolve(plugins: &Plugins, point: &PluginSet, name: &str) -> (bool, Option<i64>) {
-    let multi_point = lookup(&plugins.multi_point, name).unwrap_or((true, None));
-    let (enabled, weight) = lookup(point, name).unwrap_or(multi_point);
-    (enabled, weight.or(multi_point.1))
+/// `None` if the set does not mention the plugin.
+fn lookup(set: &PluginSet, name: &str) -> Option<Entry> {
+    if let Some(plugin) = set.enabled.iter().find(|plugin| plugin.name == name) {
+        return Some(Entry { is_enabled: true, weight: plugin.weight });
+    }
+
+    let is_disabled = set.disabled.iter().any(|plugin| plugin.name == name || plugin.name == "*");
+    is_disabled.then_some(Entry { is_enabled: false, weight: None })
+}
+
+/// A default plugin's entry at an extension point, which overrides its `multiPoint` entry.
+fn resolve(plugins: &Plugins, point: &PluginSet, name: &str) -> Entry {
+    let multi_point = lookup(&plugins.multi_point, name).unwrap_or(Entry { is_enabled: true, weight: None });
+    let entry = lookup(point, name).unwrap_or(multi_point);
+
+    Entry { weight: entry.weight.or(multi_point.weight), ..entry }
 }
 
 pub fn settings(plugins: &Plugins, name: &str, default_weight: i64) -> PluginSettings {
-    let (filters, _) = resolve(plugins, &plugins.filter, name);
-    let (scores, weight) = resolve(plugins, &plugins.score, name);
+    let filter = resolve(plugins, &plugins.filter, name);
+    let score = resolve(plugins, &plugins.score, name);
+
     // As upstream, a weight of 0 does not disable a plugin.
-    let weight = weight.map_or(default_weight, |weight| weight.max(1));
-    PluginSettings { filters, weight: if scores { weight } else { 0 } }
+    let weight = score.weight.map_or(default_weight, |weight| weight.max(1));
+    PluginSettings { filters: filter.is_enabled, weight: if score.is_enabled { weight } else { 0 } }
 }
 
 /// Whether preemption is enabled.
 pub fn preempts(plugins: &Plugins) -> bool {
-    resolve(plugins, &plugins.post_filter, PREEMPTION).0
+    resolve(plugins, &plugins.post_filter, PREEMPTION).is_enabled
 }
 
 /// Returns all validation errors, each with its field path.
@@ -79,7 +90,7 @@ pub fn validate(plugins: &Plugins, names: &[&str]) -> Vec<String> {
 
         for plugin in &set.disabled {
             let name = plugin.name.as_str();
-            if BUILT_IN.contains(&name) && lookup(set, name).is_some_and(|(enabled, _)| !enabled) {
+            if BUILT_IN.contains(&name) && lookup(set, name).is_some_and(|entry| !entry.is_enabled) {
                 errors.push(format!("plugins.{point}.disabled: {name} cannot be disabled"));
             } else if !(names.contains(&name)
                 || BUILT_IN.contains(&name)

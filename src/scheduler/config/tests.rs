@@ -1,6 +1,6 @@
 use super::*;
 use crate::extender::ExtenderInput;
-use crate::plugins::Strategy;
+use crate::plugins::{ShapePoint, Strategy};
 use crate::testing::{cluster, index, merged, node, pod, pod_info};
 use crate::{Decision, Scheduler};
 use serde_json::json;
@@ -147,6 +147,7 @@ fn parses_requested_to_capacity_ratio_shape() {
         "resources": [{"name": "example.com/gpu", "weight": 3}]}});
     let parsed = read(json!({"profiles": [{"pluginConfig": [{"name": "NodeResourcesFit", "args": args}]}]}));
     let scoring = &parsed.profiles[0].arguments.scoring;
-    assert_eq!(scoring.strategy, Strategy::RequestedToCapacityRatio(vec![(0, 0), (100, 100)]));
+    let shape = vec![ShapePoint { utilization: 0, score: 0 }, ShapePoint { utilization: 100, score: 100 }];
+    assert_eq!(scoring.strategy, Strategy::RequestedToCapacityRatio(shape));
     assert_eq!(scoring.resources.len(), 1);
 }

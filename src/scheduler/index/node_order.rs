@@ -5,8 +5,11 @@ use super::nodes::{NodeAttributes, NodeId};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, OnceLock};
 
-/// The region and zone.
-type Zone = (String, String);
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Zone {
+    region: String,
+    name: String,
+}
 
 /// Adding or removing a node takes O(log nodes). The flat list is built when a search next needs it.
 #[derive(Default)]
@@ -18,8 +21,7 @@ pub struct NodeOrder {
 }
 
 fn zone_of(node: &NodeAttributes) -> Zone {
-    let (region, zone) = node.zone();
-    (region.to_owned(), zone.to_owned())
+    Zone { region: node.region().to_owned(), name: node.zone().to_owned() }
 }
 
 impl NodeOrder {

@@ -62,9 +62,13 @@ impl NodeAttributes {
             && self.allocatable == other.allocatable
     }
 
-    /// The region and zone.
-    pub(super) fn zone(&self) -> (&str, &str) {
-        (self.label(REGION).unwrap_or(""), self.label(ZONE).unwrap_or(""))
+    /// Empty if the node has no such label, like [`Self::zone`].
+    pub(super) fn region(&self) -> &str {
+        self.label(REGION).unwrap_or("")
+    }
+
+    pub(super) fn zone(&self) -> &str {
+        self.label(ZONE).unwrap_or("")
     }
 }
 
@@ -215,7 +219,7 @@ impl Nodes {
         let node = self.slots.get_mut(id)?.as_mut()?;
         let existed = std::mem::replace(&mut node.exists, true);
         let before = std::mem::replace(&mut node.attributes, Arc::new(attributes));
-        if !existed || before.zone() != node.attributes.zone() {
+        if !existed || before.region() != node.attributes.region() || before.zone() != node.attributes.zone() {
             self.order.remove(&before);
             self.order.insert(&node.attributes, id);
         }

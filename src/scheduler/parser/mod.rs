@@ -36,6 +36,13 @@ pub struct PendingPod {
     pub created: Option<Timestamp>,
 }
 
+/// Whether a pod has a node. Only a pending pod's [`Placement`] is parsed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Pending,
+    Bound,
+}
+
 /// The parts of a [`PodInfo`] that siblings share.
 type Template = (Arc<Requirements>, Option<Arc<Placement>>);
 
@@ -74,10 +81,10 @@ impl PodParser {
         if let Some(node) = fields.spec.as_mut().and_then(|spec| spec.node_name.take()).filter(|node| !node.is_empty())
         {
             fields.drop_placement();
-            return Ok(ParsedPod::Bound { info: self.pod_info(object, &fields, true)?, node });
+            return Ok(ParsedPod::Bound { info: self.pod_info(object, &fields, Stage::Bound)?, node });
         }
 
-        let info = self.pod_info(object, &fields, false)?;
+        let info = self.pod_info(object, &fields, Stage::Pending)?;
         Ok(ParsedPod::Pending(PendingPod {
             info,
             nominated_node: fields.status.and_then(|status| status.nominated_node_name).filter(|node| !node.is_empty()),
@@ -90,8 +97,10 @@ impl PodParser {
         &mut self,
         object: &Object,
         fields: &PodFields<'_>,
-        is_bound: bool,
+        stage: Stage,
     ) -> Result<PodInfo, serde_json::Error> {
+        let is_bound = stage == Stage::Bound;
+
         let mut key = Vec::with_capacity(1024);
         serde_json::to_writer(&mut key, fields)?;
         let pod_len = key.len();

@@ -60,12 +60,18 @@ fn deviation(mut fractions: impl Iterator<Item = f64>) -> f64 {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Usage {
+    WithPod,
+    WithoutPod,
+}
+
 impl Balance<'_> {
-    /// How evenly the node's resources are used, with or without the pod.
-    fn evenness(&self, node: &NodeInfo, with_pod: bool) -> i64 {
+    /// How evenly the node's resources are used.
+    fn evenness(&self, node: &NodeInfo, usage: Usage) -> i64 {
         let fraction = |(resource, requested): &(&ResourceName, i128)| {
             let allocatable = node.allocatable.get_by(resource);
-            let used = node.used.get_by(resource) + if with_pod { *requested } else { 0 };
+            let used = node.used.get_by(resource) + if usage == Usage::WithPod { *requested } else { 0 };
             // Extended resources count only for pods that request them.
             let counts = allocatable > 0 && (*requested > 0 || !matches!(resource, ResourceName::Other(_)));
             counts.then(|| (float(used) / float(allocatable)).clamp(0.0, 1.0))
@@ -85,7 +91,8 @@ impl<'a> NodeEvaluator<'a> for Balance<'_> {
 
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         let score = |node: &&NodeInfo| {
-            MAX_NODE_SCORE / 2 + (MAX_NODE_SCORE / 2 + self.evenness(node, true) - self.evenness(node, false)) / 2
+            let gain = self.evenness(node, Usage::WithPod) - self.evenness(node, Usage::WithoutPod);
+            MAX_NODE_SCORE / 2 + (MAX_NODE_SCORE / 2 + gain) / 2
         };
         Some(nodes.iter().map(score).collect())
     }

@@ -19,7 +19,7 @@ mod volume_limits;
 mod volume_restrictions;
 mod volume_zone;
 
-pub use scoring::{Scoring, Strategy};
+pub use scoring::{Scoring, ShapePoint, Strategy};
 
 use crate::config::PluginArgs;
 use crate::events::ClusterEvent;

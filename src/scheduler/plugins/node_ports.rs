@@ -10,14 +10,8 @@ pub struct NodePorts;
 
 struct Ports<'a>(&'a [HostPort]);
 
-/// The wildcard address.
-const ANY: &str = "0.0.0.0";
-
 fn conflict(wanted: &[HostPort], used: &[HostPort]) -> bool {
-    wanted.iter().any(|(ip, protocol, number)| {
-        used.iter()
-            .any(|(used, other, port)| number == port && protocol == other && (ip == used || ip == ANY || used == ANY))
-    })
+    wanted.iter().any(|port| used.iter().any(|other| port.conflicts_with(other)))
 }
 
 impl Plugin for NodePorts {

@@ -1,6 +1,6 @@
 //! The `NodeResourcesFit` plugin.
 
-use super::scoring::Scoring;
+use super::scoring::{ResourceUsage, Scoring};
 use super::{NodeEvaluator, Plugin, PreFilterResult, Reason, Rejection};
 use crate::amounts::{Amounts, CPU, MEMORY, PODS, ResourceName};
 use crate::events::ClusterEvent;
@@ -19,8 +19,14 @@ pub struct NodeResources {
 struct Requests<'a> {
     requests: Cow<'a, Amounts>,
     scoring: &'a Scoring,
-    /// The scored resources, each with its weight and the pod's request.
-    requested: Vec<(&'a ResourceName, i64, i128)>,
+    scored: Vec<ScoredResource<'a>>,
+}
+
+struct ScoredResource<'a> {
+    name: &'a ResourceName,
+    weight: i64,
+    /// By the pod.
+    requested: i128,
 }
 
 fn reason(name: &str) -> Reason {
@@ -51,17 +57,18 @@ impl Plugin for NodeResources {
     }
 
     fn pre_filter<'a>(&'a self, pod: &'a PodInfo, _index: &'a Index) -> PreFilterResult<'a> {
-        let requested = self
-            .scoring
-            .resources
-            .iter()
-            .map(|(resource, weight)| (resource, *weight, pod.non_zero_requests.get_by(resource)));
-        // Extended resources count only for pods that request them.
-        let counts = |(resource, _, requested): &(&ResourceName, i64, i128)| {
-            *requested > 0 || !matches!(resource, ResourceName::Other(_))
-        };
-        let requested = requested.filter(counts).collect();
-        PreFilterResult::evaluate(Requests { requests: self.requests(pod), scoring: &self.scoring, requested })
+        let weighted = self.scoring.resources.iter();
+        let scored = weighted
+            .map(|(name, weight)| ScoredResource {
+                name,
+                weight: *weight,
+                requested: pod.non_zero_requests.get_by(name),
+            })
+            // Extended resources count only for pods that request them.
+            .filter(|resource| resource.requested > 0 || !matches!(resource.name, ResourceName::Other(_)))
+            .collect();
+
+        PreFilterResult::evaluate(Requests { requests: self.requests(pod), scoring: &self.scoring, scored })
     }
 
     fn should_requeue(&self, pod: &PodInfo, event: &ClusterEvent, index: &Index) -> bool {
@@ -93,8 +100,8 @@ impl<'a> NodeEvaluator<'a> for Requests<'a> {
             return None;
         }
         let requests = &self.requests;
-        let missing = requests.is_insufficient(&node.allocatable, &node.used);
-        let missing_when_empty = requests.is_insufficient(&node.allocatable, &Amounts::default());
+        let missing = requests.insufficient(&node.allocatable, &node.used);
+        let missing_when_empty = requests.insufficient(&node.allocatable, &Amounts::default());
         let is_resolvable = missing_when_empty.iter().all(|name| *name == PODS);
         Some(Rejection { reasons: missing.into_iter().map(reason).collect(), is_resolvable })
     }
@@ -113,10 +120,12 @@ impl<'a> NodeEvaluator<'a> for Requests<'a> {
 
     fn score(&self, nodes: &[&'a NodeInfo]) -> Option<Vec<i64>> {
         let score = |node: &&NodeInfo| {
-            let amounts = self.requested.iter().map(|(resource, weight, requested)| {
-                (*weight, node.non_zero_used.get_by(resource) + requested, node.allocatable.get_by(resource))
+            let resources = self.scored.iter().map(|resource| ResourceUsage {
+                weight: resource.weight,
+                used: node.non_zero_used.get_by(resource.name) + resource.requested,
+                allocatable: node.allocatable.get_by(resource.name),
             });
-            self.scoring.node_score(amounts)
+            self.scoring.node_score(resources)
         };
         Some(nodes.iter().map(score).collect())
     }

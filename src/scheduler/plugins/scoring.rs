@@ -10,8 +10,22 @@ pub enum Strategy {
     LeastAllocated,
     /// Prefers the fullest nodes (bin packing).
     MostAllocated,
-    /// A piecewise linear function through (utilization in percent, score) points, sorted by utilization.
-    RequestedToCapacityRatio(Vec<(i64, i64)>),
+    /// A piecewise linear function through these points, which are sorted by utilization.
+    RequestedToCapacityRatio(Vec<ShapePoint>),
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ShapePoint {
+    /// In percent.
+    pub utilization: i64,
+    pub score: i64,
+}
+
+/// A scored resource of a node, with the pod's request counted as used.
+pub struct ResourceUsage {
+    pub weight: i64,
+    pub used: i128,
+    pub allocatable: i128,
 }
 
 /// A strategy and the weighted resources that it applies to.
@@ -27,15 +41,15 @@ impl Default for Scoring {
     }
 }
 
-/// Linear interpolation between `points` at `x`.
-fn interpolate(points: &[(i64, i64)], x: i64) -> i64 {
-    let after = points.iter().position(|(point_x, _)| x <= *point_x);
-    let before = after.and_then(|after| after.checked_sub(1)).and_then(|before| points.get(before));
-    match (before, after.and_then(|after| points.get(after))) {
-        (Some((from, low)), Some((to, high))) => low + (high - low) * (x - from) / (to - from).max(1),
-        (None, Some((_, first))) => *first,
-        _ => points.last().map_or(0, |(_, last)| *last),
-    }
+/// The score at `utilization`, by linear interpolation between the points.
+fn interpolate(points: &[ShapePoint], utilization: i64) -> i64 {
+    let Some(next) = points.iter().position(|point| utilization <= point.utilization) else {
+        return points.last().map_or(0, |last| last.score);
+    };
+    let to = points[next];
+    let Some(from) = points[..next].last() else { return to.score };
+
+    from.score + (to.score - from.score) * (utilization - from.utilization) / (to.utilization - from.utilization).max(1)
 }
 
 impl Scoring {
@@ -48,13 +62,13 @@ impl Scoring {
         }
     }
 
-    /// The weighted mean of the resource scores. Each item is (weight, used, allocatable).
-    pub fn node_score(&self, amounts: impl Iterator<Item = (i64, i128, i128)>) -> i64 {
+    /// The weighted mean of the resource scores.
+    pub fn node_score(&self, resources: impl Iterator<Item = ResourceUsage>) -> i64 {
         let ratio = matches!(self.strategy, Strategy::RequestedToCapacityRatio(_));
 
         let mut sum = 0_i64;
         let mut weights = 0_i64;
-        for (weight, used, allocatable) in amounts.filter(|(.., allocatable)| *allocatable > 0) {
+        for ResourceUsage { weight, used, allocatable } in resources.filter(|resource| resource.allocatable > 0) {
             let score = self.resource_score(used, allocatable);
             // As upstream, `RequestedToCapacityRatio` ignores resources that score zero.
             if score > 0 || !ratio {
@@ -79,9 +93,11 @@ mod tests {
     fn scores_by_strategy() {
         let score = |strategy: Strategy, used: [i128; 2]| {
             let scoring = Scoring { strategy, ..Scoring::default() };
-            scoring.node_score([(1, used[0], 1000), (3, used[1], 1000)].into_iter())
+            let usage = |weight, used| ResourceUsage { weight, used, allocatable: 1000 };
+            scoring.node_score([usage(1, used[0]), usage(3, used[1])].into_iter())
         };
-        let ratio = || Strategy::RequestedToCapacityRatio(vec![(0, 0), (50, 100), (100, 20)]);
+        let point = |utilization, score| ShapePoint { utilization, score };
+        let ratio = || Strategy::RequestedToCapacityRatio(vec![point(0, 0), point(50, 100), point(100, 20)]);
         assert_eq!(score(Strategy::LeastAllocated, [0, 1000]), 25);
         assert_eq!(score(Strategy::MostAllocated, [0, 1000]), 75);
         assert_eq!([score(ratio(), [500, 500]), score(ratio(), [0, 1000]), score(ratio(), [250, 750])], [100, 20, 58]);

@@ -3,7 +3,7 @@
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;
 use crate::index::CSI_NODES;
-use crate::volumes::csi_volume;
+use crate::volumes::{CsiVolume, csi_volume};
 use crate::{Index, NodeInfo, PodInfo};
 use k8s_openapi::api::storage::v1::CSINode;
 use raftsman_controller::objects;
@@ -12,9 +12,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Rejects nodes on which the pod would exceed a driver's volume limit in `CSINode`.
 pub struct VolumeLimits;
-
-/// A volume: driver and handle.
-type CsiVolume = (String, String);
 
 struct Limits<'a> {
     index: &'a Index,
@@ -57,10 +54,10 @@ impl NodeEvaluator<'_> for Limits<'_> {
         let attached: BTreeSet<CsiVolume> =
             attached.filter_map(|(namespace, claim)| csi_volume(view, namespace, claim)).collect();
         let mut count: BTreeMap<&str, usize> = BTreeMap::new();
-        attached.union(&self.wanted).for_each(|(driver, _)| *count.entry(driver).or_default() += 1);
+        attached.union(&self.wanted).for_each(|volume| *count.entry(&volume.driver).or_default() += 1);
 
         // A driver for which the pod adds no volume may already be over its limit.
-        let adds_volume = |driver: &str| self.wanted.difference(&attached).any(|(new, _)| new == driver);
+        let adds_volume = |driver: &str| self.wanted.difference(&attached).any(|volume| volume.driver == driver);
         let over =
             count.iter().any(|(driver, count)| adds_volume(driver) && limit(driver).is_some_and(|max| *count > max));
         over.then(|| Rejection::resolvable("node(s) exceed max volume count"))

@@ -25,9 +25,16 @@ pub struct Candidate<'a> {
 /// A pod's start time in nanoseconds; the maximum if it has not started.
 type StartTime = i128;
 
-/// Lowest wins. In order: budget violations, highest victim priority, sum of priorities, number of victims, and running
-/// time.
-type Cost = (usize, i64, i64, usize, Reverse<StartTime>);
+/// The cost of preempting on a node. The fields are compared in order, and the lowest cost wins.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Cost {
+    budget_violations: usize,
+    highest_priority: i64,
+    priority_sum: i64,
+    victims: usize,
+    /// Victims that started later have less work to lose.
+    start_time: Reverse<StartTime>,
+}
 
 impl Candidate<'_> {
     pub fn to_node_victims(&self) -> NodeVictims {
@@ -48,13 +55,19 @@ impl Candidate<'_> {
         true
     }
 
-    /// See [`Cost`].
     pub fn cost(&self) -> Cost {
-        let highest = self.victims.iter().map(|victim| i64::from(victim.priority)).max().unwrap_or(i64::MIN);
+        let highest_priority = self.victims.iter().map(|victim| i64::from(victim.priority)).max().unwrap_or(i64::MIN);
         // Offset priorities to be non-negative, so that an additional victim never lowers the sum.
         let above = |victim: &Arc<PodInfo>| i64::from(victim.priority) - i64::from(i32::MIN);
-        let sum = self.victims.iter().map(above).fold(0, i64::saturating_add);
-        (self.violations, highest, sum, self.victims.len(), Reverse(self.start_time))
+        let priority_sum = self.victims.iter().map(above).fold(0, i64::saturating_add);
+
+        Cost {
+            budget_violations: self.violations,
+            highest_priority,
+            priority_sum,
+            victims: self.victims.len(),
+            start_time: Reverse(self.start_time),
+        }
     }
 }
 
