@@ -1,6 +1,6 @@
 //! The CRDs and controllers of all parts of the federation.
 
-use super::relay::ReportRelay;
+use super::relay::{ReportError, ReportRelay};
 use super::revocation::RevocationController;
 use super::{Member, parse_crds};
 use crate::model::{NETWORK_REPORT, ReportSpec, ReportType};
@@ -20,9 +20,13 @@ pub fn all_crds() -> Vec<Value> {
     [own, network::crds(), services::crds(), placement::crds()].concat()
 }
 
+/// The controllers of every cluster, the hub included.
+fn member_controllers() -> Vec<Arc<dyn Controller>> {
+    [network::member_controllers(), services::member_controllers(), placement::member_controllers()].concat()
+}
+
 pub fn controllers(is_hub: bool) -> Vec<Arc<dyn Controller>> {
-    let mut all =
-        [network::member_controllers(), services::member_controllers(), placement::member_controllers()].concat();
+    let mut all = member_controllers();
     if is_hub {
         all.push(Arc::new(ReportRelay(validate)));
         all.push(Arc::new(RevocationController));
@@ -33,20 +37,22 @@ pub fn controllers(is_hub: bool) -> Vec<Arc<dyn Controller>> {
 
 /// The controllers of a cluster that is leaving. Once its reports are deleted, they remove what they had imported.
 pub fn import_controllers() -> Vec<Arc<dyn Controller>> {
-    controllers(false).into_iter().filter(|controller| controller.name().contains("-import")).collect()
+    member_controllers().into_iter().filter(|controller| controller.name().contains("-import")).collect()
 }
 
-fn validate(view: &View, member: &Member, name: &str, report: &ReportSpec) -> Result<(), String> {
+fn validate(view: &View, member: &Member, name: &str, report: &ReportSpec) -> Result<(), ReportError> {
     let content = &report.content;
+
     match report.report_type {
-        ReportType::Network if name != NETWORK_REPORT => {
-            Err(format!("a Network report must be named {NETWORK_REPORT}"))
+        ReportType::Network if name != NETWORK_REPORT => return Err(ReportError::NetworkReportName),
+        ReportType::Network => {
+            network::validate(member, content)?;
+            network::validate_keys(view, member, content)?;
         }
-        ReportType::Network => network::validate(member, content)
-            .and_then(|()| network::validate_keys(view, member, content))
-            .map_err(|error| error.to_string()),
-        ReportType::Export => services::validate(member, content).map_err(|error| error.to_string()),
+        ReportType::Export => services::validate(member, content)?,
     }
+
+    Ok(())
 }
 
 #[cfg(test)]

@@ -8,7 +8,11 @@ use super::{
     CLUSTER_PROFILES, CLUSTER_REPORTS, Member, PEER_REPORTS, REGISTRATION_ANNOTATION, json_of, member, members,
     profile_key, report_spec,
 };
-use crate::model::{GROUP, NAMESPACE, ReportSpec, ReportType, SHARED_NAMESPACE, VERSION, member_namespace};
+use crate::model::{
+    GROUP, NAMESPACE, NETWORK_REPORT, ReportSpec, ReportType, SHARED_NAMESPACE, VERSION, member_namespace,
+};
+use crate::network::InvalidNetwork;
+use crate::services::ExportError;
 use jiff::Timestamp;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
@@ -25,8 +29,23 @@ const REVALIDATE_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_ERROR_CHARS: usize = 512;
 const MAX_PEER_NAME_LEN: usize = 253;
 
+/// Why the hub does not publish a report. The text goes to the report's `status.error`.
+#[derive(Debug, thiserror::Error)]
+pub enum ReportError {
+    #[error("unknown report type; upgrade the hub")]
+    UnknownType,
+    #[error("the name is too long")]
+    NameTooLong,
+    #[error("a Network report must be named {NETWORK_REPORT}")]
+    NetworkReportName,
+    #[error(transparent)]
+    Network(#[from] InvalidNetwork),
+    #[error(transparent)]
+    Export(#[from] ExportError),
+}
+
 /// Checks a member's report, given with its name.
-pub type Validate = fn(&View, &Member, &str, &ReportSpec) -> Result<(), String>;
+pub type Validate = fn(&View, &Member, &str, &ReportSpec) -> Result<(), ReportError>;
 
 /// Its keys are those of the PeerReports.
 pub struct ReportRelay(pub Validate);
@@ -97,15 +116,16 @@ impl Controller for ReportRelay {
 
         let (Some(member), Some(live)) = (member(view, cluster), source) else { return plan };
         let checked = match report_spec(live) {
-            None => Err("unknown report type; upgrade the hub".to_owned()),
-            Some(_) if key.name().len() > MAX_PEER_NAME_LEN => Err("the name is too long".to_owned()),
+            None => Err(ReportError::UnknownType),
+            Some(_) if key.name().len() > MAX_PEER_NAME_LEN => Err(ReportError::NameTooLong),
             Some(spec) => {
                 (self.0)(view, &member, name, &spec).map(|()| ReportSpec { cluster: cluster.to_owned(), ..spec })
             }
         };
 
         // An invalid report leaves the last valid one in effect.
-        let error: Option<String> = checked.as_ref().err().map(|error| error.chars().take(MAX_ERROR_CHARS).collect());
+        let error: Option<String> =
+            checked.as_ref().err().map(|error| error.to_string().chars().take(MAX_ERROR_CHARS).collect());
         if error.is_some() {
             plan.requeue(REVALIDATE_INTERVAL);
         }
@@ -178,7 +198,9 @@ mod tests {
     use raftsman_controller::testing::Cluster;
 
     const RELAY: ReportRelay =
-        ReportRelay(|_, _, _, spec| if spec.content.flag("valid") { Ok(()) } else { Err("out of range".to_owned()) });
+        ReportRelay(
+            |_, _, _, spec| if spec.content.flag("valid") { Ok(()) } else { Err(ReportError::NetworkReportName) },
+        );
 
     fn add_member(hub: &mut Cluster, name: &str, healthy: bool) {
         let cluster = NewCluster { name: name.to_owned(), ..NewCluster::default() };
@@ -219,7 +241,7 @@ mod tests {
         send(&mut hub, true);
         assert_eq!(hub.json(&published()).text("spec.cluster"), "east");
         let source = send(&mut hub, false);
-        assert_eq!(hub.json(&source).text("status.error"), "out of range");
+        assert_eq!(hub.json(&source).text("status.error"), "a Network report must be named network");
         assert!(hub.json(&published()).flag("spec.content.valid"));
         assert!(hub.step(&RELAY, &published()).is_empty());
     }

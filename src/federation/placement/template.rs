@@ -52,7 +52,7 @@ const IDENTITY_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata.name", "meta
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OverrideError {
     #[error("an override failed: {0}")]
-    Patch(String),
+    Patch(#[from] patch::PatchError),
     #[error("an override must not change {0}")]
     Identity(&'static str),
 }
@@ -193,7 +193,7 @@ pub(super) fn render(base: &Value, overrides: &[&Override], member: &Member) -> 
 }
 
 fn apply_override(manifest: &Value, rule: &Override) -> Result<Value, OverrideError> {
-    let patched = patch::json(manifest, &rule.patch).map_err(|error| OverrideError::Patch(error.message))?;
+    let patched = patch::json(manifest, &rule.patch)?;
     match IDENTITY_FIELDS.into_iter().find(|field| patched.at(field) != manifest.at(field)) {
         Some(field) => Err(OverrideError::Identity(field)),
         None => Ok(patched),

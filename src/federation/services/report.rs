@@ -119,10 +119,16 @@ pub struct Endpoint {
 }
 
 /// Why the hub rejects a report.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum ExportError {
     #[error("malformed export report: {0}")]
-    Malformed(String),
+    Decode(#[from] serde_json::Error),
+    #[error("malformed export report: a Service that is not headless needs a port")]
+    NoPorts,
+    #[error("malformed export report: a Service needs one IP family, or one of each")]
+    IpFamilies,
+    #[error("malformed export report: a group of endpoints is empty")]
+    EmptyGroup,
     #[error("{what}: {actual} is more than the limit of {limit}")]
     TooLarge { what: &'static str, actual: usize, limit: usize },
     #[error("invalid {what} {value:?}: {detail}")]
@@ -138,7 +144,7 @@ pub fn validate(member: &Member, content: &Value) -> Result<(), ExportError> {
 
 pub(super) fn check_report(content: &Value, pod_ranges: &[IpNet]) -> Result<(), ExportError> {
     check_limit("report size in bytes", content.to_string().len(), MAX_REPORT_BYTES)?;
-    let report = ExportReport::deserialize(content).map_err(|error| ExportError::Malformed(error.to_string()))?;
+    let report = ExportReport::deserialize(content)?;
     check_format("namespace", &report.namespace, format::dns_label)?;
     check_format("Service name", &report.name, format::dns_label)?;
     check_limit("shard number", report.shard as usize, MAX_SHARDS as usize - 1)?;
@@ -152,10 +158,10 @@ pub(super) fn check_report(content: &Value, pod_ranges: &[IpNet]) -> Result<(), 
 fn check_properties(properties: &Properties) -> Result<(), ExportError> {
     check_ports(&properties.ports)?;
     if properties.ports.is_empty() && !properties.headless {
-        return Err(ExportError::Malformed("a Service that is not headless needs a port".to_owned()));
+        return Err(ExportError::NoPorts);
     }
     if !matches!(properties.ip_families[..], [_] | [IpFamily::V4, IpFamily::V6] | [IpFamily::V6, IpFamily::V4]) {
-        return Err(ExportError::Malformed("a Service needs one IP family, or one of each".to_owned()));
+        return Err(ExportError::IpFamilies);
     }
     if let Some(seconds) = properties.affinity_seconds.filter(|seconds| !(1..=MAX_AFFINITY_SECONDS).contains(seconds)) {
         return Err(invalid("session affinity timeout", seconds, "must be between 1 second and 1 day"));
@@ -211,7 +217,7 @@ fn check_ports(ports: &[Port]) -> Result<(), ExportError> {
 fn check_group(group: &EndpointGroup, pod_ranges: &[IpNet]) -> Result<(), ExportError> {
     check_ports(&group.ports)?;
     if group.endpoints.is_empty() {
-        return Err(ExportError::Malformed("a group of endpoints is empty".to_owned()));
+        return Err(ExportError::EmptyGroup);
     }
 
     for endpoint in &group.endpoints {

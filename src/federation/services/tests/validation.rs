@@ -16,7 +16,7 @@ fn content() -> Value {
 fn hub_rejects_invalid_reports() {
     let mut member = Member { pod_cidrs: pod_cidrs(0), ..Member::default() };
     member.pod_cidrs.push("127.0.0.0/8".parse().unwrap());
-    assert_eq!(validate(&member, &content()), Ok(()));
+    validate(&member, &content()).unwrap();
 
     let too_many = json!(vec![content()["groups"][0]["endpoints"][0].clone(); 501]);
     for (pointer, value, expected) in [
