@@ -44,8 +44,12 @@ impl Now {
     /// How long to defer a status update whose counts change with every pod. Zero means now, as always once they have
     /// `converged`.
     pub fn status_delay(&self, converged: bool) -> Duration {
-        let ago = self.since_last_write.filter(|_| !converged);
-        ago.map_or(Duration::ZERO, |ago| STATUS_UPDATE_INTERVAL.saturating_sub(ago))
+        if converged { Duration::ZERO } else { self.until_next_status_update() }
+    }
+
+    /// The rest of [`STATUS_UPDATE_INTERVAL`] since the last write.
+    pub fn until_next_status_update(&self) -> Duration {
+        self.since_last_write.map_or(Duration::ZERO, |ago| STATUS_UPDATE_INTERVAL.saturating_sub(ago))
     }
 
     /// Time since `then`; zero if `then` lies ahead.

@@ -70,12 +70,18 @@ pub(super) struct Request {
     pub reserved: u32,
     /// The members' health cannot be trusted, so nothing moves by itself.
     pub frozen: bool,
-    /// A move by command, as the indexes of two candidates.
-    pub ordered_move: Option<(usize, usize)>,
+    pub ordered_move: Option<Move>,
     pub failover_delay: Duration,
     pub return_delay: Duration,
     /// Differs between objects, so that their remainders go to different clusters.
     pub salt: String,
+}
+
+/// A move by command, as the indexes of two candidates.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Move {
+    pub from: usize,
+    pub to: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -153,7 +159,7 @@ fn duplicate(request: &Request, candidates: &[Candidate]) -> Vec<Share> {
         && available().all(|candidate| candidate.current.is_some_and(|current| current.is_ready));
     let keeps_copies = request.pinned || request.frozen || !is_replaced;
     let share = |(index, candidate): (usize, &Candidate)| {
-        let is_moved = request.ordered_move.is_some_and(|(from, _)| from == index);
+        let is_moved = request.ordered_move.is_some_and(|order| order.from == index);
         let is_placed = candidate.selected || ((keeps_copies || candidate.is_draining) && candidate.current.is_some());
         if is_placed && !is_moved { Share::Whole } else { Share::Absent }
     };
@@ -166,7 +172,7 @@ fn keep_in_place(request: &Request, candidates: &[Candidate], total: u32) -> Vec
     let mut replicas: Vec<u32> = candidates.iter().map(|candidate| candidate.replicas().min(limit)).collect();
     let mut receivers = weights_of(candidates, Candidate::is_available);
 
-    if let Some((from, to)) = request.ordered_move {
+    if let Some(Move { from, to }) = request.ordered_move {
         // An identity must not run twice. For a silent cluster, the command is the promise that it does not.
         let is_stopping = candidates[from].healthy && candidates[from].current.is_some_and(|old| !old.is_stopped);
         replicas[from] = 0;

@@ -1,11 +1,13 @@
 //! Reads the members' health and Works, and decides each member's share of one template.
 
-use super::assign::{self, Candidate, Condition, Current, Request, Share};
+use super::assign::{self, Candidate, Condition, Current, Move, Request, Share};
+use super::autoscaling::{self, Bounds};
 use super::policy::{Policy, Strategy};
 use super::readiness::{DEADLINE_EXCEEDED, UNSCHEDULABLE};
-use super::rollout::{self, Turn};
+use super::rebalance;
+use super::rollout::{self, Schedule, Turn};
+use super::template::{self, MoveOrder};
 use super::work::{MAX_COUNT, Work, work_key, work_name};
-use super::{autoscaling, rebalance, template};
 use crate::membership::registration::cluster_of_namespace;
 use crate::membership::{Member, local_cluster, members, profile_key};
 use raftsman_apimachinery::value::At;
@@ -73,10 +75,6 @@ pub(super) struct Decision {
 
 pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, template: &Value, now: &Now) -> Decision {
     let name = work_name(key);
-    // The hub already has a cluster-scoped template itself, and runs nothing in a template namespace.
-    let target = target_namespace(view, &policy.metadata.namespace);
-    let excludes_hub = key.namespace().is_empty() || target.is_none_or(|name| target_namespace(view, name).is_some());
-    let is_workload = template::is_workload(view, &key.resource);
 
     let total = template::replicas(template).filter(|_| policy.spec.strategy == Strategy::Divide);
     let pinned = template::is_pinned(view, key, template, &policy.overrides(key));
@@ -87,6 +85,85 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
     let schedule = rollout::schedule(view, &fleet.members, policy, key, template, now);
     let read = |member: &Member| Work::get(view, &member.name, &name).filter(|work| !work.spec.withdrawn);
     let reports = Reports { works: fleet.members.iter().map(read).collect(), policy, now };
+    let mut candidates = read_candidates(view, fleet, key, &reports, &schedule, is_movable);
+
+    let mut request = Request {
+        total,
+        autoscaler: autoscaler.filter(|_| !pinned),
+        is_scaled_by_members: is_movable
+            && total != Some(0)
+            && candidates.iter().any(|candidate| candidate.max_replicas().is_some()),
+        pinned,
+        reserved: 0,
+        frozen: fleet.is_mostly_silent || fleet.reconnecting.is_some(),
+        ordered_move: None,
+        failover_delay: Duration::from_secs(policy.spec.failover_seconds),
+        return_delay: Duration::from_secs(policy.spec.return_seconds),
+        salt: name,
+    };
+
+    let mut problems = Vec::new();
+    if !candidates.iter().any(|candidate| candidate.selected) {
+        problems.push("spec.clusters selects no cluster that can run it".to_owned());
+    }
+
+    let mut warnings = defer_new_clusters(&mut candidates, schedule.max_new_clusters);
+
+    if let Some(order) = template::ordered_move(template) {
+        problems.extend(accept_move(&order, fleet, &candidates, &mut request));
+    }
+    if request.pinned && request.total.is_some() {
+        reserve_unconfirmed(view, fleet, key, &mut request, &mut problems);
+    }
+
+    let mut shares = assign::assign(&request, &candidates);
+    if !pinned && total != Some(0) {
+        warnings.extend(keep_unverified(&request, &candidates, &mut shares));
+    }
+    if pinned {
+        problems.extend(pinned_problems(&request, autoscaler, &candidates, &shares));
+    }
+
+    let handovers = rebalance::handovers(&request, &candidates);
+    let handing_over = candidates.iter().zip(&handovers).filter(|(_, handover)| handover.is_some());
+    for (Candidate { name, .. }, _) in handing_over {
+        warnings.push(format!("its autoscaled copy stays in {name} until its size is known and others replace it"));
+    }
+
+    let deadlines = [
+        assign::next_deadline(&request, &candidates),
+        reports.next_deadline(&fleet.members),
+        schedule.recheck_after,
+        fleet.reconnecting,
+    ];
+
+    Decision {
+        shares,
+        turns: schedule.turns,
+        conditions: candidates.iter().map(|candidate| candidate.condition).collect(),
+        handovers,
+        has_fixed_total: total.is_some() && autoscaler.is_none() && !request.is_scaled_by_members,
+        problems,
+        warnings,
+        recheck_after: deadlines.into_iter().flatten().min(),
+    }
+}
+
+/// What the assignment needs to know about each member. Failures matter only if the template `is_movable`.
+fn read_candidates(
+    view: &View,
+    fleet: &Fleet,
+    key: &Key,
+    reports: &Reports<'_>,
+    schedule: &Schedule,
+    is_movable: bool,
+) -> Vec<Candidate> {
+    let Reports { policy, now, .. } = *reports;
+
+    // The hub already has a cluster-scoped template itself, and runs nothing in a template namespace.
+    let target = target_namespace(view, &policy.metadata.namespace);
+    let excludes_hub = key.namespace().is_empty() || target.is_none_or(|name| target_namespace(view, name).is_some());
+    let is_workload = template::is_workload(view, &key.resource);
 
     let candidate = |(index, member): (usize, &Member)| {
         let matches = policy.spec.clusters.matches(member);
@@ -114,90 +191,35 @@ pub(super) fn decide(view: &View, fleet: &Fleet, policy: &Policy, key: &Key, tem
             is_unverified,
         }
     };
-    let mut candidates: Vec<Candidate> = fleet.members.iter().enumerate().map(candidate).collect();
-    let mut request = Request {
-        total,
-        autoscaler: autoscaler.filter(|_| !pinned),
-        is_scaled_by_members: is_movable
-            && total != Some(0)
-            && candidates.iter().any(|candidate| candidate.max_replicas().is_some()),
-        pinned,
-        reserved: 0,
-        frozen: fleet.is_mostly_silent || fleet.reconnecting.is_some(),
-        ordered_move: None,
-        failover_delay: Duration::from_secs(policy.spec.failover_seconds),
-        return_delay: Duration::from_secs(policy.spec.return_seconds),
-        salt: name,
-    };
+
+    fleet.members.iter().enumerate().map(candidate).collect()
+}
+
+/// What only an administrator can resolve for a pinned template, which never moves by itself.
+fn pinned_problems(
+    request: &Request,
+    autoscaler: Option<Bounds>,
+    candidates: &[Candidate],
+    shares: &[Share],
+) -> Vec<String> {
     let mut problems = Vec::new();
-    if !candidates.iter().any(|candidate| candidate.selected) {
-        problems.push("spec.clusters selects no cluster that can run it".to_owned());
-    }
 
-    let mut warnings = defer_new_clusters(&mut candidates, schedule.max_new_clusters);
-
-    if let Some((from, to)) = template::ordered_move(template) {
-        match resolve_move(&candidates, from, to) {
-            Ok(indexes) if request.pinned || fleet.is_mostly_silent => request.ordered_move = Some(indexes),
-            Ok(_) => {
-                problems.push(format!("its policy places it; remove the annotation {}", template::MOVE_ANNOTATION))
-            }
-            Err(reason) => problems.push(format!("cannot move from {from:?} to {to:?}: {reason}")),
-        }
-    }
-    if request.pinned && request.total.is_some() {
-        reserve_unconfirmed(view, fleet, key, &mut request, &mut problems);
-    }
-
-    let mut shares = assign::assign(&request, &candidates);
-    if !pinned && total != Some(0) {
-        warnings.extend(keep_unverified(&request, &candidates, &mut shares));
-    }
-
-    for (candidate, share) in candidates.iter().zip(&shares) {
+    for (candidate, share) in candidates.iter().zip(shares) {
+        let name = &candidate.name;
         let is_running = !matches!(share, Share::Absent | Share::Replicas(0));
+
         let is_stranded = !candidate.selected || (!candidate.healthy && request.total.is_some());
-        if request.pinned && is_running && is_stranded {
-            problems.push(format!("stays in {} until `raftsman federation move` moves it", candidate.name));
+        if is_running && is_stranded {
+            problems.push(format!("stays in {name} until `raftsman federation move` moves it"));
         }
-        if pinned
-            && autoscaler.is_some()
-            && !is_running
-            && candidate.selected
-            && candidate.weight > 0
-            && request.ordered_move.is_none()
-        {
-            problems.push(format!(
-                "its autoscaler is inactive in {}, which has no replica; raise spec.replicas",
-                candidate.name
-            ));
+
+        let should_run = candidate.selected && candidate.weight > 0 && request.ordered_move.is_none();
+        if autoscaler.is_some() && should_run && !is_running {
+            problems.push(format!("its autoscaler is inactive in {name}, which has no replica; raise spec.replicas"));
         }
     }
 
-    let deadlines = [
-        assign::next_deadline(&request, &candidates),
-        reports.next_deadline(&fleet.members),
-        schedule.recheck_after,
-        fleet.reconnecting,
-    ];
-    let handovers = rebalance::handovers(&request, &candidates);
-    for (candidate, _) in candidates.iter().zip(&handovers).filter(|(_, handover)| handover.is_some()) {
-        warnings.push(format!(
-            "its autoscaled copy stays in {} until its size is known and others replace it",
-            candidate.name
-        ));
-    }
-
-    Decision {
-        shares,
-        turns: schedule.turns,
-        conditions: candidates.iter().map(|candidate| candidate.condition).collect(),
-        handovers,
-        has_fixed_total: total.is_some() && autoscaler.is_none() && !request.is_scaled_by_members,
-        problems,
-        warnings,
-        recheck_after: deadlines.into_iter().flatten().min(),
-    }
+    problems
 }
 
 /// Treats the clusters without a copy as not selected yet, except `limit` of them. Returns a warning for each.
@@ -226,7 +248,7 @@ fn keep_unverified(request: &Request, candidates: &[Candidate], shares: &mut [Sh
     let mut warnings = Vec::new();
 
     for (index, (candidate, share)) in candidates.iter().zip(shares).enumerate() {
-        let is_moved = request.ordered_move.is_some_and(|(from, _)| from == index);
+        let is_moved = request.ordered_move.is_some_and(|order| order.from == index);
 
         if candidate.is_unverified && !is_moved && matches!(*share, Share::Absent | Share::Replicas(0)) {
             *share = if request.total.is_some() { Share::Replicas(candidate.replicas()) } else { Share::Whole };
@@ -240,7 +262,7 @@ fn keep_unverified(request: &Request, candidates: &[Candidate], shares: &mut [Sh
 /// Reserves the replicas of revoked clusters, and those of a deleted template that a member has not deleted yet.
 fn reserve_unconfirmed(view: &View, fleet: &Fleet, key: &Key, request: &mut Request, problems: &mut Vec<String>) {
     let name = work_name(key);
-    let moved = request.ordered_move.map(|(from, _)| from);
+    let moved = request.ordered_move.map(|order| order.from);
     let mut reserve = |cluster: &str, replicas: u32, command: &str| {
         if replicas > 0 {
             request.reserved = request.reserved.saturating_add(replicas);
@@ -341,16 +363,54 @@ impl Reports<'_> {
     }
 }
 
-fn resolve_move(candidates: &[Candidate], from: &str, to: &str) -> Result<(usize, usize), &'static str> {
-    let index = |name: &str| candidates.iter().position(|candidate| candidate.name == name);
+/// Adds a move by command to the request, or returns the problem that prevents it.
+fn accept_move(
+    order: &MoveOrder<'_>,
+    fleet: &Fleet,
+    candidates: &[Candidate],
+    request: &mut Request,
+) -> Option<String> {
+    let MoveOrder { from, to } = order;
+
+    match resolve_move(candidates, from, to) {
+        Ok(indexes) if request.pinned || fleet.is_mostly_silent => {
+            request.ordered_move = Some(indexes);
+            None
+        }
+        Ok(_) => Some(format!("its policy places it; remove the annotation {}", template::MOVE_ANNOTATION)),
+        Err(error) => Some(format!("cannot move from {from:?} to {to:?}: {error}")),
+    }
+}
+
+/// Why a move by command is not carried out.
+#[derive(Debug, thiserror::Error)]
+enum MoveError {
+    #[error("no such member; see `raftsman federation status`, or remove the annotation")]
+    UnknownMember,
+    #[error("the clusters are the same")]
+    SameCluster,
+    #[error("spec.clusters does not select the destination")]
+    NotSelected,
+    #[error("the destination is not healthy")]
+    Unhealthy,
+}
+
+fn resolve_move(candidates: &[Candidate], from: &str, to: &str) -> Result<Move, MoveError> {
+    let index_of = |name: &str| candidates.iter().position(|candidate| candidate.name == name);
+    let from = index_of(from).ok_or(MoveError::UnknownMember)?;
+    let to = index_of(to).ok_or(MoveError::UnknownMember)?;
+
     // A completed move stays in effect when its destination fails later.
-    let is_pending = |from: usize| candidates[from].current.is_some_and(|old| !old.is_stopped);
-    match (index(from), index(to)) {
-        (Some(from), Some(to)) if from == to => Err("the clusters are the same"),
-        (Some(_), Some(to)) if !candidates[to].selected => Err("spec.clusters does not select the destination"),
-        (Some(from), Some(to)) if !candidates[to].healthy && is_pending(from) => Err("the destination is not healthy"),
-        (Some(from), Some(to)) => Ok((from, to)),
-        _ => Err("no such member; see `raftsman federation status`, or remove the annotation"),
+    let is_pending = candidates[from].current.is_some_and(|old| !old.is_stopped);
+
+    if from == to {
+        Err(MoveError::SameCluster)
+    } else if !candidates[to].selected {
+        Err(MoveError::NotSelected)
+    } else if !candidates[to].healthy && is_pending {
+        Err(MoveError::Unhealthy)
+    } else {
+        Ok(Move { from, to })
     }
 }
 

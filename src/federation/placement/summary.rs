@@ -71,7 +71,7 @@ impl Controller for SummaryController {
         let mut plan = Plan::none();
         let Some(object) = view.get(key) else { return plan };
         // Every member reports every pod, so the sums are written at a limited rate.
-        let delay = now.status_delay(false);
+        let delay = now.until_next_status_update();
         if !delay.is_zero() {
             plan.requeue(delay);
             return plan;

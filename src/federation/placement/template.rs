@@ -200,7 +200,15 @@ fn apply_override(manifest: &Value, rule: &Override) -> Result<Value, OverrideEr
     }
 }
 
-/// The clusters of a move by command.
-pub(super) fn ordered_move(template: &Value) -> Option<(&str, &str)> {
-    meta::annotation(template, MOVE_ANNOTATION).map(|order| order.split_once('=').unwrap_or((order, "")))
+/// The clusters of a move by command, by name.
+pub(super) struct MoveOrder<'a> {
+    pub from: &'a str,
+    pub to: &'a str,
+}
+
+pub(super) fn ordered_move(template: &Value) -> Option<MoveOrder<'_>> {
+    let order = meta::annotation(template, MOVE_ANNOTATION)?;
+    let (from, to) = order.split_once('=').unwrap_or((order, ""));
+
+    Some(MoveOrder { from, to })
 }

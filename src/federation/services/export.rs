@@ -9,7 +9,7 @@ use crate::model::{ReportSpec, ReportType};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, WorkKey, templates};
+use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, WorkKey, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::json;
 
@@ -63,13 +63,13 @@ impl Controller for ExportController {
 
         let (reports, conditions) = match build(view, &local, object) {
             Ok(export) => {
-                let valid = Condition::new("Valid", true, "Valid", "The Service can be exported.");
+                let valid = Condition::new("Valid", ConditionStatus::True, "Valid", "The Service can be exported.");
                 let conditions = [valid, ready_condition(view, &local, key, &export), conflict(view, &local, key)];
                 (export.reports, conditions)
             }
             Err(Invalid { reason, message }) => {
-                let ready = Condition::new("Ready", false, "Failed", "The export is not valid.");
-                (Vec::new(), [Condition::new("Valid", false, reason, message), ready, no_conflict()])
+                let ready = Condition::new("Ready", ConditionStatus::False, "Failed", "The export is not valid.");
+                (Vec::new(), [Condition::new("Valid", ConditionStatus::False, reason, message), ready, no_conflict()])
             }
         };
 
@@ -179,7 +179,7 @@ fn write_reports(view: &View, local: &LocalCluster, service: &Key, reports: &[Ex
 
 fn ready_condition(view: &View, local: &LocalCluster, key: &Key, export: &Export) -> Condition {
     if !export.omissions.is_empty() {
-        return Condition::new("Ready", false, "Failed", export.omissions.join(" "));
+        return Condition::new("Ready", ConditionStatus::False, "Failed", export.omissions.join(" "));
     }
 
     // Endpoints are not compared: the condition would change twice with every pod.
@@ -187,18 +187,25 @@ fn ready_condition(view: &View, local: &LocalCluster, key: &Key, export: &Export
         .zip(export.reports.first())
         .is_some_and(|(published, own)| published.created == own.created && published.properties == own.properties);
     if is_published {
-        Condition::new("Ready", true, "Exported", "The hub has published the Service to the other clusters.")
+        Condition::new(
+            "Ready",
+            ConditionStatus::True,
+            "Exported",
+            "The hub has published the Service to the other clusters.",
+        )
     } else {
         let message = "Waiting for the hub. If this persists, run `raftsman federation status`.";
-        Condition::new("Ready", false, "Pending", message)
+        Condition::new("Ready", ConditionStatus::False, "Pending", message)
     }
 }
 
 fn conflict(view: &View, local: &LocalCluster, key: &Key) -> Condition {
     let conflict = merge::conflict(&sources::sources(view, &local.name, key));
-    conflict.map_or_else(no_conflict, |conflict| Condition::new("Conflict", true, &conflict.reasons, conflict.message))
+    conflict.map_or_else(no_conflict, |conflict| {
+        Condition::new("Conflict", ConditionStatus::True, &conflict.reasons, conflict.message)
+    })
 }
 
 fn no_conflict() -> Condition {
-    Condition::new("Conflict", false, "NoConflicts", "No other export differs from this one.")
+    Condition::new("Conflict", ConditionStatus::False, "NoConflicts", "No other export differs from this one.")
 }

@@ -10,7 +10,7 @@ use raftsman_api::clusterset::{IMPORT_CONTROLLER, derived_name, is_derived_name}
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_controller::objects::{self, ENDPOINT_SLICES, NAMESPACES, SERVICES};
-use raftsman_controller::{Action, Controller, Now, Plan, TypeMeta, WorkKey, ownership, templates};
+use raftsman_controller::{Action, ConditionStatus, Controller, Now, Plan, TypeMeta, WorkKey, ownership, templates};
 use raftsman_state::{Change, Key, Object, View};
 use serde_json::{Value, json};
 
@@ -156,7 +156,7 @@ fn plan_derived_objects(
     ips: &[Value],
     now: &Now,
 ) -> Condition {
-    let not_ready = |reason: &str, message: &str| Condition::new("Ready", false, reason, message);
+    let not_ready = |reason: &str, message: &str| Condition::new("Ready", ConditionStatus::False, reason, message);
     let key = service_key(import.key);
     let stored = view.get(&key);
     if stored.is_some() && service.is_null() {
@@ -171,7 +171,7 @@ fn plan_derived_objects(
         Some(stored) => {
             plan.chain(update_fields(stored, &import.service(owner), SERVICE_FIELDS).into_iter().collect());
             if now.failure.is_none() || plan.is_empty() {
-                return Condition::new("Ready", true, "Ready", "The Service is imported.");
+                return Condition::new("Ready", ConditionStatus::True, "Ready", "The Service is imported.");
             }
         }
         None if is_supported => {

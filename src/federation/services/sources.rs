@@ -38,20 +38,26 @@ fn service_prefix(service: &Key) -> String {
     format!("{PREFIX}{}.{}.", service.namespace(), service.name())
 }
 
-/// The cluster of a PeerReport, or an empty string for a ClusterReport, and the report's own name.
-fn split_name(report: &Key) -> Option<(&str, &str)> {
+struct ReportName<'a> {
+    /// Empty for this cluster's own ClusterReport.
+    cluster: &'a str,
+    name: &'a str,
+}
+
+/// `None` if the key is not that of a PeerReport or ClusterReport.
+fn split_name(report: &Key) -> Option<ReportName<'_>> {
     if report.namespace() != NAMESPACE {
         None
     } else if report.resource == *PEER_REPORTS {
-        report.name().split_once('.')
+        report.name().split_once('.').map(|(cluster, name)| ReportName { cluster, name })
     } else {
-        (report.resource == *CLUSTER_REPORTS).then(|| ("", report.name()))
+        (report.resource == *CLUSTER_REPORTS).then(|| ReportName { cluster: "", name: report.name() })
     }
 }
 
 /// If `report` is the key of a report about a Service, a key of `resource` with that Service's namespace and name.
 pub fn subject(report: &Key, resource: &Resource) -> Option<Key> {
-    let (namespace, rest) = split_name(report)?.1.strip_prefix(PREFIX)?.split_once('.')?;
+    let (namespace, rest) = split_name(report)?.name.strip_prefix(PREFIX)?.split_once('.')?;
     Some(Key::new(resource, namespace, rest.split_once('.')?.0))
 }
 
@@ -76,7 +82,7 @@ pub fn sources(view: &View, local_cluster: &str, service: &Key) -> Vec<Source> {
 
     let own = own_reports(view, service).into_iter().map(|report| (local_cluster, report));
     let peers = peer_reports_with_prefix(view, &service_prefix(service)).into_iter().filter_map(|report| {
-        let (cluster, _) = split_name(&report.key)?;
+        let cluster = split_name(&report.key)?.cluster;
         (cluster != local_cluster && is_accepted(cluster)).then_some((cluster, report))
     });
 
@@ -108,7 +114,7 @@ pub fn decode(report: &Object) -> Option<Arc<ExportReport>> {
         let spec = report_spec(report).filter(|spec| spec.report_type == ReportType::Export && !spec.withdrawn)?;
         let content: ExportReport = serde_json::from_value(spec.content).ok()?;
         let service = Key::new(&report.key.resource, &content.namespace, &content.name);
-        (split_name(&report.key)?.1 == report_name(&service, content.shard)).then_some(content)
+        (split_name(&report.key)?.name == report_name(&service, content.shard)).then_some(content)
     };
     report.typed(|_| parse().ok_or(())).ok()
 }

@@ -3,25 +3,25 @@
 use crate::membership::json_of;
 use raftsman_apimachinery::value::{At, ensure, set};
 use raftsman_apimachinery::{meta, time};
-use raftsman_controller::{Action, Now, patch_difference};
+use raftsman_controller::{Action, ConditionStatus, Now, patch_difference};
 use raftsman_state::Object;
 use serde_json::{Value, json};
 
 #[derive(Debug)]
 pub struct Condition {
     kind: &'static str,
-    is_true: bool,
+    status: ConditionStatus,
     reason: String,
     message: String,
 }
 
 impl Condition {
-    pub fn new(kind: &'static str, is_true: bool, reason: &str, message: impl Into<String>) -> Self {
-        Self { kind, is_true, reason: reason.to_owned(), message: message.into() }
+    pub fn new(kind: &'static str, status: ConditionStatus, reason: &str, message: impl Into<String>) -> Self {
+        Self { kind, status, reason: reason.to_owned(), message: message.into() }
     }
 
     fn to_json(&self, object: &Value, now: &Now) -> Value {
-        let status = if self.is_true { "True" } else { "False" };
+        let status = self.status.as_str();
         let unchanged = meta::condition(object, self.kind).filter(|old| old.text("status") == status);
         let since = unchanged.map(|old| old.text("lastTransitionTime").to_owned());
         json!({
