@@ -1,4 +1,6 @@
 //! Work queue metrics under client-go's names. They are process-wide, so counters outlast a leadership.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/component-base/metrics/prometheus/workqueue/metrics.go`.
 
 use raftsman_util::metrics::{Counter, Family, Gauge, Histogram, Registry};
 use std::sync::LazyLock;

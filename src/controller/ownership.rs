@@ -1,4 +1,6 @@
 //! Owner references: finding dependents and controllers, adoption and release (upstream's `ControllerRefManager`).
+//!
+//! Mirrors Kubernetes' `pkg/controller/controller_ref_manager.go`.
 
 use crate::objects::{self, POD_ORPHAN, PODS};
 use crate::plan::BURST;

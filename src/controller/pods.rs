@@ -1,4 +1,6 @@
 //! Pod helpers for workload controllers: creation, deletion and status predicates.
+//!
+//! Mirrors Kubernetes' `pkg/controller/controller_utils.go`.
 
 use crate::objects::PODS;
 use crate::plan::BURST;

@@ -1,4 +1,6 @@
 //! Matches PersistentVolumes to claims.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/component-helpers/storage/volume/pv_helpers.go`.
 
 use crate::objects::{self, NODES};
 use crate::{Action, selector};

@@ -1,5 +1,7 @@
 //! The bootstrap token controllers: `token-cleaner` deletes expired tokens, and `bootstrap-signer` signs `cluster-info`
 //! so that joining hosts can trust it.
+//!
+//! Mirrors Kubernetes' `pkg/controller/bootstrap/tokencleaner.go` and `bootstrapsigner.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

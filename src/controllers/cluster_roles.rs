@@ -1,5 +1,7 @@
 //! ClusterRole aggregation: combines the rules of roles selected by label, for `view`, `edit`, `admin` and user-defined
 //! roles.
+//!
+//! Mirrors Kubernetes' `pkg/controller/clusterroleaggregation/clusterroleaggregation_controller.go`.
 
 use k8s_openapi::api::rbac::v1::{ClusterRole, PolicyRule};
 use raftsman_apimachinery::selector::Selector;

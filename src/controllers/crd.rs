@@ -1,5 +1,8 @@
-//! CRD controller: accepts names that do not conflict, and deletes the custom resources of a deleted CRD. Covers
-//! upstream's naming, establishing and finalizer controllers.
+//! CRD controller: accepts names that do not conflict, and deletes the custom resources of a deleted CRD.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/status/naming_controller.go`,
+//! `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/establish/establishing_controller.go` and
+//! `staging/src/k8s.io/apiextensions-apiserver/pkg/controller/finalizer/crd_finalizer.go`.
 
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::{meta, time};

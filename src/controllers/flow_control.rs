@@ -1,5 +1,8 @@
 //! API Priority and Fairness configuration: maintains the bootstrap PriorityLevelConfigurations and FlowSchemas, and
 //! the `Dangling` condition of FlowSchemas.
+//!
+//! Mirrors Kubernetes' `pkg/registry/flowcontrol/ensurer/strategy.go` and
+//! `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go`.
 
 use raftsman_api::flow_control::{AUTO_UPDATE_ANNOTATION, BootstrapObject, CATCH_ALL, EXEMPT, bootstrap_objects};
 use raftsman_apimachinery::time;

@@ -1,4 +1,6 @@
 //! ControllerRevision history: the pod templates that an owner has had, as in upstream's `controller/history`.
+//!
+//! Mirrors Kubernetes' `pkg/controller/history/controller_history.go`.
 
 use k8s_openapi::api::apps::v1::ControllerRevision;
 use k8s_openapi::api::core::v1::{PodTemplate, PodTemplateSpec};

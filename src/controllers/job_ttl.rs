@@ -1,4 +1,6 @@
 //! TTL-after-finished controller (KEP-592): deletes Jobs `ttlSecondsAfterFinished` after they finish.
+//!
+//! Mirrors Kubernetes' `pkg/controller/ttlafterfinished/ttlafterfinished_controller.go`.
 
 use crate::cron_job;
 use crate::job::{finished_at, finished_condition};

@@ -1,4 +1,7 @@
 //! Namespace controller: deletes the content of a terminating namespace, then finalizes it.
+//!
+//! Mirrors Kubernetes' `pkg/controller/namespace/deletion/namespaced_resources_deleter.go` and
+//! `status_condition_utils.go`.
 
 use crate::{aggregation, crd};
 use k8s_openapi::api::core::v1::{Namespace, NamespaceCondition, NamespaceStatus};

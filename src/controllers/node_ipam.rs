@@ -1,4 +1,6 @@
 //! Node IPAM controller: allocates each node its pod CIDRs from the cluster CIDRs.
+//!
+//! Mirrors Kubernetes' `pkg/controller/nodeipam/ipam/range_allocator.go`.
 
 use crate::NodeSummary;
 use crate::simulation::is_simulated;

@@ -1,5 +1,7 @@
 //! ValidatingAdmissionPolicy status controller: type-checks a policy's expressions against the kinds that it matches
 //! and writes `status.typeChecking`.
+//!
+//! Mirrors Kubernetes' `pkg/controller/validatingadmissionpolicystatus/controller.go`.
 
 use crate::crd::crd_key;
 use raftsman_apimachinery::value::At;

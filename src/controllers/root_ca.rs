@@ -1,5 +1,7 @@
 //! Root CA publisher: maintains the ConfigMap `kube-root-ca.crt` in every namespace, with which pods verify the API
 //! server.
+//!
+//! Mirrors Kubernetes' `pkg/controller/certificates/rootcacertpublisher/publisher.go`.
 
 use crate::service_accounts::affected_namespace;
 use k8s_openapi::api::core::v1::ConfigMap;

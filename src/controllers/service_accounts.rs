@@ -1,4 +1,6 @@
 //! ServiceAccount controller: creates the ServiceAccount `default` in every namespace.
+//!
+//! Mirrors Kubernetes' `pkg/controller/serviceaccount/serviceaccounts_controller.go`.
 
 use raftsman_controller::objects::{NAMESPACES, SERVICE_ACCOUNTS, keys};
 use raftsman_controller::{Action, Controller, Now, Plan, WorkKey};

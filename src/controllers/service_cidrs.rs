@@ -1,5 +1,7 @@
 //! ServiceCIDR controller: marks a ServiceCIDR ready once it has the finalizer, and lets it be deleted only when no
 //! IPAddress depends on it.
+//!
+//! Mirrors Kubernetes' `pkg/controller/servicecidrs/servicecidrs_controller.go`.
 
 use ipnet::IpNet;
 use k8s_openapi::api::networking::v1::ServiceCIDR;

@@ -1,5 +1,7 @@
 //! Service account token controller: populates Secrets of type `kubernetes.io/service-account-token`, and deletes them
 //! with their account.
+//!
+//! Mirrors Kubernetes' `pkg/controller/serviceaccount/tokens_controller.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

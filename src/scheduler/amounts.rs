@@ -1,4 +1,6 @@
 //! Resource amounts: a node's allocatable and a pod's requests (upstream's `framework.Resource`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/types.go`.
 
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use std::collections::BTreeMap;

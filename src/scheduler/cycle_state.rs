@@ -1,4 +1,6 @@
 //! The state of one scheduling cycle: runs every plugin's filter and score for one pod.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/runtime/framework.go`.
 
 use crate::batch::NodeScore;
 use crate::config::PluginSettings;

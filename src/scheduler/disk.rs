@@ -1,4 +1,6 @@
 //! Inline disks (GCE PD, AWS EBS, iSCSI, RBD), which only one pod on a node may mount read-write.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumerestrictions/volume_restrictions.go`.
 
 use k8s_openapi::api::core::v1::PodSpec;
 

@@ -1,5 +1,7 @@
 //! Requests to and responses from scheduler extenders. A plan that needs an extender contains a request; the executor
 //! stores the response here, and the next plan reads it.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/extender.go`.
 
 use parking_lot::Mutex;
 use raftsman_state::Key;

@@ -1,4 +1,6 @@
 //! Scheduler metrics under kube-scheduler's names.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/metrics/metrics.go`.
 
 use crate::queue::QueueLengths;
 use raftsman_util::metrics::{Counter, Family, Gauge, Histogram, Registry};

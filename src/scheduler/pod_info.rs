@@ -1,4 +1,6 @@
 //! A pod's scheduling requirements: resource requests, host ports, affinity and volumes (upstream's `PodInfo`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/types.go`.
 
 use crate::VolumeRequirements;
 use crate::amounts::{Amounts, CPU, MEMORY, PODS, amount};

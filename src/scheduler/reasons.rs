@@ -1,4 +1,6 @@
 //! Builds the message for an unschedulable pod (upstream's `FitError`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/types.go`.
 
 use crate::plugins::{Reason, Rejection};
 use std::collections::BTreeMap;

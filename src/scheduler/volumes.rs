@@ -1,4 +1,6 @@
 //! Scheduling constraints from a pod's PVCs and PVs.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumebinding/volume_binding.go`.
 
 use crate::NodeInfo;
 use crate::volume_supply::VolumeSupply;

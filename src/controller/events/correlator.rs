@@ -1,4 +1,6 @@
 //! Aggregation and spam filtering of Events, following client-go's `EventCorrelator`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/record/events_cache.go`.
 
 use super::EventSource;
 use crate::{EventSpec, objects};

@@ -1,4 +1,6 @@
 //! Event recording, as in client-go: repeats increment `count` on one object, and each source is rate limited.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/record/event.go`.
 
 mod correlator;
 mod recorder;

@@ -1,5 +1,8 @@
 //! A controller's work queue, like client-go's rate-limiting `workqueue`: deduplication, delays and per-key backoff. A
 //! key is never processed twice at once. Namespaces take turns, and the keys of a resync wait separately.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/util/workqueue/queue.go`, `delaying_queue.go` and
+//! `rate_limiting_queue.go`.
 
 mod pacing;
 mod resync;

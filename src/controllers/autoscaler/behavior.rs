@@ -1,4 +1,6 @@
 //! HPA scaling behavior: stabilization windows and rate limits, based on recent recommendations and scale events.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/horizontal.go`.
 
 use k8s_openapi::api::autoscaling::v2::{
     HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscalerBehavior, HorizontalPodAutoscalerSpec,

@@ -1,4 +1,6 @@
 //! Replica proposals for `Pods`, `Object` and `External` metrics, which metrics adapters serve.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/horizontal.go` and `replica_calculator.go`.
 
 use super::PodObject;
 use super::adapter_metrics::MetricQuery;

@@ -1,4 +1,6 @@
 //! Computes the replica proposal and status of each metric of an HPA.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/horizontal.go`.
 
 use super::PodObject;
 use super::adapter_metrics::MetricResponses;

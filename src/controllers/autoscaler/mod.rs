@@ -2,6 +2,8 @@
 //!
 //! Plans use pod resource usage and the responses of metrics adapters, both passed in, and recent recommendations,
 //! which each leader keeps in its own memory.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/horizontal.go`.
 
 mod adapter_metrics;
 mod behavior;

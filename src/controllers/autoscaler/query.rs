@@ -1,4 +1,6 @@
 //! Builds queries for the custom and external metrics APIs, and parses their responses.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/metrics/client.go`.
 
 use super::adapter_metrics::{MetricQuery, MetricResponses, MetricsApi};
 use super::error::QueryError;

@@ -1,6 +1,8 @@
-//! Computes the desired replicas for one metric (upstream's replica calculator).
+//! Computes the desired replicas for one metric.
 //!
 //! Pods that are unready or lack metrics are assumed to have the value that changes the replica count least.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/replica_calculator.go`.
 
 use super::PodObject;
 use super::error::ReplicaError;

@@ -2,6 +2,8 @@
 //!
 //! A Job's name is derived from its scheduled minute, so any leader either creates it or finds it. No run is lost or
 //! duplicated if a leader dies between creating a Job and recording it in the status.
+//!
+//! Mirrors Kubernetes' `pkg/controller/cronjob/cronjob_controllerv2.go`.
 
 mod build;
 mod history;

@@ -3,6 +3,8 @@
 //! A CronJob runs only for the most recent of the scheduled times that have passed since its last run; it does not
 //! catch up on the others. Even that time is skipped if it is older than `startingDeadlineSeconds`, or older than the
 //! schedule itself. Two annotations tell when the schedule was changed.
+//!
+//! Mirrors Kubernetes' `pkg/controller/cronjob/utils.go`.
 
 use super::{MAX_REQUEUE_DELAY, SyncContext};
 use jiff::tz::TimeZone;

@@ -1,4 +1,6 @@
 //! DaemonSet controller: runs one pod on every eligible node.
+//!
+//! Mirrors Kubernetes' `pkg/controller/daemon/daemon_controller.go`.
 
 mod create;
 mod fit;

@@ -1,4 +1,6 @@
 //! DaemonSet `RollingUpdate`, with `maxUnavailable` or `maxSurge`.
+//!
+//! Mirrors Kubernetes' `pkg/controller/daemon/update.go`.
 
 use super::node_pods::{self, NodeState, NodeStates};
 use super::{SyncContext, create};

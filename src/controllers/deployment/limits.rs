@@ -1,4 +1,6 @@
 //! Resolves `maxSurge` and `maxUnavailable` to pod counts.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/util/deployment_util.go`.
 
 use crate::int_or_percent::{Rounding, scaled_value};
 use k8s_openapi::api::apps::v1::DeploymentSpec;

@@ -1,4 +1,6 @@
 //! Deployment controller: rolls out pod templates through ReplicaSets.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/deployment_controller.go`.
 
 mod conditions;
 mod limits;

@@ -1,4 +1,6 @@
 //! Finds or creates the new ReplicaSet, and maintains revision numbers.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/sync.go`.
 
 use super::{OwnedReplicaSets, SyncContext, conditions, limits, replica_sets};
 use crate::pod_counts;

@@ -1,4 +1,6 @@
 //! The `RollingUpdate` and `Recreate` strategies, and cleanup of old ReplicaSets.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/rolling.go` and `recreate.go`.
 
 use super::replica_sets::OwnedReplicaSet;
 use super::{OwnedReplicaSets, SyncContext, limits, replica_sets, revisions, status};

@@ -1,4 +1,6 @@
 //! Proportional scaling of a Deployment that is paused or in the middle of a rollout.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/sync.go`.
 
 use super::{OwnedReplicaSet, OwnedReplicaSets, SyncContext, limits, replica_sets};
 

@@ -1,4 +1,6 @@
 //! The status of a Deployment.
+//!
+//! Mirrors Kubernetes' `pkg/controller/deployment/sync.go` and `progress.go`.
 
 use super::conditions::{self, NEW_AVAILABLE, PROGRESSING, TIMED_OUT};
 use super::{OwnedReplicaSets, SyncContext, limits};

@@ -1,5 +1,7 @@
 //! Disruption controller: computes the status of PodDisruptionBudgets, which the eviction subresource enforces (see
 //! `raftsman_api::disruption`).
+//!
+//! Mirrors Kubernetes' `pkg/controller/disruption/disruption.go`.
 
 mod scale;
 mod stale;

@@ -1,4 +1,6 @@
 //! Endpoints controller: maintains one `v1 Endpoints` per Service, with the same name.
+//!
+//! Mirrors Kubernetes' `pkg/controller/endpoint/endpoints_controller.go`.
 
 use super::batching::{self, Published};
 use super::capacity::{OVER_CAPACITY_ANNOTATION, TRUNCATED, truncate};

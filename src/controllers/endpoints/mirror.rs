@@ -1,5 +1,8 @@
 //! EndpointSlice mirroring controller: mirrors the manually managed Endpoints of Services without a selector, because
 //! nodes read only EndpointSlices.
+//!
+//! Mirrors Kubernetes' `pkg/controller/endpointslicemirroring/endpointslicemirroring_controller.go` and
+//! `reconciler.go`.
 
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME};
 use super::member::family;

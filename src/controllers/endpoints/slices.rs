@@ -1,4 +1,7 @@
 //! EndpointSlice controller: at most 100 endpoints per slice, rewriting as few slices per change as possible.
+//!
+//! Mirrors Kubernetes' `pkg/controller/endpointslice/endpointslice_controller.go` and
+//! `staging/src/k8s.io/endpointslice/reconciler.go`.
 
 use super::batching::{self, Published};
 use super::managed_slices::{self, GroupKey, MANAGED_BY, Port, SERVICE_NAME, Slice};

@@ -1,5 +1,7 @@
 //! Topology Aware Routing (`service.kubernetes.io/topology-mode: Auto`): assigns endpoints to zones in proportion to
 //! the zones' allocatable CPU, so that traffic stays in its zone without overloading an endpoint.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/endpointslice/topologycache/topologycache.go`.
 
 use super::ZONE;
 use super::managed_slices::{GroupKey, Slice};

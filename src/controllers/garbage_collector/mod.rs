@@ -1,4 +1,6 @@
 //! Garbage collector: background, foreground and orphan deletion of dependents by owner reference.
+//!
+//! Mirrors Kubernetes' `pkg/controller/garbagecollector/garbagecollector.go`.
 
 mod owners;
 

@@ -1,4 +1,6 @@
 //! Job pod failure backoff: 10 s, 20 s, 40 s … up to 10 minutes after consecutive failures.
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/backoff_utils.go`.
 
 use super::{JobPod, PodResults, SyncContext};
 use jiff::Timestamp;

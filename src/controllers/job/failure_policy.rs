@@ -1,4 +1,6 @@
 //! Evaluates `podFailurePolicy` (KEP-3329) and `backoffLimitPerIndex` (KEP-3850).
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/pod_failure_policy.go`.
 
 use super::{SyncContext, build, job_pods::JobPod};
 use k8s_openapi::api::batch::v1::{JobSpec, PodFailurePolicyOnExitCodesRequirement as ExitCodes};

@@ -3,6 +3,8 @@
 //! A pod keeps a finalizer until it is recorded in the Job's status. The order is always: add the pod's UID to
 //! `uncountedTerminatedPods` (or its index to `completedIndexes`), remove the finalizer, then move the UID into the
 //! counter. Each step is a separate plan based on the previous one's writes, so the controller can stop at any point.
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/job_controller.go`.
 
 mod backoff;
 mod build;

@@ -1,4 +1,6 @@
 //! Evaluates `successPolicy` (KEP-3998).
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/success_policy.go`.
 
 use k8s_openapi::api::batch::v1::JobSpec;
 use raftsman_api::indexes::IndexSet;

@@ -1,4 +1,6 @@
 //! Exact pod accounting: the status counters, `uncountedTerminatedPods`, and removal of tracking finalizers.
+//!
+//! Mirrors Kubernetes' `pkg/controller/job/job_controller.go` and `indexed_job_utils.go`.
 
 use super::job_pods::JobPod;
 use super::{PodResults, SyncContext, build, failure_policy, nonzero, saturating_i32};

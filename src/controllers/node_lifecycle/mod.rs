@@ -1,5 +1,7 @@
 //! Node lifecycle controller: marks nodes without heartbeats `Unknown`, marks their pods unready, and maintains the
 //! condition taints.
+//!
+//! Mirrors Kubernetes' `pkg/controller/nodelifecycle/node_lifecycle_controller.go`.
 
 mod conditions;
 mod taints;

@@ -1,8 +1,10 @@
-//! Pod garbage collector (upstream's `podgc`): force-deletes pods on deleted or fenced nodes, unscheduled terminating
-//! pods, and excess terminated pods.
+//! Pod garbage collector: force-deletes pods on deleted or fenced nodes, unscheduled terminating pods, and excess
+//! terminated pods.
 //!
 //! A terminating pod is deleted only when [`fencing::release_decision`] says that it has stopped, because its name is
 //! free from then on.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podgc/gc_controller.go`.
 
 mod events;
 #[cfg(test)]

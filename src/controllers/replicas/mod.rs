@@ -1,4 +1,7 @@
 //! The ReplicaSet and ReplicationController controllers, which share one implementation.
+//!
+//! Mirrors Kubernetes' `pkg/controller/replicaset/replica_set.go` and
+//! `pkg/controller/replication/replication_controller.go`.
 
 mod owner;
 mod rank;

@@ -1,4 +1,6 @@
 //! Ranks pods for deletion on scale-down (upstream's `ActivePodsWithRanks`).
+//!
+//! Mirrors Kubernetes' `pkg/controller/controller_utils.go`.
 
 use super::Owner;
 use jiff::Timestamp;

@@ -1,4 +1,6 @@
 //! ReplicaSet and ReplicationController status.
+//!
+//! Mirrors Kubernetes' `pkg/controller/replicaset/replica_set_utils.go`.
 
 use super::{Owner, owner::Replicated};
 use crate::pod_counts::{PodCounts, saturating_i32};

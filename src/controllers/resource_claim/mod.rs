@@ -1,5 +1,7 @@
 //! ResourceClaim controller for Dynamic Resource Allocation: creates claims from templates for pods, and releases them
 //! when the pods finish. The scheduler allocates the devices.
+//!
+//! Mirrors Kubernetes' `pkg/controller/resourceclaim/controller.go`.
 
 mod claim;
 mod pod;

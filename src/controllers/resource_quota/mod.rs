@@ -1,5 +1,7 @@
 //! ResourceQuota controller: maintains `status.hard` and `status.used`. Quota admission adds each write's usage; this
 //! controller counts for a new quota, and recounts when objects are deleted or terminate.
+//!
+//! Mirrors Kubernetes' `pkg/controller/resourcequota/resource_quota_controller.go`.
 
 mod cache;
 #[cfg(test)]

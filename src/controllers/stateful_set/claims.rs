@@ -1,5 +1,7 @@
 //! PersistentVolumeClaims of a StatefulSet: created before their pods, and retained or deleted according to the
 //! retention policy (KEP-1847).
+//!
+//! Mirrors Kubernetes' `pkg/controller/statefulset/stateful_pod_control.go`.
 
 use super::{SyncContext, identity};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};

@@ -1,4 +1,6 @@
 //! Creates, deletes and updates a StatefulSet's pods, in order or in parallel.
+//!
+//! Mirrors Kubernetes' `pkg/controller/statefulset/stateful_set_control.go`.
 
 use super::members::{Member, Members};
 use super::revisions::{self, Revisions};

@@ -1,4 +1,6 @@
 //! The identity of a StatefulSet pod: name, hostname, labels and claims.
+//!
+//! Mirrors Kubernetes' `pkg/controller/statefulset/stateful_set_utils.go`.
 
 use super::SyncContext;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimVolumeSource, PodTemplateSpec, Volume};

@@ -2,6 +2,8 @@
 //!
 //! A pod's name is its identity, and a name is free only when the object is gone: deleting a pod's object asserts that
 //! the pod has stopped (see [`crate::fencing`]).
+//!
+//! Mirrors Kubernetes' `pkg/controller/statefulset/stateful_set.go`.
 
 mod claims;
 mod control;

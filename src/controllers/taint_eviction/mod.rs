@@ -1,5 +1,7 @@
 //! Taint eviction controller: evicts pods from nodes with `NoExecute` taints, immediately or after their
 //! `tolerationSeconds`.
+//!
+//! Mirrors Kubernetes' `pkg/controller/tainteviction/taint_eviction.go`.
 
 mod failover;
 mod node_search;

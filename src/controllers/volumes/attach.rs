@@ -1,5 +1,8 @@
 //! Attach/detach controller: creates a VolumeAttachment for each node whose pods use a CSI volume, and deletes it when
 //! they no longer do. The driver's external-attacher does the attaching.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/attachdetach/attach_detach_controller.go` and
+//! `pkg/controller/volume/attachdetach/reconciler/reconciler.go`.
 
 use super::fenced_detach::{self, FencedDetach};
 use super::{full_name, uses_claim, volume_of};

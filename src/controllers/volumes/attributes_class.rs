@@ -1,4 +1,6 @@
 //! VolumeAttributesClass protection controller: a deleted class stays until no claim or volume names it.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/vacprotection/vac_protection_controller.go`.
 
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim};
 use raftsman_api::volumes::ATTRIBUTES_CLASS_PROTECTION;

@@ -1,4 +1,7 @@
 //! Syncs a PersistentVolumeClaim: binds it to a volume, or has one provisioned.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/persistentvolume/pv_controller.go` and
+//! `pkg/controller/volume/pvcprotection/pvc_protection_controller.go`.
 
 use super::provision::{self, ProvisionError};
 use super::{PROVISIONING_FAILED, class, default_class, full_name, uses_claim, volume_of, waits_for_consumer};

@@ -1,4 +1,6 @@
 //! Ephemeral volume controller: creates the PersistentVolumeClaim of each generic ephemeral volume, owned by its pod.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/ephemeral/controller.go`.
 
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use raftsman_api::volumes::POD_CLAIM_INDEX;

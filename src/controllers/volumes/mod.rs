@@ -3,6 +3,8 @@
 //!
 //! Binding takes two writes, the volume's first. A volume that references a claim belongs to it, so the next plan finds
 //! and finishes a partial binding.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/persistentvolume/pv_controller.go`.
 
 mod attach;
 mod attributes_class;

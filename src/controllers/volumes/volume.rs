@@ -1,4 +1,7 @@
 //! Syncs a PersistentVolume: its phase, and reclaiming it when its claim is gone.
+//!
+//! Mirrors Kubernetes' `pkg/controller/volume/persistentvolume/pv_controller.go` and
+//! `pkg/controller/volume/pvprotection/pv_protection_controller.go`.
 
 use super::claim_of;
 use super::directory::{self, Reclaim};

@@ -1,5 +1,7 @@
 //! Batching of consecutive equivalent pods whose requirements are node-local: the first pod's node ranking is reused,
 //! and only the node just chosen is evaluated again.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/runtime/batch.go`.
 
 use crate::cycle_state::CycleState;
 use crate::extender::ExtenderInput;

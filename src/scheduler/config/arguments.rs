@@ -1,4 +1,7 @@
 //! Plugin arguments (`pluginConfig`) and their defaults.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/apis/config/types_pluginargs.go` and
+//! `pkg/scheduler/apis/config/validation/validation_pluginargs.go`.
 
 use crate::amounts::ResourceName;
 use crate::plugins::{MAX_NODE_SCORE, Scoring, ShapePoint, Strategy};

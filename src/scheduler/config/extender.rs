@@ -1,4 +1,6 @@
 //! Scheduler extender configuration (upstream's `Extender`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/apis/config/types.go`.
 
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::duration;

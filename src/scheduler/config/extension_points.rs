@@ -1,4 +1,6 @@
 //! Resolves which plugins a profile enables at each extension point, starting from upstream's default set.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/apis/config/v1/default_plugins.go`.
 
 use super::file::{PluginSet, Plugins};
 

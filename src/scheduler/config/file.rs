@@ -1,4 +1,6 @@
 //! The file format of `kubescheduler.config.k8s.io/v1 KubeSchedulerConfiguration`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-scheduler/config/v1/types.go`.
 
 use super::extender::Extender;
 use serde::Deserialize;

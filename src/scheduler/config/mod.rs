@@ -1,4 +1,6 @@
 //! Parses and validates `KubeSchedulerConfiguration`, and provides its defaults.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/apis/config/validation/validation.go`.
 
 mod arguments;
 mod extender;

@@ -4,6 +4,8 @@
 //! No device is allocated twice. Only the scheduler allocates, and it builds one plan at a time. Each allocation is one
 //! write that fails if the claim has changed or leadership was lost. Its devices count as allocated from the decision
 //! until the claim changes, and so also while the write's outcome is unknown. The pod is bound after that write.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/dynamic-resource-allocation/structured/internal/stable/allocator_stable.go`.
 
 mod allocator;
 mod claims;

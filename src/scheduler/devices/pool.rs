@@ -1,4 +1,6 @@
 //! Resource pools: the devices that a driver publishes in ResourceSlices under one pool name.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/dynamic-resource-allocation/structured/internal/stable/pools_stable.go`.
 
 use crate::index::NodeAttributes;
 use k8s_openapi::api::core::v1::NodeSelector;

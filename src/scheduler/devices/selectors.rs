@@ -1,4 +1,6 @@
 //! CEL device selectors and their compilation cache.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/dynamic-resource-allocation/cel/compile.go` and `cache.go`.
 
 use super::error::{ClaimError, SelectorError};
 use super::pool::PoolDevice;

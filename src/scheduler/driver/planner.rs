@@ -1,4 +1,6 @@
 //! Schedules the pods of one plan, and turns each decision into actions.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/schedule_one.go`.
 
 use super::{DeferredEvent, MAX_PODS_PER_PLAN, Schedulers, State};
 use crate::batch::Batch;

@@ -1,4 +1,6 @@
 //! The scheduler cache: nodes, their pods and their resource usage, updated incrementally.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/backend/cache/cache.go`.
 
 mod domains;
 mod node_order;

@@ -1,5 +1,7 @@
 //! The order in which nodes are searched: round-robin across zones, so that a partial search covers all zones, and by
 //! name within a zone.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/backend/cache/node_tree.go`.
 
 use super::nodes::{NodeAttributes, NodeId};
 use std::collections::{BTreeMap, VecDeque};

@@ -1,4 +1,6 @@
 //! The `NodeResourcesBalancedAllocation` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/noderesources/balanced_allocation.go`.
 
 use super::{MAX_NODE_SCORE, NodeEvaluator, Plugin, PreFilterResult};
 use crate::amounts::ResourceName;

@@ -1,5 +1,7 @@
 //! The `DynamicResources` plugin: requires nodes that can satisfy the pod's ResourceClaims, and prefers those that
 //! satisfy earlier alternatives.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/dynamicresources/dynamicresources.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Reason, Rejection, normalized};
 use crate::devices::{Allocator, PLUGIN_NAME};

@@ -1,4 +1,6 @@
 //! The `ImageLocality` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/imagelocality/image_locality.go`.
 
 use super::{MAX_NODE_SCORE, NodeEvaluator, Plugin, PreFilterResult};
 use crate::events::ClusterEvent;

@@ -2,6 +2,8 @@
 //!
 //! A plugin's PreFilter runs once per pod with the whole cluster in view, and returns an evaluator for individual
 //! nodes.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-scheduler/framework/interface.go`.
 
 mod balanced_allocation;
 mod dynamic_resources;

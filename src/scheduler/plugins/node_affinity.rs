@@ -1,4 +1,6 @@
 //! The `NodeAffinity` plugin: `spec.nodeSelector` and node affinity.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/nodeaffinity/node_affinity.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection, normalized};
 use crate::events::ClusterEvent;

@@ -1,4 +1,6 @@
 //! The `NodePorts` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/nodeports/node_ports.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;

@@ -1,4 +1,6 @@
 //! The `NodeResourcesFit` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/noderesources/fit.go`.
 
 use super::scoring::{ResourceUsage, Scoring};
 use super::{NodeEvaluator, Plugin, PreFilterResult, Reason, Rejection};

@@ -1,4 +1,6 @@
 //! The `NodeUnschedulable` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/nodeunschedulable/node_unschedulable.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection, taint_toleration};
 use crate::events::ClusterEvent;

@@ -1,4 +1,7 @@
 //! Scoring strategies of `NodeResourcesFit` (`NodeResourcesFitArgs.scoringStrategy`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/noderesources/least_allocated.go`, `most_allocated.go` and
+//! `requested_to_capacity_ratio.go`.
 
 use super::MAX_NODE_SCORE;
 use crate::amounts::{ResourceName, percent};

@@ -1,4 +1,6 @@
 //! The `TaintToleration` plugin.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/tainttoleration/taint_toleration.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection, normalized_reverse};
 use crate::events::ClusterEvent;

@@ -1,4 +1,6 @@
 //! The `VolumeBinding` plugin: requires nodes on which the pod's volumes are accessible or can be provisioned.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumebinding/volume_binding.go` and `binder.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;

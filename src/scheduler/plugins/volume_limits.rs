@@ -1,4 +1,6 @@
 //! The `NodeVolumeLimits` plugin: per-node limits on CSI volumes.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/nodevolumelimits/csi.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::events::ClusterEvent;

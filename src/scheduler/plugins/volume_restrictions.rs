@@ -1,4 +1,6 @@
 //! The `VolumeRestrictions` plugin: exclusive disks and PVCs.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumerestrictions/volume_restrictions.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::disk::Disk;

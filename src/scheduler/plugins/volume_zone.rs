@@ -1,4 +1,6 @@
 //! The `VolumeZone` plugin: zone and region labels on PVs.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/volumezone/volume_zone.go`.
 
 use super::{NodeEvaluator, Plugin, PreFilterResult, Rejection};
 use crate::constraint::{REGION, ZONE};

@@ -1,4 +1,6 @@
 //! Preemption: chooses a node and the lower-priority pods to evict from it (upstream's `DefaultPreemption`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/preemption/preemption.go`.
 
 mod budgets;
 mod victims;

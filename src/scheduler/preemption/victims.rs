@@ -1,4 +1,6 @@
 //! Selects the fewest and lowest-priority victims on one node.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/defaultpreemption/default_preemption.go`.
 
 use super::{Budgets, NO_VICTIMS};
 use crate::cycle_state::CycleState;

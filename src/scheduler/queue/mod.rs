@@ -1,5 +1,7 @@
 //! The scheduling queue: orders pending pods, backs off failed ones, and requeues unschedulable ones on relevant
 //! events.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/backend/queue/scheduling_queue.go`.
 
 mod ready;
 mod unschedulable;

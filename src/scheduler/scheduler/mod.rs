@@ -1,4 +1,6 @@
 //! One scheduling cycle: filter, score and, if no node fits, preemption.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/schedule_one.go`.
 
 use crate::batch::NodeScore;
 use crate::config::{CandidateLimits, PluginSettings, Profile};

@@ -1,4 +1,6 @@
 //! The `InterPodAffinity` plugin: affinity and anti-affinity terms of both the incoming pod and existing pods.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/interpodaffinity/plugin.go`.
 
 mod preferred;
 mod required;

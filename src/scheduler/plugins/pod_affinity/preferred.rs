@@ -1,4 +1,6 @@
 //! Scores the `preferredDuringSchedulingIgnoredDuringExecution` terms of the incoming pod and of existing pods.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/interpodaffinity/scoring.go`.
 
 use crate::config::AffinityWeights;
 use crate::index::{DomainId, PodCountQuery, TermKind, Topology};

@@ -1,4 +1,6 @@
 //! Filters by the `requiredDuringSchedulingIgnoredDuringExecution` terms of the incoming pod and of existing pods.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/interpodaffinity/filtering.go`.
 
 use crate::index::{DomainCounts, PodCount, PodCountQuery, TermKind};
 use crate::plugins::Rejection;

@@ -1,4 +1,6 @@
 //! Default spread constraints, which select pods by their Services and workload.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/helper/spread.go`.
 
 use crate::constraint::SpreadConstraint;
 use crate::{Index, PodInfo};

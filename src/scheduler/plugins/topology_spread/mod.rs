@@ -1,4 +1,6 @@
 //! The `PodTopologySpread` plugin (`spec.topologySpreadConstraints`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/podtopologyspread/plugin.go`.
 
 mod defaults;
 mod preferred;

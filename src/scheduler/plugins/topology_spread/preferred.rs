@@ -1,4 +1,6 @@
 //! Constraints with `whenUnsatisfiable: ScheduleAnyway`.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/podtopologyspread/scoring.go`.
 
 use crate::constraint::{HOSTNAME, SpreadConstraint};
 use crate::index::{DomainId, PodCountQuery, Topology};

@@ -1,4 +1,6 @@
 //! Constraints with `whenUnsatisfiable: DoNotSchedule`.
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/framework/plugins/podtopologyspread/filtering.go`.
 
 use crate::constraint::SpreadConstraint;
 use crate::index::{Domains, PodCount, PodCountQuery};
