@@ -16,16 +16,18 @@
 #   scripts/bench.sh etcd [FLAGS]                            the load of `store`, interleaved with a 3-member etcd
 #   scripts/bench.sh etcd --goals                            the same, and which of the goals are met
 #   scripts/bench.sh etcd failover|quiet|recovery [FLAGS]    the same for the others
+#   scripts/bench.sh figures --kubernetes DIR                every published figure, written into the manual; see its --help
 #
 # It measures the optimized build, or the binary that RAFTSMAN names; PROFILE=dev selects the trial build.
 # As root, it runs without a route off this machine (scripts/isolate.sh).
 # Nothing is left: no process, and no file but the build, images and the unpacked packages of etcd and rsyslog.
 set -euo pipefail
 [ -z "${RAFTSMAN:-}" ] || RAFTSMAN=$(realpath -e "$(command -v "$RAFTSMAN" || echo "$RAFTSMAN")")
+[ "${1:-}" != figures ] || exec "$(dirname "${BASH_SOURCE[0]}")/figures/run.sh" "${@:2}"
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 fail() { echo "bench.sh: $*" >&2; exit 1; }
-[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, store, failover, quiet, recovery or etcd"
+[ $# -gt 0 ] || fail "specify a benchmark: api, fairness, scheduler, scale, pods, policies, proxy, logs, federation, store, failover, quiet, recovery, etcd or figures"
 case ${PROFILE:-release} in
 release | dist) build_flags=(--optimized) ;;
 dev) build_flags=() ;;
