@@ -24,6 +24,7 @@ pub mod images;
 pub mod join;
 pub mod kubectl;
 pub mod logs;
+pub mod machine;
 pub mod manifest;
 pub mod masters;
 pub mod members;

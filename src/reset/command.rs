@@ -11,7 +11,6 @@ use futures::future::LocalBoxFuture;
 use nix::fcntl::{Flock, FlockArg};
 use raftsman_cli::frozen::DEFAULT_CONFIG;
 use raftsman_client::{out, outln};
-use raftsman_local::net::Namespaces;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::IsTerminal as _;
@@ -79,7 +78,7 @@ async fn reset(options: &ResetOptions) -> anyhow::Result<()> {
     // Pods may have come and gone until the agent stopped.
     let errors = Plan::new(&host, options)?.execute(&host).await;
     for error in &errors {
-        eprintln!("error: {}", raftsman_client::output::escape(error));
+        eprintln!("error: {}", raftsman_client::output::format_error(error));
     }
     ensure!(errors.is_empty(), "the reset is incomplete; fix the errors above and run the same command again");
 
@@ -108,7 +107,8 @@ fn find_host(config: Option<&Path>) -> anyhow::Result<Option<Host>> {
 /// Outside its namespace, a host of a local cluster would be reset with the network state of the machine.
 fn check_namespace(host: &Host) -> anyhow::Result<()> {
     let Some(cluster) = host.local_cluster() else { return Ok(()) };
-    let namespace = cluster.host(&host.config.name).map(|own| Namespaces::default().path(&cluster.link_name(own)));
+    let namespace = cluster.namespace_path(&host.config.name);
+
     ensure!(
         namespace.is_some_and(|namespace| is_same_file(&namespace, Path::new("/proc/self/ns/net"))),
         "{:?} is a host of the local cluster {:?}; use `raftsman host remove` or `raftsman down`",
@@ -197,19 +197,19 @@ impl Plan {
     }
 
     /// Continues after errors and returns them.
-    async fn execute(&self, host: &Host) -> Vec<String> {
+    async fn execute(&self, host: &Host) -> Vec<anyhow::Error> {
         let mut errors = self.cgroups.remove();
 
         // The resolver is elsewhere if it failed to enter the supervisors' cgroup.
         let resolver = host.node_dir().join("names");
         if self.files.paths().any(|path| *path == resolver) && !resolver.is_symlink() {
             let stopped = raftsman_network::end_resolver(&resolver);
-            errors.extend(stopped.err().map(|error| format!("stop the DNS resolver: {error}")));
+            errors.extend(stopped.context("stop the DNS resolver").err());
         }
 
         // Before the network: a volume may write back its data through a Service.
         errors.extend(self.files.mounts.unmount());
-        errors.extend(host.network().remove().await.iter().map(ToString::to_string));
+        errors.extend(host.network().remove().await.into_iter().map(anyhow::Error::msg));
         errors.extend(self.files.delete_data());
 
         if errors.is_empty() {

@@ -1,10 +1,8 @@
 //! A host's configuration and the directories that it names.
 
 use anyhow::{Context, ensure};
+use raftsman_cli::machine::{LocalClusterIdentity, real_path};
 use raftsman_config::{HostConfig, Role};
-use raftsman_local::command::cluster_dir;
-use raftsman_local::host::real_path;
-use raftsman_local::plan::LocalCluster;
 use raftsman_network::reset::HostNetwork;
 use std::path::{Path, PathBuf};
 
@@ -92,11 +90,8 @@ impl Host {
     }
 
     /// The local cluster that this host belongs to.
-    pub fn local_cluster(&self) -> Option<LocalCluster> {
-        cluster_dir::read(self.data_dir.parent()?)
-            .ok()
-            .flatten()
-            .filter(|local| local.cluster_id == self.config.cluster_id)
+    pub fn local_cluster(&self) -> Option<LocalClusterIdentity> {
+        LocalClusterIdentity::read(self.data_dir.parent()?).filter(|local| local.cluster_id == self.config.cluster_id)
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Any configured directory may also hold files of others, so only entries that raftsman is known to create are
 //! deleted; the rest is reported as kept. The configuration is deleted last, and only if all else succeeded, so the
-//! command can be repeated. Killing cgroups and unmounting are shared with `raftsman down` (`local`).
+//! command can be repeated. Killing cgroups and unmounting are shared with `raftsman down` (`cli::machine`).
 
 mod command;
 mod files;

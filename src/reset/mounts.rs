@@ -1,6 +1,6 @@
 //! Unmounts what pods and the agent have mounted, and nothing of the administrator's.
 
-use raftsman_local::host::{mount_points, real_path, unmount_matching};
+use raftsman_cli::machine::{mount_points, real_path, unmount_matching};
 use std::path::{Path, PathBuf};
 
 /// The mounts of a node.
@@ -43,10 +43,10 @@ impl Mounts {
     }
 
     /// Continues after errors and returns them.
-    pub fn unmount(&self) -> Vec<String> {
+    pub fn unmount(&self) -> Vec<anyhow::Error> {
         let unmount = |tree: &PathBuf| match isolate(tree) {
             Ok(()) => unmount_matching(|point| point.starts_with(tree)),
-            Err(error) => vec![error.to_string()],
+            Err(error) => vec![error.into()],
         };
         self.trees.iter().flat_map(unmount).collect()
     }

@@ -1,7 +1,7 @@
 //! The cgroups of a node's pods, their supervisors and the DNS resolver.
 
 use crate::host::Host;
-use raftsman_local::host::Cgroups;
+use raftsman_cli::machine::Cgroups;
 use std::collections::BTreeSet;
 
 const SUPERVISORS: &str = "supervisors";
@@ -40,14 +40,15 @@ impl PodCgroups {
     }
 
     /// Kills the processes and removes the cgroups. Continues after errors and returns them.
-    pub fn remove(&self) -> Vec<String> {
+    pub fn remove(&self) -> Vec<anyhow::Error> {
         // Pods come before the supervisors, whose cgroup also holds their processes on a hybrid host.
-        let killed = self.groups.iter().filter_map(|group| group.kill().err());
-        let mut errors: Vec<String> = killed.map(|error| format!("{error:#}")).collect();
+        let mut errors: Vec<_> = self.groups.iter().filter_map(|group| group.kill().err()).collect();
         errors.extend(self.groups.iter().flat_map(Cgroups::remove));
+
         if let Some(group) = self.groups.first().filter(|_| self.owns_parent) {
             group.remove_empty_parents();
         }
+
         errors
     }
 }

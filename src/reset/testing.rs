@@ -56,7 +56,7 @@ impl Machine {
 
 impl Drop for Machine {
     fn drop(&mut self) {
-        raftsman_local::host::unmount_below(&self.root);
+        raftsman_cli::machine::unmount_below(&self.root);
     }
 }
 

@@ -5,7 +5,7 @@ use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::registry::busybox_archive;
 use anyhow::{Context, Result, ensure};
-use raftsman_local::host::{Cgroups, mount_points};
+use raftsman_cli::machine::{Cgroups, mount_points};
 use std::fs::File;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};

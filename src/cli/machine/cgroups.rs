@@ -42,13 +42,12 @@ impl Cgroups {
 
         // cgroup2 first: that is where processes join. A new v1 cpuset would accept none.
         roots.sort_by_key(|(is_v2, root)| (!is_v2, root.ends_with("cpuset")));
-        Ok(Self { roots: roots.into_iter().map(|(_, root)| root).collect(), path: path.to_owned() })
+        Ok(Self::in_hierarchies(roots.into_iter().map(|(_, root)| root).collect(), path))
     }
 
-    /// Treats an ordinary directory as the cgroup.
-    #[cfg(test)]
-    pub(super) fn fake(dir: &Path) -> Self {
-        Self { roots: vec![dir.to_owned()], path: String::new() }
+    /// `path` below each of `roots`. Processes join the first of them.
+    pub fn in_hierarchies(roots: Vec<PathBuf>, path: &str) -> Self {
+        Self { roots, path: path.to_owned() }
     }
 
     /// Creates the leaf cgroup `name`, and returns the files that a process writes its pid to in order to join it.
@@ -118,14 +117,11 @@ impl Cgroups {
     }
 
     /// Removes the cgroups, innermost first, and returns the errors.
-    pub fn remove(&self) -> Vec<String> {
-        let mut errors = Vec::new();
-        let mut all = self.directories();
-        all.sort_by_key(|dir| std::cmp::Reverse(dir.components().count()));
-        for dir in all {
-            errors.extend(remove_group(&dir).err());
-        }
-        errors
+    pub fn remove(&self) -> Vec<anyhow::Error> {
+        let mut directories = self.directories();
+        directories.sort_by_key(|dir| std::cmp::Reverse(dir.components().count()));
+
+        directories.iter().filter_map(|dir| remove_group(dir).err()).collect()
     }
 
     /// Removes the parents of this path that have become empty.
@@ -190,14 +186,14 @@ fn delegate_container_root(root: &Path) -> std::io::Result<()> {
 }
 
 /// Removes a cgroup, with retries: it stays busy briefly after its last process exits.
-fn remove_group(dir: &Path) -> Result<(), String> {
+fn remove_group(dir: &Path) -> anyhow::Result<()> {
     let start = Instant::now();
     loop {
         match std::fs::remove_dir(dir) {
             Ok(()) => return Ok(()),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
             Err(_) if start.elapsed() < Duration::from_secs(3) => std::thread::sleep(Duration::from_millis(20)),
-            Err(error) => return Err(format!("remove cgroup {}: {error}", dir.display())),
+            Err(error) => return Err(error).with_context(|| format!("remove cgroup {}", dir.display())),
         }
     }
 }

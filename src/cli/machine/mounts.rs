@@ -1,5 +1,6 @@
 //! Lists and unmounts the mounts below a directory.
 
+use anyhow::anyhow;
 use nix::mount::{MntFlags, umount2};
 use std::path::{Path, PathBuf};
 
@@ -20,7 +21,7 @@ pub fn real_path(path: &Path) -> PathBuf {
 }
 
 /// Unmounts everything below a directory, newest first. Continues after errors and returns them.
-pub fn unmount_below(dir: &Path) -> Vec<String> {
+pub fn unmount_below(dir: &Path) -> Vec<anyhow::Error> {
     // If the directory is a symlink to a disk, that mount belongs to the user.
     let is_symlink = dir.is_symlink();
     let dir = real_path(dir);
@@ -28,7 +29,7 @@ pub fn unmount_below(dir: &Path) -> Vec<String> {
 }
 
 /// Like [`unmount_below`], for the selected mount points. Does not access them, because their file server may be down.
-pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<String> {
+pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<anyhow::Error> {
     let mut errors = Vec::new();
     // Repeat, because a covered mount is reachable only once the one above it is gone.
     for _ in 0..8 {
@@ -40,7 +41,7 @@ pub fn unmount_matching(is_selected: impl Fn(&Path) -> bool) -> Vec<String> {
         errors.clear();
         for mount_point in below.iter().rev() {
             if let Err(error) = umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
-                errors.push(format!("unmount {}: {}", mount_point.display(), error.desc()));
+                errors.push(anyhow!("unmount {}: {}", mount_point.display(), error.desc()));
             }
         }
     }
@@ -89,11 +90,11 @@ mod tests {
         let mounted = || mount_points().contains(&real_path(&link.join("a")));
         assert!(mounted());
 
-        assert_eq!(unmount_below(&link), Vec::<String>::new());
+        assert!(unmount_below(&link).is_empty());
         assert!(!mounted());
         assert!(mount_points().contains(&real_path(&home)));
 
-        assert_eq!(unmount_below(&home), Vec::<String>::new());
+        assert!(unmount_below(&home).is_empty());
         assert!(!mount_points().contains(&real_path(&home)));
         assert_eq!(real_path(&link.join("none/x")), real_path(&home).join("none/x"));
     }

@@ -4,13 +4,12 @@ use crate::command::ClusterLocation;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
 use nix::fcntl::{Flock, FlockArg};
+use raftsman_cli::machine::PLAN_FILE;
 use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::fs::File;
 use std::path::Path;
-
-pub(super) const PLAN_FILE: &str = "cluster.yaml";
 
 /// Reads the plan in `dir`; `None` if there is none.
 pub fn read(dir: &Path) -> anyhow::Result<Option<LocalCluster>> {

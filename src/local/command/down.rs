@@ -1,14 +1,14 @@
 //! `raftsman down`: removes everything of a local cluster, and continues after errors.
 
-use crate::command::cluster_dir::PLAN_FILE;
 use crate::command::selection::ROOT;
 use crate::command::{ClusterFlags, ClusterLocation, cluster_dir, federation, preflight};
-use crate::host::{Cgroups, mount_points, real_path, unmount_below};
 use crate::net::{Egress, Links, Namespaces};
 use anyhow::{Context, bail};
 use clap::Args;
 use futures::future::LocalBoxFuture;
+use raftsman_cli::machine::{Cgroups, PLAN_FILE, mount_points, real_path, unmount_below};
 use raftsman_config::lease_page_path;
+use raftsman_util::error::error_chain;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -52,12 +52,12 @@ async fn remove_cluster(
     }
 
     let lock = if existed { Some(cluster_dir::lock(dir)?) } else { None };
-    let mut errors: Vec<String> = Vec::new();
+    let mut errors: Vec<anyhow::Error> = Vec::new();
 
     // Clean up what exists rather than what the plan lists: a lost or corrupt plan must not leave anything running.
     let cgroups = Cgroups::at(&format!("raftsman/{name}"))?;
     let processes = cgroups.pids().len();
-    errors.extend(cgroups.kill().err().map(|error| format!("{error:#}")));
+    errors.extend(cgroups.kill().err());
 
     let state = if existed { own_entries(dir, is_default) } else { Vec::new() };
     // Skip symlinks: they lead to mounts that are not the cluster's.
@@ -69,29 +69,30 @@ async fn remove_cluster(
     for namespace in own_namespaces(name) {
         match namespaces.remove(&namespace) {
             Ok(was_removed) => removed += usize::from(was_removed),
-            Err(error) => errors.push(format!("{error:#}")),
+            Err(error) => errors.push(error),
         }
     }
-    errors.extend(namespaces.clean_up().err().map(|error| format!("{error:#}")));
+    errors.extend(namespaces.clean_up().err());
 
     for link in links.names(&format!("{name}-")).await? {
         if is_own(&link, name) {
-            errors.extend(links.remove(&link).await.err().map(|error| error.to_string()));
+            errors.extend(links.remove(&link).await.err().map(anyhow::Error::from));
         }
     }
 
-    errors.extend(Egress::default().close(name).err().map(|error| format!("{error:#}")));
+    errors.extend(Egress::default().close(name).err());
     errors.extend(cgroups.remove());
     cgroups.remove_empty_parents();
     state.iter().for_each(|entry| remove_lease_page(entry));
 
     if existed && !options.keep_data {
-        errors.extend(remove_state(dir, &state).err().map(|error| format!("{error:#}")));
+        errors.extend(remove_state(dir, &state).err());
     }
     drop(lock);
 
     if !errors.is_empty() {
-        bail!("failed to remove cluster {name:?} completely, try again: {}", errors.join("; "));
+        let reasons: Vec<String> = errors.iter().map(|error| error_chain(error.as_ref())).collect();
+        bail!("failed to remove cluster {name:?} completely, try again: {}", reasons.join("; "));
     }
 
     if !existed && processes == 0 && removed == 0 {

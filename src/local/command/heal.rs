@@ -1,9 +1,10 @@
 //! Idempotently creates a host's missing namespace, link and process.
 
-use crate::host::{HostProcess, unmount_below};
+use crate::host::HostProcess;
 use crate::net::{Egress, Links, Namespaces, enter};
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail, ensure};
+use raftsman_cli::machine::unmount_below;
 use raftsman_config::Ports;
 use std::path::{Path, PathBuf};
 
@@ -79,7 +80,8 @@ pub async fn power_off(
     namespaces.remove(&cluster.link_name(host))?;
 
     if !errors.is_empty() {
-        bail!("host {}: {}", host.name, errors.join("; "));
+        let reasons: Vec<String> = errors.iter().map(ToString::to_string).collect();
+        bail!("host {}: {}", host.name, reasons.join("; "));
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ use crate::plan::{LocalCluster, choose_ranges};
 use anyhow::{Context, bail};
 use clap::Args;
 use futures::future::LocalBoxFuture;
+use raftsman_cli::machine::PLAN_FILE;
 use raftsman_config::{BackendName, GatewayClasses, Registries, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -136,7 +137,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     let mut progress = Progress::new();
     let timeout = Duration::from_secs(options.timeout);
 
-    if !dir.join(cluster_dir::PLAN_FILE).exists() {
+    if !dir.join(PLAN_FILE).exists() {
         down::check_unclaimed(dir)?;
     }
     let _lock = cluster_dir::lock(dir)?;

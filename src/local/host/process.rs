@@ -1,7 +1,7 @@
 //! A host's process: start, find by pid file, stop and kill.
 
+use crate::host::Launch;
 use crate::host::environment::environment_file;
-use crate::host::{Cgroups, Launch};
 use crate::net::Namespaces;
 use crate::plan::{LocalCluster, LocalHost};
 use anyhow::{Context, bail};
@@ -9,6 +9,7 @@ use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use raftsman_cli::machine::Cgroups;
 use std::collections::BTreeSet;
 use std::fs::{File, OpenOptions};
 use std::os::unix::fs::MetadataExt;
@@ -316,7 +317,7 @@ os.waitpid(pid, 0)
             name: "m1".to_owned(),
             dir: dir.path().to_owned(),
             netns: PathBuf::new(),
-            cgroups: Cgroups::fake(dir.path()),
+            cgroups: Cgroups::in_hierarchies(vec![dir.path().to_owned()], ""),
             // Turns a wait into an immediate error.
             exit_timeout: Duration::ZERO,
         };

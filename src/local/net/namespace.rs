@@ -3,10 +3,10 @@
 //! `ip netns add` makes `/run/netns` a shared mount by bind-mounting it over itself, which hides earlier mounts there.
 //! This module therefore does the same first, unless it has been done.
 
-use crate::host::{mount_points, real_path};
 use anyhow::{Context, bail};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
+use raftsman_cli::machine::{NAMESPACE_DIR, mount_points, real_path};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
@@ -20,7 +20,7 @@ pub struct Namespaces {
 
 impl Default for Namespaces {
     fn default() -> Self {
-        Self { dir: PathBuf::from("/run/netns") }
+        Self { dir: PathBuf::from(NAMESPACE_DIR) }
     }
 }
 

@@ -3,6 +3,7 @@
 use crate::plan::ranges::decimal_as_hex;
 use crate::plan::{PlanError, Ranges, find_overlap};
 use ipnet::{IpNet, Ipv4Net, Ipv6Net};
+use raftsman_cli::machine::namespace_name;
 use raftsman_config::{
     AddressPool, AddressRange, ClusterFile, HostConfig, HostEntry, KubeletConfig, NetworkConfig, PerFamily, Pki,
     Registries, Role,
@@ -69,7 +70,7 @@ pub struct LocalHost {
     pub also_node: bool,
 }
 
-/// The plan of a local cluster.
+/// The plan of a local cluster. [`raftsman_cli::machine::LocalClusterIdentity`] reads the same file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct LocalCluster {
@@ -356,7 +357,7 @@ impl LocalCluster {
 
     /// `NAME-HOST`: the name of both the host's namespace and its interface on the bridge.
     pub fn link_name(&self, host: &LocalHost) -> String {
-        format!("{}-{}", self.name, host.name)
+        namespace_name(&self.name, &host.name)
     }
 
     /// The host's directory.

@@ -200,3 +200,17 @@ fn only_masters_certificates_name_the_virtual_ip() {
         assert_eq!(has_vip, host.role == Role::Master, "{}", host.name);
     }
 }
+
+#[test]
+fn other_commands_recognize_a_written_plan() {
+    let dir = tempfile::tempdir().unwrap();
+    let plan = LocalCluster::plan("web", dir.path(), "c-2", choose_ranges(&[]).unwrap(), 1, 1).unwrap();
+    crate::command::cluster_dir::write(&plan).unwrap();
+
+    let identity = raftsman_cli::machine::LocalClusterIdentity::read(dir.path()).unwrap();
+    let namespace = crate::net::Namespaces::default().path(&plan.link_name(plan.host("n1").unwrap()));
+
+    assert_eq!((identity.name.as_str(), identity.cluster_id.as_str()), ("web", "c-2"));
+    assert_eq!(identity.namespace_path("n1"), Some(namespace));
+    assert_eq!(identity.namespace_path("n2"), None);
+}

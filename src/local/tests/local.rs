@@ -5,8 +5,9 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
+use raftsman_cli::machine::mount_points;
 use raftsman_local::command::{self, ClusterLocation, cluster_dir, heal};
-use raftsman_local::host::{HostProcess, Launch, mount_points};
+use raftsman_local::host::{HostProcess, Launch};
 use raftsman_local::net::{Egress, Links, Namespaces};
 use raftsman_local::plan::{LocalCluster, choose_ranges};
 use std::io::{Read, Write};

@@ -5,6 +5,7 @@ mod plan;
 mod tests;
 
 use crate::mounts::Mounts;
+use anyhow::Context;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -36,18 +37,20 @@ impl FilePlan {
     }
 
     /// Deletes all but what a repeated reset needs. Continues after errors and returns them.
-    pub fn delete_data(&self) -> Vec<String> {
-        let mut errors: Vec<String> = self.deleted.iter().filter_map(|path| delete(path).err()).collect();
+    pub fn delete_data(&self) -> Vec<anyhow::Error> {
+        let mut errors: Vec<_> = self.deleted.iter().filter_map(|path| delete(path).err()).collect();
+
         if let Some(store) = &self.store {
             let discarded = store.with_file_name(DISCARDED_STORE);
-            let renamed = std::fs::rename(store, &discarded).map_err(|error| failure(store, &error));
+            let renamed = std::fs::rename(store, &discarded).with_context(|| deletion_of(store));
             errors.extend(renamed.and_then(|()| delete(&discarded)).err());
         }
+
         errors
     }
 
     /// Deletes the rest, ending with the configuration, and the directories that have become empty.
-    pub fn finish(&self) -> Result<(), String> {
+    pub fn finish(&self) -> anyhow::Result<()> {
         self.deleted_last.iter().try_for_each(|path| delete(path))?;
         for dir in &self.directories {
             // Fails if something is kept in it, or if it is a mount point.
@@ -58,14 +61,14 @@ impl FilePlan {
 }
 
 /// Follows no symlink, and fails at a mount point.
-fn delete(path: &Path) -> Result<(), String> {
+fn delete(path: &Path) -> anyhow::Result<()> {
     let is_gone = || path.symlink_metadata().is_err_and(|error| error.kind() == io::ErrorKind::NotFound);
     match raftsman_sys::remove_tree(path) {
-        Err(error) if !is_gone() => Err(failure(path, &error)),
+        Err(error) if !is_gone() => Err(error).with_context(|| deletion_of(path)),
         _ => Ok(()),
     }
 }
 
-fn failure(path: &Path, error: &io::Error) -> String {
-    format!("delete {}: {error}", path.display())
+fn deletion_of(path: &Path) -> String {
+    format!("delete {}", path.display())
 }

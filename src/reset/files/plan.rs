@@ -5,9 +5,8 @@ use crate::host::{DEFAULT_KUBELET_DIR, Host, entries, name_of};
 use crate::mounts::Mounts;
 use raftsman_api::lineage::data_dir::{RECORD_FILE, STAMP_FILE};
 use raftsman_api::lineage::history::LINEAGE_FILE;
+use raftsman_cli::machine::{LocalClusterIdentity, real_path};
 use raftsman_config::lease_page_path;
-use raftsman_local::command::cluster_dir;
-use raftsman_local::host::real_path;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -118,7 +117,7 @@ fn protected_paths(host: &Host, foreign_mounts: &[PathBuf]) -> Vec<(PathBuf, &'s
     let mut all = backup_paths(host);
     all.extend(config.encryption.key_file.clone().map(|file| (file, "encryption.keyFile")));
     all.extend(config.audit.as_ref().and_then(|audit| Some((audit.log.as_ref()?.path.clone(), "the audit log"))));
-    let is_cluster = |dir: &PathBuf| !foreign_mounts.contains(dir) && matches!(cluster_dir::read(dir), Ok(Some(_)));
+    let is_cluster = |dir: &PathBuf| !foreign_mounts.contains(dir) && LocalClusterIdentity::read(dir).is_some();
     let clusters = entries(&host.data_dir).into_iter().filter(is_cluster);
     all.extend(clusters.map(|dir| (dir, "a local cluster; `raftsman down` removes it")));
     all.into_iter().filter_map(|(path, reason)| Some((resolve_existing(path)?, reason))).collect()
@@ -271,7 +270,7 @@ impl Planner<'_> {
 
     fn images(&mut self, is_shared: bool) {
         let dir = &self.host.image_dir;
-        let is_of_local_cluster = dir.parent().is_some_and(|parent| matches!(cluster_dir::read(parent), Ok(Some(_))));
+        let is_of_local_cluster = dir.parent().and_then(LocalClusterIdentity::read).is_some();
         if !dir.join("refs").is_dir() {
             return;
         }

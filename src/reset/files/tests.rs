@@ -2,8 +2,7 @@ use super::*;
 use crate::host::Host;
 use crate::testing::{CONFIG, Machine};
 use nix::mount::{MsFlags, mount};
-use raftsman_local::command::cluster_dir;
-use raftsman_local::plan::{LocalCluster, choose_ranges};
+use raftsman_cli::machine::{PLAN_FILE, unmount_below};
 use raftsman_sys::is_mount_point;
 use serde_json::json;
 use std::fs::File;
@@ -35,7 +34,8 @@ const VOLUME: &str = "raftsman/node/local-path/pvc-1/data";
 
 fn reset(host: &Host, options: FileOptions) -> FilePlan {
     let plan = plan(host, options);
-    assert_eq!([plan.mounts.unmount(), plan.delete_data()].concat(), [""; 0]);
+    let errors: Vec<_> = plan.mounts.unmount().into_iter().chain(plan.delete_data()).collect();
+    assert!(errors.is_empty(), "{errors:?}");
     plan.finish().unwrap();
     plan
 }
@@ -175,7 +175,7 @@ fn an_unresponsive_file_server_does_not_block_the_reset() {
     drop(devices);
 
     assert!(kept.unwrap().contains_key(&backups));
-    raftsman_local::host::unmount_below(&machine.root);
+    unmount_below(&machine.root);
     assert_eq!(machine.leaves(), ["etc", "kubelet", "log", "raftsman/nfs", "raftsman/node/local-path/a"]);
 }
 
@@ -194,8 +194,13 @@ fn local_clusters_and_shared_images_are_kept() {
     for name in ["local", "node", "store"] {
         let machine = Machine::new();
         let dir = machine.path("raftsman").join(name);
-        cluster_dir::write(&LocalCluster::plan(name, &dir, "c-2", choose_ranges(&[]).unwrap(), 1, 1).unwrap()).unwrap();
+        let files = ["admin.kubeconfig", "pki/ca.key", "m1/config.yaml"].map(|file| format!("raftsman/{name}/{file}"));
+        machine.create(&files.each_ref().map(String::as_str));
         machine.create(&["raftsman/images/refs/a.json"]);
+
+        let identity = json!({ "name": name, "clusterId": "c-2", "hosts": [{ "name": "m1" }] });
+        std::fs::write(dir.join(PLAN_FILE), identity.to_string()).unwrap();
+
         let before = machine.leaves();
         let options = FileOptions { delete_volumes: true, are_images_shared: true };
         let plan = reset(&machine.host(json!({})).unwrap(), options);
@@ -259,10 +264,13 @@ fn a_failed_deletion_is_reported_and_resumed() {
     bind(&machine, "disk", "raftsman/images/layers/late", MsFlags::empty());
     bind(&machine, "disk", "raftsman/store/log/late", MsFlags::empty());
     let errors = first.delete_data();
-    assert!(errors.len() == 2 && errors.iter().all(|error| error.contains("still a mount point")), "{errors:?}");
+    assert!(
+        errors.len() == 2 && errors.iter().all(|error| format!("{error:#}").contains("still a mount point")),
+        "{errors:?}"
+    );
     assert!(machine.path(CONFIG).exists() && !host.store_dir().exists() && !machine.path(OWN[0]).exists());
 
-    raftsman_local::host::unmount_below(&machine.root);
+    unmount_below(&machine.root);
     reset(&host, FileOptions::default());
     assert_eq!(machine.leaves(), ["disk/data", "etc", "kubelet", "log"]);
 }

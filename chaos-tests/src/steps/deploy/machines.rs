@@ -5,7 +5,7 @@
 
 use crate::cluster::CommandOutput;
 use anyhow::{Context, Result, ensure};
-use raftsman_local::host::Cgroups;
+use raftsman_cli::machine::Cgroups;
 use std::io::{BufRead, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
