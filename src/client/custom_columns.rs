@@ -1,8 +1,19 @@
 //! `-o custom-columns=HEADER:PATH,…`: a table with one JSONPath per column.
 
 use crate::output::columns;
-use raftsman_apimachinery::jsonpath::Template;
+use raftsman_apimachinery::jsonpath::{JsonPathError, Template};
 use serde_json::Value;
+
+/// Why columns cannot be parsed.
+#[derive(Debug, thiserror::Error)]
+pub enum ColumnsError {
+    #[error("custom-columns: {text:?} is not HEADER:PATH, for example NAME:.metadata.name")]
+    InvalidColumn { text: String },
+    #[error("custom-columns-file: expected a line of headers and a line with as many paths")]
+    InvalidFile,
+    #[error(transparent)]
+    Path(#[from] JsonPathError),
+}
 
 /// The header and JSONPath of each column.
 #[derive(Debug, Clone, PartialEq)]
@@ -13,12 +24,12 @@ impl CustomColumns {
     ///
     /// # Errors
     /// Fails if a column's path is missing or invalid.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, ColumnsError> {
         let parse_column = |part: &str| match part.split_once(':') {
             Some((header, path)) if !header.is_empty() && !path.is_empty() => {
-                Ok((header.to_owned(), Template::parse_path(path).map_err(|error| error.to_string())?))
+                Ok((header.to_owned(), Template::parse_path(path)?))
             }
-            _ => Err(format!("custom-columns: {part:?} is not HEADER:PATH, for example NAME:.metadata.name")),
+            _ => Err(ColumnsError::InvalidColumn { text: part.to_owned() }),
         };
         text.split(',').map(parse_column).collect::<Result<_, _>>().map(Self)
     }
@@ -27,7 +38,7 @@ impl CustomColumns {
     ///
     /// # Errors
     /// Fails if the numbers of headers and paths differ.
-    pub fn parse_file(text: &str) -> Result<Self, String> {
+    pub fn parse_file(text: &str) -> Result<Self, ColumnsError> {
         let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split_whitespace().collect()).collect();
         match &lines[..] {
             [headers, paths, ..] if headers.len() == paths.len() && !headers.is_empty() => {
@@ -35,7 +46,7 @@ impl CustomColumns {
                     headers.iter().zip(paths).map(|(header, path)| format!("{header}:{path}")).collect();
                 Self::parse(&pairs.join(","))
             }
-            _ => Err("custom-columns-file: expected a line of headers and a line with as many paths".to_owned()),
+            _ => Err(ColumnsError::InvalidFile),
         }
     }
 

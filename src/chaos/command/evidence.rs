@@ -31,7 +31,7 @@ async fn watch_pods(injector: &FaultInjector, start: Instant, samples: &PodSampl
     let path = format!("{}?watch=true", pods_path(injector.application.namespace()));
     let mut lines = injector.testbed.api.lines(&path, "application/json").await?;
 
-    while let Some(line) = lines.next().await.map_err(anyhow::Error::msg)? {
+    while let Some(line) = lines.next().await? {
         let at = start.elapsed();
         let event: Value = serde_json::from_slice(&line)?;
         let pod = injector.inventory.with_owners(event["object"].clone()).await?;

@@ -16,6 +16,7 @@ use raftsman_client::connect::Cluster;
 use raftsman_client::duration_flags::parse_timeout;
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
+use raftsman_util::error::error_chain;
 use raftsman_util::task;
 use serde_json::Value;
 use std::io::Read;
@@ -130,7 +131,7 @@ fn exec_error(error: &kube::Error, pod: &str) -> anyhow::Error {
         kube::Error::Api(status) => {
             anyhow::anyhow!("Error from server ({}): {}", status.reason, status.message)
         }
-        other => anyhow::anyhow!("exec in pod {pod}: {}", raftsman_client::connect::error_chain_text(other)),
+        other => anyhow::anyhow!("exec in pod {pod}: {}", error_chain(other)),
     }
 }
 

@@ -131,7 +131,7 @@ impl Watch<'_> {
                 Ok(Some(line)) => line,
                 Ok(None) => return Ok(()),
                 Err(reason) => {
-                    tracing::debug!(reason, "watch disconnected; resuming");
+                    tracing::debug!(reason = reason.to_string(), "watch disconnected; resuming");
                     return Err(WatchEnd::Disconnected(made_progress));
                 }
             };

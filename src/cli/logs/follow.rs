@@ -151,10 +151,10 @@ impl<'a> Follower<'a> {
                 Ok(Some(line)) => line,
                 Ok(None) => return Ok(false),
                 Err(reason) if self.options.follow => {
-                    tracing::debug!(reason, "log stream disconnected; resuming");
+                    tracing::debug!(reason = reason.to_string(), "log stream disconnected; resuming");
                     return Ok(false);
                 }
-                Err(reason) => bail!("{reason}"),
+                Err(error) => return Err(error.into()),
             };
 
             // A truncated line is sent again after resuming.

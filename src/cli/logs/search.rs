@@ -219,7 +219,7 @@ async fn read(search: &Search<'_>, path: &str, label: &str) -> Result<Vec<Matche
     let mut matches = Vec::new();
     let mut time = Timestamp::MIN;
     let mut remaining = options.byte_limit();
-    while let Some(line) = lines.next().await.map_err(|reason| ReadError::Disconnected(anyhow::Error::msg(reason)))? {
+    while let Some(line) = lines.next().await.map_err(|error| ReadError::Disconnected(error.into()))? {
         search.last_progress.set(Instant::now());
 
         let split = line.iter().position(|byte| *byte == b' ').unwrap_or(line.len());

@@ -142,7 +142,7 @@ async fn await_outcome(cluster: &Cluster, volume: &Value) -> anyhow::Result<Opti
     let path = format!("{VOLUMES_PATH}?watch=true&fieldSelector=metadata.name%3D{name}&resourceVersion={version}");
     let mut events = cluster.lines(&path, JSON).await?;
 
-    while let Some(line) = events.next().await.map_err(anyhow::Error::msg)? {
+    while let Some(line) = events.next().await? {
         let event: Value = serde_json::from_slice(&line).context("invalid watch event")?;
         if event.text("type") == "DELETED" {
             return Ok(None);

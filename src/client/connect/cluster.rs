@@ -1,6 +1,6 @@
 //! The cluster client that commands use.
 
-use crate::connect::error::{ClientError, ConnectError, error_chain_text};
+use crate::connect::error::{AttemptError, ClientError, ConnectError};
 use crate::connect::lines::Lines;
 use crate::connect::masters::{Failover, Masters, ServedBy};
 use crate::connect::transport::direct_client;
@@ -9,6 +9,7 @@ use anyhow::Context;
 use http::{Method, Request, Response};
 use kube::Client;
 use kube::client::Body;
+use raftsman_util::error::{causes, error_chain};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -122,7 +123,7 @@ impl Cluster {
         content_type: &str,
         body: &Value,
     ) -> Result<Value, ClientError> {
-        let bytes = serde_json::to_vec(body).map_err(|error| invalid_response(path, &error))?;
+        let bytes = serde_json::to_vec(body).map_err(|error| invalid_response(path, error))?;
         self.json(build_request(method, path, Some(("content-type", content_type)), bytes)?).await
     }
 
@@ -156,12 +157,12 @@ impl Cluster {
             }
             (Err(error), None) => {
                 let server = self.masters.name(served);
-                let reason = error_chain_text(&error);
+                let reason = AttemptError::Body(Arc::new(error));
                 return Err(ConnectError::OutcomeUnknown { server, method, path, reason }.into());
             }
         };
 
-        serde_json::from_slice(&bytes).map_err(|error| invalid_response(operation, &error))
+        serde_json::from_slice(&bytes).map_err(|error| invalid_response(operation, error))
     }
 }
 
@@ -175,7 +176,7 @@ fn build_request(
     if let Some((name, value)) = header {
         request = request.header(name, value);
     }
-    request.body(body).map_err(|error| invalid_response(path, &error))
+    request.body(body).map_err(|error| invalid_response(path, error))
 }
 
 /// Extracts the text of a `Warning` header with code 299 (RFC 7234).
@@ -190,22 +191,16 @@ fn parse_warning(header: &str) -> Option<String> {
     Some(text)
 }
 
-fn invalid_response(operation: &str, error: &dyn std::fmt::Display) -> ClientError {
-    ClientError::InvalidResponse { what: operation.to_owned(), reason: error.to_string() }
+fn invalid_response(operation: &str, source: impl std::error::Error + Send + Sync + 'static) -> ClientError {
+    ClientError::InvalidResponse { what: operation.to_owned(), source: Box::new(source) }
 }
 
 /// Unwraps a [`ConnectError`] that the kube client has wrapped. Any other error counts as unreachable.
 fn connect_failure(operation: &str, error: kube::Error) -> ClientError {
-    let mut next: Option<&(dyn std::error::Error + 'static)> = Some(&error);
-    while let Some(inner) = next {
-        if let Some(own) = inner.downcast_ref::<ConnectError>() {
-            return ClientError::Connect(own.clone());
-        }
-        next = inner.source();
-    }
-    ClientError::Connect(ConnectError::Unreachable {
-        tried: vec![format!("{operation}: {}", error_chain_text(&error))],
-    })
+    let wrapped = causes(&error).find_map(|cause| cause.downcast_ref::<ConnectError>());
+    let unreachable = || ConnectError::Unreachable { tried: vec![format!("{operation}: {}", error_chain(&error))] };
+
+    ClientError::Connect(wrapped.cloned().unwrap_or_else(unreachable))
 }
 
 #[cfg(test)]

@@ -1,7 +1,11 @@
 //! Client errors and their messages.
 
 use crate::quorum::Quorum;
+use raftsman_util::error::{error_chain, root_cause};
 use serde_json::Value;
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// A request got no response from any master.
 #[derive(Debug, Clone, thiserror::Error)]
@@ -20,12 +24,34 @@ pub enum ConnectError {
     NoQuorum { quorum: Quorum, is_write: bool },
     /// `--request-timeout` expired.
     #[error("{what}: no response within {} s (--request-timeout); a change may or may not have been made", .limit.as_secs_f64())]
-    Timeout { what: String, limit: std::time::Duration },
+    Timeout { what: String, limit: Duration },
     /// A write was sent, but no response arrived.
     #[error(
         "lost the connection to {server} during {method} {path} ({reason}); the request may or may not have been applied: check with `raftsman get`, then retry if needed"
     )]
-    OutcomeUnknown { server: String, method: String, path: String, reason: String },
+    OutcomeUnknown { server: String, method: String, path: String, reason: AttemptError },
+}
+
+/// Why one attempt at a request got no response. It has no `source`, because its text is the part of the chain that users
+/// need.
+#[derive(Debug, Clone, thiserror::Error)]
+pub enum AttemptError {
+    #[error("unknown master")]
+    UnknownMaster,
+    #[error("{}", innermost_text(.0))]
+    Request(Arc<kube::Error>),
+    /// The response broke off after its headers.
+    #[error("{}", error_chain(.0))]
+    Body(Arc<kube::Error>),
+    #[error("no response within {} s", .0.as_secs())]
+    TimedOut(Duration),
+}
+
+/// The innermost cause, such as `Connection refused (os error 111)`, or all causes if that has no text.
+fn innermost_text(error: &kube::Error) -> String {
+    let text = root_cause(error).to_string();
+
+    if text.is_empty() { error_chain(error) } else { text }
 }
 
 fn pending_write_note(is_write: &bool) -> &'static str {
@@ -41,8 +67,8 @@ pub enum ClientError {
     #[error("{}", status_text(.0))]
     Status(Box<Value>),
     /// The response could not be parsed.
-    #[error("{what}: invalid response: {reason}")]
-    InvalidResponse { what: String, reason: String },
+    #[error("{what}: invalid response: {source}")]
+    InvalidResponse { what: String, source: Box<dyn Error + Send + Sync> },
 }
 
 impl ClientError {
@@ -149,20 +175,6 @@ fn hint(reason: &str, message: &str) -> Option<&'static str> {
         "Timeout" | "ServiceUnavailable" => Some("Do the masters have a majority? `raftsman status` shows it."),
         _ => None,
     }
-}
-
-/// Joins an error and its sources into one line, skipping repeated text.
-pub fn error_chain_text(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut text = error.to_string();
-    let mut next = error.source();
-    while let Some(inner) = next {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text = format!("{text}: {inner_text}");
-        }
-        next = inner.source();
-    }
-    text
 }
 
 #[cfg(test)]

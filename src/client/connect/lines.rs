@@ -11,6 +11,16 @@ use std::time::Duration;
 /// After this long without data, probe the master.
 const IDLE_PROBE_INTERVAL: Duration = Duration::from_secs(3);
 
+/// Why a streaming response ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum StreamError {
+    /// `error` is no `source`, which would add the HTTP library's details to a command's message.
+    #[error("{server}: {error}")]
+    Broken { server: String, error: Box<kube::Error> },
+    #[error("{server}: stopped responding")]
+    Unresponsive { server: String },
+}
+
 /// Lines of a watch or of a log.
 pub struct Lines {
     body: Body,
@@ -42,7 +52,7 @@ impl Lines {
     ///
     /// # Errors
     /// Fails if the connection broke or the master stopped responding. The next request then goes to another master.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, String> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, StreamError> {
         loop {
             if let Some(offset) = self.buffer[self.scanned..].iter().position(|byte| *byte == b'\n') {
                 let line = self.buffer.split_to(self.scanned + offset + 1).freeze();
@@ -65,16 +75,19 @@ impl Lines {
                         self.buffer.extend_from_slice(&data);
                     }
                 }
-                Ok(Some(Err(error))) => return Err(self.connection_lost(&error.to_string())),
+                Ok(Some(Err(error))) => {
+                    return Err(StreamError::Broken { server: self.abandon_master(), error: Box::new(error) });
+                }
                 Ok(None) => self.ended = true,
                 Err(_) if self.masters.probe(self.served_by.0, self.master_name.as_ref()).await => {}
-                Err(_) => return Err(self.connection_lost("stopped responding")),
+                Err(_) => return Err(StreamError::Unresponsive { server: self.abandon_master() }),
             }
         }
     }
 
-    fn connection_lost(&self, reason: &str) -> String {
+    /// Makes the next request try another master first. Returns the name of this one.
+    fn abandon_master(&self) -> String {
         self.masters.avoid(self.served_by.0);
-        format!("{}: {reason}", self.masters.name(self.served_by.0))
+        self.masters.name(self.served_by.0)
     }
 }

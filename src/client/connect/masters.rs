@@ -3,7 +3,7 @@
 //! A request that was never sent (no connection) is always retried. One that was sent but got no response is retried
 //! only if it is idempotent; otherwise the caller gets [`ConnectError::OutcomeUnknown`].
 
-use crate::connect::error::{ConnectError, error_chain_text, is_node_unreachable_message};
+use crate::connect::error::{AttemptError, ConnectError, is_node_unreachable_message};
 use crate::connect::no_response::NoResponse;
 use crate::connect::transport::direct_client;
 use crate::connect::tunnel;
@@ -15,6 +15,7 @@ use futures::future::BoxFuture;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use kube::client::Body;
 use kube::{Client, Config};
+use raftsman_util::error::causes;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::task::{Context, Poll};
@@ -66,9 +67,15 @@ type Peer = (Uri, Client);
 enum Attempt {
     Response(Response<Body>),
     /// No connection was made.
-    NeverSent(String),
+    NeverSent(AttemptError),
     /// The request was sent, but its outcome is unknown.
-    Lost(String),
+    Lost(AttemptError),
+}
+
+/// An attempt that got no response, and may have been applied.
+pub(super) struct LostAttempt {
+    pub(super) master: usize,
+    pub(super) reason: AttemptError,
 }
 
 impl Masters {
@@ -238,8 +245,7 @@ impl Masters {
         let mut tried: Vec<String> = Vec::new();
         let mut error_response = None;
         let mut node_attempts = 0;
-        // Master and reason of the first attempt that got no response and may have been applied.
-        let mut lost: Option<(usize, String)> = None;
+        let mut first_lost: Option<LostAttempt> = None;
 
         for round in 0..MAX_ROUNDS {
             if round > 0 {
@@ -278,7 +284,7 @@ impl Masters {
                             self.expire_discovery();
                         }
                         self.discover_in_background(index);
-                        return match lost {
+                        return match first_lost {
                             Some(lost) => self.resolve_retry(response, lost, &parts, &body).await,
                             None => Ok(response),
                         };
@@ -286,20 +292,20 @@ impl Masters {
                     Attempt::NeverSent(reason) => tried.push(format!("{}: {reason}", self.name(index))),
                     Attempt::Lost(reason) if idempotent => {
                         tried.push(format!("{}: {reason}", self.name(index)));
-                        lost = lost.or(Some((index, reason)));
+                        first_lost.get_or_insert(LostAttempt { master: index, reason });
                     }
                     Attempt::Lost(reason) => {
                         self.avoid(index);
-                        return Err(self.outcome_unknown(&parts, index, reason));
+                        return Err(self.outcome_unknown(&parts, LostAttempt { master: index, reason }));
                     }
                 }
             }
         }
 
         let is_read = parts.method == Method::GET || parts.method == Method::HEAD;
-        match (lost.filter(|_| !is_read), error_response) {
+        match (first_lost.filter(|_| !is_read), error_response) {
             // The write may have been applied, whatever the other masters returned.
-            (Some((index, reason)), _) => Err(self.outcome_unknown(&parts, index, reason)),
+            (Some(lost), _) => Err(self.outcome_unknown(&parts, lost)),
             (None, Some(response)) => Ok(response),
             (None, None) => Err(Box::new(ConnectError::Unreachable { tried })),
         }
@@ -307,7 +313,7 @@ impl Masters {
 
     async fn try_one(&self, index: usize, parts: &http::request::Parts, body: &Bytes, idempotent: bool) -> Attempt {
         let Some((_, client)) = self.peer(index) else {
-            return Attempt::NeverSent("unknown master".to_owned());
+            return Attempt::NeverSent(AttemptError::UnknownMaster);
         };
 
         let mut request = Request::new(Body::from(body.clone()));
@@ -318,9 +324,9 @@ impl Masters {
         let timeout = if idempotent { IDEMPOTENT_TIMEOUT } else { NON_IDEMPOTENT_TIMEOUT };
         match tokio::time::timeout(timeout, client.send(request)).await {
             Ok(Ok(response)) => Attempt::Response(response),
-            Ok(Err(error)) if never_sent(&error) => Attempt::NeverSent(root_cause(&error)),
-            Ok(Err(error)) => Attempt::Lost(root_cause(&error)),
-            Err(_) => Attempt::Lost(format!("no response within {} s", timeout.as_secs())),
+            Ok(Err(error)) if never_sent(&error) => Attempt::NeverSent(AttemptError::Request(Arc::new(error))),
+            Ok(Err(error)) => Attempt::Lost(AttemptError::Request(Arc::new(error))),
+            Err(_) => Attempt::Lost(AttemptError::TimedOut(timeout)),
         }
     }
 }
@@ -364,25 +370,10 @@ async fn inspect_error(response: Response<Body>) -> (Response<Body>, bool) {
 }
 
 /// Whether the error occurred while connecting.
-fn never_sent(error: &(dyn std::error::Error + 'static)) -> bool {
-    let mut next = Some(error);
-    while let Some(error) = next {
-        if error.downcast_ref::<hyper_util::client::legacy::Error>().is_some_and(|error| error.is_connect()) {
-            return true;
-        }
-        next = error.source();
-    }
-    false
-}
-
-/// The innermost cause, such as `Connection refused (os error 111)`.
-fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
-    let mut last = error;
-    while let Some(inner) = last.source() {
-        last = inner;
-    }
-    let text = last.to_string();
-    if text.is_empty() { error_chain_text(error) } else { text }
+fn never_sent(error: &kube::Error) -> bool {
+    causes(error)
+        .filter_map(|cause| cause.downcast_ref::<hyper_util::client::legacy::Error>())
+        .any(|cause| cause.is_connect())
 }
 
 /// Adapts [`Masters`] to the tower service beneath a [`Client`].

@@ -16,8 +16,8 @@ mod transport;
 mod tunnel;
 
 pub use cluster::{ACCEPT_TABLE, Cluster, single_server_client};
-pub use error::{ClientError, ConnectError, error_chain_text};
-pub use lines::Lines;
+pub use error::{AttemptError, ClientError, ConnectError};
+pub use lines::{Lines, StreamError};
 pub use masters::{Masters, ServedBy};
 pub use no_response::NoResponse;
 

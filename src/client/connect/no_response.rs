@@ -1,16 +1,19 @@
 //! Why a server did not respond, short enough for a table cell.
 
-use crate::connect::error::error_chain_text;
+use raftsman_util::error::error_chain;
 use std::error::Error;
-use std::fmt;
 use std::io::{self, ErrorKind};
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NoResponse {
     /// The machine is up, but nothing listens on the port.
+    #[error("refused")]
     Refused,
     /// The request timed out, or the host is unreachable.
+    #[error("no response")]
     TimedOut,
+    /// The text of an error that callers only show.
+    #[error("{0}")]
     Other(String),
 }
 
@@ -33,17 +36,7 @@ impl NoResponse {
             next = wrapped.or_else(|| inner.source());
         }
 
-        Self::Other(error_chain_text(error))
-    }
-}
-
-impl fmt::Display for NoResponse {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Refused => f.write_str("refused"),
-            Self::TimedOut => f.write_str("no response"),
-            Self::Other(reason) => f.write_str(reason),
-        }
+        Self::Other(error_chain(error))
     }
 }
 

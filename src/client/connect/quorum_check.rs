@@ -2,6 +2,7 @@
 
 use crate::connect::error::ConnectError;
 use crate::connect::masters::Masters;
+use crate::connect::no_response::NoResponse;
 use crate::quorum::Quorum;
 use serde_json::Value;
 use std::sync::{Arc, PoisonError};
@@ -20,12 +21,20 @@ const STATUS_PATH: &str = "/raftsman/v1/status";
 /// A small read that requires quorum.
 const QUORUM_READ_PATH: &str = "/api/v1/namespaces/default";
 
-/// Status code and body, or the reason for no response.
-type Reply = Result<(u16, Vec<u8>), String>;
+/// Status code and body.
+type Reply = Result<(u16, Vec<u8>), NoResponse>;
 
-/// One health check of all masters. When finished, holds each master's replies for [`QUORUM_READ_PATH`] and
-/// [`STATUS_PATH`].
-pub(super) type HealthRound = watch::Receiver<Option<Vec<(Reply, Reply)>>>;
+/// One master's replies in a health check.
+#[derive(Clone)]
+pub(super) struct Health {
+    /// For [`QUORUM_READ_PATH`].
+    quorum_read: Reply,
+    /// For [`STATUS_PATH`].
+    status: Reply,
+}
+
+/// One health check of all masters. When finished, holds their replies by index.
+pub(super) type HealthRound = watch::Receiver<Option<Vec<Health>>>;
 
 impl Masters {
     /// Resolves with the reason once it is certain that no master can serve requests. Never resolves if one can.
@@ -41,12 +50,12 @@ impl Masters {
             let replies = replies.unwrap_or_default();
 
             // A 4xx response also shows that the master is serving.
-            if replies.iter().any(|(quorum_read, _)| quorum_read.as_ref().is_ok_and(|(code, _)| *code < 500)) {
+            if replies.iter().any(|health| health.quorum_read.as_ref().is_ok_and(|(code, _)| *code < 500)) {
                 // The request is merely slow.
                 return std::future::pending().await;
             }
 
-            let statuses = replies.iter().filter_map(|(_, status)| status.as_ref().ok());
+            let statuses = replies.iter().filter_map(|health| health.status.as_ref().ok());
             let statuses: Vec<Value> = statuses
                 .filter_map(|(code, body)| serde_json::from_slice(body).ok().filter(|_| *code == 200))
                 .collect();
@@ -58,8 +67,10 @@ impl Masters {
             }
 
             if silent == MAX_SILENT_ROUNDS {
-                let reasons =
-                    replies.iter().enumerate().filter_map(|(index, (_, status))| Some((index, status.as_ref().err()?)));
+                let reasons = replies
+                    .iter()
+                    .enumerate()
+                    .filter_map(|(index, health)| Some((index, health.status.as_ref().err()?)));
                 let tried = reasons.map(|(index, reason)| format!("{}: {reason}", self.name(index))).collect();
                 return ConnectError::Unreachable { tried };
             }
@@ -80,10 +91,11 @@ impl Masters {
         tokio::spawn(async move {
             let masters = &masters;
             let check = |index| async move {
-                tokio::join!(
+                let (quorum_read, status) = tokio::join!(
                     masters.get_with_timeout(index, QUORUM_READ_PATH),
                     masters.get_with_timeout(index, STATUS_PATH)
-                )
+                );
+                Health { quorum_read, status }
             };
             sender.send_replace(Some(futures::future::join_all((0..masters.count()).map(check)).await));
         });
@@ -92,10 +104,7 @@ impl Masters {
     }
 
     async fn get_with_timeout(&self, index: usize, path: &str) -> Reply {
-        match timeout(HEALTH_CHECK_TIMEOUT, self.get_from(index, path)).await {
-            Ok(response) => response.map_err(|reason| reason.to_string()),
-            Err(_) => Err("no response".to_owned()),
-        }
+        timeout(HEALTH_CHECK_TIMEOUT, self.get_from(index, path)).await.unwrap_or(Err(NoResponse::TimedOut))
     }
 }
 

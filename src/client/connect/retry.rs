@@ -7,7 +7,7 @@
 //!   would make the caller apply its change again, possibly twice.
 
 use crate::connect::error::ConnectError;
-use crate::connect::masters::{Masters, ServedBy};
+use crate::connect::masters::{LostAttempt, Masters, ServedBy};
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::request::Parts;
@@ -18,23 +18,25 @@ use tower::BoxError;
 
 impl Masters {
     /// Builds the error for a write that was sent but got no response.
-    pub(super) fn outcome_unknown(&self, parts: &Parts, index: usize, reason: String) -> BoxError {
+    pub(super) fn outcome_unknown(&self, parts: &Parts, lost: LostAttempt) -> BoxError {
+        let server = self.name(lost.master);
         let method = parts.method.to_string();
         let path = parts.uri.path().to_owned();
-        Box::new(ConnectError::OutcomeUnknown { server: self.name(index), method, path, reason })
+
+        Box::new(ConnectError::OutcomeUnknown { server, method, path, reason: lost.reason })
     }
 
     /// Resolves the response to a request that an earlier attempt may already have applied.
     pub(super) async fn resolve_retry(
         &self,
         response: Response<Body>,
-        (index, reason): (usize, String),
+        lost: LostAttempt,
         parts: &Parts,
         body: &Bytes,
     ) -> Result<Response<Body>, BoxError> {
         let content_type =
             parts.headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
-        let served = response.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(index));
+        let served = response.extensions().get::<ServedBy>().copied().unwrap_or(ServedBy(lost.master));
 
         let response_body = match classify(&parts.method, content_type, response.status()) {
             RetryAction::PassThrough => return Ok(response),
@@ -52,9 +54,9 @@ impl Masters {
                         {
                             stored
                         }
-                        _ => return Err(self.outcome_unknown(parts, index, reason)),
+                        _ => return Err(self.outcome_unknown(parts, lost)),
                     },
-                    _ => return Err(self.outcome_unknown(parts, index, reason)),
+                    _ => return Err(self.outcome_unknown(parts, lost)),
                 }
             }
         };

@@ -1,6 +1,5 @@
 //! Clients that reach their server through an HTTP `CONNECT` or SOCKS5 proxy. TLS to the server runs inside the tunnel.
 
-use crate::connect::error::error_chain_text;
 use crate::connect::transport::{client_with, with_tls};
 use crate::kubeconfig::server_port;
 use futures::FutureExt as _;
@@ -10,6 +9,7 @@ use hyper_util::client::legacy::connect::proxy::{SocksV5, Tunnel};
 use hyper_util::client::legacy::connect::{Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Intercept;
 use kube::{Client, Config};
+use raftsman_util::error::error_chain;
 use std::io;
 use std::time::Duration;
 use tower::{Service, ServiceExt as _};
@@ -70,7 +70,7 @@ where
         async move {
             let reason = match tokio::time::timeout(limit, connecting).await {
                 Ok(Ok(stream)) => return Ok(stream),
-                Ok(Err(error)) => error_chain_text(&*error),
+                Ok(Err(error)) => error_chain(&*error),
                 Err(_) => format!("no connection within {} s", limit.as_secs()),
             };
             // Without a source: callers show only the innermost cause, and must not blame the server for it.

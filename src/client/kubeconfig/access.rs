@@ -1,38 +1,8 @@
 //! Resolves flags and kubeconfig files to a list of masters and credentials.
 
-use crate::kubeconfig::{KubeconfigFiles, Proxies, SelectedCluster, Target};
-use kube::config::{KubeConfigOptions, Kubeconfig, KubeconfigError};
-use std::path::PathBuf;
+use crate::kubeconfig::{AccessError, InvalidKubeconfig, KubeconfigFiles, Proxies, SelectedCluster, Target};
+use kube::config::{KubeConfigOptions, Kubeconfig};
 use std::time::Duration;
-
-/// Failure to determine the cluster.
-#[derive(Debug, thiserror::Error)]
-pub enum AccessError {
-    /// No kubeconfig in the default locations.
-    #[error("no kubeconfig was found ({tried}); {advice}, or name a file with --kubeconfig or KUBECONFIG")]
-    NotFound {
-        /// The paths searched.
-        tried: String,
-        /// How to get a kubeconfig on this machine.
-        advice: &'static str,
-    },
-    /// None of the explicitly named files exists.
-    #[error(
-        "{origin}: there is no {}; name an existing file, or none to use the default locations. `raftsman up` creates a local cluster's kubeconfig",
-        .files.iter().map(|file| file.display().to_string()).collect::<Vec<_>>().join(" and no ")
-    )]
-    NamedFilesMissing {
-        /// The flag or environment variable that named the files.
-        origin: &'static str,
-        files: Vec<PathBuf>,
-    },
-    /// A file is unreadable or lacks a required entry.
-    #[error("kubeconfig {file}: {reason}")]
-    Invalid { file: String, reason: String },
-    /// A server's URL is invalid.
-    #[error("kubeconfig: server {server:?} is not a URL: {reason}")]
-    InvalidServer { server: String, reason: String },
-}
 
 /// Servers and credentials for a cluster.
 #[derive(Debug, Clone)]
@@ -79,28 +49,8 @@ impl Access {
     /// Uses an already loaded kubeconfig. `file` is its name in errors.
     pub async fn from_kubeconfig(mut kubeconfig: Kubeconfig, target: &Target, file: &str) -> Result<Self, AccessError> {
         let target = &target.without_empty();
-        let invalid = |reason: String| AccessError::Invalid { file: file.to_owned(), reason };
-
-        if let Some(name) = &target.context
-            && !kubeconfig.contexts.iter().any(|context| context.name == *name)
-        {
-            let known: Vec<&str> = kubeconfig.contexts.iter().map(|context| context.name.as_str()).collect();
-            return Err(invalid(format!("there is no context {name:?}; it has: {}", known.join(", "))));
-        }
-
-        if let Some(name) = &target.overrides.cluster
-            && !kubeconfig.clusters.iter().any(|entry| entry.name == *name)
-        {
-            let known: Vec<&str> = kubeconfig.clusters.iter().map(|entry| entry.name.as_str()).collect();
-            return Err(invalid(format!("there is no cluster {name:?}; it has: {}", known.join(", "))));
-        }
-
-        if let Some(name) = &target.overrides.user
-            && !kubeconfig.auth_infos.iter().any(|entry| entry.name == *name)
-        {
-            let known: Vec<&str> = kubeconfig.auth_infos.iter().map(|entry| entry.name.as_str()).collect();
-            return Err(invalid(format!("there is no user {name:?}; it has: {}", known.join(", "))));
-        }
+        let invalid = |source: InvalidKubeconfig| AccessError::Invalid { file: file.to_owned(), source };
+        check_named_entries(&kubeconfig, target).map_err(invalid)?;
 
         target.overrides.apply_to(&mut kubeconfig);
         let selected = SelectedCluster::from_kubeconfig(
@@ -109,8 +59,8 @@ impl Access {
             target.overrides.cluster.as_deref(),
         );
         let cluster = selected.as_ref().map(|selected| selected.cluster.clone()).unwrap_or_default();
-        let servers = selected.map(|selected| selected.masters).unwrap_or_default();
-        let discovery_enabled = !servers.is_empty();
+        let masters = selected.map(|selected| selected.masters).unwrap_or_default();
+        let discovery_enabled = !masters.is_empty();
 
         let entry = kubeconfig.clusters.iter_mut().find(|entry| entry.name == cluster);
         // The placeholder keeps kube from parsing the proxy URL, and failing on one that is not needed.
@@ -126,9 +76,8 @@ impl Access {
             cluster: target.overrides.cluster.clone(),
             user: target.overrides.user.clone(),
         };
-        let mut config = kube::Config::from_custom_kubeconfig(kubeconfig, &options)
-            .await
-            .map_err(|error| invalid(error_chain(&error)))?;
+        let mut config =
+            kube::Config::from_custom_kubeconfig(kubeconfig, &options).await.map_err(|error| invalid(error.into()))?;
 
         config.connect_timeout = Some(Duration::from_secs(2));
         config.read_timeout = None;
@@ -143,24 +92,52 @@ impl Access {
         let namespace = target.namespace.clone().unwrap_or_else(|| config.default_namespace.clone());
         config.default_namespace.clone_from(&namespace);
 
-        let mut all: Vec<http::Uri> = Vec::new();
-        for server in servers {
-            let url: http::Uri = server
-                .parse()
-                .map_err(|e: http::uri::InvalidUri| AccessError::InvalidServer { server, reason: e.to_string() })?;
-            if !all.iter().any(|known| known.authority() == url.authority()) {
-                all.push(url);
-            }
-        }
-
-        // Try the virtual IP last: while it moves, a live master responds sooner.
-        if !all.iter().any(|known| known.authority() == config.cluster_url.authority()) {
-            all.push(config.cluster_url.clone());
-        }
-
+        let servers = failover_order(masters, &config.cluster_url)?;
         let request_timeout = target.request_timeout.filter(|request_timeout| !request_timeout.is_zero());
-        Ok(Self { cluster, config, servers: all, discovery_enabled, proxies, namespace, request_timeout })
+
+        Ok(Self { cluster, config, servers, discovery_enabled, proxies, namespace, request_timeout })
     }
+}
+
+/// Checks that the kubeconfig has the context, cluster and user that the flags name.
+fn check_named_entries(kubeconfig: &Kubeconfig, target: &Target) -> Result<(), InvalidKubeconfig> {
+    let overrides = &target.overrides;
+
+    check_entry("context", target.context.as_deref(), kubeconfig.contexts.iter().map(|entry| &entry.name))?;
+    check_entry("cluster", overrides.cluster.as_deref(), kubeconfig.clusters.iter().map(|entry| &entry.name))?;
+    check_entry("user", overrides.user.as_deref(), kubeconfig.auth_infos.iter().map(|entry| &entry.name))
+}
+
+fn check_entry<'a>(
+    kind: &'static str,
+    name: Option<&str>,
+    known: impl Iterator<Item = &'a String> + Clone,
+) -> Result<(), InvalidKubeconfig> {
+    match name {
+        Some(name) if !known.clone().any(|known| known == name) => {
+            Err(InvalidKubeconfig::UnknownEntry { kind, name: name.to_owned(), known: known.cloned().collect() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The masters without duplicates, followed by the context's server.
+fn failover_order(masters: Vec<String>, context_server: &http::Uri) -> Result<Vec<http::Uri>, AccessError> {
+    let mut servers: Vec<http::Uri> = Vec::new();
+    let mut add = |url: http::Uri| {
+        if !servers.iter().any(|known| known.authority() == url.authority()) {
+            servers.push(url);
+        }
+    };
+
+    for server in masters {
+        add(server.parse().map_err(|source| AccessError::InvalidServer { server, source })?);
+    }
+
+    // Try the virtual IP last: while it moves, a live master responds sooner.
+    add(context_server.clone());
+
+    Ok(servers)
 }
 
 /// A minimal kubeconfig with only a server; flags supply the rest.
@@ -173,18 +150,4 @@ fn kubeconfig_for_server(server: &str) -> Kubeconfig {
         "users": [{"name": NAME, "user": {}}],
     });
     serde_json::from_value(value).unwrap_or_default()
-}
-
-/// Joins an error and its sources, skipping repeated text.
-pub(super) fn error_chain(error: &KubeconfigError) -> String {
-    let mut text = error.to_string();
-    let mut source = std::error::Error::source(error);
-    while let Some(inner) = source {
-        let inner_text = inner.to_string();
-        if !text.contains(&inner_text) {
-            text = format!("{text}: {inner_text}");
-        }
-        source = inner.source();
-    }
-    text
 }

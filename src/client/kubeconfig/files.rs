@@ -1,6 +1,6 @@
 //! Locates kubeconfig files: those that the user names, else the default locations.
 
-use crate::kubeconfig::{AccessError, error_chain};
+use crate::kubeconfig::AccessError;
 use kube::config::{Kubeconfig, KubeconfigError};
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -81,7 +81,7 @@ impl KubeconfigFiles {
         for file in &self.paths {
             let invalid = |error: KubeconfigError| AccessError::Invalid {
                 file: file.display().to_string(),
-                reason: error_chain(&error),
+                source: error.into(),
             };
             let mut next = Kubeconfig::read_from(file).map_err(invalid)?;
             // kubectl writes `current-context: ""` for none.

@@ -6,6 +6,7 @@
 
 mod access;
 mod admin;
+mod error;
 mod files;
 mod ignored_flags;
 mod merge;
@@ -16,9 +17,9 @@ mod selected;
 #[cfg(test)]
 mod tests;
 
-use access::error_chain;
-pub use access::{Access, AccessError};
+pub use access::Access;
 pub use admin::admin_kubeconfig;
+pub use error::{AccessError, InvalidKubeconfig};
 pub use files::KubeconfigFiles;
 pub use ignored_flags::IgnoredFlags;
 pub use merge::merged;

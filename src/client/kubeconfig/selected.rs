@@ -1,6 +1,6 @@
 //! Determines which cluster a kubeconfig selects, without contacting any server.
 
-use crate::kubeconfig::{AccessError, KubeconfigFiles, MASTERS_EXTENSION};
+use crate::kubeconfig::{AccessError, InvalidKubeconfig, KubeconfigFiles, MASTERS_EXTENSION};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use kube::config::Kubeconfig;
@@ -59,10 +59,7 @@ impl SelectedCluster {
 
         match Self::from_kubeconfig(&files.read()?, None, None) {
             Some(selected) => Ok(Some((selected, files))),
-            None => Err(AccessError::Invalid {
-                file: files.names(),
-                reason: "its current context has no cluster".to_owned(),
-            }),
+            None => Err(AccessError::Invalid { file: files.names(), source: InvalidKubeconfig::NoCluster }),
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Output formats for `-o`, and the object printer.
 
-use crate::custom_columns::CustomColumns;
+use crate::custom_columns::{ColumnsError, CustomColumns};
 use crate::output::{GoTemplate, escape, write_verbatim};
-use raftsman_apimachinery::jsonpath::Template;
+use raftsman_apimachinery::jsonpath::{JsonPathError, Template};
 use raftsman_apimachinery::yaml;
 use serde_json::{Value, json};
 use std::str::FromStr;
@@ -39,37 +39,51 @@ const TEMPLATE_FORMATS: [&str; 9] = [
     "custom-columns-file",
 ];
 
-impl FromStr for Format {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        let file = |path: &str| std::fs::read_to_string(path).map_err(|error| format!("{path}: {error}"));
-        let template = |text: &str| Template::parse(text).map_err(|error| error.to_string());
-        let go = |text: &str| GoTemplate::parse(text).map(Self::GoTemplate).map_err(|error| error.to_string());
-
-        match text.split_once('=') {
-            None => match text {
-                "wide" => Ok(Self::Wide),
-                "json" => Ok(Self::Json),
-                "yaml" => Ok(Self::Yaml),
-                "name" => Ok(Self::Name),
-                _ => Err(UNKNOWN_FORMAT_HINT.to_owned()),
-            },
-            Some(("jsonpath", argument)) => template(argument).map(Self::JsonPath),
-            Some(("jsonpath-as-json", argument)) => template(argument).map(Self::JsonPathAsJson),
-            Some(("jsonpath-file", path)) => template(file(path)?.trim_end_matches('\n')).map(Self::JsonPath),
-            Some(("go-template" | "template", argument)) => go(argument),
-            Some(("go-template-file" | "templatefile", path)) => go(&file(path)?),
-            Some(("custom-columns", argument)) => CustomColumns::parse(argument).map(Self::Columns),
-            Some(("custom-columns-file", path)) => CustomColumns::parse_file(&file(path)?).map(Self::Columns),
-            _ => Err(UNKNOWN_FORMAT_HINT.to_owned()),
-        }
-    }
+/// Why the value of `-o` is not a format.
+#[derive(Debug, thiserror::Error)]
+pub enum FormatError {
+    #[error(
+        "use wide, yaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=PATH, jsonpath-file=FILE, go-template=TEMPLATE, \
+         go-template-file=FILE, custom-columns=HEAD:PATH,... or custom-columns-file=FILE"
+    )]
+    Unknown,
+    #[error("{path}: {source}")]
+    Read { path: String, source: std::io::Error },
+    #[error(transparent)]
+    JsonPath(#[from] JsonPathError),
+    #[error(transparent)]
+    GoTemplate(#[from] gotmpl::TemplateError),
+    #[error(transparent)]
+    Columns(#[from] ColumnsError),
 }
 
-const UNKNOWN_FORMAT_HINT: &str = "use wide, yaml, json, name, jsonpath=TEMPLATE, jsonpath-as-json=PATH, jsonpath-file=FILE, \
-                       go-template=TEMPLATE, go-template-file=FILE, custom-columns=HEAD:PATH,... or \
-                       custom-columns-file=FILE";
+impl FromStr for Format {
+    type Err = FormatError;
+
+    fn from_str(text: &str) -> Result<Self, FormatError> {
+        let read = |path: &str| {
+            std::fs::read_to_string(path).map_err(|source| FormatError::Read { path: path.to_owned(), source })
+        };
+
+        Ok(match text.split_once('=') {
+            None => match text {
+                "wide" => Self::Wide,
+                "json" => Self::Json,
+                "yaml" => Self::Yaml,
+                "name" => Self::Name,
+                _ => return Err(FormatError::Unknown),
+            },
+            Some(("jsonpath", argument)) => Self::JsonPath(Template::parse(argument)?),
+            Some(("jsonpath-as-json", argument)) => Self::JsonPathAsJson(Template::parse(argument)?),
+            Some(("jsonpath-file", path)) => Self::JsonPath(Template::parse(read(path)?.trim_end_matches('\n'))?),
+            Some(("go-template" | "template", argument)) => Self::GoTemplate(GoTemplate::parse(argument)?),
+            Some(("go-template-file" | "templatefile", path)) => Self::GoTemplate(GoTemplate::parse(&read(path)?)?),
+            Some(("custom-columns", argument)) => Self::Columns(CustomColumns::parse(argument)?),
+            Some(("custom-columns-file", path)) => Self::Columns(CustomColumns::parse_file(&read(path)?)?),
+            _ => return Err(FormatError::Unknown),
+        })
+    }
+}
 
 impl Format {
     pub(super) fn takes_template(name: &str) -> bool {
@@ -248,6 +262,6 @@ mod tests {
         {
             assert!(bad.parse::<Format>().is_err(), "{bad}");
         }
-        assert!("ymal".parse::<Format>().unwrap_err().contains("yaml"));
+        assert!("ymal".parse::<Format>().unwrap_err().to_string().contains("yaml"));
     }
 }

@@ -7,9 +7,10 @@ mod terminal;
 pub mod warnings;
 
 use crate::connect::ClientError;
+use raftsman_util::error::error_chain;
 use std::io::Write as _;
 
-pub use format::{Format, ObjectPrinter};
+pub use format::{Format, FormatError, ObjectPrinter};
 pub use go_template::GoTemplate;
 pub use print_flags::PrintFlags;
 pub use terminal::{escape, first_line};
@@ -97,14 +98,7 @@ pub fn padded(cells: &[String], widths: &[usize]) -> String {
 
 /// Formats an error and its causes without repetition, escaped for a terminal.
 pub fn format_error(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain().map(ToString::to_string) {
-        if !text.ends_with(&cause) {
-            text.push_str(if text.is_empty() { "" } else { ": " });
-            text.push_str(&cause);
-        }
-    }
-    escape(&text).into_owned()
+    escape(&error_chain(error.as_ref())).into_owned()
 }
 
 /// Prints an error to standard error. Server errors appear as in kubectl.
@@ -162,6 +156,9 @@ mod tests {
         let named = anyhow::Error::new(cause()).context("write a: disk full").context("backup");
         assert_eq!(format_error(&named), "backup: write a: disk full");
         assert_eq!(format_error(&anyhow::Error::new(cause()).context("write a")), "write a: disk full");
+
+        let quoted = anyhow::Error::new(cause()).context("write a (disk full); free some space");
+        assert_eq!(format_error(&quoted), "write a (disk full); free some space");
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Flags that control how objects are printed (kubectl's `PrintFlags`).
 
-use crate::output::{Format, ObjectPrinter};
+use crate::output::{Format, FormatError, ObjectPrinter};
 use anyhow::{Context, bail};
 use clap::Args;
 use std::str::FromStr;
@@ -32,9 +32,9 @@ enum Output {
 }
 
 impl FromStr for Output {
-    type Err = String;
+    type Err = FormatError;
 
-    fn from_str(text: &str) -> Result<Self, String> {
+    fn from_str(text: &str) -> Result<Self, FormatError> {
         if text.is_empty() || Format::takes_template(text) {
             Ok(Self::NeedsTemplate(text.to_owned()))
         } else {
@@ -63,7 +63,7 @@ impl PrintFlags {
             (None, Some(template)) => format!("go-template={template}"),
         };
 
-        text.parse().map(Some).map_err(anyhow::Error::msg).context("--template")
+        text.parse::<Format>().map(Some).context("--template")
     }
 
     /// The object printer; `None` means that the command prints its own summary.

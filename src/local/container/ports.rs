@@ -49,7 +49,7 @@ impl PortForwarder {
 
         let version = self.services["metadata"]["resourceVersion"].as_str().unwrap_or_default();
         let watch_path = format!("{SERVICES_PATH}?watch=true&resourceVersion={version}");
-        api.lines(&watch_path, "application/json").await?.next().await.map_err(anyhow::Error::msg)?;
+        api.lines(&watch_path, "application/json").await?.next().await?;
         Ok(())
     }
 

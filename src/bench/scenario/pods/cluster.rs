@@ -32,7 +32,7 @@ impl LocalCluster {
 
     async fn wait_for_running(&mut self, count: usize) -> anyhow::Result<()> {
         while self.running.len() != count {
-            let line = self.watch.next().await.map_err(anyhow::Error::msg)?.context("the pod watch ended")?;
+            let line = self.watch.next().await?.context("the pod watch ended")?;
             let event: Value = serde_json::from_slice(&line)?;
             let pod = &event["object"];
             let kind = event["type"].as_str();
