@@ -74,13 +74,7 @@ impl Workers {
 }
 
 impl Worker for PodClient {
-    async fn operate(&mut self, n: u64) -> Result<(), String> {
-        self.send_request(n).await.map_err(|error| format!("{error:#}"))
-    }
-}
-
-impl PodClient {
-    async fn send_request(&mut self, n: u64) -> anyhow::Result<()> {
+    async fn operate(&mut self, n: u64) -> anyhow::Result<()> {
         match self.verb {
             Verb::Create => {
                 let pod = self.template.render(&format!("c{}-{}", self.number, self.created));
@@ -99,7 +93,9 @@ impl PodClient {
 
         Ok(())
     }
+}
 
+impl PodClient {
     fn existing_pod_path(&self, n: u64) -> anyhow::Result<String> {
         anyhow::ensure!(self.created > 0, "no pod has been created yet");
         Ok(format!("{PODS}/c{}-{}", self.number, n % self.created))

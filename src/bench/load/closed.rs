@@ -2,6 +2,7 @@
 
 use super::Measurement;
 use crate::cluster::{Usage, own_usage};
+use raftsman_util::error::error_chain;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ pub(crate) enum Until {
 /// A client of a closed loop.
 pub(crate) trait Worker: Send + 'static {
     /// Performs the n-th operation. An error is only counted and logged.
-    fn operate(&mut self, n: u64) -> impl Future<Output = Result<(), String>> + Send;
+    fn operate(&mut self, n: u64) -> impl Future<Output = anyhow::Result<()>> + Send;
 }
 
 /// Runs all clients concurrently and counts failed operations. `server_usage` returns the servers' CPU usage so far.
@@ -97,8 +98,8 @@ async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Inst
 
         match result {
             Ok(()) => latencies.push(u32::try_from((ended - started).as_micros()).unwrap_or(u32::MAX)),
-            Err(reason) => {
-                tracing::debug!(reason, "an operation failed");
+            Err(error) => {
+                tracing::debug!(reason = error_chain(error.as_ref()), "an operation failed");
                 failures += 1;
                 tokio::time::sleep(RETRY_DELAY).await;
             }

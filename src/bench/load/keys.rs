@@ -58,8 +58,8 @@ struct KeyClient {
 }
 
 impl Worker for KeyClient {
-    async fn operate(&mut self, n: u64) -> Result<(), String> {
-        self.send_request(key(self.number, n)).await.map_err(|status| status.to_string())
+    async fn operate(&mut self, n: u64) -> anyhow::Result<()> {
+        Ok(self.send_request(key(self.number, n)).await?)
     }
 }
 

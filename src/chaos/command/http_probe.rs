@@ -1,5 +1,6 @@
 //! HTTP probe: sends requests to the application as its users would.
 
+use anyhow::{anyhow, bail, ensure};
 use bytes::Bytes;
 use http::Uri;
 use http_body_util::{BodyExt as _, Empty};
@@ -7,6 +8,7 @@ use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
+use raftsman_util::error::root_cause;
 use raftsman_util::tls::{TlsError, Trust, client_config};
 use std::time::Duration;
 
@@ -47,32 +49,23 @@ impl HttpProbe {
     ///
     /// # Errors
     /// The request failed, timed out, or got a 4xx or 5xx status.
-    pub async fn check(&self) -> Result<(), String> {
-        let request = async {
-            let response = self.client.get(self.uri.clone()).await.map_err(|error| root_cause(&error))?;
-            let status = response.status();
-            response
-                .into_body()
-                .collect()
-                .await
-                .map_err(|error| format!("failed to read the response body: {error}"))?;
-            if status.is_client_error() || status.is_server_error() { Err(status.to_string()) } else { Ok(()) }
-        };
-
-        match tokio::time::timeout(self.timeout, request).await {
-            Ok(response) => response,
-            Err(_) => Err(format!("no response within {} s", self.timeout.as_secs_f64())),
+    pub async fn check(&self) -> anyhow::Result<()> {
+        match tokio::time::timeout(self.timeout, self.request()).await {
+            Ok(result) => result,
+            Err(_) => bail!("no response within {} s", self.timeout.as_secs_f64()),
         }
     }
-}
 
-/// The innermost error; the outer ones say only that a request failed.
-fn root_cause(error: &dyn std::error::Error) -> String {
-    let mut inner = error;
-    while let Some(source) = inner.source() {
-        inner = source;
+    async fn request(&self) -> anyhow::Result<()> {
+        // The outer errors say only that a request failed.
+        let response = self.client.get(self.uri.clone()).await.map_err(|error| anyhow!("{}", root_cause(&error)))?;
+        let status = response.status();
+
+        response.into_body().collect().await.map_err(|error| anyhow!("failed to read the response body: {error}"))?;
+
+        ensure!(!status.is_client_error() && !status.is_server_error(), "{status}");
+        Ok(())
     }
-    inner.to_string()
 }
 
 #[cfg(test)]
@@ -106,11 +99,11 @@ mod tests {
         });
 
         let probe = HttpProbe::new(uri, Duration::from_secs(60)).unwrap();
-        assert_eq!(probe.check().await, Ok(()));
-        assert!(probe.check().await.unwrap_err().starts_with("503"));
-        assert!(probe.check().await.unwrap_err().starts_with("failed to read the response body"));
+        probe.check().await.unwrap();
+        assert!(probe.check().await.unwrap_err().to_string().starts_with("503"));
+        assert!(probe.check().await.unwrap_err().to_string().starts_with("failed to read the response body"));
 
         serve.await.unwrap();
-        assert!(probe.check().await.unwrap_err().contains("refused"));
+        assert!(probe.check().await.unwrap_err().to_string().contains("refused"));
     }
 }

@@ -109,7 +109,7 @@ impl Probe {
 
     async fn request(&self) -> anyhow::Result<()> {
         match &self.method {
-            Method::Http(probe) => probe.check().await.map_err(anyhow::Error::msg),
+            Method::Http(probe) => probe.check().await,
             Method::Tcp { host, port } => Ok(TcpStream::connect((host.as_str(), *port)).await.map(drop)?),
             Method::FromPod(clients, probe) => {
                 let pod = clients.select_pod().await?;

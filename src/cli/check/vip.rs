@@ -3,14 +3,14 @@
 use crate::check::fixture::{PROPAGATION_PERIOD, retry_for};
 use crate::check::plan::{Outcome, Probe, Topic};
 use crate::members::{MEMBERS_PATH, parse_members};
-use raftsman_client::connect::Cluster;
+use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::member::MemberRow;
 use serde_json::Value;
 use std::net::SocketAddr;
 
 /// Reads the virtual IP from the member list. `Ok(None)` if the cluster has none.
-pub(super) async fn find(cluster: &Cluster) -> Result<Option<SocketAddr>, String> {
-    cluster.read(MEMBERS_PATH).await.map(|members| address(&members)).map_err(|error| error.message())
+pub(super) async fn find(cluster: &Cluster) -> Result<Option<SocketAddr>, ClientError> {
+    cluster.read(MEMBERS_PATH).await.map(|members| address(&members))
 }
 
 fn address(members: &Value) -> Option<SocketAddr> {
@@ -20,7 +20,7 @@ fn address(members: &Value) -> Option<SocketAddr> {
 /// Probes the address returned by [`find`]. A failed lookup is reported as a failed probe.
 pub(super) async fn probe_locally(
     cluster: &Cluster,
-    vip: Result<Option<SocketAddr>, String>,
+    vip: Result<Option<SocketAddr>, ClientError>,
 ) -> Option<(Probe, Outcome)> {
     match vip {
         Ok(None) => None,
@@ -29,7 +29,7 @@ pub(super) async fn probe_locally(
             probe(Topic::Vip, address.to_string()),
             retry_for(PROPAGATION_PERIOD, || check_routes_to_leader(cluster, address)).await,
         )),
-        Err(reason) => Some((probe(Topic::Members, MEMBERS_PATH.to_owned()), Err(reason))),
+        Err(error) => Some((probe(Topic::Members, MEMBERS_PATH.to_owned()), Err(error.message()))),
     }
 }
 
@@ -120,7 +120,7 @@ mod tests {
         let cluster = fake.cluster(&[master.address]).await;
 
         let vip = find(&cluster).await;
-        assert_eq!(vip, Err(reason.to_owned()));
+        assert_eq!(vip.as_ref().unwrap_err().message(), reason);
 
         let failed = probe_locally(&cluster, vip).await.unwrap();
         let golden = format!(

@@ -8,7 +8,7 @@ mod remote;
 mod store;
 mod table;
 
-pub use nodes::{NodeImageClients, NodeResult};
+pub use nodes::{NodeError, NodeImageClients, NodeImages, NodeResponses};
 pub use remote::run_on_nodes;
 pub use store::{open_store, run_on_store};
 pub use table::{NodeImage, table};

@@ -29,8 +29,26 @@ use tonic::{Response, Status};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const CHUNK_SIZE: usize = 256 << 10;
 
-/// A node's name, with the image names that it returned or its error.
-pub type NodeResult = (String, Result<Vec<String>, String>);
+/// A call that failed on one node.
+#[derive(Debug, thiserror::Error)]
+#[error("node {node}: {}", .status.message())]
+pub struct NodeError {
+    pub node: String,
+    status: Status,
+}
+
+/// The outcome of a call to all nodes, in the order of the nodes.
+pub struct NodeResponses<T> {
+    /// Each with its node's name.
+    pub responses: Vec<(String, T)>,
+    pub errors: Vec<NodeError>,
+}
+
+/// The images of the nodes that responded, and the errors of the others.
+pub struct NodeImages {
+    pub images: Vec<NodeImage>,
+    pub errors: Vec<NodeError>,
+}
 
 /// An image store client for each node, by node name.
 pub struct NodeImageClients(Vec<(String, ImageStoreClient<Channel>)>);
@@ -136,49 +154,46 @@ impl NodeImageClients {
     }
 
     /// Calls all nodes concurrently.
-    async fn call_all<T, F: Future<Output = Result<T, Status>>>(
+    async fn call_all<T, F: Future<Output = Result<Response<T>, Status>>>(
         &self,
         call: impl Fn(ImageStoreClient<Channel>) -> F,
-    ) -> Vec<(String, Result<T, String>)> {
-        let calls = self.0.iter().map(|(name, client)| {
-            let response = call(client.clone());
-            async move { (name.clone(), response.await.map_err(|status| status.message().to_owned())) }
-        });
-        join_all(calls).await
-    }
+    ) -> NodeResponses<T> {
+        let results = join_all(self.0.iter().map(|(_, client)| call(client.clone()))).await;
 
-    async fn call_all_for_names<F: Future<Output = Result<Response<ImageNames>, Status>>>(
-        &self,
-        call: impl Fn(ImageStoreClient<Channel>) -> F,
-    ) -> Vec<NodeResult> {
-        let all = self.call_all(call).await.into_iter();
-        all.map(|(node, result)| (node, result.map(|names| names.into_inner().names))).collect()
-    }
-
-    /// Lists the images on all nodes. Also returns the errors, by node.
-    pub async fn list(&self) -> (Vec<NodeImage>, Vec<(String, String)>) {
-        let mut images = Vec::new();
+        let mut responses = Vec::new();
         let mut errors = Vec::new();
-        for (node, result) in self.call_all(|mut client| async move { client.list(ListImagesRequest {}).await }).await {
+        for ((node, _), result) in self.0.iter().zip(results) {
             match result {
-                Err(error) => errors.push((node, error)),
-                Ok(list) => images.extend(list.into_inner().images.into_iter().map(|image| NodeImage {
-                    node: node.clone(),
-                    id: image.id,
-                    names: image.names,
-                    size: image.size,
-                })),
+                Ok(response) => responses.push((node.clone(), response.into_inner())),
+                Err(status) => errors.push(NodeError { node: node.clone(), status }),
             }
         }
 
-        (images, errors)
+        NodeResponses { responses, errors }
+    }
+
+    /// Lists the images on all nodes.
+    pub async fn list(&self) -> NodeImages {
+        let lists = self.call_all(|mut client| async move { client.list(ListImagesRequest {}).await }).await;
+
+        let mut images = Vec::new();
+        for (node, list) in lists.responses {
+            images.extend(list.images.into_iter().map(|image| NodeImage {
+                node: node.clone(),
+                id: image.id,
+                names: image.names,
+                size: image.size,
+            }));
+        }
+
+        NodeImages { images, errors: lists.errors }
     }
 
     /// Loads an image archive onto the nodes.
     ///
     /// # Errors
     /// Fails if the file cannot be opened.
-    pub async fn load(&self, archive: &Path) -> anyhow::Result<Vec<NodeResult>> {
+    pub async fn load(&self, archive: &Path) -> anyhow::Result<NodeResponses<ImageNames>> {
         std::fs::File::open(archive).with_context(|| archive.display().to_string())?;
 
         let load = |mut client: ImageStoreClient<Channel>| {
@@ -195,12 +210,12 @@ impl NodeImageClients {
             }
         };
 
-        Ok(self.call_all_for_names(load).await)
+        Ok(self.call_all(load).await)
     }
 
     /// Adds a name to an image.
-    pub async fn tag(&self, image: &str, name: &str) -> Vec<NodeResult> {
-        self.call_all_for_names(|mut client| {
+    pub async fn tag(&self, image: &str, name: &str) -> NodeResponses<ImageNames> {
+        self.call_all(|mut client| {
             let request = TagRequest { image: image.to_owned(), name: name.to_owned() };
             async move { client.tag(request).await }
         })
@@ -208,8 +223,8 @@ impl NodeImageClients {
     }
 
     /// Removes a name, or all names of an image ID.
-    pub async fn remove(&self, image: &str) -> Vec<NodeResult> {
-        self.call_all_for_names(|mut client| {
+    pub async fn remove(&self, image: &str) -> NodeResponses<ImageNames> {
+        self.call_all(|mut client| {
             let request = RemoveRequest { image: image.to_owned() };
             async move { client.remove(request).await }
         })

@@ -2,11 +2,12 @@
 
 use super::load_tag::image_to_tag;
 use super::{
-    ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResult, latest, load_input, table,
+    ImageCommand, LoadOptions, MIN_ID_PREFIX_LEN, NodeImage, NodeImageClients, NodeResponses, latest, load_input, table,
 };
 use anyhow::{anyhow, bail};
 use raftsman_client::kubeconfig::Target;
 use raftsman_client::output::ErrorReporter;
+use raftsman_proto::v1::ImageNames;
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
@@ -21,18 +22,18 @@ pub async fn run_on_nodes(target: &Target, command: &ImageCommand) -> anyhow::Re
     match command {
         ImageCommand::Load(options) => load(nodes, options, &mut errors).await?,
         ImageCommand::Ls => {
-            let (images, node_errors) = nodes.list().await;
-            raftsman_client::out!("{}", table(&images, nodes.count()));
-            for (node, error) in node_errors {
-                errors.report(&anyhow!("node {node}: {error}"));
+            let listed = nodes.list().await;
+            raftsman_client::out!("{}", table(&listed.images, nodes.count()));
+            for error in listed.errors {
+                errors.report(&error.into());
             }
         }
         ImageCommand::Tag { image, name } => {
-            let image = resolve(&nodes.list().await.0, image)?;
+            let image = resolve(&nodes.list().await.images, image)?;
             print_results("tagged", nodes.tag(&image, name).await, &mut errors);
         }
         ImageCommand::Rm { images } => {
-            let existing = nodes.list().await.0;
+            let existing = nodes.list().await.images;
             for image in images {
                 let results = match resolve(&existing, image) {
                     Ok(image) => nodes.remove(&image).await,
@@ -42,7 +43,7 @@ pub async fn run_on_nodes(target: &Target, command: &ImageCommand) -> anyhow::Re
                     }
                 };
 
-                if results.iter().all(|(_, names)| names.as_ref().is_ok_and(Vec::is_empty)) {
+                if results.errors.is_empty() && image_names(&results).is_empty() {
                     errors.report(&anyhow!("image {image:?} not found on any node; see `raftsman image ls`"));
                 }
                 print_results("removed", results, &mut errors);
@@ -69,13 +70,13 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, errors: &mut Error
         };
 
         loaded.extend(image_names(&results));
-        failed.extend(results.iter().filter(|(_, names)| names.is_err()).map(|(node, _)| node.clone()));
+        failed.extend(results.errors.iter().map(|error| error.node.clone()));
         print_results("loaded", results, errors);
     }
     if let Some(tag) = options.tag.as_ref().filter(|_| !loaded.is_empty()) {
         // On a node whose load failed, the names may refer to older images.
         let nodes = nodes.without(&failed);
-        let (images, _) = nodes.list().await;
+        let images = nodes.list().await.images;
         let stored: Vec<_> = images.iter().map(|image| (&image.id, &image.names[..])).collect();
         let results = nodes.tag(image_to_tag(tag, &loaded, &stored)?, tag).await;
 
@@ -89,20 +90,24 @@ async fn load(nodes: NodeImageClients, options: &LoadOptions, errors: &mut Error
 }
 
 /// The image names that any node returned.
-fn image_names(results: &[NodeResult]) -> BTreeSet<String> {
-    results.iter().filter_map(|(_, names)| names.as_ref().ok()).flatten().cloned().collect()
+fn image_names(results: &NodeResponses<ImageNames>) -> BTreeSet<String> {
+    results.responses.iter().flat_map(|(_, response)| &response.names).cloned().collect()
 }
 
-/// Prints one line per image name with the nodes that succeeded, and one error per node that failed.
-fn print_results(verb: &str, results: Vec<NodeResult>, errors: &mut ErrorReporter) {
-    let mut names: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (node, results) in results {
-        match results {
-            Ok(all) => all.into_iter().for_each(|name| names.entry(name).or_default().push(node.clone())),
-            Err(error) => errors.report(&anyhow!("node {node}: {error}")),
+/// Prints one error per node that failed, and one line per image name with the nodes that succeeded.
+fn print_results(verb: &str, results: NodeResponses<ImageNames>, errors: &mut ErrorReporter) {
+    for error in results.errors {
+        errors.report(&error.into());
+    }
+
+    let mut nodes_by_name: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (node, response) in results.responses {
+        for name in response.names {
+            nodes_by_name.entry(name).or_default().push(node.clone());
         }
     }
-    for (name, nodes) in names {
+
+    for (name, nodes) in nodes_by_name {
         raftsman_client::outln!("{verb} {name} on {}", nodes.join(", "));
     }
 }

@@ -4,6 +4,7 @@ use anyhow::{Context, bail};
 use bytes::Bytes;
 use http::{Method, Request, header};
 use http_body_util::{BodyExt as _, Full};
+use raftsman_util::error::error_chain;
 use raftsman_util::tls::{Trust, client_config};
 use raftsman_util::{http1, task};
 use rustls::ClientConfig;
@@ -21,13 +22,18 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A join may have to wait for an earlier membership change.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(90);
 
+/// All but `Retryable` are permanent.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum JoinError {
-    /// A permanent rejection.
+    /// With the master's message.
     #[error("{0}")]
     Rejected(String),
+    #[error("{server} is not a raftsman master: {message}")]
+    NotAMaster { server: String, message: String },
+    #[error("{server}: invalid response: {source}")]
+    InvalidResponse { server: String, source: serde_json::Error },
     /// The master is busy or unreachable.
-    #[error("{0:#}")]
+    #[error("{}", error_chain(.0.as_ref()))]
     Retryable(anyhow::Error),
 }
 
@@ -70,8 +76,7 @@ impl MasterClient {
     ) -> Result<T, JoinError> {
         let (code, text) = self.send(method, path, bearer, body).await.map_err(JoinError::Retryable)?;
         if code == 200 {
-            let invalid =
-                |error: serde_json::Error| JoinError::Rejected(format!("{}: invalid response: {error}", self.server));
+            let invalid = |source| JoinError::InvalidResponse { server: self.server.clone(), source };
             return serde_json::from_slice(&text).map_err(invalid);
         }
 
@@ -79,7 +84,7 @@ impl MasterClient {
         let message = status["message"].as_str().map_or_else(|| format!("HTTP status {code}"), str::to_owned);
         match code {
             408 | 429 | 503 => Err(JoinError::Retryable(anyhow::anyhow!("{}: {message}", self.server))),
-            404 => Err(JoinError::Rejected(format!("{} is not a raftsman master: {message}", self.server))),
+            404 => Err(JoinError::NotAMaster { server: self.server.clone(), message }),
             _ => Err(JoinError::Rejected(message)),
         }
     }

@@ -7,6 +7,7 @@ use clap::Args;
 use http::Method;
 use raftsman_config::{CaResponse, HostConfig, JoinRequest, JoinResponse, Pki, Role};
 use raftsman_pki::{HostKey, pin, write_private, write_public};
+use raftsman_util::error::error_chain;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::net::{IpAddr, UdpSocket};
@@ -172,15 +173,15 @@ async fn with_retries<T, F: Future<Output = Result<T, JoinError>>>(
     loop {
         match attempt().await {
             Ok(response) => return Ok(response),
-            Err(rejected @ JoinError::Rejected(_)) => return Err(rejected.into()),
             Err(JoinError::Retryable(reason)) if start.elapsed() > JOIN_TIMEOUT => return Err(reason),
             Err(JoinError::Retryable(reason)) => {
-                let message = format!("{reason:#}");
+                let message = error_chain(reason.as_ref());
                 if message != last_message {
                     eprintln!("waiting: {message}");
                     last_message = message;
                 }
             }
+            Err(permanent) => return Err(permanent.into()),
         }
 
         tokio::time::sleep(RETRY_DELAY).await;

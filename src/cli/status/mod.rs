@@ -11,7 +11,7 @@ pub use expiry::kubeconfig_days;
 pub use host_conflicts::host_conflicts;
 pub use masters::{MasterLine, Masters};
 pub use nodes::{NodeLine, Nodes};
-pub use report::{PodCounts, Report};
+pub use report::{ControlPlane, PodCounts, Report};
 pub use waiting::{WaitingMaster, waiting_masters};
 
 use raftsman_client::connect::Cluster;

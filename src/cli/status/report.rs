@@ -2,6 +2,7 @@
 
 use crate::federation::Summary;
 use crate::status::{Masters, Nodes, WaitingMaster};
+use raftsman_client::connect::NoResponse;
 use raftsman_util::version;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -13,8 +14,7 @@ use std::fmt::{self, Display, Formatter};
 pub struct Report {
     pub masters: Masters,
     pub waiting_masters: Vec<WaitingMaster>,
-    /// The control plane's URL, and the master that announces its virtual IP or the reason why none does.
-    pub control_plane: Option<(String, Result<String, String>)>,
+    pub control_plane: Option<ControlPlane>,
     pub nodes: Nodes,
     pub pods: Option<PodCounts>,
     pub host_conflicts: Vec<String>,
@@ -23,6 +23,14 @@ pub struct Report {
     pub kubeconfig_days: Option<i64>,
     /// Explains which information is missing, and what to do.
     pub problem: Option<String>,
+}
+
+/// The control plane's virtual IP.
+#[derive(Debug, Clone)]
+pub struct ControlPlane {
+    pub url: String,
+    /// The master that responds there.
+    pub announcer: Result<String, NoResponse>,
 }
 
 impl Report {
@@ -35,8 +43,8 @@ impl Report {
             text.push_str(&format!("{server}: {reason}\n"));
         }
 
-        if let Some((url, announcer)) = &self.control_plane {
-            let announcer = announcer.as_ref().map_or_else(Clone::clone, |host| format!("announced by {host}"));
+        if let Some(ControlPlane { url, announcer }) = &self.control_plane {
+            let announcer = announcer.as_ref().map_or_else(ToString::to_string, |host| format!("announced by {host}"));
             text.push_str(&format!("\nControl plane: {url}, {announcer}\n"));
         }
         if !self.nodes.lines.is_empty() {
@@ -72,9 +80,9 @@ impl Report {
     /// Machine-readable output.
     pub fn json(&self) -> Value {
         let mut output = self.masters.json();
-        if let Some((url, announcer)) = &self.control_plane {
-            output["controlPlane"] =
-                json!({ "url": url, "carriedBy": announcer.as_ref().ok(), "problem": announcer.as_ref().err() });
+        if let Some(ControlPlane { url, announcer }) = &self.control_plane {
+            let problem = announcer.as_ref().err().map(ToString::to_string);
+            output["controlPlane"] = json!({ "url": url, "carriedBy": announcer.as_ref().ok(), "problem": problem });
         }
 
         output["waitingMasters"] = json!(self.waiting_masters);
@@ -198,7 +206,10 @@ mod tests {
     #[test]
     fn text_and_json_agree() {
         let mut report = Report {
-            control_plane: Some(("https://192.0.2.10:6443".to_owned(), Ok("m1".to_owned()))),
+            control_plane: Some(ControlPlane {
+                url: "https://192.0.2.10:6443".to_owned(),
+                announcer: Ok("m1".to_owned()),
+            }),
             pods: Some(PodCounts::from_list(&json!({"items": [{"status": {"phase": "Running"}}]}))),
             ..Report::default()
         };
@@ -220,7 +231,7 @@ mod tests {
             (&json!("m1"), &json!(1))
         );
 
-        report.control_plane = Some(("https://192.0.2.10:6443".to_owned(), Err("refused".to_owned())));
+        report.control_plane.as_mut().unwrap().announcer = Err(NoResponse::Refused);
         assert!(report.text().contains(", refused\n") && report.json()["controlPlane"]["problem"] == "refused");
     }
 }

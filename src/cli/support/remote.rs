@@ -28,12 +28,14 @@ const CONCURRENT_HOSTS: usize = 16;
 enum RequestError {
     #[error("{message}")]
     Status { code: u16, message: String },
-    #[error("{0}")]
+    #[error(transparent)]
     NoResponse(NoResponse),
     #[error("not collected in time; see --timeout and --hosts")]
     TimedOut,
-    #[error("{0}")]
-    Invalid(String),
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error("invalid response: {0}")]
+    InvalidResponse(#[source] serde_json::Error),
 }
 
 #[derive(Deserialize)]
@@ -50,8 +52,7 @@ struct Master<'a> {
 
 impl Master<'_> {
     async fn request(self, method: Method, path: &str) -> Result<Vec<u8>, RequestError> {
-        let request = Request::builder().method(method).uri(path).body(Body::empty());
-        let request = request.map_err(|error| RequestError::Invalid(error.to_string()))?;
+        let request = Request::builder().method(method).uri(path).body(Body::empty())?;
 
         let exchange = async {
             let response = self.client.send(request).await?;
@@ -72,14 +73,14 @@ impl Master<'_> {
 
     async fn part<T: DeserializeOwned>(self, part: &str) -> Result<T, RequestError> {
         let body = self.request(Method::POST, &format!("{SUPPORT_PATH}/{part}")).await?;
-        serde_json::from_slice(&body).map_err(|error| RequestError::Invalid(format!("invalid response: {error}")))
+        serde_json::from_slice(&body).map_err(RequestError::InvalidResponse)
     }
 }
 
 pub(super) async fn collect(options: &SupportBundleOptions, bundle: &mut Bundle) -> anyhow::Result<()> {
     let cluster = Cluster::open(&options.target).await?;
     let Some(deadline) = Instant::now().checked_add(options.timeout) else { bail!("--timeout is too large") };
-    let (master, list, has_quorum) = choose_master(&cluster, deadline).await?;
+    let ChosenMaster { master, list, has_quorum } = choose_master(&cluster, deadline).await?;
     for name in &options.hosts {
         ensure!(list.hosts.contains(name), "--hosts: there is no host {name:?}; `raftsman status` lists the hosts");
     }
@@ -131,15 +132,22 @@ pub(super) async fn collect(options: &SupportBundleOptions, bundle: &mut Bundle)
     Ok(())
 }
 
-/// Returns a master that serves bundles, its hosts, and whether it has a quorum. One that is cut off may reach few hosts.
-async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(Master<'_>, HostList, bool)> {
+/// A master that serves bundles.
+struct ChosenMaster<'a> {
+    master: Master<'a>,
+    list: HostList,
+    has_quorum: bool,
+}
+
+/// Prefers a master that has a quorum, because one that is cut off may reach few hosts.
+async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<ChosenMaster<'_>> {
     let masters = cluster.masters();
     let clients = (0..masters.count()).filter_map(|index| Some((index, masters.client(index)?)));
     let mut pending: FuturesUnordered<_> = clients
         .map(|(index, client)| async move {
             let master = Master { client, deadline };
             let (list, ready) = tokio::join!(master.part::<HostList>("hosts"), master.request(Method::GET, "/readyz"));
-            (index, list.map(|list| (master, list, ready.is_ok())))
+            (index, list.map(|list| ChosenMaster { master, list, has_quorum: ready.is_ok() }))
         })
         .collect();
 
@@ -149,7 +157,7 @@ async fn choose_master(cluster: &Cluster, deadline: Instant) -> anyhow::Result<(
     let mut is_denied = false;
     while let Ok(Some((index, result))) = timeout_at(wait_until, pending.next()).await {
         let reason = match result {
-            Ok(chosen @ (_, _, true)) => return Ok(chosen),
+            Ok(chosen) if chosen.has_quorum => return Ok(chosen),
             Ok(without_quorum) => {
                 fallback = Some(without_quorum);
                 wait_until = Instant::now() + QUORUM_RESPONSE_TIMEOUT;

@@ -82,7 +82,7 @@ async fn stream_fails_when_master_dies_or_stops_responding() {
     let cluster = fake.cluster(&[first.address, second.address]).await;
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
-    assert!(lines.next().await.unwrap_err().contains(&first.address.to_string()));
+    assert!(lines.next().await.unwrap_err().to_string().contains(&first.address.to_string()));
     assert_eq!(cluster.read("/version").await.unwrap()["from"], "second");
 
     // The connection stays open, but the master responds to no other request.
@@ -94,7 +94,7 @@ async fn stream_fails_when_master_dies_or_stops_responding() {
     let cluster = fake.cluster(&[silent.address, second.address]).await;
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
-    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
+    assert!(lines.next().await.unwrap_err().to_string().contains("stopped responding"));
 }
 
 #[tokio::test]
@@ -112,7 +112,7 @@ async fn stream_fails_when_address_moves_to_another_master() {
 
     let mut lines = cluster.lines("/watch", "*/*").await.unwrap();
     assert_eq!(lines.next().await.unwrap().unwrap(), "a\n");
-    assert!(lines.next().await.unwrap_err().contains("stopped responding"));
+    assert!(lines.next().await.unwrap_err().to_string().contains("stopped responding"));
 }
 
 /// A handler that closes the connection without responding.

@@ -5,7 +5,7 @@ use crate::remote::{Remote, RemoteError, paths};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ipnet::IpNet;
-use raftsman_config::{ClusterFile, HostConfig};
+use raftsman_config::{ClusterFile, ConfigFileError, HostConfig};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::RangeInclusive;
@@ -95,17 +95,11 @@ pub async fn observe_host(remote: &dyn Remote, file: &ClusterFile) -> Result<Hos
     let sent = jiff::Timestamp::now().as_second();
     let output = remote.run(&script).await?;
     parse(&output, sent..=jiff::Timestamp::now().as_second())
-        .map_err(|reason| RemoteError::Failed(format!("{} {}", config_path.display(), describe_invalid(&reason))))
-}
-
-/// Only an unknown field or value may come from a newer version.
-fn describe_invalid(reason: &str) -> String {
-    let is_unknown = reason.contains("unknown field") || reason.contains("unknown variant");
-    format!("is invalid{}: {reason}", if is_unknown { ", or for a newer raftsman than this" } else { "" })
+        .map_err(|source| RemoteError::InvalidConfig { path: config_path, source })
 }
 
 /// `local_time` spans the probe. Fails if the host's configuration is invalid.
-fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, String> {
+fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, ConfigFileError> {
     let all = |key: &'static str| output.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix(' '));
     let optional = |key| all(key).next().map(str::to_owned);
     let text = |key| optional(key).unwrap_or_default();
@@ -115,10 +109,7 @@ fn parse(output: &str, local_time: RangeInclusive<i64>) -> Result<HostFacts, Str
     let free = |key| text(key).parse::<u64>().unwrap_or(0).saturating_mul(1024);
     let ports = |key| all(key).filter_map(|port| u16::from_str_radix(port, 16).ok()).collect::<Vec<_>>();
 
-    let config = match bytes("config") {
-        Some(content) => Some(HostConfig::parse(&content).map_err(|error| error.to_string())?),
-        None => None,
-    };
+    let config = bytes("config").map(|content| HostConfig::parse(&content)).transpose()?;
     let time: i64 = text("time").parse().unwrap_or(0);
 
     Ok(HostFacts {
@@ -194,12 +185,6 @@ mod tests {
     #[test]
     fn invalid_configuration_is_not_an_empty_host() {
         let error = parse(&format!("config {}\n", STANDARD.encode("clustr: a")), 0..=0).unwrap_err();
-        assert!(error.contains("clustr"), "{error}");
-    }
-
-    #[test]
-    fn only_unknown_fields_suggest_a_newer_version() {
-        assert!(describe_invalid("unknown field `a`").contains("newer raftsman"));
-        assert_eq!(describe_invalid("duplicate field `a`"), "is invalid: duplicate field `a`");
+        assert!(error.to_string().contains("clustr"), "{error}");
     }
 }

@@ -8,19 +8,23 @@ pub use script::{Script, quote};
 pub use ssh::Ssh;
 
 use crate::problem::Problem;
+use raftsman_config::ConfigFileError;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub enum RemoteError {
     #[error("failed to run ssh: {0}")]
-    NoClient(String),
+    NoClient(#[source] std::io::Error),
     #[error("`{command}` failed: {output}")]
     Unreachable { command: String, output: String },
     #[error("the user is not root, and `sudo -n` failed: {0}")]
     Sudo(String),
     #[error("another `raftsman deploy` is working on this host")]
     Locked,
+    /// The host's configuration file cannot be parsed.
+    #[error("{} {}", .path.display(), describe_invalid(&source.to_string()))]
+    InvalidConfig { path: PathBuf, source: ConfigFileError },
     /// A script failed with this output.
     #[error("{0}")]
     Failed(String),
@@ -49,10 +53,16 @@ impl RemoteError {
             }
             Self::Sudo(_) => "Set ssh.user to root, or allow the user all commands with NOPASSWD in sudoers.",
             Self::Locked => "Wait until it has finished.",
-            Self::Failed(_) => "Fix this on the host.",
+            Self::InvalidConfig { .. } | Self::Failed(_) => "Fix this on the host.",
         };
         Problem::new(host, self.to_string(), remedy)
     }
+}
+
+/// Only an unknown field or value may come from a newer version.
+fn describe_invalid(reason: &str) -> String {
+    let is_unknown = reason.contains("unknown field") || reason.contains("unknown variant");
+    format!("is invalid{}: {reason}", if is_unknown { ", or for a newer raftsman than this" } else { "" })
 }
 
 #[async_trait::async_trait]
@@ -67,4 +77,15 @@ pub trait Remote: Send + Sync {
     async fn forward(&self, target: SocketAddr) -> SocketAddr;
     /// Releases the lock and disconnects.
     async fn close(&self);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_unknown_fields_suggest_a_newer_version() {
+        assert!(describe_invalid("unknown field `a`").contains("newer raftsman"));
+        assert_eq!(describe_invalid("duplicate field `a`"), "is invalid: duplicate field `a`");
+    }
 }

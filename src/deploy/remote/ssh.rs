@@ -58,7 +58,7 @@ impl Ssh {
         let mut ssh = Self {
             arguments: arguments(defaults, host, base),
             destination: host.ssh.host.clone().unwrap_or_else(|| host.address.to_string()),
-            socket_dir: tempfile::Builder::new().prefix("raftsman-ssh").tempdir().map_err(no_client)?,
+            socket_dir: tempfile::Builder::new().prefix("raftsman-ssh").tempdir().map_err(RemoteError::NoClient)?,
             needs_sudo: false,
             server: None,
             sessions: Mutex::default(),
@@ -103,9 +103,9 @@ impl Ssh {
 
     /// Starts a session that lasts until [`Remote::close`], and returns what follows its [`READY_MARKER`].
     async fn start_session(&self, mut command: Command) -> Result<String, RemoteError> {
-        let mut child = command.spawn().map_err(no_client)?;
+        let mut child = command.spawn().map_err(RemoteError::NoClient)?;
         let (Some(stdout), Some(mut stderr)) = (child.stdout.take(), child.stderr.take()) else {
-            return Err(RemoteError::NoClient("its output is not captured".to_owned()));
+            return Err(RemoteError::NoClient(std::io::Error::other("its output is not captured")));
         };
 
         let mut lines = BufReader::new(stdout.take(MAX_OUTPUT_BYTES)).split(b'\n');
@@ -171,7 +171,7 @@ impl Ssh {
 #[async_trait::async_trait]
 impl Remote for Ssh {
     async fn run(&self, script: &Script) -> Result<String, RemoteError> {
-        let mut child = self.root_shell("-s").spawn().map_err(no_client)?;
+        let mut child = self.root_shell("-s").spawn().map_err(RemoteError::NoClient)?;
         let stdin = child.stdin.take();
         let text = script.text();
         let write = async move {
@@ -195,7 +195,7 @@ impl Remote for Ssh {
         let staged = paths::STAGED_BINARY;
         let script = format!("set -e; umask 022; mkdir -p $(dirname {staged}); cat >{staged}; chmod 755 {staged}");
         let mut command = self.root_shell(&format!("-c {}", quote(&script)));
-        let child = command.stdin(source).spawn().map_err(no_client)?;
+        let child = command.stdin(source).spawn().map_err(RemoteError::NoClient)?;
         self.stdout(&wait_with_limited_output(child).await?).map(drop)
     }
 
@@ -243,22 +243,18 @@ fn arguments(defaults: &SshConfig, host: &HostAccess, base: &Path) -> Vec<OsStri
 
 async fn wait_with_limited_output(mut child: Child) -> Result<Output, RemoteError> {
     let (stdout, stderr) = tokio::try_join!(read_limited(child.stdout.take()), read_limited(child.stderr.take()))?;
-    Ok(Output { status: child.wait().await.map_err(no_client)?, stdout, stderr })
+    Ok(Output { status: child.wait().await.map_err(RemoteError::NoClient)?, stdout, stderr })
 }
 
 async fn read_limited(pipe: Option<impl AsyncRead + Unpin>) -> Result<Vec<u8>, RemoteError> {
     let mut bytes = Vec::new();
     if let Some(pipe) = pipe {
-        pipe.take(MAX_OUTPUT_BYTES + 1).read_to_end(&mut bytes).await.map_err(no_client)?;
+        pipe.take(MAX_OUTPUT_BYTES + 1).read_to_end(&mut bytes).await.map_err(RemoteError::NoClient)?;
     }
     if bytes.len() as u64 > MAX_OUTPUT_BYTES {
         return Err(RemoteError::Failed(format!("a command printed more than {} MiB", MAX_OUTPUT_BYTES >> 20)));
     }
     Ok(bytes)
-}
-
-fn no_client(error: std::io::Error) -> RemoteError {
-    RemoteError::NoClient(error.to_string())
 }
 
 fn one_line(output: &[u8]) -> String {

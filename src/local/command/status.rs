@@ -5,7 +5,7 @@ use crate::host::HostProcess;
 use crate::net::{Links, Namespaces};
 use crate::plan::{LocalCluster, LocalHost};
 use raftsman_cli::status::{
-    ACCEPT_SUMMARY, Masters, Nodes, PodCounts, Report, host_conflicts, kubeconfig_days, waiting_masters,
+    ACCEPT_SUMMARY, ControlPlane, Masters, Nodes, PodCounts, Report, host_conflicts, kubeconfig_days, waiting_masters,
 };
 use raftsman_cli::{data_dir, frozen, masters};
 use raftsman_client::connect::{ClientError, Cluster};
@@ -74,11 +74,11 @@ pub async fn collect_report(
 
     report.waiting_masters = waiting;
 
-    let announced_by = announcer.map_err(|reason| reason.to_string()).map(|member| {
+    let announced_by = announcer.map(|member| {
         let index = probe.iter().position(|probe| member.is_some() && probe.member() == member);
         index.and_then(|index| hosts.get(index)).map_or_else(|| "another host".to_owned(), |host| host.name.clone())
     });
-    report.control_plane = Some((api.masters().name(hosts.len()), announced_by));
+    report.control_plane = Some(ControlPlane { url: api.masters().name(hosts.len()), announcer: announced_by });
 
     let lists = futures::try_join!(api.get("/api/v1/nodes", ACCEPT_SUMMARY), api.get("/api/v1/pods", ACCEPT_SUMMARY));
     let (nodes, pods) = match lists {

@@ -4,15 +4,17 @@ use crate::net::namespace::enter;
 use crate::plan::{LocalCluster, LocalHost};
 use futures::TryStreamExt;
 use ipnet::IpNet;
+use raftsman_util::error::error_chain;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::address::AddressHeaderFlags;
 use rtnetlink::packet_route::link::{InfoData, InfoKind, InfoVeth, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::route::{RouteAddress, RouteAttribute, RouteMessage};
 use rtnetlink::{Handle, LinkBridge, LinkUnspec, RouteMessageBuilder};
 use std::fs::File;
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsRawFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The name of the host's end of the veth pair.
 const HOST_INTERFACE: &str = "eth0";
@@ -21,19 +23,41 @@ const IPV6_PREFIX_LEN: u8 = 64;
 
 /// A failed netlink operation.
 #[derive(Debug, thiserror::Error)]
-#[error("{operation}: {reason}")]
+#[error("{operation}: {source}")]
 pub struct LinksError {
-    pub operation: String,
-    pub reason: String,
+    operation: String,
+    source: LinkFailure,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum LinkFailure {
+    /// The socket failed, or the kernel rejected the request.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error(transparent)]
+    Netlink(Box<rtnetlink::Error>),
+    #[error("{}: {source}", .path.display())]
+    OpenNamespace { path: PathBuf, source: io::Error },
+    #[error("{}", error_chain(.0.as_ref()))]
+    EnterNamespace(anyhow::Error),
+    #[error("not found")]
+    NotFound,
+    #[error("not found; try `raftsman up`")]
+    NotStarted,
+    #[error("not found after creation")]
+    NotCreated,
+    #[error("not found after configuration")]
+    Vanished,
 }
 
 fn failed(operation: String) -> impl FnOnce(rtnetlink::Error) -> LinksError {
-    move |error| LinksError {
-        operation,
-        reason: match &error {
-            rtnetlink::Error::NetlinkError(message) => message.to_io().to_string(),
-            other => other.to_string(),
-        },
+    move |error| {
+        let source = match error {
+            rtnetlink::Error::NetlinkError(message) => LinkFailure::Io(message.to_io()),
+            other => LinkFailure::Netlink(Box::new(other)),
+        };
+
+        LinksError { operation, source }
     }
 }
 
@@ -62,7 +86,7 @@ impl Drop for Links {
 impl Links {
     /// Connects in the current namespace.
     pub fn new() -> Result<Self, LinksError> {
-        let socket = |error: std::io::Error| LinksError { operation: "netlink".to_owned(), reason: error.to_string() };
+        let socket = |error: io::Error| LinksError { operation: "netlink".to_owned(), source: error.into() };
         let (connection, handle, _) = rtnetlink::new_connection().map_err(socket)?;
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
@@ -71,20 +95,20 @@ impl Links {
     pub async fn in_namespace(namespace: &Path) -> Result<Self, LinksError> {
         let path = namespace.to_owned();
         let operation = format!("netlink in {}", namespace.display());
-        let link_error = |reason: String| LinksError { operation: operation.clone(), reason };
+        let link_error = |source: LinkFailure| LinksError { operation: operation.clone(), source };
 
         let runtime = tokio::runtime::Handle::current();
         let (sender, receiver) = tokio::sync::oneshot::channel();
         std::thread::spawn(move || {
             let _entered = runtime.enter();
             let opened = enter(&path)
-                .map_err(|error| format!("{error:#}"))
-                .and_then(|()| rtnetlink::new_connection().map_err(|error| error.to_string()));
+                .map_err(LinkFailure::EnterNamespace)
+                .and_then(|()| rtnetlink::new_connection().map_err(LinkFailure::Io));
             // The receiver may have been dropped.
             let _ = sender.send(opened);
         });
 
-        let opened = receiver.await.map_err(|error| link_error(error.to_string()))?;
+        let opened = receiver.await.map_err(|error| link_error(io::Error::other(error).into()))?;
         let (connection, handle, _) = opened.map_err(link_error)?;
         Ok(Self { handle, task: tokio::spawn(connection) })
     }
@@ -149,7 +173,7 @@ impl Links {
 
         let index = self.find(&name).await?.map(|link| link.header.index).ok_or_else(|| LinksError {
             operation: format!("create bridge {name}"),
-            reason: "not found after creation".to_owned(),
+            source: LinkFailure::NotCreated,
         })?;
 
         self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up bridge {name}")).await?;
@@ -182,10 +206,7 @@ impl Links {
         }
 
         let Some(link) = self.find(&outer).await? else {
-            return Err(LinksError {
-                operation: format!("create interface {outer}"),
-                reason: "not found after creation".to_owned(),
-            });
+            return Err(LinksError { operation: format!("create interface {outer}"), source: LinkFailure::NotCreated });
         };
         let mut message = LinkUnspec::new_with_index(link.header.index).controller(bridge);
         if created {
@@ -195,19 +216,16 @@ impl Links {
 
         inside.configure(host.address, cluster.subnet.prefix_len(), cluster.gateway()).await?;
         let Some(link) = inside.find(HOST_INTERFACE).await? else {
-            return Err(LinksError {
-                operation: format!("interface {HOST_INTERFACE}"),
-                reason: "not found after configuration".to_owned(),
-            });
+            return Err(LinksError { operation: format!("interface {HOST_INTERFACE}"), source: LinkFailure::Vanished });
         };
         inside.add_ipv6(link.header.index, HOST_INTERFACE, cluster.ipv6_for(host.address)).await
     }
 
     async fn create_veth(&self, outer: &str, namespace: &Path, ip: Ipv4Addr) -> Result<(), LinksError> {
         let operation = format!("create interface {outer}");
-        let file = File::open(namespace).map_err(|error| LinksError {
+        let file = File::open(namespace).map_err(|source| LinksError {
             operation: operation.clone(),
-            reason: format!("{}: {error}", namespace.display()),
+            source: LinkFailure::OpenNamespace { path: namespace.to_owned(), source },
         })?;
 
         let mut peer = LinkMessage::default();
@@ -229,7 +247,7 @@ impl Links {
     async fn configure(&self, ip: Ipv4Addr, prefix_len: u8, gateway: Ipv4Addr) -> Result<(), LinksError> {
         for name in ["lo", HOST_INTERFACE] {
             let Some(link) = self.find(name).await? else {
-                return Err(LinksError { operation: format!("interface {name}"), reason: "not found".to_owned() });
+                return Err(LinksError { operation: format!("interface {name}"), source: LinkFailure::NotFound });
             };
             let index = link.header.index;
             self.set(LinkUnspec::new_with_index(index).up().build(), format!("bring up interface {name}")).await?;
@@ -246,10 +264,7 @@ impl Links {
     /// Sets the host's bridge port up or down. While it is down, all packets are dropped without a reset.
     pub async fn set_connected(&self, name: &str, connected: bool) -> Result<(), LinksError> {
         let Some(link) = self.find(name).await? else {
-            return Err(LinksError {
-                operation: format!("interface {name}"),
-                reason: "not found; try `raftsman up`".to_owned(),
-            });
+            return Err(LinksError { operation: format!("interface {name}"), source: LinkFailure::NotStarted });
         };
         let message = LinkUnspec::new_with_index(link.header.index);
         let message = if connected { message.up() } else { message.down() };
