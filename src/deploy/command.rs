@@ -14,6 +14,7 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use raftsman_client::duration_flags::parse_duration;
 use raftsman_client::{out, outln};
+use raftsman_util::error::error_chain;
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -105,7 +106,7 @@ async fn deploy(options: &DeployOptions, session: &mut Session<'_>) -> anyhow::R
                 && local.ca_certificate.is_some()
                 && let Err(error) = session.admin()?.authority.update_copy(&state.ca_dir())
             {
-                warn(&format!("failed to update the local copy of the CA: {error:#}"));
+                warn(&format!("failed to update the local copy of the CA: {}", error_chain(error.as_ref())));
             }
         }
 

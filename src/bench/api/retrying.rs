@@ -4,6 +4,7 @@ use super::client::ApiClient;
 use anyhow::{Context, anyhow, ensure};
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use raftsman_util::error::error_chain;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -94,7 +95,11 @@ impl RetryingClient {
                 Err(error) => (error, RETRY_DELAY),
             };
 
-            ensure!(start.elapsed() < RETRY_TIMEOUT, "{method} {path} failed for {RETRY_TIMEOUT:?}: {error:#}");
+            ensure!(
+                start.elapsed() < RETRY_TIMEOUT,
+                "{method} {path} failed for {RETRY_TIMEOUT:?}: {}",
+                error_chain(error.as_ref())
+            );
             sleep(delay).await;
         }
     }

@@ -6,6 +6,7 @@ use crate::cluster::{Process, Usage};
 use anyhow::Context;
 use raftsman_client::kubeconfig::admin_kubeconfig;
 use raftsman_pki::{Credentials, write_private};
+use raftsman_util::error::error_chain;
 use raftsman_util::tls::{Identity, Trust, client_config};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -148,7 +149,12 @@ impl Servers {
             let Err(error) = response else { return Ok(()) };
 
             let name = self.name;
-            anyhow::ensure!(Instant::now() < deadline, "{name}: {} is not ready: {error:#}", self.addresses[index]);
+            anyhow::ensure!(
+                Instant::now() < deadline,
+                "{name}: {} is not ready: {}",
+                self.addresses[index],
+                error_chain(error.as_ref())
+            );
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

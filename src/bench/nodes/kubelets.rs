@@ -7,6 +7,7 @@ use crate::api::{ApiClient, RetryingClient};
 use bytes::BytesMut;
 use http_body_util::BodyExt as _;
 use raftsman_pki::CertificateAuthority;
+use raftsman_util::error::error_chain;
 use raftsman_util::task;
 use raftsman_util::tls::{Identity, Trust, client_config};
 use serde::Deserialize;
@@ -54,7 +55,7 @@ pub(super) async fn serve(settings: &Settings, server: SocketAddr, pki: &Path) -
     loop {
         let client = ApiClient::connect(server, tls.clone()).await?;
         if let Err(error) = kubelets.watch(&client).await {
-            eprintln!("the watch of pods failed: {error:#}");
+            eprintln!("the watch of pods failed: {}", error_chain(error.as_ref()));
         }
         sleep(WATCH_RETRY_DELAY).await;
     }
@@ -74,7 +75,7 @@ async fn renew_forever(api: Arc<RetryingClient>, node: String) {
         });
 
         if let Err(error) = api.patch(&path, "apply-patch+yaml", &lease).await {
-            eprintln!("cannot renew the lease of {node}: {error:#}");
+            eprintln!("cannot renew the lease of {node}: {}", error_chain(error.as_ref()));
         }
         sleep(LEASE_INTERVAL).await;
     }
@@ -134,7 +135,7 @@ impl Kubelets {
             let local = local.clone();
             task::spawn(async move {
                 if let Err(error) = writer.report(local).await {
-                    eprintln!("cannot report on a pod: {error:#}");
+                    eprintln!("cannot report on a pod: {}", error_chain(error.as_ref()));
                 }
             });
         }

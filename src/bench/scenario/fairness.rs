@@ -7,6 +7,7 @@ use crate::report::{Machine, print};
 use anyhow::Context;
 use futures::future::try_join_all;
 use http::Method;
+use raftsman_util::error::error_chain;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -89,7 +90,11 @@ pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
 async fn wait_until_authorized(client: &ApiClient) -> anyhow::Result<()> {
     let deadline = Instant::now() + Duration::from_secs(30);
     while let Err(error) = client.get(&format!("{PODS}?limit=1")).await {
-        anyhow::ensure!(Instant::now() < deadline, "timed out waiting for permission to read pods: {error:#}");
+        anyhow::ensure!(
+            Instant::now() < deadline,
+            "timed out waiting for permission to read pods: {}",
+            error_chain(error.as_ref())
+        );
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Ok(())

@@ -14,6 +14,7 @@ use raftsman_apimachinery::value::At as _;
 use raftsman_federation::membership::api::{Connection, PATH};
 use raftsman_federation::membership::mirror::Collection;
 use raftsman_federation::membership::token::JoinToken;
+use raftsman_util::error::error_chain;
 use raftsman_util::task::SpawnBoxed;
 use raftsman_util::tls::{Trust, client_config};
 use serde::Serialize;
@@ -110,7 +111,7 @@ async fn start_hub(options: &FederationOptions, group: &str, resource: &str) -> 
     let policies = format!("{GROUP_PATH}/namespaces/{NAMESPACE}/placementpolicies");
     let deadline = Instant::now() + CHANGE_TIMEOUT;
     while let Err(error) = hub.get(&policies).await {
-        ensure!(Instant::now() < deadline, "the hub does not serve PlacementPolicies: {error:#}");
+        ensure!(Instant::now() < deadline, "the hub does not serve PlacementPolicies: {}", error_chain(error.as_ref()));
         sleep(POLL_INTERVAL).await;
     }
 

@@ -16,6 +16,7 @@ use crate::measure::{CheckResult, NOT_EXERCISED};
 use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use raftsman_local::command::ClusterFlags;
+use raftsman_util::error::error_chain;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use std::collections::{BTreeMap, BTreeSet};
@@ -49,9 +50,10 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
         Ok(outcome) => outcome,
         Err(error) => {
             let Some(mut result) = explorer.aborted.take() else { return Err(error) };
-            result
-                .run_checks
-                .push(CheckResult { name: "the search was completed".to_owned(), outcome: Err(format!("{error:#}")) });
+            result.run_checks.push(CheckResult {
+                name: "the search was completed".to_owned(),
+                outcome: Err(error_chain(error.as_ref())),
+            });
             (result, None)
         }
     };
@@ -59,7 +61,7 @@ pub(super) async fn run(flags: &ClusterFlags, options: &ExploreOptions) -> anyho
     let mut saved = None;
     if let Some(mut faults) = failing {
         if let Err(error) = explorer.shrink(&mut faults, &mut result).await {
-            explorer.log.note(format!("shrinking stopped early: {error:#}"));
+            explorer.log.note(format!("shrinking stopped early: {}", error_chain(error.as_ref())));
         }
         explorer.log.note(format!("the smallest schedule found to fail: {}", describe(&faults)));
         Scenario { faults, ..session.scenario.clone() }.write(&options.save).context("--save")?;

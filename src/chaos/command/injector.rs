@@ -17,6 +17,7 @@ use anyhow::Context;
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use raftsman_cli::members::request_change;
 use raftsman_decode::decoded;
+use raftsman_util::error::error_chain;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Instant;
@@ -104,7 +105,7 @@ impl FaultInjector {
         };
 
         match chosen {
-            Err(error) => span.error = Some(format!("{error:#}")),
+            Err(error) => span.error = Some(error_chain(error.as_ref())),
             Ok(None) => span.skipped = Some(NO_CANDIDATE.to_owned()),
             Ok(Some(Candidate { objection: Some(objection), .. })) => span.skipped = Some(objection),
             Ok(Some(candidate)) => {
@@ -131,7 +132,7 @@ impl FaultInjector {
                 }
 
                 let reverted = self.revert(&candidate.target, changes).await;
-                span.error = outcome.and(reverted).err().map(|error| format!("{error:#}"));
+                span.error = outcome.and(reverted).err().map(|error| error_chain(error.as_ref()));
             }
         }
         span.healed = Some(start.elapsed());

@@ -14,6 +14,7 @@ use super::testbed::Testbed;
 use super::writes::Writer;
 use anyhow::{Context, ensure};
 use raftsman_client::outln;
+use raftsman_util::error::error_chain;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -71,7 +72,7 @@ pub async fn dry_run(testbed: Testbed, scenario: &Scenario, steps: &[Step]) -> a
                 Some(objection) => format!("skipped: {objection}"),
                 None => candidate.describe(step),
             })),
-            Err(error) => lines.extend([format!("unknown: {error:#}")]),
+            Err(error) => lines.extend([format!("unknown: {}", error_chain(error.as_ref()))]),
         }
         if lines.is_empty() {
             lines.insert(NO_CANDIDATE.to_owned());
@@ -186,7 +187,7 @@ where
             Err(error) => {
                 successes = 0;
                 if last_notice.elapsed() >= NOTICE_INTERVAL {
-                    progress::say(&format!("still waiting: {error:#}"));
+                    progress::say(&format!("still waiting: {}", error_chain(error.as_ref())));
                     last_notice = Instant::now();
                 }
             }

@@ -14,6 +14,7 @@ use crate::record::{Dashboard, HOSTS_READY, RecoveryResult, RunRecord};
 use crate::report::Outage;
 use anyhow::Context;
 use futures::future::join_all;
+use raftsman_util::error::error_chain;
 use raftsman_util::task;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -44,7 +45,8 @@ impl TrialResult {
     }
 
     fn add_check(&mut self, name: &str, outcome: anyhow::Result<String>) {
-        self.checks.push(CheckResult { name: name.to_owned(), outcome: outcome.map_err(|error| format!("{error:#}")) });
+        self.checks
+            .push(CheckResult { name: name.to_owned(), outcome: outcome.map_err(|error| error_chain(error.as_ref())) });
     }
 }
 
@@ -151,7 +153,7 @@ impl Trial<'_> {
             let injected = join_all(group.iter().map(|step| self.inject(step, step.start().saturating_sub(now)))).await;
 
             let recovered = self.session.injector.testbed.wait_until_recovered().await;
-            let recovery_error = recovered.err().map(|error| format!("{error:#}"));
+            let recovery_error = recovered.err().map(|error| error_chain(error.as_ref()));
             for mut fault in injected.into_iter().flatten() {
                 fault.span.ready = Some(self.start.elapsed());
                 fault.span.error = fault.span.error.take().or(recovery_error.clone());
@@ -179,7 +181,7 @@ impl Trial<'_> {
         result.record.recovery_checks.push(RecoveryResult {
             name: HOSTS_READY.to_owned(),
             after: recovered.is_ok().then(|| healed.elapsed()),
-            last_error: recovered.err().map(|error| format!("{error:#}")).unwrap_or_default(),
+            last_error: recovered.err().map(|error| error_chain(error.as_ref())).unwrap_or_default(),
         });
 
         if length.is_none() || scenario.checks_data() {

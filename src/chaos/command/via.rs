@@ -7,6 +7,7 @@ use clap::ValueEnum;
 use raftsman_cli::members::{MEMBERS_PATH, parse_members};
 use raftsman_client::connect::Cluster;
 use raftsman_local::command::wait::{is_ready, items, name};
+use raftsman_util::error::error_chain;
 use std::collections::BTreeMap;
 use std::process::Stdio;
 use std::time::{Duration, Instant};
@@ -180,7 +181,8 @@ async fn retry_until_ok(timeout: Duration, check: impl AsyncFn() -> anyhow::Resu
         let seconds = timeout.as_secs();
         ensure!(
             start.elapsed() < timeout,
-            "after {seconds} s: {error:#}; check that a service manager restarts the host's process"
+            "after {seconds} s: {}; check that a service manager restarts the host's process",
+            error_chain(error.as_ref())
         );
         tokio::time::sleep(Duration::from_millis(500)).await;
     }

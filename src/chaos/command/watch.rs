@@ -4,6 +4,7 @@ use super::probe::Probe;
 use super::progress::Progress;
 use crate::record::{LeaderSample, Request, RequestError, Stream};
 use raftsman_client::connect::Cluster;
+use raftsman_util::error::error_chain;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -46,7 +47,7 @@ pub async fn record_probes(
 
 async fn send_request(probe: Arc<Probe>, progress: Arc<Progress>, start: Instant) -> Request {
     let at = start.elapsed();
-    let error = probe.check().await.err().map(|error| RequestError::from_message(format!("{error:#}")));
+    let error = probe.check().await.err().map(|error| RequestError::from_message(error_chain(error.as_ref())));
 
     progress.requests.fetch_add(1, Ordering::Relaxed);
     progress.failures.fetch_add(usize::from(error.is_some()), Ordering::Relaxed);

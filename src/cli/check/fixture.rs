@@ -11,6 +11,7 @@ use kube::api::{Api, ApiResource, DeleteParams, DynamicObject, ListParams, PostP
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
 use raftsman_client::connect::Cluster;
 use raftsman_decode::{FromJson, decoded};
+use raftsman_util::error::error_chain;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -184,7 +185,7 @@ impl Fixture {
         let output = tokio::time::timeout(PROBE_TIMEOUT, capture(&pods, &pod, &probe.command)).await;
         match output {
             Err(_) => Err(format!("timed out after {} s", PROBE_TIMEOUT.as_secs())),
-            Ok(Err(error)) => Err(format!("exec in {pod}: {error:#}")),
+            Ok(Err(error)) => Err(format!("exec in {pod}: {}", error_chain(error.as_ref()))),
             Ok(Ok(output)) if output.starts_with(&probe.expect) => Ok(()),
             Ok(Ok(output)) if output.is_empty() => Err("no response".to_owned()),
             Ok(Ok(output)) => Err(output),

@@ -7,6 +7,7 @@ use anyhow::{Context, bail};
 use raftsman_cli::images::open_store;
 use raftsman_client::connect::Cluster;
 use raftsman_runtime::interface::Images;
+use raftsman_util::error::error_chain;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -66,7 +67,8 @@ pub async fn ensure_images(
 pub fn report_missing_images(error: &anyhow::Error, image_dir: Option<&Path>, progress: &Progress) {
     let dir = image_dir.unwrap_or(Path::new(image::SYSTEM_DIR));
 
-    progress.note(&format!("the sample was not deployed because its images are missing: {error:#}"));
+    progress
+        .note(&format!("the sample was not deployed because its images are missing: {}", error_chain(error.as_ref())));
     progress.note(&format!(
         "scripts/images.sh builds mariadb.tar and tomcat-sample.tar on Debian or Ubuntu; copy them to {}, then run `raftsman up` again, or pass --no-sample",
         dir.display()
@@ -105,7 +107,7 @@ pub async fn check_existing(cluster: &LocalCluster, api: &Cluster, progress: &mu
         Ok(sample) => Some(sample),
         Err(error) => {
             progress.done("");
-            progress.note(&format!("{error:#}"));
+            progress.note(&error_chain(error.as_ref()));
             None
         }
     }

@@ -16,6 +16,7 @@ use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Hello, NodeMessage, NodeReport};
+use raftsman_util::error::error_chain;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -55,7 +56,7 @@ impl Agent {
                 let mut statistics = shared.statistics.lock();
                 statistics.synced[master] -= u32::from(session.is_synced);
                 if let Err(error) = ended {
-                    statistics.last_error = Some(format!("{error:#}"));
+                    statistics.last_error = Some(error_chain(error.as_ref()));
                 }
             }
 

@@ -17,6 +17,7 @@ use cluster::Cluster;
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use options::Phase;
+use raftsman_util::error::error_chain;
 use results::{Report, Results, Size};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::time::{Duration, Instant};
@@ -132,7 +133,11 @@ pub(crate) async fn scale(options: &ScaleOptions) -> anyhow::Result<()> {
                 held = options.hold.then_some(cluster);
             }
             Err(error) => {
-                report.systems.push(Results { system: name, error: Some(format!("{error:#}")), ..Results::default() });
+                report.systems.push(Results {
+                    system: name,
+                    error: Some(error_chain(error.as_ref())),
+                    ..Results::default()
+                });
             }
         }
     }
@@ -165,7 +170,11 @@ async fn measure(cluster: &mut Cluster, options: &ScaleOptions, report: &mut Rep
         let outcome = tokio::time::timeout(limit, run_step(step, cluster, options, &mut results)).await;
         let outcome = outcome.unwrap_or_else(|_| Err(anyhow!("not finished within {limit:?} (--timeout-seconds)")));
         // A process that has exited is the more useful cause.
-        results.error = cluster.check_running().and(outcome).err().map(|error| format!("{}: {error:#}", step.title()));
+        results.error = cluster
+            .check_running()
+            .and(outcome)
+            .err()
+            .map(|error| format!("{}: {}", step.title(), error_chain(error.as_ref())));
         results.streams = cluster.streams();
 
         report.systems.truncate(index);
