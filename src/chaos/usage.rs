@@ -177,15 +177,22 @@ fn check_not_restarted(samples: &[UsageSample], spared: &[&str]) -> Result<Strin
     Ok(format!("{} samples", samples.len()))
 }
 
-/// The medians of the first and the last quarter. A quarter has at least one value. `None` for fewer than two.
-fn quarter_medians(values: &[(Duration, u64)]) -> Option<(u64, u64)> {
+/// The medians of a series' first and last quarter.
+struct QuarterMedians {
+    first: u64,
+    last: u64,
+}
+
+/// A quarter has at least one value. `None` for fewer than two.
+fn quarter_medians(values: &[(Duration, u64)]) -> Option<QuarterMedians> {
     let median = |quarter: &[(Duration, u64)]| {
         let mut amounts: Vec<u64> = quarter.iter().map(|(_, amount)| *amount).collect();
         amounts.sort_unstable();
         amounts.get(amounts.len() / 2).copied()
     };
     let length = (values.len() / 4).max(usize::from(values.len() >= 2));
-    Some((median(&values[..length])?, median(&values[values.len() - length..])?))
+
+    Some(QuarterMedians { first: median(&values[..length])?, last: median(&values[values.len() - length..])? })
 }
 
 fn check_growth(
@@ -202,7 +209,7 @@ fn check_growth(
         if resource.is_freed_by_restart() && !spared.contains(&host) {
             continue;
         }
-        let Some((first, last)) = quarter_medians(&values) else { continue };
+        let Some(QuarterMedians { first, last }) = quarter_medians(&values) else { continue };
         is_measured |= values.iter().any(|(_, amount)| *amount > 0);
 
         let change = format!("{host}: {} to {}", resource.format(first), resource.format(last));

@@ -65,14 +65,26 @@ pub async fn list_by_selector(cluster: &Cluster, namespace: &str, selector: &str
     Ok(list["items"].as_array().cloned().unwrap_or_default())
 }
 
-/// Sort key: non-terminating pods first, then ready, running and scheduled ones, then the oldest.
-fn rank(pod: &Value) -> (bool, Reverse<bool>, Reverse<bool>, Reverse<bool>, String) {
+/// A pod's sort key. The fields are compared in this order, and the least pod is preferred.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    is_terminating: bool,
+    is_ready: Reverse<bool>,
+    is_running: Reverse<bool>,
+    is_scheduled: Reverse<bool>,
+    created: String,
+}
+
+fn rank(pod: &Value) -> Rank {
     let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
-    let ready = conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
-    let running = pod["status"]["phase"] == "Running";
-    let scheduled = pod["spec"]["nodeName"].is_string();
-    let created = pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned();
-    (!pod["metadata"]["deletionTimestamp"].is_null(), Reverse(ready), Reverse(running), Reverse(scheduled), created)
+
+    Rank {
+        is_terminating: !pod["metadata"]["deletionTimestamp"].is_null(),
+        is_ready: Reverse(conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")),
+        is_running: Reverse(pod["status"]["phase"] == "Running"),
+        is_scheduled: Reverse(pod["spec"]["nodeName"].is_string()),
+        created: pod["metadata"]["creationTimestamp"].as_str().unwrap_or_default().to_owned(),
+    }
 }
 
 /// Converts `spec.selector`, a label map or a LabelSelector, to query syntax.
@@ -81,27 +93,31 @@ pub fn selector_of(object: &Value) -> Option<String> {
     Some(selector).filter(|selector| !selector.is_empty())
 }
 
-/// Returns the annotated default container, or else the first. Unless `quiet`, prints a notice when it picks the first
-/// of several.
-pub fn default_container(pod: &Value, quiet: bool) -> Option<String> {
-    let names: Vec<&str> = pod["spec"]["containers"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|container| container["name"].as_str())
-        .collect();
+/// The annotated default container, or else the first.
+pub fn default_container(pod: &Value) -> Option<&str> {
+    annotated_container(pod).or_else(|| container_names(pod).next())
+}
 
-    let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-    if let Some(name) = annotated.filter(|name| names.contains(name)) {
-        return Some(name.to_owned());
+/// Returns [`default_container`]. Unless `quiet`, prints a notice if that is merely the first of several.
+pub fn choose_container(pod: &Value, quiet: bool) -> Option<String> {
+    let chosen = default_container(pod)?;
+
+    let names: Vec<&str> = container_names(pod).collect();
+    if !quiet && names.len() > 1 && annotated_container(pod).is_none() {
+        eprintln!("Defaulted container \"{chosen}\" out of: {}", names.join(", "));
     }
 
-    if let [first, _, ..] = &names[..]
-        && !quiet
-    {
-        eprintln!("Defaulted container \"{first}\" out of: {}", names.join(", "));
-    }
-    names.first().map(|name| (*name).to_owned())
+    Some(chosen.to_owned())
+}
+
+fn annotated_container(pod: &Value) -> Option<&str> {
+    let annotated = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str()?;
+
+    container_names(pod).find(|name| *name == annotated)
+}
+
+fn container_names(pod: &Value) -> impl Iterator<Item = &str> {
+    pod["spec"]["containers"].as_array().into_iter().flatten().filter_map(|container| container["name"].as_str())
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Bounds the gaps without any successful request. Single requests may be arbitrarily slow on a loaded machine, but
 //! gaps may not.
 
-use super::times::unexcused_gap;
+use super::times::{Gap, unexcused_gap};
 use super::{Check, FaultWindows, NOT_EXERCISED};
 use crate::record::{Request, RequestError, RunRecord, Stream};
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Check for HostAvailability {
                 windows.excusing_fault(&request).is_some()
             };
 
-            let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
+            let Gap { start: from, length: gap } = unexcused_gap(&windows, &succeeded, excused, end);
             if gap > MAX_GAP {
                 let name = stream.name();
                 let from = from.as_secs_f64();
@@ -93,7 +93,7 @@ impl Check for SlowLeader {
 
             let end = span.healed.or(record.healed).unwrap_or(span.injected);
             let excused = |windows: &FaultWindows<'_>, at| windows.quorum_loss(at, at).is_some();
-            let (from, gap) = unexcused_gap(&windows, &succeeded, excused, end);
+            let Gap { start: from, length: gap } = unexcused_gap(&windows, &succeeded, excused, end);
             if gap > MAX_SLOW_LEADER_GAP {
                 let from = from.as_secs_f64();
                 let gap = gap.as_secs_f64();

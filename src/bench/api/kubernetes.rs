@@ -7,8 +7,16 @@ use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 
-/// Generates keys, and starts etcd and the API server. `with_controllers`: [`start_controllers`] will follow.
-pub(super) fn start(binaries: &Path, directory: &Path, with_controllers: bool) -> anyhow::Result<Started> {
+/// Which of Kubernetes' components run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Components {
+    ApiOnly,
+    /// [`start_controllers`] will follow.
+    ControlPlane,
+}
+
+/// Generates keys, and starts etcd and the API server.
+pub(super) fn start(binaries: &Path, directory: &Path, components: Components) -> anyhow::Result<Started> {
     let members = etcd_members(&binaries.join("etcd"), directory, 3)?;
     let stores: Vec<String> = members.iter().map(|member| format!("http://{}", member.clients)).collect();
 
@@ -34,7 +42,7 @@ pub(super) fn start(binaries: &Path, directory: &Path, with_controllers: bool) -
         ("service-account-key-file", file("tokens.crt")),
         ("service-account-signing-key-file", file("tokens.key")),
     ];
-    if !with_controllers {
+    if components == Components::ApiOnly {
         // Nothing would create the service accounts.
         flags.push(("disable-admission-plugins", "ServiceAccount".into()));
     }

@@ -1,6 +1,7 @@
 //! The API servers under test, with their stores.
 
 use super::client::ApiClient;
+use super::kubernetes::Components;
 use super::{kubernetes, masters};
 use crate::cluster::{Process, Usage};
 use anyhow::Context;
@@ -61,8 +62,10 @@ impl Servers {
         match system {
             ApiSystem::Raftsman => Self::launch("raftsman", root, &masters::start).await,
             ApiSystem::Kubernetes(binaries) => {
-                Self::launch("kubernetes", root, &|directory: &Path| kubernetes::start(binaries, directory, false))
-                    .await
+                Self::launch("kubernetes", root, &|directory: &Path| {
+                    kubernetes::start(binaries, directory, Components::ApiOnly)
+                })
+                .await
             }
         }
     }
@@ -72,7 +75,7 @@ impl Servers {
         let ApiSystem::Kubernetes(binaries) = system else {
             return Self::launch("raftsman", root, &masters::start_large).await;
         };
-        let start = |directory: &Path| kubernetes::start(binaries, directory, true);
+        let start = |directory: &Path| kubernetes::start(binaries, directory, Components::ControlPlane);
         let mut servers = Self::launch("kubernetes", root, &start).await?;
         let controllers = kubernetes::start_controllers(binaries, servers.directory(), &servers.kubeconfig())?;
         servers.processes.extend(controllers);

@@ -1,6 +1,6 @@
 //! etcd members with default settings, except for peer TLS (to match raftsman) and a larger quota.
 
-use super::launch::{Member, free_ports};
+use super::launch::{Member, MemberPorts, free_ports};
 use super::raftsman::host_profile;
 use raftsman_pki::{CertificateAuthority, write_private, write_public};
 use std::path::Path;
@@ -11,7 +11,7 @@ const QUOTA: u64 = 8 << 30;
 /// Generates the members' certificates and command lines.
 pub(crate) fn members(binary: &Path, directory: &Path, size: u64) -> anyhow::Result<Vec<Member>> {
     let ca = CertificateAuthority::generate("bench")?;
-    let (peer_ports, client_ports) = free_ports(size)?;
+    let MemberPorts { peer_ports, client_ports } = free_ports(size)?;
     let file = |name: String| directory.join(name).display().to_string();
     write_public(&directory.join("ca.crt"), ca.certificate())?;
 

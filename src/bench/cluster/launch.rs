@@ -202,12 +202,19 @@ fn agreed_leader(statuses: &[(usize, Option<Status>)]) -> Option<usize> {
     leader.map(|(index, _)| *index)
 }
 
+/// The addresses at which the members listen, by member.
+pub(super) struct MemberPorts {
+    pub(super) peer_ports: Vec<SocketAddr>,
+    pub(super) client_ports: Vec<SocketAddr>,
+}
+
 /// Finds a peer port and a client port on loopback for each member, by binding all at once and releasing them.
-pub(super) fn free_ports(members: u64) -> anyhow::Result<(Vec<SocketAddr>, Vec<SocketAddr>)> {
+pub(super) fn free_ports(members: u64) -> anyhow::Result<MemberPorts> {
     let held = (0..members * 2).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
-    let mut peers = held.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
-    let clients = peers.split_off(held.len() / 2);
-    Ok((peers, clients))
+    let mut peer_ports = held.iter().map(TcpListener::local_addr).collect::<Result<Vec<_>, _>>()?;
+    let client_ports = peer_ports.split_off(held.len() / 2);
+
+    Ok(MemberPorts { peer_ports, client_ports })
 }
 
 fn directory_size(directory: &Path) -> u64 {

@@ -1,6 +1,6 @@
 //! Members of the raftsman store.
 
-use super::launch::{Member, free_ports};
+use super::launch::{Member, MemberPorts, free_ports};
 use crate::member::{Peer, Settings};
 use raftsman_config::Role;
 use raftsman_pki::{CertificateAuthority, HostProfile, write_private};
@@ -10,7 +10,7 @@ use std::path::Path;
 /// Generates the members' certificates, settings and command lines.
 pub(super) fn members(directory: &Path, size: u64) -> anyhow::Result<Vec<Member>> {
     let ca = CertificateAuthority::generate("bench")?;
-    let (peer_ports, client_ports) = free_ports(size)?;
+    let MemberPorts { peer_ports, client_ports } = free_ports(size)?;
     let peers: Vec<Peer> =
         (1..=size).zip(peer_ports).map(|(id, address)| Peer { id, name: format!("m{id}"), address }).collect();
     let binary = std::env::current_exe()?;

@@ -37,17 +37,17 @@ pub(crate) async fn closed_loop<W: Worker>(
 ) -> anyhow::Result<(Measurement, Vec<W>)> {
     let started = Instant::now();
     let window = match until {
-        Until::Time(time) => Some((started + time / 4, started + time / 4 + time)),
+        Until::Time(time) => Some(Window { begin: started + time / 4, end: started + time / 4 + time }),
         Until::Operations(_) => None,
     };
     let running: Vec<_> = clients.into_iter().map(|client| tokio::spawn(run_client(client, until, window))).collect();
 
-    if let Some((begin, _)) = window {
+    if let Some(Window { begin, .. }) = window {
         tokio::time::sleep_until(begin).await;
     }
     let before = (server_usage(), own_usage());
     let mut after = None;
-    if let Some((_, end)) = window {
+    if let Some(Window { end, .. }) = window {
         tokio::time::sleep_until(end).await;
         after = Some((server_usage(), own_usage()));
     }
@@ -56,13 +56,13 @@ pub(crate) async fn closed_loop<W: Worker>(
     let mut failures = 0;
     let mut clients = Vec::new();
     for client in running {
-        let (client_latencies, failed, client) = client.await?;
-        latencies.extend(client_latencies);
-        failures += failed;
-        clients.push(client);
+        let run = client.await?;
+        latencies.extend(run.latencies);
+        failures += run.failures;
+        clients.push(run.client);
     }
 
-    let elapsed = window.map_or_else(|| started.elapsed(), |(begin, end)| end - begin);
+    let elapsed = window.map_or_else(|| started.elapsed(), |Window { begin, end }| end - begin);
     let mut measured = Measurement::from_latencies(latencies, failures, elapsed);
     let after = after.unwrap_or_else(|| (server_usage(), own_usage()));
     let (members, threads) = usage_delta(&before.0, &after.0);
@@ -78,21 +78,35 @@ fn usage_delta(before: &Usage, after: &Usage) -> (Duration, BTreeMap<String, Dur
     (after.cpu.saturating_sub(before.cpu), threads.filter(|(_, cpu)| !cpu.is_zero()).collect())
 }
 
-/// Runs one client. Returns the latencies in microseconds and the failures within the window.
-async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Instant, Instant)>) -> (Vec<u32>, u64, W) {
+/// The measured period, after the warm-up.
+#[derive(Clone, Copy)]
+struct Window {
+    begin: Instant,
+    end: Instant,
+}
+
+/// A client, and its operations within the window.
+struct ClientRun<W> {
+    client: W,
+    /// In microseconds.
+    latencies: Vec<u32>,
+    failures: u64,
+}
+
+async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<Window>) -> ClientRun<W> {
     let mut latencies = Vec::new();
     let mut failures = 0;
     for n in 0u64.. {
         match (until, window) {
             (Until::Operations(count), _) if n >= count => break,
-            (_, Some((_, end))) if Instant::now() >= end => break,
+            (_, Some(Window { end, .. })) if Instant::now() >= end => break,
             _ => {}
         }
 
         let started = Instant::now();
         let result = client.operate(n).await;
         let ended = Instant::now();
-        if window.is_some_and(|(begin, end)| started < begin || ended > end) {
+        if window.is_some_and(|Window { begin, end }| started < begin || ended > end) {
             continue;
         }
 
@@ -106,5 +120,5 @@ async fn run_client<W: Worker>(mut client: W, until: Until, window: Option<(Inst
         }
     }
 
-    (latencies, failures, client)
+    ClientRun { client, latencies, failures }
 }

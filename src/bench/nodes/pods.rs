@@ -90,9 +90,16 @@ impl Pods {
         });
     }
 
-    /// Repeats failed requests and, on a new stream, those without a response.
-    pub(super) fn retry(&mut self, is_new_stream: bool) {
-        let is_due = |request: Request| request == Request::Failed || (is_new_stream && request != Request::Done);
+    pub(super) fn retry_failed(&mut self) {
+        self.retry(|request| request == Request::Failed);
+    }
+
+    /// For a new stream: also repeats the requests that got no response.
+    pub(super) fn retry_unfinished(&mut self) {
+        self.retry(|request| request != Request::Done);
+    }
+
+    fn retry(&mut self, is_due: impl Fn(Request) -> bool) {
         let due = self.entries.iter().filter(|(_, entry)| is_due(entry.request));
         let due: Vec<String> = due.map(|(uid, _)| uid.clone()).collect();
         for uid in due {
@@ -192,17 +199,17 @@ mod tests {
         pods.start("u");
         pods.output.clear();
 
-        pods.retry(false);
+        pods.retry_failed();
         assert!(pods.output.is_empty());
-        pods.retry(true);
+        pods.retry_unfinished();
         assert_eq!(take_output(&mut pods), ["Running"]);
 
         pods.answer(&Answer { sequence: 3, error: "no leader".into(), gone: false });
-        pods.retry(false);
+        pods.retry_failed();
         assert_eq!(take_output(&mut pods), ["Running"]);
 
         pods.answer(&Answer { sequence: 4, ..Answer::default() });
-        pods.retry(true);
+        pods.retry_unfinished();
         assert!(pods.output.is_empty());
     }
 }

@@ -79,7 +79,9 @@ pub(crate) async fn fairness(options: &FairnessOptions) -> anyhow::Result<()> {
     // Wait for a steady state.
     tokio::time::sleep(time / 4).await;
     let busy = measure_reads(&reader, time).await;
-    let (lists, refused) = flood.stop();
+    let counts = flood.stop();
+    let lists = counts.succeeded.load(Relaxed);
+    let refused = counts.refused.load(Relaxed);
 
     let report =
         FairnessReport { machine, connections: options.connections, pods: options.pods, lists, refused, idle, busy };
@@ -121,13 +123,19 @@ async fn measure_reads(client: &ApiClient, time: Duration) -> Measurement {
 struct ListFlood {
     thread: std::thread::JoinHandle<()>,
     stop: Arc<AtomicBool>,
-    lists: Arc<[AtomicU64; 2]>,
+    lists: Arc<ListCounts>,
+}
+
+#[derive(Default)]
+struct ListCounts {
+    succeeded: AtomicU64,
+    refused: AtomicU64,
 }
 
 impl ListFlood {
     fn start(servers: Arc<Servers>, connections: usize) -> anyhow::Result<Self> {
         let stop = Arc::<AtomicBool>::default();
-        let lists = Arc::<[AtomicU64; 2]>::default();
+        let lists = Arc::<ListCounts>::default();
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
 
         let stopped = stop.clone();
@@ -143,9 +151,10 @@ impl ListFlood {
                 async move {
                     let client = client.impersonating("greedy");
                     while !stopped.load(Relaxed) {
-                        let succeeded = client.get(PODS).await.is_ok();
-                        counters[usize::from(!succeeded)].fetch_add(1, Relaxed);
-                        if !succeeded {
+                        if client.get(PODS).await.is_ok() {
+                            counters.succeeded.fetch_add(1, Relaxed);
+                        } else {
+                            counters.refused.fetch_add(1, Relaxed);
                             tokio::time::sleep(Duration::from_secs(1)).await;
                         }
                     }
@@ -159,12 +168,11 @@ impl ListFlood {
         Ok(Self { thread, stop, lists })
     }
 
-    /// Stops the flood. Returns the numbers of successful and rejected lists.
-    fn stop(self) -> (u64, u64) {
+    fn stop(self) -> Arc<ListCounts> {
         self.stop.store(true, Relaxed);
         drop(self.thread.join());
-        let [lists, refused] = &*self.lists;
-        (lists.load(Relaxed), refused.load(Relaxed))
+
+        self.lists
     }
 }
 

@@ -34,6 +34,15 @@ pub struct PodSample {
     pub deleted: bool,
 }
 
+/// When a pod was seen to be down, and when it or its replacement reached each stage; [`Duration::MAX`] if it never did.
+#[derive(Debug, PartialEq)]
+struct Milestones {
+    detected: Duration,
+    scheduled: Duration,
+    started: Duration,
+    ready: Duration,
+}
+
 /// What the cluster showed during a run.
 #[derive(Default)]
 pub struct Evidence {
@@ -102,24 +111,31 @@ impl Evidence {
 
     /// Divides an outage by the recovery of the workload that took longest.
     fn phases(&self, faults: &[&InjectedFault], start: Duration, end: Duration) -> Vec<Phase> {
-        let mut recoveries: Vec<[Duration; 4]> = Vec::new();
+        let mut recoveries: Vec<Milestones> = Vec::new();
         for fault in faults {
             recoveries.extend(fault.pods.iter().filter_map(|pod| self.milestones(pod, fault.span.started)));
         }
 
         // A pod that went down only after the outage was hit by a later fault.
-        recoveries.retain(|[detected, ..]| *detected <= end + MERGE_GAP);
+        recoveries.retain(|recovery| recovery.detected <= end + MERGE_GAP);
 
         // A pod that became ready only after the outage did not end it.
-        let slowest = recoveries.into_iter().max_by_key(|[.., ready]| (*ready <= end + MERGE_GAP, *ready));
-        let Some(milestones) = slowest else {
+        let slowest = recoveries.into_iter().max_by_key(|recovery| (recovery.ready <= end + MERGE_GAP, recovery.ready));
+        let Some(Milestones { detected, scheduled, started, ready }) = slowest else {
             return vec![Phase { name: "undetected", seconds: end.saturating_sub(start).as_secs_f64() }];
         };
 
-        let names = ["detection", "scheduling", "start", "readiness", "application"];
+        let ends = [
+            ("detection", detected),
+            ("scheduling", scheduled),
+            ("start", started),
+            ("readiness", ready),
+            ("application", end),
+        ];
+
         let mut phases = Vec::new();
         let mut from = start;
-        for (name, reached) in names.into_iter().zip(milestones.into_iter().chain([end])) {
+        for (name, reached) in ends {
             let until = reached.min(end).max(from);
             phases.push(Phase { name, seconds: (until - from).as_secs_f64() });
             from = until;
@@ -127,8 +143,7 @@ impl Evidence {
         phases
     }
 
-    /// When the pod was seen to be down, and when it or its replacement was scheduled, started and ready.
-    fn milestones(&self, pod: &OwnedPod, since: Duration) -> Option<[Duration; 4]> {
+    fn milestones(&self, pod: &OwnedPod, since: Duration) -> Option<Milestones> {
         let workload = pod.workload();
         let mut samples: Vec<&PodSample> =
             self.samples.iter().filter(|sample| sample.at >= since && sample.workload == workload).collect();
@@ -150,12 +165,12 @@ impl Evidence {
             own.find(|sample| reached(sample)).map_or(Duration::MAX, |sample| sample.at)
         };
 
-        Some([
+        Some(Milestones {
             detected,
-            first(&|sample| !sample.node.is_empty()),
-            first(&|sample| sample.started && sample.start_times == successor.start_times),
-            first(&|sample| sample.ready),
-        ])
+            scheduled: first(&|sample| !sample.node.is_empty()),
+            started: first(&|sample| sample.started && sample.start_times == successor.start_times),
+            ready: first(&|sample| sample.ready),
+        })
     }
 
     /// The nodes of the workload's ready pods at a time.
@@ -254,7 +269,8 @@ mod tests {
         let samples = vec![sample(5, "old"), sample(14, "new"), sample(16, "new")];
         let evidence = Evidence { samples, ..Evidence::default() };
 
-        assert_eq!(evidence.milestones(&pod, Duration::ZERO), Some([5, 5, 14, 16].map(Duration::from_secs)));
+        let [detected, scheduled, started, ready] = [5, 5, 14, 16].map(Duration::from_secs);
+        assert_eq!(evidence.milestones(&pod, Duration::ZERO), Some(Milestones { detected, scheduled, started, ready }));
     }
 
     #[test]

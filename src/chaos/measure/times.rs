@@ -202,29 +202,36 @@ pub fn time_to_schedule(record: &RunRecord, fault_index: usize, span: &FaultSpan
     probe.bound.map_or(Outcome::Never, |bound| Outcome::After(bound.saturating_sub(span.injected)))
 }
 
-/// The longest unexcused period without a successful response, as start and duration.
+/// A period without a successful response.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Gap {
+    pub start: Duration,
+    pub length: Duration,
+}
+
+/// The longest gap that no fault excuses. `successes` has the start and end of each successful request.
 pub fn unexcused_gap(
     windows: &FaultWindows<'_>,
     successes: &[(Duration, Duration)],
     excused: impl Fn(&FaultWindows<'_>, Duration) -> bool,
     end: Duration,
-) -> (Duration, Duration) {
+) -> Gap {
     const SAMPLE_INTERVAL: Duration = Duration::from_millis(250);
 
-    let mut longest = (Duration::ZERO, Duration::ZERO);
+    let mut longest = Gap::default();
     let mut last = successes.first().map_or(end, |first| first.0);
     let ends = successes.iter().map(|(_, ended)| *ended).filter(|ended| *ended < end).chain([end]);
     for ended in ends {
         // Shorter gaps cannot be the longest, so skip the fault lookup.
-        if ended.saturating_sub(last) > longest.1 {
+        if ended.saturating_sub(last) > longest.length {
             let mut at = last;
             let mut from = last;
             while at < ended {
                 at = (at + SAMPLE_INTERVAL).min(ended);
                 if excused(windows, at) {
                     from = at;
-                } else if at - from > longest.1 {
-                    longest = (from, at - from);
+                } else if at - from > longest.length {
+                    longest = Gap { start: from, length: at - from };
                 }
             }
         }

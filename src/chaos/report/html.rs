@@ -2,7 +2,7 @@
 
 use super::chart::{escape, svg};
 use super::log_links::{failures_section, links};
-use super::model::ReportModel;
+use super::model::{ReportModel, RequestCounts};
 use crate::measure::CheckResult;
 use crate::record::Stream;
 use std::time::Duration;
@@ -87,7 +87,7 @@ fn recoveries(model: &ReportModel<'_>) -> String {
 
 fn requests(model: &ReportModel<'_>) -> String {
     let row = |stream: Stream| {
-        let (all, excused, failed) = model.counts(stream);
+        let RequestCounts { all, excused, failed } = model.counts(stream);
         let gap = model.gaps.iter().filter(|((gap_stream, _), _)| *gap_stream == stream).max_by_key(|(_, gap)| **gap);
         let gap = gap.map_or(String::new(), |((_, through), gap)| {
             let through = if through.is_empty() { String::new() } else { format!(" (through {})", escape(through)) };

@@ -19,7 +19,7 @@ pub use diagnostics::{failed_requests_log, pod_states_log};
 pub use endurance::{EnduranceReport, RoundResult};
 pub use html::page;
 pub use junit::junit;
-pub use model::{ReportModel, SecondStats};
+pub use model::{ReportModel, RequestCounts, SecondStats};
 pub use outages::{Cause, Outage, Phase};
 pub use overall::overall;
 pub use recovery::{Recovery, recoveries};

@@ -8,6 +8,16 @@ use crate::schedule::Schedule;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// The requests of one stream in a whole run.
+#[derive(Debug, Clone, Copy)]
+pub struct RequestCounts {
+    pub all: usize,
+    /// Failures excused by a fault.
+    pub excused: usize,
+    /// Unexcused failures.
+    pub failed: usize,
+}
+
 /// Results of the requests that started in one second.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SecondStats {
@@ -81,14 +91,18 @@ impl<'a> ReportModel<'a> {
 
     /// The streams that have any requests.
     pub fn streams(&self) -> impl Iterator<Item = Stream> + '_ {
-        let any = |stream: &Stream| self.counts(*stream).0 > 0;
+        let any = |stream: &Stream| self.counts(*stream).all > 0;
         Stream::ALL.into_iter().chain([Stream::Probe]).filter(any)
     }
 
-    /// Returns a stream's total requests, excused failures and unexcused failures.
-    pub fn counts(&self, stream: Stream) -> (usize, usize, usize) {
-        let all = self.seconds.get(&stream).into_iter().flatten();
-        all.fold((0, 0, 0), |sum, item| (sum.0 + item.total(), sum.1 + item.excused, sum.2 + item.failed))
+    pub fn counts(&self, stream: Stream) -> RequestCounts {
+        let seconds = || self.seconds.get(&stream).into_iter().flatten();
+
+        RequestCounts {
+            all: seconds().map(SecondStats::total).sum(),
+            excused: seconds().map(|second| second.excused).sum(),
+            failed: seconds().map(|second| second.failed).sum(),
+        }
     }
 }
 

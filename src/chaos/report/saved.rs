@@ -1,7 +1,7 @@
 //! The run summary saved next to the report, for aggregating many runs: check results, recovery times and counts.
 
 use super::former_names;
-use super::model::ReportModel;
+use super::model::{ReportModel, RequestCounts};
 use crate::record::{FaultSpan, Stream};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -84,7 +84,7 @@ impl SavedRun {
         };
 
         let requests = |stream: Stream| {
-            let (all, excused, failed) = model.counts(stream);
+            let RequestCounts { all, excused, failed } = model.counts(stream);
             SavedRequests { stream: stream.name().to_owned(), all, excused, failed }
         };
 

@@ -1,7 +1,7 @@
 //! The terminal summary of a run.
 
 use super::html::{format_duration, headline};
-use super::model::ReportModel;
+use super::model::{ReportModel, RequestCounts};
 use crate::measure::CheckResult;
 
 pub(super) fn check_lines(checks: &[CheckResult]) -> Vec<String> {
@@ -36,7 +36,7 @@ pub fn summary(model: &ReportModel<'_>) -> String {
         ));
     }
     for stream in model.streams() {
-        let (all, excused, failed) = model.counts(stream);
+        let RequestCounts { all, excused, failed } = model.counts(stream);
         let gap = model.gaps.iter().filter(|((gap_stream, _), _)| *gap_stream == stream).map(|(_, gap)| *gap).max();
         let cells = [all, excused, failed].map(|count| count.to_string());
         let [all, excused, failed] = cells;

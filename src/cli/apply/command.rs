@@ -3,7 +3,7 @@
 use crate::apply::conflict::conflicts;
 use crate::apply::merge::{LAST_APPLIED, shape, three_way};
 use crate::delete::wait_until_deleted;
-use crate::flags::{Cascade, DryRun, Validate, delete_options};
+use crate::flags::{Cascade, Deletion, DryRun, Validate};
 use crate::manifest::{self, Document, ManifestSources};
 use crate::resources::{Catalog, Resource, escape, query};
 use anyhow::{Context, bail};
@@ -367,7 +367,7 @@ impl ObjectApply<'_> {
 
         let grace = (options.grace_period >= 0).then_some(options.grace_period);
         let uid = previous["metadata"]["uid"].as_str();
-        let body = delete_options(options.cascade, grace, true, false, uid);
+        let body = Deletion { cascade: options.cascade, grace, force: true, dry_run: false, uid }.body();
         cluster.write(Method::DELETE, path, "application/json", &body).await?;
         wait_until_deleted(cluster, path, uid, path, options.timeout).await?;
         let error = match self.create().await {

@@ -7,7 +7,7 @@ mod object;
 mod tests;
 mod wait;
 
-use crate::flags::{Cascade, DryRun, delete_options};
+use crate::flags::{Cascade, Deletion, DryRun};
 use crate::manifest::ManifestSources;
 use crate::raw;
 use crate::resources::{Catalog, is_selective};
@@ -202,7 +202,9 @@ fn grace_period(options: &DeleteOptions) -> Option<i64> {
 }
 
 fn request_body(options: &DeleteOptions, uid: Option<&str>) -> Value {
-    delete_options(options.cascade, grace_period(options), options.force, options.dry_run == DryRun::Server, uid)
+    let dry_run = options.dry_run == DryRun::Server;
+
+    Deletion { cascade: options.cascade, grace: grace_period(options), force: options.force, dry_run, uid }.body()
 }
 
 fn print_deleted(options: &DeleteOptions, candidate: &Candidate) {

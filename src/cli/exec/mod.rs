@@ -5,13 +5,13 @@ mod terminal;
 mod tests;
 
 use crate::manifest::ManifestSources;
-use crate::pods::{default_container, resolve_pods, workload_pods};
+use crate::pods::{choose_container, resolve_pods, workload_pods};
 use crate::resources::{Catalog, select_from_manifests};
 use anyhow::{Context, bail};
 use clap::Args;
 use k8s_openapi::api::core::v1::Pod;
 use kube::Api;
-use kube::api::{AttachParams, AttachedProcess, TerminalSize};
+use kube::api::{AttachParams, AttachedProcess};
 use raftsman_client::connect::Cluster;
 use raftsman_client::duration_flags::parse_timeout;
 use raftsman_client::kubeconfig::Target;
@@ -75,7 +75,7 @@ pub async fn run(options: &ExecOptions) -> anyhow::Result<ExitCode> {
     }
 
     let parameters = AttachParams {
-        container: options.container.clone().or_else(|| default_container(&pod, options.quiet)),
+        container: options.container.clone().or_else(|| choose_container(&pod, options.quiet)),
         stdin: options.stdin,
         stdout: true,
         // A TTY merges stderr into stdout.
@@ -156,8 +156,8 @@ async fn stream_session(mut process: AttachedProcess, tty: bool, quiet: bool) ->
         task::spawn(async move {
             use futures::SinkExt;
             loop {
-                if let Some((height, width)) = size()
-                    && sizes.send(TerminalSize { height, width }).await.is_err()
+                if let Some(size) = size()
+                    && sizes.send(size).await.is_err()
                 {
                     break;
                 }

@@ -1,6 +1,7 @@
 //! The local terminal: raw mode and window size.
 
 use anyhow::Context;
+use kube::api::TerminalSize;
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
 use std::io::IsTerminal;
 
@@ -29,8 +30,8 @@ impl Drop for RawMode {
     }
 }
 
-/// Rows and columns.
-pub(super) fn size() -> Option<(u16, u16)> {
+pub(super) fn size() -> Option<TerminalSize> {
     let size = rustix::termios::tcgetwinsize(std::io::stdout()).ok()?;
-    Some((size.ws_row, size.ws_col))
+
+    Some(TerminalSize { height: size.ws_row, width: size.ws_col })
 }

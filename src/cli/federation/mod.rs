@@ -190,13 +190,21 @@ async fn token(options: &TokenOptions) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// Makes the first cluster a hub and lets the others join it, unless they have. Each is given with its name and zone.
+/// A cluster for [`federate`].
+pub struct Participant {
+    pub api: Cluster,
+    pub name: String,
+    pub zone: String,
+}
+
+/// Makes the first cluster a hub and lets the others join it, unless they have.
 ///
 /// # Errors
 /// A cluster is unreachable, is in another federation, or is refused.
-pub async fn federate(clusters: &[(Cluster, String, String)]) -> anyhow::Result<()> {
-    let Some((hub, ..)) = clusters.first() else { return Ok(()) };
-    for (index, (api, name, zone)) in clusters.iter().enumerate() {
+pub async fn federate(clusters: &[Participant]) -> anyhow::Result<()> {
+    let Some(Participant { api: hub, .. }) = clusters.first() else { return Ok(()) };
+
+    for (index, Participant { api, name, zone }) in clusters.iter().enumerate() {
         let current: FederationStatus = serde_json::from_value(api.read(PATH).await?)?;
         let at_hub: FederationStatus = serde_json::from_value(hub.read(PATH).await?)?;
         if current.cluster.as_ref() == Some(name) && at_hub.members.iter().any(|member| member.name == *name) {

@@ -17,25 +17,38 @@ pub enum Cascade {
     Orphan,
 }
 
-/// Builds DeleteOptions. As in kubectl, a grace period of 0 is sent as 1 without `force`, so that the node confirms.
-/// `uid` adds a precondition, so a retry cannot delete a new object with the same name.
-pub fn delete_options(cascade: Cascade, grace: Option<i64>, force: bool, dry_run: bool, uid: Option<&str>) -> Value {
-    let policy = match cascade {
-        Cascade::Background => "Background",
-        Cascade::Foreground => "Foreground",
-        Cascade::Orphan => "Orphan",
-    };
+/// How an object is deleted.
+#[derive(Debug, Clone, Copy)]
+pub struct Deletion<'a> {
+    pub cascade: Cascade,
+    /// In seconds. As in kubectl, 0 is sent as 1 without `force`, so that the node confirms.
+    pub grace: Option<i64>,
+    pub force: bool,
+    pub dry_run: bool,
+    /// Adds a precondition, so a retry cannot delete a new object with the same name.
+    pub uid: Option<&'a str>,
+}
 
-    let mut body = json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy});
-    if let Some(seconds) = grace {
-        body["gracePeriodSeconds"] = json!(if force { seconds } else { seconds.max(1) });
-    }
-    if let Some(uid) = uid {
-        body["preconditions"] = json!({ "uid": uid });
-    }
-    if dry_run {
-        body["dryRun"] = json!(["All"]);
-    }
+impl Deletion<'_> {
+    /// The request's DeleteOptions.
+    pub fn body(self) -> Value {
+        let policy = match self.cascade {
+            Cascade::Background => "Background",
+            Cascade::Foreground => "Foreground",
+            Cascade::Orphan => "Orphan",
+        };
 
-    body
+        let mut body = json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy});
+        if let Some(seconds) = self.grace {
+            body["gracePeriodSeconds"] = json!(if self.force { seconds } else { seconds.max(1) });
+        }
+        if let Some(uid) = self.uid {
+            body["preconditions"] = json!({ "uid": uid });
+        }
+        if self.dry_run {
+            body["dryRun"] = json!(["All"]);
+        }
+
+        body
+    }
 }

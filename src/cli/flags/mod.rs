@@ -9,7 +9,7 @@ mod tests;
 mod validate;
 
 pub use boolean::with_boolean_values;
-pub use cascade::{Cascade, delete_options};
+pub use cascade::{Cascade, Deletion};
 pub use dry_run::DryRun;
 pub use leading::{flag_len, move_leading_flags, subcommand_index};
 pub use validate::Validate;

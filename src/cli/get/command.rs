@@ -235,7 +235,10 @@ async fn print_tables(
     let include_object: &[_] = if sort_path.is_some() { &[("includeObject", Some("Object".to_owned()))] } else { &[] };
 
     for selection in selections {
-        let mut printer = TablePrinter::new(options, &selection.resource, selections.len() > 1);
+        let mut printer = match selections.len() {
+            1 => TablePrinter::new(options, &selection.resource),
+            _ => TablePrinter::with_type_prefix(options, &selection.resource),
+        };
         for table in fetch_tables(cluster, options, selection, include_object).await {
             match table {
                 Ok(mut table) => {

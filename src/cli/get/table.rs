@@ -22,8 +22,9 @@ pub(super) struct TablePrinter {
 }
 
 impl TablePrinter {
-    pub(super) fn new(options: &GetOptions, resource: &Resource, several: bool) -> Self {
-        let prefix = (options.show_kind || several).then(|| resource.qualified(""));
+    pub(super) fn new(options: &GetOptions, resource: &Resource) -> Self {
+        let prefix = options.show_kind.then(|| resource.qualified(""));
+
         Self {
             wide: options.printing.is_wide(),
             events: options.output_watch_events,
@@ -36,6 +37,11 @@ impl TablePrinter {
             rows: Vec::new(),
             widths: Vec::new(),
         }
+    }
+
+    /// A printer for one of several types, which puts the type before each name.
+    pub(super) fn with_type_prefix(options: &GetOptions, resource: &Resource) -> Self {
+        Self { prefix: Some(resource.qualified("")), ..Self::new(options, resource) }
     }
 
     /// Adds a table's rows. The first table has the column definitions; later ones in a watch may lack them.

@@ -26,17 +26,17 @@ pub(super) async fn run(
         bail!("--watch supports one name or a whole collection");
     }
 
-    let printer = TablePrinter::new(options, &selection.resource, false);
+    let printer = TablePrinter::new(options, &selection.resource);
     let mut watch = Watch { cluster, options, selection, printer, objects };
-    let mut version = watch.list(!options.watch_only).await?;
+    let mut version = watch.list(if options.watch_only { Listing::HeaderOnly } else { Listing::Objects }).await?;
 
     let mut failures = 0;
     loop {
         match watch.follow(&mut version).await {
             // The server ends watches periodically; resume from the last version.
             Ok(()) => failures = 0,
-            Err(WatchEnd::Expired) => version = watch.list(true).await?,
-            Err(WatchEnd::Disconnected(made_progress)) => {
+            Err(WatchEnd::Expired) => version = watch.list(Listing::Objects).await?,
+            Err(WatchEnd::Disconnected { made_progress }) => {
                 failures = if made_progress { 0 } else { failures + 1 };
                 if failures > MAX_RETRIES {
                     bail!("the watch keeps disconnecting; check the masters with `raftsman status`");
@@ -49,11 +49,21 @@ pub(super) async fn run(
     }
 }
 
+/// What is printed of a list.
+#[derive(PartialEq, Eq)]
+enum Listing {
+    Objects,
+    HeaderOnly,
+}
+
 enum WatchEnd {
     /// The resource version is too old: list again.
     Expired,
-    /// The connection broke. `true` if any event had arrived.
-    Disconnected(bool),
+    /// The connection broke.
+    Disconnected {
+        /// Whether any event had arrived.
+        made_progress: bool,
+    },
     Failed(anyhow::Error),
     OutputClosed,
 }
@@ -84,14 +94,14 @@ impl Watch<'_> {
         format!("{collection}{}", crate::resources::query(&pairs))
     }
 
-    /// Lists, optionally prints the result, and returns its resource version.
-    async fn list(&mut self, print: bool) -> anyhow::Result<String> {
+    /// Lists, prints the result, and returns its resource version.
+    async fn list(&mut self, listing: Listing) -> anyhow::Result<String> {
         let mut list = self.cluster.get(&self.path(&[]), self.accept()).await?;
         if self.objects.is_none() {
             list = self.options.to_table(list);
         }
 
-        if print {
+        if listing == Listing::Objects {
             if self.objects.is_none() {
                 self.printer.add(&list);
             } else {
@@ -104,7 +114,6 @@ impl Watch<'_> {
                 }
             }
         } else if self.objects.is_none() {
-            // Print only the header.
             self.printer.add(&json!({"columnDefinitions": list["columnDefinitions"], "rows": []}));
         }
 
@@ -132,13 +141,13 @@ impl Watch<'_> {
                 Ok(None) => return Ok(()),
                 Err(reason) => {
                     tracing::debug!(reason = reason.to_string(), "watch disconnected; resuming");
-                    return Err(WatchEnd::Disconnected(made_progress));
+                    return Err(WatchEnd::Disconnected { made_progress });
                 }
             };
 
             // A truncated last line of a broken response. The next watch delivers the event again.
             let Ok(event) = serde_json::from_slice::<Value>(&line) else {
-                return Err(WatchEnd::Disconnected(made_progress));
+                return Err(WatchEnd::Disconnected { made_progress });
             };
             self.handle_event(event, version)?;
             made_progress = true;
@@ -192,9 +201,9 @@ impl Watch<'_> {
         match &error {
             ClientError::Status(status) if status["code"] == 410 => WatchEnd::Expired,
             // The watch resumes once the masters are back.
-            ClientError::Connect(ConnectError::NoQuorum { .. }) => WatchEnd::Disconnected(false),
+            ClientError::Connect(ConnectError::NoQuorum { .. }) => WatchEnd::Disconnected { made_progress: false },
             ClientError::Status(status) if status["code"].as_u64().is_some_and(|code| code >= 500 || code == 429) => {
-                WatchEnd::Disconnected(false)
+                WatchEnd::Disconnected { made_progress: false }
             }
             _ => WatchEnd::Failed(error.into()),
         }

@@ -1,9 +1,9 @@
 //! Chooses between retained logs and existing pods, and selects the pods and containers.
 
 use crate::logs::follow::Follower;
-use crate::logs::retained::{self, Outcome};
+use crate::logs::retained::{self, OldHosts, Outcome};
 use crate::logs::{LogsOptions, preflight, search, workload};
-use crate::pods::{default_container, list_by_selector, resolve_pods};
+use crate::pods::{choose_container, list_by_selector, resolve_pods};
 use anyhow::{bail, ensure};
 use raftsman_client::connect::{ClientError, Cluster};
 use raftsman_client::output::print_error;
@@ -48,7 +48,7 @@ async fn read_existing_pods(cluster: &Cluster, options: &LogsOptions) -> anyhow:
 
     let Some(pod) = options.pod_name().filter(|name| !name.is_empty()) else { return Err(error) };
     let query = Query { follow: false, ..options.query(cluster.namespace())? };
-    match retained::search(cluster, options, query, false, &mut std::io::stdout()).await {
+    match retained::search(cluster, options, query, OldHosts::Skip, &mut std::io::stdout()).await {
         Err(failure) if status_code(&failure) != Some(400) => Err(failure),
         Ok(Outcome::Searched { has_lines: true, code }) => {
             eprintln!("This is the retained log: pod {pod} was deleted, or its node is unreachable.");
@@ -68,7 +68,8 @@ async fn search_retained_logs(cluster: &Cluster, options: &LogsOptions) -> anyho
     // Without a search flag, a name succeeds whenever its pod can be read, whatever happens to other hosts.
     let reads_by_name = can_fall_back && !options.is_search();
 
-    let outcome = match retained::search(cluster, options, query, can_fall_back, &mut std::io::stdout()).await {
+    let old_hosts = if can_fall_back { OldHosts::GiveUp } else { OldHosts::Skip };
+    let outcome = match retained::search(cluster, options, query, old_hosts, &mut std::io::stdout()).await {
         // The master is busy, or the name is unknown and gets kubectl's error.
         Err(error) if reads_by_name && matches!(status_code(&error), Some(400 | 429)) => Outcome::Unsupported,
         outcome => outcome?,
@@ -233,5 +234,5 @@ fn containers(pod: &Value, options: &LogsOptions) -> anyhow::Result<Vec<String>>
         return Ok(vec![name.clone()]);
     }
 
-    Ok(default_container(pod, options.is_multi_pod()).into_iter().collect())
+    Ok(choose_container(pod, options.is_multi_pod()).into_iter().collect())
 }

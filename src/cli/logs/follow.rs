@@ -40,7 +40,7 @@ pub(super) struct Follower<'a> {
 impl<'a> Follower<'a> {
     pub(super) fn new(cluster: &'a Cluster, options: &'a LogsOptions, pod: &Value, container: String) -> Self {
         let text = |field: &str| pod["metadata"][field].as_str().unwrap_or_default().to_owned();
-        let id = running_instance(pod, &container).map(|(id, _)| id.to_owned()).unwrap_or_default();
+        let id = running_instance(pod, &container).map(|instance| instance.id.to_owned()).unwrap_or_default();
         let label = options.label(&text("namespace"), &text("name"), &container);
         let label = if options.is_search() { colorize(&label) } else { label };
 
@@ -194,7 +194,7 @@ impl<'a> Follower<'a> {
     async fn is_still_running(&self) -> anyhow::Result<bool> {
         match self.cluster.read(&pod_path(&self.namespace, &self.pod)).await {
             Ok(pod) => {
-                let same = |(id, started): (&str, &str)| {
+                let same = |RunningInstance { id, started }: RunningInstance<'_>| {
                     // A node that has just come back reports late. An instance that started before the last line is the
                     // one being read.
                     let older = self.resume.since().is_some_and(|line| strip_fraction(started) < strip_fraction(line));
@@ -213,14 +213,20 @@ impl<'a> Follower<'a> {
     }
 }
 
-/// The ID and start time of the container, if it is running.
-pub(super) fn running_instance<'a>(pod: &'a Value, container: &str) -> Option<(&'a str, &'a str)> {
+/// A container between two restarts.
+pub(super) struct RunningInstance<'a> {
+    pub(super) id: &'a str,
+    started: &'a str,
+}
+
+pub(super) fn running_instance<'a>(pod: &'a Value, container: &str) -> Option<RunningInstance<'a>> {
     let lists = ["containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses"];
     let mut all = lists.iter().flat_map(|list| pod["status"][*list].as_array().into_iter().flatten());
     let status = all.find(|status| status["name"] == container)?;
     let state = status["state"]["running"].as_object()?;
     let text = |value: Option<&'a Value>| value.and_then(Value::as_str).unwrap_or_default();
-    Some((text(status.get("containerID")), text(state.get("startedAt"))))
+
+    Some(RunningInstance { id: text(status.get("containerID")), started: text(state.get("startedAt")) })
 }
 
 /// Strips the fraction from a UTC timestamp. The results sort chronologically.

@@ -48,7 +48,7 @@ pub(super) async fn reads_from_nodes(cluster: &Cluster, options: &LogsOptions, q
 
         !retained.failed_hosts.contains(&stream.node)
             && is_latest_instance(stream, pod)
-            && (reads_all_containers || stream.container == default_container(pod, true))
+            && (reads_all_containers || stream.container.as_deref() == default_container(pod))
     })
 }
 

@@ -32,19 +32,27 @@ pub(super) enum Outcome {
     Unsupported,
 }
 
-/// With `needs_all_hosts`, one host that cannot be searched for its version makes the search unsupported.
+/// The effect of a host whose version cannot be searched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OldHosts {
+    /// It is left out, with a warning.
+    Skip,
+    /// The search is [`Outcome::Unsupported`].
+    GiveUp,
+}
+
 pub(super) async fn search(
     cluster: &Cluster,
     options: &LogsOptions,
     query: Query,
-    needs_all_hosts: bool,
+    old_hosts: OldHosts,
     out: &mut (dyn Write + Send),
 ) -> anyhow::Result<Outcome> {
     query.validate()?;
 
     let mut search = Search {
         query,
-        needs_all_hosts,
+        old_hosts,
         printer: Printer::new(options, out),
         printed: HashMap::new(),
         counts: None,
@@ -97,7 +105,7 @@ fn is_old_master(error: &anyhow::Error) -> bool {
 
 struct Search<'a> {
     query: Query,
-    needs_all_hosts: bool,
+    old_hosts: OldHosts,
     printer: Printer<'a>,
     /// The highest offset printed, by stream and whether it is standard error.
     printed: HashMap<(String, bool), u64>,
@@ -145,7 +153,9 @@ impl Search<'_> {
             match serde_json::from_slice(&frame).map_err(|error| anyhow!("invalid search response: {error}"))? {
                 Frame::Stream(stream) => self.printer.add_stream(stream),
                 Frame::Line(line) => self.print(&line, &earlier),
-                Frame::Warning(warning) if warning.unsupported && self.needs_all_hosts && self.progress == 0 => {
+                Frame::Warning(warning)
+                    if warning.unsupported && self.old_hosts == OldHosts::GiveUp && self.progress == 0 =>
+                {
                     return Ok(Some(Outcome::Unsupported));
                 }
                 Frame::Warning(warning) => self.warnings.push(warning),

@@ -253,12 +253,12 @@ async fn follow(
 ) -> anyhow::Result<ExitCode> {
     let mut following = FollowSet { cluster, options, container_ids: HashSet::new(), logs: FuturesUnordered::new() };
     for pod in pods {
-        following.add(pod, false)?;
+        following.add(pod, Start::AsRequested)?;
     }
 
     loop {
         tokio::select! {
-            pod = pod_watch.next() => following.add(&pod?, true)?,
+            pod = pod_watch.next() => following.add(&pod?, Start::FirstLine)?,
             Some(ended) = following.logs.next(), if !following.logs.is_empty() => {
                 if let Err(error) = ended {
                     print_error(&error);
@@ -266,6 +266,15 @@ async fn follow(
             }
         }
     }
+}
+
+/// Where a followed log starts.
+#[derive(Clone, Copy)]
+enum Start {
+    /// At `--tail` or `--since`.
+    AsRequested,
+    /// For a container that started after the command.
+    FirstLine,
 }
 
 struct FollowSet<'a> {
@@ -277,15 +286,17 @@ struct FollowSet<'a> {
 }
 
 impl FollowSet<'_> {
-    /// Follows the pod's running containers that are not followed yet. With `is_new`, from their first line.
-    fn add(&mut self, pod: &Value, is_new: bool) -> anyhow::Result<()> {
+    /// Follows the pod's running containers that are not followed yet.
+    fn add(&mut self, pod: &Value, start: Start) -> anyhow::Result<()> {
         let cluster = self.cluster;
         let options = self.options;
 
         for name in
             statuses(pod).filter_map(|status| status["name"].as_str()).filter(|name| options.includes_container(name))
         {
-            let Some((id, _)) = running_instance(pod, name).filter(|(id, _)| !id.is_empty()) else { continue };
+            let Some(id) = running_instance(pod, name).map(|instance| instance.id).filter(|id| !id.is_empty()) else {
+                continue;
+            };
             if !self.container_ids.insert(id.to_owned()) {
                 continue;
             }
@@ -297,7 +308,10 @@ impl FollowSet<'_> {
             );
 
             let follower = Follower::new(cluster, options, pod, name.to_owned());
-            let mut follower = if is_new { follower.starting_at_beginning() } else { follower };
+            let mut follower = match start {
+                Start::AsRequested => follower,
+                Start::FirstLine => follower.starting_at_beginning(),
+            };
             self.logs.push(async move { follower.run().await }.boxed_local());
         }
 

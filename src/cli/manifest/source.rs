@@ -97,7 +97,7 @@ fn files(source: &Path, recursive: bool) -> anyhow::Result<Vec<PathBuf>> {
         let path = entry.with_context(|| source.display().to_string())?.path();
         if path.is_dir() {
             if recursive {
-                paths.extend(files(&path, true)?);
+                paths.extend(files(&path, recursive)?);
             }
         } else if path
             .extension()

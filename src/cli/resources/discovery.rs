@@ -23,7 +23,7 @@ impl Catalog {
             if response["kind"] == "APIGroupDiscoveryList" {
                 resources.extend(parse_aggregated(&response));
             } else {
-                for (path, group, version) in legacy_paths(&response) {
+                for ResourceList { path, group, version } in legacy_lists(&response) {
                     resources.extend(parse_resource_list(&cluster.read(&path).await?, &group, &version));
                 }
             }
@@ -124,22 +124,32 @@ fn parse_aggregated(response: &Value) -> Vec<Resource> {
     resources
 }
 
-/// The path, group and version of each resource list in an `APIVersions` or `APIGroupList`.
-fn legacy_paths(response: &Value) -> Vec<(String, String, String)> {
-    let core = response["versions"].as_array().into_iter().flatten().map(text);
-    let mut paths: Vec<_> = core.map(|version| (format!("/api/{version}"), String::new(), version)).collect();
+/// Where the resources of a group's version are listed.
+struct ResourceList {
+    path: String,
+    group: String,
+    version: String,
+}
+
+/// The resource lists that an `APIVersions` or `APIGroupList` refers to.
+fn legacy_lists(response: &Value) -> Vec<ResourceList> {
+    let mut lists = Vec::new();
+
+    for version in texts(&response["versions"]) {
+        lists.push(ResourceList { path: format!("/api/{version}"), group: String::new(), version });
+    }
 
     for group in response["groups"].as_array().into_iter().flatten() {
         for version in group["versions"].as_array().into_iter().flatten() {
-            paths.push((
-                format!("/apis/{}", text(&version["groupVersion"])),
-                text(&group["name"]),
-                text(&version["version"]),
-            ));
+            lists.push(ResourceList {
+                path: format!("/apis/{}", text(&version["groupVersion"])),
+                group: text(&group["name"]),
+                version: text(&version["version"]),
+            });
         }
     }
 
-    paths
+    lists
 }
 
 /// Parses an `APIResourceList`.

@@ -44,8 +44,8 @@ pub(super) fn warnings(
     // A release without `reset` does not listen on these ports either.
     let is_listening = facts.service != Service::Stopped && facts.installed.as_ref().is_none_or(|it| it.has_reset);
     let current = facts.config.as_ref().filter(|_| is_listening).map(|config| optional_ports(&config.kubelet));
-    for (port, purpose, field) in optional_ports(kubelet) {
-        let is_own = current.iter().flatten().any(|(own, ..)| *own == port);
+    for OptionalPort { port, purpose, field } in optional_ports(kubelet) {
+        let is_own = current.iter().flatten().any(|own| own.port == port);
         if facts.listening_ports.contains(&port) && !is_own {
             warnings.push(format!(
                 "{name}: TCP port {port} is in use, so the node runs without {purpose} there; stop the process that \
@@ -65,12 +65,28 @@ pub(super) fn warnings(
     warnings
 }
 
-/// Each port with its purpose and its setting. A disabled one is 0, on which nothing listens.
-fn optional_ports(kubelet: &KubeletConfig) -> [(u16, &'static str, &'static str); 3] {
+/// A port that a node can run without.
+struct OptionalPort {
+    /// 0 if it is disabled; nothing listens on that.
+    port: u16,
+    purpose: &'static str,
+    /// Its setting, below `kubelet`.
+    field: &'static str,
+}
+
+fn optional_ports(kubelet: &KubeletConfig) -> [OptionalPort; 3] {
     [
-        (kubelet.api_port(), "the kubelet API", "port"),
-        (kubelet.proxy_health_port(), "the Service proxy's health check", "proxyHealthzPort"),
-        (kubelet.proxy_metrics_address().port(), "the Service proxy's metrics", "proxyMetricsBindAddress"),
+        OptionalPort { port: kubelet.api_port(), purpose: "the kubelet API", field: "port" },
+        OptionalPort {
+            port: kubelet.proxy_health_port(),
+            purpose: "the Service proxy's health check",
+            field: "proxyHealthzPort",
+        },
+        OptionalPort {
+            port: kubelet.proxy_metrics_address().port(),
+            purpose: "the Service proxy's metrics",
+            field: "proxyMetricsBindAddress",
+        },
     ]
 }
 

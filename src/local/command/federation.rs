@@ -5,7 +5,7 @@ use crate::command::{ClusterLocation, cluster_dir, wait};
 use crate::net::Egress;
 use crate::plan::{LocalCluster, check_name};
 use anyhow::{Context as _, bail};
-use raftsman_cli::federation::{Summary, federate};
+use raftsman_cli::federation::{Participant, Summary, federate};
 use std::time::{Duration, Instant};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -45,7 +45,7 @@ pub(super) async fn connect(hub: &ClusterLocation, timeout: Duration) -> anyhow:
         locations.iter().map(cluster_dir::read_existing).collect::<anyhow::Result<_>>()?;
     let subnets: Vec<_> = clusters.iter().map(|cluster| cluster.subnet).collect();
 
-    let mut apis = Vec::new();
+    let mut participants = Vec::new();
     for mut cluster in clusters {
         let _lock = cluster_dir::lock(&cluster.dir)?;
         cluster.peer_subnets = subnets.iter().copied().filter(|subnet| *subnet != cluster.subnet).collect();
@@ -54,12 +54,12 @@ pub(super) async fn connect(hub: &ClusterLocation, timeout: Duration) -> anyhow:
 
         let number = cluster.name.strip_prefix(hub.name.as_str()).filter(|suffix| !suffix.is_empty()).unwrap_or("-1");
         let zone = format!("zone{number}");
-        apis.push((wait::client(&cluster).await?, cluster.name, zone));
+        participants.push(Participant { api: wait::client(&cluster).await?, name: cluster.name, zone });
     }
 
-    federate(&apis).await?;
+    federate(&participants).await?;
 
-    let Some((api, ..)) = apis.first() else { return Ok(()) };
+    let Some(Participant { api, .. }) = participants.first() else { return Ok(()) };
     let start = Instant::now();
     let summary = loop {
         match Summary::fetch(api).await {
@@ -71,7 +71,7 @@ pub(super) async fn connect(hub: &ClusterLocation, timeout: Duration) -> anyhow:
             _ => tokio::time::sleep(POLL_INTERVAL).await,
         }
     };
-    progress.done(&format!("{} clusters", apis.len()));
+    progress.done(&format!("{} clusters", participants.len()));
 
     raftsman_client::outln!("\n{}\nTry:", summary.text());
     for location in &locations {

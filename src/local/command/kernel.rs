@@ -17,8 +17,10 @@ pub trait Kernel {
     fn filesystems(&self) -> String;
     /// Checks that nf_tables responds.
     fn check_nf_tables(&self) -> io::Result<()>;
-    /// The contents of cgroup v2's `cgroup.controllers` and of /proc/cgroups.
-    fn cgroup_controllers(&self) -> (String, String);
+    /// The contents of cgroup v2's `cgroup.controllers`.
+    fn cgroup_v2_controllers(&self) -> String;
+    /// The contents of /proc/cgroups.
+    fn cgroup_v1_controllers(&self) -> String;
     /// Free bytes of the file system that holds a directory, which must exist.
     fn free_bytes(&self, dir: &Path) -> io::Result<u64>;
     /// Best effort: callers check for the feature afterwards.
@@ -54,9 +56,12 @@ impl Kernel for HostKernel {
         NftSocket::open()?.probe().map_err(io::Error::other)
     }
 
-    fn cgroup_controllers(&self) -> (String, String) {
-        let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        (read("/sys/fs/cgroup/cgroup.controllers"), read("/proc/cgroups"))
+    fn cgroup_v2_controllers(&self) -> String {
+        std::fs::read_to_string("/sys/fs/cgroup/cgroup.controllers").unwrap_or_default()
+    }
+
+    fn cgroup_v1_controllers(&self) -> String {
+        std::fs::read_to_string("/proc/cgroups").unwrap_or_default()
     }
 
     fn free_bytes(&self, dir: &Path) -> io::Result<u64> {

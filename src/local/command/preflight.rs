@@ -81,9 +81,10 @@ fn check_nf_tables(kernel: &impl Kernel) -> anyhow::Result<()> {
 }
 
 fn check_controllers(kernel: &impl Kernel) -> anyhow::Result<()> {
-    let (mut available, v1_cgroups) = kernel.cgroup_controllers();
+    let mut available = kernel.cgroup_v2_controllers();
+
     // v1: name, hierarchy, number of groups, enabled. A hierarchy of 0 is not mounted, unless v2 has it.
-    for line in v1_cgroups.lines() {
+    for line in kernel.cgroup_v1_controllers().lines() {
         let fields: Vec<&str> = line.split_whitespace().collect();
         if let [name, hierarchy, _, "1"] = fields[..]
             && hierarchy != "0"
@@ -183,8 +184,11 @@ mod tests {
             let loaded = self.loaded.borrow().iter().any(|module| module == "nf_tables");
             if self.nf_tables || loaded { Ok(()) } else { Err(std::io::Error::from_raw_os_error(libc::EINVAL)) }
         }
-        fn cgroup_controllers(&self) -> (String, String) {
-            (self.controllers.0.to_owned(), self.controllers.1.to_owned())
+        fn cgroup_v2_controllers(&self) -> String {
+            self.controllers.0.to_owned()
+        }
+        fn cgroup_v1_controllers(&self) -> String {
+            self.controllers.1.to_owned()
         }
         fn free_bytes(&self, _: &Path) -> std::io::Result<u64> {
             Ok(self.free)

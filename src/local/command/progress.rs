@@ -10,6 +10,12 @@ pub struct Progress {
     step: Option<String>,
 }
 
+#[derive(PartialEq, Eq)]
+enum StepState {
+    Running,
+    Done,
+}
+
 impl Default for Progress {
     fn default() -> Self {
         Self::new()
@@ -25,19 +31,19 @@ impl Progress {
     /// Begins a step.
     pub fn begin(&mut self, step: &str) {
         self.step = Some(step.to_owned());
-        self.draw("", false);
+        self.draw("", StepState::Running);
     }
 
     /// Shows the state of the current step; only on a terminal.
     pub fn update(&self, state: &str) {
         if self.is_terminal {
-            self.draw(state, false);
+            self.draw(state, StepState::Running);
         }
     }
 
     /// Finishes the current step.
     pub fn done(&mut self, state: &str) {
-        self.draw(state, true);
+        self.draw(state, StepState::Done);
         self.step = None;
     }
 
@@ -46,8 +52,10 @@ impl Progress {
         eprintln!("      {text}");
     }
 
-    fn draw(&self, state: &str, is_done: bool) {
+    fn draw(&self, state: &str, step_state: StepState) {
         let Some(step) = &self.step else { return };
+
+        let is_done = step_state == StepState::Done;
         let seconds = self.start.elapsed().as_secs_f32();
         let separator = if state.is_empty() { "" } else { ": " };
         let mark = match (self.is_terminal, is_done) {

@@ -50,7 +50,7 @@ impl Backup {
             )
         };
         let second = match (pods.second, services.second) {
-            (Some(IpNet::V6(pods)), Some(IpNet::V6(services))) => Some((pods, services)),
+            (Some(IpNet::V6(pods)), Some(IpNet::V6(services))) => Some(SecondRanges { pods, services }),
             _ => None,
         };
 
@@ -91,15 +91,23 @@ impl Backup {
     }
 }
 
+/// The IPv6 ranges of a dual-stack backup.
+#[derive(Clone, Copy)]
+struct SecondRanges {
+    pods: Ipv6Net,
+    services: Ipv6Net,
+}
+
 /// Keeps the given pod and Service ranges, and chooses a free range for the hosts.
 fn ranges_with_fixed(
     pods: Ipv4Net,
     services: Ipv4Net,
-    ipv6: Option<(Ipv6Net, Ipv6Net)>,
+    ipv6: Option<SecondRanges>,
     machine: &[IpNet],
     others: &[LocalCluster],
 ) -> Result<Ranges, PlanError> {
-    let (pods_v6, services_v6) = ipv6.unzip();
+    let pods_v6 = ipv6.map(|ranges| ranges.pods);
+    let services_v6 = ipv6.map(|ranges| ranges.services);
     let fixed = [
         ("pods", Some(IpNet::V4(pods))),
         ("Services", Some(IpNet::V4(services))),
@@ -126,7 +134,9 @@ fn ranges_with_fixed(
     taken.extend(others.iter().flat_map(LocalCluster::ranges));
     let chosen = choose_ranges(&taken)?;
     let ipv6 = match ipv6 {
-        Some((pods, services)) => chosen.with_ipv6(&taken)?.ipv6.map(|free| Ipv6Ranges { pods, services, ..free }),
+        Some(SecondRanges { pods, services }) => {
+            chosen.with_ipv6(&taken)?.ipv6.map(|free| Ipv6Ranges { pods, services, ..free })
+        }
         None => None,
     };
 

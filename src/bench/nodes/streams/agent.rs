@@ -145,7 +145,7 @@ impl Agent {
                 }
                 () = sleep_until(resend_at.unwrap_or(next_heartbeat)), if resend_at.is_some() => {
                     session.resend_at = None;
-                    self.pods.retry(false);
+                    self.pods.retry_failed();
                 }
                 () = sleep_until(next_heartbeat) => {
                     let idle_timeout = heartbeat::idle_timeout(host.interval());
@@ -170,7 +170,7 @@ impl Agent {
                 session.is_welcomed = true;
                 shared.statistics.lock().accepted += 1;
                 self.epoch = welcome.epoch;
-                self.pods.retry(true);
+                self.pods.retry_unfinished();
             }
             Down::Put(put) if put.resource == "pods" => self.pods.put(serde_json::from_slice(&put.json)?),
             Down::Put(put) if put.resource == "nodes" && put.name == self.host.name => self.is_registered = true,

@@ -27,10 +27,14 @@ const START_SCRIPT: &str = r#"mount -t tmpfs run /run && exec "$0" --config "$1"
 pub(super) struct Containerd {
     client: RuntimeServiceClient<Channel>,
     dir: PathBuf,
-    /// Each sandbox with its container.
-    pods: Vec<(Id, Id)>,
+    pods: Vec<Pod>,
     _process: Process,
     _cgroups: CgroupCleanup,
+}
+
+struct Pod {
+    sandbox: Id,
+    container: Id,
 }
 
 /// Removes the parent cgroup that runc creates for its containers and leaves behind.
@@ -99,7 +103,7 @@ impl Containerd {
         Ok(Self { client, dir: dir.to_owned(), pods: Vec::new(), _process: process, _cgroups: CgroupCleanup })
     }
 
-    async fn run_pod(&self, number: u16) -> Result<(Id, Id), tonic::Status> {
+    async fn run_pod(&self, number: u16) -> Result<Pod, tonic::Status> {
         let mut client = self.client.clone();
         let name = format!("bench-{number}");
         let config = Some(PodSandboxConfig {
@@ -126,10 +130,10 @@ impl Containerd {
         let container = client.create_container(container).await?.into_inner();
         client.start_container(container.clone()).await?;
 
-        Ok((sandbox, container))
+        Ok(Pod { sandbox, container })
     }
 
-    async fn remove_pod(&self, (sandbox, container): (Id, Id)) -> Result<(), tonic::Status> {
+    async fn remove_pod(&self, Pod { sandbox, container }: Pod) -> Result<(), tonic::Status> {
         let mut client = self.client.clone();
         client.stop_container(StopContainerRequest { container_id: container.id, timeout: 30 }).await?;
         client.stop_pod_sandbox(sandbox.clone()).await?;

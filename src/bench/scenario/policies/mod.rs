@@ -11,6 +11,7 @@ use futures::future::{join_all, try_join_all};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, TryStreamExt, stream};
 use http::Method;
+use objects::Exposure;
 use raftsman_client::connect::Cluster;
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -92,7 +93,7 @@ pub(crate) async fn policies(options: &PoliciesOptions) -> anyhow::Result<()> {
         pods: options.pods,
         in_force,
         node_cpu_ms_per_policy_change: measure_cpu_cost(&api, &hosts, options.changes, &policy, |open| {
-            objects::policy(0, open)
+            objects::policy(0, if open { Exposure::Open } else { Exposure::Closed })
         })
         .await?,
         node_cpu_ms_per_pod_change: measure_cpu_cost(&api, &hosts, options.changes, &pod, relabel).await?,
@@ -115,7 +116,7 @@ async fn patch(api: &Cluster, path: &str, patch: &Value) -> anyhow::Result<()> {
 /// Creates all objects and waits until the real pods run.
 async fn populate(api: &Cluster, options: &PoliciesOptions) -> anyhow::Result<()> {
     create(api, "/api/v1/nodes", (0..options.pods.div_ceil(PODS_PER_IDLE_NODE)).map(objects::idle_node)).await?;
-    create(api, POLICIES, (0..options.policies).map(|app| objects::policy(app, false))).await?;
+    create(api, POLICIES, (0..options.policies).map(|app| objects::policy(app, Exposure::Closed))).await?;
 
     let idle = |number: u32| {
         let labels = objects::labels(1 + number % (options.policies - 1), number % 2 == 1);
@@ -129,7 +130,8 @@ async fn populate(api: &Cluster, options: &PoliciesOptions) -> anyhow::Result<()
     stream::iter(0..options.pods).map(run).buffer_unordered(MAX_CONCURRENT_REQUESTS).try_collect::<()>().await?;
 
     for node in NODES {
-        let real = |app| objects::pod(&format!("{node}-{app}"), node, &objects::labels(app, false));
+        let is_client = false;
+        let real = |app| objects::pod(&format!("{node}-{app}"), node, &objects::labels(app, is_client));
         create(api, PODS, (0..RUNNING_APPS).map(real)).await?;
     }
     create(api, "/api/v1/namespaces/default/services", std::iter::once(objects::service())).await?;
@@ -187,11 +189,11 @@ async fn measure_enforcement_latency(
             join_all(addresses.iter().copied().map(wait_until_allowed)).await;
             anyhow::Ok(requested_at.elapsed())
         };
-        let open = objects::policy(0, true);
+        let open = objects::policy(0, Exposure::Open);
         let ((), took) = tokio::try_join!(patch(api, &path, &open), everywhere)?;
         latencies.push(u32::try_from(took.as_micros()).unwrap_or(u32::MAX));
 
-        patch(api, &path, &objects::policy(0, false)).await?;
+        patch(api, &path, &objects::policy(0, Exposure::Closed)).await?;
     }
 
     Ok(Measurement::from_latencies(latencies, 0, start.elapsed()))

@@ -34,13 +34,21 @@ pub(super) fn running_status(number: u32) -> Value {
     json!({ "status": { "phase": "Running", "podIP": ip, "podIPs": [{ "ip": ip }] } })
 }
 
-/// Allows ingress from clients and the next application, and from anywhere if `open`.
-pub(super) fn policy(app: u32, open: bool) -> Value {
+/// Whether a policy allows ingress to the application's port from anywhere.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Exposure {
+    Open,
+    Closed,
+}
+
+/// Allows ingress from clients and the next application.
+pub(super) fn policy(app: u32, exposure: Exposure) -> Value {
     let selector = |app: u32| json!({ "matchLabels": { "app": format!("app-{app}") } });
     let peers =
         json!([{ "podSelector": { "matchLabels": { "client": "true" } } }, { "podSelector": selector(app + 1) }]);
     let all = json!([{ "ipBlock": { "cidr": "0.0.0.0/0" } }]);
-    let port = if open { PORT } else { PORT + 1 };
+    let port = if exposure == Exposure::Open { PORT } else { PORT + 1 };
+
     json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": { "name": format!("app-{app}") },
         "spec": { "podSelector": selector(app), "ingress": [{ "from": peers }, { "from": all, "ports": [{ "port": port }] }] },

@@ -153,7 +153,7 @@ impl Chart<'_> {
 
     /// Median and 99th percentile latency of writes, or of the application's responses, on a logarithmic scale.
     fn latency(&mut self) {
-        let writes = self.model.counts(Stream::Write).0 > 0;
+        let writes = self.model.counts(Stream::Write).all > 0;
         let (stream, label) = if writes { (Stream::Write, "write latency") } else { (Stream::Probe, "latency") };
         self.label(self.y + 10.0, label);
 

@@ -99,7 +99,7 @@ async fn uses_namespace_from_manifest() {
 fn prints_watch_event_column() {
     use crate::get::table::TablePrinter;
     let options = GetArgs::try_parse_from(["get", "pods", "-w", "--output-watch-events"]).unwrap().options;
-    let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default(), false);
+    let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default());
     let row = json!({"cells": ["web"], "object": {"metadata": {"name": "web"}}});
     let table = json!({"kind": "Table", "columnDefinitions": [{"name": "Name"}], "rows": [row]});
 
@@ -108,7 +108,7 @@ fn prints_watch_event_column() {
     assert_eq!(printer.drain(), "EVENT     NAME\nADDED     web\nDELETED   web\n");
 
     // A subresource for which the server has no table.
-    let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default(), false);
+    let mut printer = TablePrinter::new(&options, &crate::resources::Resource::default());
     printer.add(&json!({"kind": "Scale", "metadata": {"name": "web", "creationTimestamp": "2026-01-01T00:00:00Z"}}));
     assert!(printer.finish().contains("ADDED   web    2026-01-01T00:00:00Z"));
 }

@@ -14,7 +14,7 @@ fn printed(flags: &str, tables: &[Value]) -> String {
     let args = std::iter::once("get").chain(flags.split_whitespace());
     let options = GetArgs::try_parse_from(args).unwrap().options;
     let resource = Resource { singular: "pod".to_owned(), namespaced: true, ..Resource::default() };
-    let mut printer = TablePrinter::new(&options, &resource, false);
+    let mut printer = TablePrinter::new(&options, &resource);
     for table in tables {
         printer.add(table);
     }

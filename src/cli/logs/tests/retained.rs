@@ -1,4 +1,4 @@
-use crate::logs::retained::{Outcome, search};
+use crate::logs::retained::{OldHosts, Outcome, search};
 use crate::logs::{LogsOptions, run};
 use clap::Parser;
 use raftsman_client::connect::fake::{FakeCluster, FakeResponse};
@@ -43,7 +43,7 @@ async fn output(line: &str, respond: impl Fn(&str) -> FakeResponse + Send + Sync
     let cluster = fake.cluster(&[server.address]).await;
     let options = options(line);
     let mut out = Vec::new();
-    let outcome = search(&cluster, &options, options.query("a").unwrap(), true, &mut out).await.unwrap();
+    let outcome = search(&cluster, &options, options.query("a").unwrap(), OldHosts::GiveUp, &mut out).await.unwrap();
     (String::from_utf8(out).unwrap(), outcome)
 }
 
