@@ -53,16 +53,13 @@ impl Planner<'_> {
 
                 let merged = settings::merge(file, host, current, facts.deployed_settings.as_deref())?;
                 self.warn_about_settings(host, facts, &merged);
-                let runs_other = matches!(&facts.service, Service::Running(sha256) if *sha256 != binary.sha256);
-                reasons.extend((binary.is_staged() || runs_other).then(|| format!("binary: {}", binary.version)));
-                reasons.extend(unit.is_some().then(|| "systemd unit".to_owned()));
                 let has_changes = !merged.changed.is_empty();
-                reasons.extend(merged.changed);
-                reasons.extend(facts.restart_pending.then(|| "interrupted update".to_owned()));
-                reasons.extend((!matches!(facts.service, Service::Running(_))).then(|| "not running".to_owned()));
+                reasons.extend(restart_reasons(facts, binary, unit.as_deref(), merged.changed));
+
                 if has_changes { merged.config } else { current.clone() }
             }
         };
+
         for problem in config.validate() {
             self.fail(&host.name, problem, "Correct the cluster file or the host's config.yaml.");
         }
@@ -74,25 +71,20 @@ impl Planner<'_> {
         reasons.extend(obsolete_files.iter().map(|path| format!("delete {}", path.display())));
 
         let restart = !reasons.is_empty();
+
         // A running host learns of membership changes by itself. The list is for its next start.
-        let is_listed = |masters: &&[MasterAddress]| {
-            masters.len() == config.masters.len() && masters.iter().all(|master| config.masters.contains(master))
-        };
-        if let Some(masters) = masters.filter(|masters| !is_listed(masters)) {
+        if let Some(masters) = masters.filter(|masters| !lists_masters(&config, masters)) {
             config.masters = masters.to_vec();
             reasons.extend(facts.config.is_some().then(|| "list of masters".to_owned()));
         }
+
         let settings_record =
             Some(settings::record(file, host)?).filter(|it| Some(it) != facts.deployed_settings.as_ref());
         if reasons.is_empty() {
             reasons.extend((!facts.is_enabled).then(|| "enable the service".to_owned()));
             reasons.extend(settings_record.is_some().then(|| "record its settings".to_owned()));
         }
-        let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
-        // The host itself reports its old labels, and must not get one removed that only an administrator may set.
-        let may_set =
-            |key: &&String| host.roles.contains(&Role::Master) || node_may_set_label(&UserInfo::default(), key, true);
-        let old_labels = old_labels.filter(may_set);
+
         Ok(HostChange {
             is_new: facts.config.is_none(),
             gains_node_role: config.has_role(Role::Node)
@@ -105,7 +97,7 @@ impl Planner<'_> {
             enable: unit.is_some() || !facts.is_enabled,
             unit,
             restart,
-            removed_labels: old_labels.filter(|key| !config.node_labels.contains_key(*key)).cloned().collect(),
+            removed_labels: removed_labels(host, facts, &config),
             reasons,
             config,
         })
@@ -164,6 +156,40 @@ impl Planner<'_> {
             warnings.push(format!("the certificate of {name} lacks {missing}; {remedy}"));
         }
     }
+}
+
+/// Why an installed host has to restart. `unit` is the one to install.
+fn restart_reasons(
+    facts: &HostFacts,
+    binary: &HostBinary,
+    unit: Option<&str>,
+    changed_settings: Vec<String>,
+) -> Vec<String> {
+    let runs_other = matches!(&facts.service, Service::Running(sha256) if *sha256 != binary.sha256);
+
+    let mut reasons = Vec::new();
+    reasons.extend((binary.is_staged() || runs_other).then(|| format!("binary: {}", binary.version)));
+    reasons.extend(unit.is_some().then(|| "systemd unit".to_owned()));
+    reasons.extend(changed_settings);
+    reasons.extend(facts.restart_pending.then(|| "interrupted update".to_owned()));
+    reasons.extend((!matches!(facts.service, Service::Running(_))).then(|| "not running".to_owned()));
+
+    reasons
+}
+
+/// Whether `config` lists exactly these masters, in any order.
+fn lists_masters(config: &HostConfig, masters: &[MasterAddress]) -> bool {
+    masters.len() == config.masters.len() && masters.iter().all(|master| config.masters.contains(master))
+}
+
+/// The labels that the host has now and `config` lacks.
+fn removed_labels(host: &HostEntry, facts: &HostFacts, config: &HostConfig) -> Vec<String> {
+    // The host itself reports its old labels, and must not get one removed that only an administrator may set.
+    let may_set =
+        |key: &&String| host.roles.contains(&Role::Master) || node_may_set_label(&UserInfo::default(), key, true);
+    let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
+
+    old_labels.filter(may_set).filter(|key| !config.node_labels.contains_key(*key)).cloned().collect()
 }
 
 fn alternative_names(certificate: &str) -> Option<Vec<String>> {

@@ -13,6 +13,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use futures::future::LocalBoxFuture;
 use raftsman_cli::machine::PLAN_FILE;
+use raftsman_client::connect::Cluster;
 use raftsman_config::{BackendName, GatewayClasses, Registries, Role};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -144,25 +145,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
     let links = Links::new()?;
 
     progress.begin("plan");
-    if let Some(name) = options.backend {
-        backend::check_support(name).await?;
-    }
-
-    let backup = options.restore.as_ref().map(|file| Backup::open(file, &options.passphrase)).transpose()?;
-    let existing = cluster_dir::read(dir)?;
-    let previous_backend = existing.as_ref().map(|cluster| cluster.network.backend);
-    let mut cluster = match existing {
-        Some(cluster) => update_plan(options, cluster, &links).await?,
-        None => create_plan(options, location, hub, &links, backup.as_ref(), &progress).await?,
-    };
-
-    if let Some(backup) = backup
-        && let Err(error) = backup.restore(&mut cluster)
-    {
-        // The cluster no longer exists, so release its addresses.
-        links.remove(&cluster.bridge_name()).await?;
-        return Err(error);
-    }
+    let Planned { mut cluster, switches_backend } = plan(options, location, hub, &links, &progress).await?;
 
     // New masters join once the existing ones are ready.
     let present = cluster.without_pending();
@@ -173,49 +156,18 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         cluster.name, cluster.subnet, cluster.network.pod_cidr, cluster.network.service_cidr
     ));
 
-    progress.begin("network");
     let namespaces = Namespaces::default();
-    let mut healed =
-        Healed { namespaces: heal::ensure_network(&present, &present.hosts, &namespaces, &links).await?, processes: 0 };
-    for host in &present.hosts {
-        if links.is_cut(&cluster.link_name(host)).await? {
-            links.set_connected(&cluster.link_name(host), true).await?;
-            progress.note(&format!("host {} was disconnected and has been reconnected", host.name));
-        }
-    }
-    progress.done(&format!("bridge {}, {} namespaces created", cluster.bridge_name(), healed.namespaces));
-    if let Some(warning) = Egress::default().firewall_warning(&cluster)? {
-        progress.note(&warning);
-    }
-
-    progress.begin("processes");
-    for host in &present.hosts {
-        healed.processes += usize::from(heal::ensure_process(&cluster, host, &namespaces)?);
-        progress.update(&host.name);
-    }
-    let running = present.hosts.len() - healed.processes;
-    progress.done(&format!("{} started, {running} were running", healed.processes));
+    start_hosts(&cluster, &present, &namespaces, &links, &mut progress).await?;
 
     // The masters elect their leader meanwhile.
-    progress.begin("images");
-    let image_dir = options.image_dir.as_deref();
-    let mut loaded = image::load_packed(&cluster.image_dir(), &image::default_archives(image_dir)).await?;
-    loaded.extend(image::load(&cluster.image_dir(), &options.images, &progress).await?);
-    progress.done(&if loaded.is_empty() { "none loaded".to_owned() } else { loaded.join(", ") });
+    load_images(options, &cluster, &mut progress).await?;
 
     let api = wait::client(&present).await?;
     progress.begin("masters");
     wait::masters(&present, &api, &namespaces, timeout, &progress).await?;
     progress.done(&format!("{masters} ready"));
 
-    for name in cluster.pending_masters() {
-        progress.begin("join");
-        join::join_master(&mut cluster, &name, join::JoinAs::Voter, timeout, &progress).await?;
-        progress.done(&format!(
-            "{name} joined as a voter: {} masters",
-            cluster.without_pending().hosts_with_role(Role::Master).count()
-        ));
-    }
+    join_pending_masters(&mut cluster, timeout, &mut progress).await?;
     let api = wait::client(&cluster).await?;
 
     progress.begin("nodes");
@@ -228,7 +180,7 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
 
     if let Some(name) = options.backend.filter(|_| nodes > 0) {
         progress.begin("backend");
-        if previous_backend.is_some_and(|previous_backend| previous_backend != Some(name)) {
+        if switches_backend {
             restart::restart_masters(&cluster, &api, |line| progress.update(line)).await?;
         }
         backend::wait_for_switch(&cluster, &api, name, timeout, &progress).await?;
@@ -247,26 +199,139 @@ async fn start_or_repair(options: &UpOptions, location: &ClusterLocation, hub: O
         progress.done(&done.summary(count));
     }
 
-    let mut running_sample = None;
-    if cluster.sample && nodes > 0 {
-        match sample::ensure_images(&cluster, image_dir, &mut progress).await {
-            Ok(()) => {
-                running_sample = Some(sample::deploy(&cluster, &api, timeout, &mut progress).await?);
-                cluster.sample = false;
-                cluster_dir::write(&cluster)?;
-            }
-            Err(error) => sample::report_missing_images(&error, image_dir, &progress),
-        }
-    } else if !options.no_sample && nodes > 0 {
-        running_sample = sample::check_existing(&cluster, &api, &mut progress).await;
-    }
+    let running_sample =
+        if nodes > 0 { ensure_sample(options, &mut cluster, &api, timeout, &mut progress).await? } else { None };
 
     raftsman_client::outln!();
-    status::collect_report(&cluster, &api, &namespaces, &links).await?.0.print(false);
+    let (report, _) = status::collect_report(&cluster, &api, &namespaces, &links).await?;
+    raftsman_client::out!("{}", report.text());
     if hub.is_none() {
         next_steps(&cluster, &location.flags(), running_sample.as_ref());
     }
+
     Ok(())
+}
+
+struct Planned {
+    cluster: LocalCluster,
+    /// The cluster existed with another backend than `--backend`.
+    switches_backend: bool,
+}
+
+/// Creates or updates the cluster's plan, and restores its backup.
+async fn plan(
+    options: &UpOptions,
+    location: &ClusterLocation,
+    hub: Option<&str>,
+    links: &Links,
+    progress: &Progress,
+) -> anyhow::Result<Planned> {
+    if let Some(name) = options.backend {
+        backend::check_support(name).await?;
+    }
+
+    let backup = options.restore.as_ref().map(|file| Backup::open(file, &options.passphrase)).transpose()?;
+    let existing = cluster_dir::read(&location.dir)?;
+    let switches_backend = existing.as_ref().is_some_and(|cluster| cluster.network.backend != options.backend);
+    let mut cluster = match existing {
+        Some(cluster) => update_plan(options, cluster, links).await?,
+        None => create_plan(options, location, hub, links, backup.as_ref(), progress).await?,
+    };
+
+    if let Some(backup) = backup
+        && let Err(error) = backup.restore(&mut cluster)
+    {
+        // The cluster no longer exists, so release its addresses.
+        links.remove(&cluster.bridge_name()).await?;
+        return Err(error);
+    }
+
+    Ok(Planned { cluster, switches_backend })
+}
+
+/// Creates the missing networks and processes of the hosts that are `present`.
+async fn start_hosts(
+    cluster: &LocalCluster,
+    present: &LocalCluster,
+    namespaces: &Namespaces,
+    links: &Links,
+    progress: &mut Progress,
+) -> anyhow::Result<()> {
+    progress.begin("network");
+    let mut healed =
+        Healed { namespaces: heal::ensure_network(present, &present.hosts, namespaces, links).await?, processes: 0 };
+    for host in &present.hosts {
+        if links.is_cut(&cluster.link_name(host)).await? {
+            links.set_connected(&cluster.link_name(host), true).await?;
+            progress.note(&format!("host {} was disconnected and has been reconnected", host.name));
+        }
+    }
+    progress.done(&format!("bridge {}, {} namespaces created", cluster.bridge_name(), healed.namespaces));
+    if let Some(warning) = Egress::default().firewall_warning(cluster)? {
+        progress.note(&warning);
+    }
+
+    progress.begin("processes");
+    for host in &present.hosts {
+        healed.processes += usize::from(heal::ensure_process(cluster, host, namespaces)?);
+        progress.update(&host.name);
+    }
+    let running = present.hosts.len() - healed.processes;
+    progress.done(&format!("{} started, {running} were running", healed.processes));
+
+    Ok(())
+}
+
+async fn load_images(options: &UpOptions, cluster: &LocalCluster, progress: &mut Progress) -> anyhow::Result<()> {
+    progress.begin("images");
+
+    let defaults = image::default_archives(options.image_dir.as_deref());
+    let mut loaded = image::load_packed(&cluster.image_dir(), &defaults).await?;
+    loaded.extend(image::load(&cluster.image_dir(), &options.images, progress).await?);
+
+    progress.done(&if loaded.is_empty() { "none loaded".to_owned() } else { loaded.join(", ") });
+    Ok(())
+}
+
+async fn join_pending_masters(
+    cluster: &mut LocalCluster,
+    timeout: Duration,
+    progress: &mut Progress,
+) -> anyhow::Result<()> {
+    for name in cluster.pending_masters() {
+        progress.begin("join");
+        join::join_master(cluster, &name, join::JoinAs::Voter, timeout, progress).await?;
+
+        let masters = cluster.without_pending().hosts_with_role(Role::Master).count();
+        progress.done(&format!("{name} joined as a voter: {masters} masters"));
+    }
+
+    Ok(())
+}
+
+/// Deploys the sample if the plan asks for it. Returns the sample that is running, new or not.
+async fn ensure_sample(
+    options: &UpOptions,
+    cluster: &mut LocalCluster,
+    api: &Cluster,
+    timeout: Duration,
+    progress: &mut Progress,
+) -> anyhow::Result<Option<sample::Sample>> {
+    if !cluster.sample {
+        return Ok(if options.no_sample { None } else { sample::check_existing(cluster, api, progress).await });
+    }
+
+    let image_dir = options.image_dir.as_deref();
+    if let Err(error) = sample::ensure_images(cluster, image_dir, progress).await {
+        sample::report_missing_images(&error, image_dir, progress);
+        return Ok(None);
+    }
+
+    let deployed = sample::deploy(cluster, api, timeout, progress).await?;
+    cluster.sample = false;
+    cluster_dir::write(cluster)?;
+
+    Ok(Some(deployed))
 }
 
 /// Applies the options to the plan of an existing cluster, and saves it.
