@@ -169,7 +169,7 @@ pub(super) fn tables(report: &Report) -> String {
 
         if let Some(Fairness { backlog, backlog_seconds, probes }) = &results.fairness {
             let count = probes.len();
-            let worst = probes.iter().copied().fold(0.0, f64::max);
+            let worst = worst(probes.clone());
             let median = median(probes.clone());
             text.push_str(&format!(
                 "\nbehind a backlog of {backlog} pods ({backlog_seconds:.1} s), {count} small Deployments ran after \
@@ -215,7 +215,9 @@ const SIZE_ROWS: [Row<Size>; 20] = [
     ("leader killed: new pod bound, s", 2, |size| Some(size.failover?.probe.bound)),
     ("leader killed: new pod running, s", 2, |size| Some(size.failover?.probe.running)),
     ("leader killed: all nodes synced, s", 2, |size| Some(size.failover?.nodes_synced)),
-    ("kills, of which the above are medians", 0, |size| size.worst_failover().map(|_| size.kills.len() as f64)),
+    ("leader killed: number of kills (times are medians)", 0, |size| {
+        size.worst_failover().map(|_| size.kills.len() as f64)
+    }),
     ("worst kill: first write, s", 2, |size| Some(size.worst_failover()?.probe.written)),
     ("worst kill: new pod bound, s", 2, |size| Some(size.worst_failover()?.probe.bound)),
     ("worst kill: new pod running, s", 2, |size| Some(size.worst_failover()?.probe.running)),
