@@ -29,12 +29,12 @@ pub(super) async fn generate(options: &ProxyOptions, proxy: SocketAddr) -> anyho
             parse_wrk_output(&text).with_context(|| format!("wrk output:\n{text}"))
         }
         Protocol::Http2 => {
-            let mut h2load = Command::new(&options.h2load);
+            let mut h2load = Command::new("h2load");
             h2load.args(["-t1", &connections, &format!("-m{}", options.streams()), &format!("-D{seconds}")]);
             h2load.args([format!("--tls13-ciphers={CIPHER_SUITE}"), format!("--connect-to={proxy}")]);
             h2load.arg(format!("https://{TLS_HOST}/"));
 
-            let text = output(h2load, "install it (Debian package nghttp2-client), or pass --h2load PROGRAM").await?;
+            let text = output(h2load, "install it (Debian package nghttp2-client)").await?;
             parse_h2load_output(&text, seconds).with_context(|| format!("h2load output:\n{text}"))
         }
     }

@@ -13,6 +13,9 @@ use raftsman_client::output::columns;
 use serde::Serialize;
 use std::path::PathBuf;
 
+/// Concurrent requests on each HTTP/2 connection.
+const HTTP2_STREAMS: usize = 10;
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "lowercase")]
 enum Protocol {
@@ -37,9 +40,6 @@ pub struct ProxyOptions {
     /// The wrk load generator (Debian package wrk)
     #[arg(long, value_name = "PROGRAM", default_value = "wrk")]
     wrk: PathBuf,
-    /// The h2load load generator (Debian package nghttp2-client)
-    #[arg(long, value_name = "PROGRAM", default_value = "h2load")]
-    h2load: PathBuf,
     /// The protocol between the clients and the proxy
     #[arg(long, value_enum, default_value = "http1")]
     protocol: Protocol,
@@ -52,9 +52,6 @@ pub struct ProxyOptions {
     /// Number of client connections [default: 200, or 20 with HTTP/2]
     #[arg(long)]
     connections: Option<usize>,
-    /// Concurrent requests on each HTTP/2 connection
-    #[arg(long, default_value_t = 10)]
-    streams: usize,
     /// Response size in bytes
     #[arg(long, default_value_t = 1024)]
     bytes: usize,
@@ -74,7 +71,7 @@ impl ProxyOptions {
     fn streams(&self) -> usize {
         match self.protocol {
             Protocol::Http1 => 1,
-            Protocol::Http2 => self.streams,
+            Protocol::Http2 => HTTP2_STREAMS,
         }
     }
 }
