@@ -1,4 +1,6 @@
 //! Resolves a command-line argument to pods: `web`, `pod/web`, or a workload such as `deploy/web`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/polymorphichelpers/attachablepodforobject.go`.
 
 use crate::resources::{Catalog, Selection, parse_arguments, query};
 use anyhow::{Context, bail};

@@ -1,4 +1,6 @@
 //! `--raw`: sends a request to a path and prints the response verbatim.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/rawhttp/raw.go`.
 
 use crate::manifest::ManifestSources;
 use anyhow::{Context, bail};

@@ -1,4 +1,6 @@
 //! `raftsman scale`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/scale/scale.go`.
 
 use crate::flags::DryRun;
 use crate::manifest::ManifestSources;

@@ -1,4 +1,6 @@
 //! `raftsman version`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/version/version.go`.
 
 use clap::Args;
 use raftsman_client::connect::Cluster;

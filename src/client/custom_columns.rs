@@ -1,4 +1,6 @@
 //! `-o custom-columns=HEADER:PATH,…`: a table with one JSONPath per column.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/get/customcolumn.go`.
 
 use crate::output::columns;
 use raftsman_apimachinery::jsonpath::{JsonPathError, Template};

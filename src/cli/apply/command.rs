@@ -1,4 +1,6 @@
 //! The `apply` command. Documents are applied in order; one that fails does not stop the rest.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/apply/apply.go`.
 
 use crate::apply::conflict::conflicts;
 use crate::apply::merge::{LAST_APPLIED, shape, three_way};

@@ -1,5 +1,7 @@
 //! The three-way patch of client-side apply: sets the desired fields, and removes those that were dropped since the
 //! last apply.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/apply/patcher.go`.
 
 use raftsman_apimachinery::schema::{FieldRule, PatchStrategy, Shape};
 use raftsman_registry::registry;

@@ -1,4 +1,6 @@
 //! Runs `raftsman create`. A failed object does not stop the others.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create.go`.
 
 use crate::apply::{LAST_APPLIED, namespace_of, with_last_applied};
 use crate::create::edit::{EditResult, Editor, keep_file};

@@ -1,4 +1,6 @@
 //! `create configmap`, and the data sources it shares with secrets: literals, files and env files.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create_configmap.go`.
 
 use crate::create::hash::HashedName;
 use anyhow::{Context, bail};

@@ -1,4 +1,6 @@
 //! `create --edit`: opens each object in the user's editor before creating it.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/util/editor/editoptions.go`.
 
 use crate::manifest::{self, Document};
 use anyhow::{Context, bail};

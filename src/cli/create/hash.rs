@@ -1,4 +1,6 @@
 //! `--append-hash`: adds a content hash to the name, identical to kubectl's.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/util/hash/hash.go`.
 
 use clap::Args;
 use serde_json::{Value, json};

@@ -1,4 +1,6 @@
 //! `create priorityclass`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create_priorityclass.go`.
 
 use clap::Args;
 use serde_json::{Value, json};

@@ -1,4 +1,6 @@
 //! `create secret`: generic, TLS and docker-registry secrets.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create_secret.go`.
 
 use crate::create::data::{DataSources, add, add_files, read_bytes};
 use crate::create::hash::{HashedName, escape_like_go};

@@ -1,4 +1,6 @@
 //! `create service`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create_service.go`.
 
 use anyhow::{Context, bail};
 use clap::{Args, Subcommand};

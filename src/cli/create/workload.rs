@@ -1,4 +1,6 @@
 //! `create deployment` and `create job`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/create/create_deployment.go` and `create_job.go`.
 
 use anyhow::bail;
 use clap::Args;

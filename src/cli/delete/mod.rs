@@ -1,4 +1,6 @@
 //! `raftsman delete`: resolves the arguments to objects, deletes them, and waits until they are gone.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/delete/delete.go`.
 
 mod candidates;
 mod confirm;

@@ -1,4 +1,6 @@
 //! `raftsman describe`: prints a readable description of objects, with their events.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/describe/describe.go`.
 
 mod events;
 mod generic;

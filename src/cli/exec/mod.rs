@@ -1,4 +1,6 @@
 //! `raftsman exec`: runs a command in a container, with or without a TTY.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/exec/exec.go`.
 
 mod terminal;
 #[cfg(test)]

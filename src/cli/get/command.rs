@@ -1,4 +1,6 @@
 //! Flags of `raftsman get`, and the choice between table, object and watch output.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/get/get.go`.
 
 use crate::get::client_table;
 use crate::get::list::{self, fetch_pages};

@@ -1,4 +1,6 @@
 //! `--sort-by`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/get/sorter.go`.
 
 use raftsman_apimachinery::jsonpath::Template;
 use serde_json::Value;

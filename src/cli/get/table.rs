@@ -1,4 +1,6 @@
 //! Prints server-side tables (meta/v1 Table) with the columns that the flags select.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/printers/tableprinter.go`.
 
 use crate::get::command::GetOptions;
 use crate::resources::Resource;

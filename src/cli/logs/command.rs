@@ -1,4 +1,6 @@
 //! Chooses between retained logs and existing pods, and selects the pods and containers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/logs/logs.go`.
 
 use crate::logs::follow::Follower;
 use crate::logs::retained::{self, OldHosts, Outcome};

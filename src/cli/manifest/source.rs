@@ -1,4 +1,6 @@
 //! Manifest sources: `-f` files, directories and standard input.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/resource/visitor.go`.
 
 use crate::manifest::{Document, DocumentError, parse};
 use anyhow::{Context, bail};

@@ -1,4 +1,6 @@
 //! Parses resource arguments: `TYPE[,TYPE] [NAME...]` or `TYPE/NAME...`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/resource/builder.go`.
 
 use crate::apply::namespace_of;
 use crate::manifest::{self, ManifestSources};

@@ -1,4 +1,6 @@
 //! API discovery: aggregated, with a fallback to the legacy lists for servers that lack it.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/discovery/discovery_client.go`.
 
 use crate::resources::Resource;
 use anyhow::bail;

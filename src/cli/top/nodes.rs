@@ -1,4 +1,6 @@
 //! `raftsman top nodes`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/top/top_node.go`.
 
 use super::{CommonOptions, METRICS_API, SortBy, Usage, text};
 use clap::Args;

@@ -1,4 +1,6 @@
 //! `raftsman top pods`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kubectl/pkg/cmd/top/top_pod.go`.
 
 use super::{CommonOptions, METRICS_API, Usage, text};
 use crate::resources::escape;

@@ -2,6 +2,8 @@
 //!
 //! The `kube` crate handles a plugin's tokens. It exposes a plugin's certificate only through its own TLS policy, which
 //! rejects some certificates and keys that Go accepts.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/plugin/pkg/client/auth/exec/exec.go`.
 
 use anyhow::Context as _;
 use kube::config::{AuthInfo, ExecConfig, ExecInteractiveMode};

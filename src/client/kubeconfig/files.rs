@@ -1,4 +1,6 @@
 //! Locates kubeconfig files: those that the user names, else the default locations.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/client-go/tools/clientcmd/loader.go`.
 
 use crate::kubeconfig::AccessError;
 use kube::config::{Kubeconfig, KubeconfigError};

@@ -1,4 +1,6 @@
 //! Flags that override the kubeconfig's server and credentials.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/genericclioptions/config_flags.go`.
 
 use crate::kubeconfig::IgnoredFlags;
 use clap::Args;

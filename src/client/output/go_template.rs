@@ -1,4 +1,6 @@
 //! `-o go-template=…`: Go templates, with the two functions that kubectl adds.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/printers/template.go`.
 
 use anyhow::Context;
 use base64::Engine as _;

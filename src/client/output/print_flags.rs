@@ -1,4 +1,6 @@
 //! Flags that control how objects are printed (kubectl's `PrintFlags`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/genericclioptions/print_flags.go`.
 
 use crate::output::{Format, FormatError, ObjectPrinter};
 use anyhow::{Context, bail};

@@ -1,4 +1,6 @@
 //! Escapes control characters in user-supplied text, so that it cannot control the terminal.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cli-runtime/pkg/printers/terminal.go`.
 
 use std::borrow::Cow;
 
