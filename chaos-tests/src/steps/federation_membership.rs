@@ -4,12 +4,11 @@ use super::federation::{Federation, TIMEOUT, up};
 use super::federation_placement::{apply_example, wait_for_replicas};
 use crate::cluster::{Cluster, CommandOutput};
 use crate::measurements::Measurements;
+use crate::steps::federation_manual::MANUAL;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::process::Command;
 use std::time::Instant;
-
-const MANUAL: &str = include_str!("../../../docs/federation.md");
 
 pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     Federation::run(c, |federation| {

@@ -5,13 +5,13 @@ use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::federation::Federation;
+use crate::steps::federation_manual::MANUAL;
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
 const TIMEOUT: Duration = Duration::from_secs(90);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-const MANUAL: &str = include_str!("../../../docs/federation.md");
 const TEMPLATES: &str = "shop-templates";
 
 fn on_hub(hub: &Cluster, line: &str) -> Result<String> {

@@ -7,13 +7,13 @@
 use crate::cluster::Cluster;
 use crate::measurements::Measurements;
 use crate::steps::federation::{Federation, TIMEOUT};
+use crate::steps::federation_manual::example;
 use crate::steps::pod;
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-const MANUAL: &str = include_str!("../../../docs/federation.md");
 const NAMESPACE: &str = "shop";
 const WEB: &str = "web.shop.svc.clusterset.local.";
 const HEADLESS: &str = "pods.shop.svc.clusterset.local.";
@@ -61,12 +61,12 @@ impl<'a> Site<'a> {
 
     /// Applies the manual's manifest, or runs its block of commands, that contains `text`.
     fn follow_manual(&self, text: &str) -> Result<()> {
-        let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text));
-        let block = block.with_context(|| format!("the manual has no example with {text:?}"))?;
-        if let Some(manifest) = block.strip_prefix("yaml") {
-            return self.apply(manifest);
+        let example = example(text)?;
+        if example.language == "yaml" {
+            return self.apply(example.code);
         }
-        for line in block.lines().skip(1) {
+
+        for line in example.code.lines() {
             self.cluster.k(line.strip_prefix("kubectl ").with_context(|| format!("unexpected command {line:?}"))?)?;
         }
         Ok(())

@@ -8,12 +8,12 @@ use crate::faults::DelayedLink;
 use crate::measurements::Measurements;
 use crate::steps::BUSYBOX;
 use crate::steps::federation::{Federation, TIMEOUT};
+use crate::steps::federation_manual::example;
 use crate::steps::output_watcher::OutputWatcher;
 use anyhow::{Context, Result, ensure};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-const MANUAL: &str = include_str!("../../../docs/federation.md");
 const NAMESPACE: &str = "traffic";
 const MASTER: &str = "m1";
 const NODE: &str = "n1";
@@ -123,16 +123,9 @@ fn all_hosts(cluster: &Cluster, verb: &str) -> Result<()> {
     [NODE, MASTER].into_iter().try_for_each(|host| cluster.host(verb, host))
 }
 
-/// The manual's first code block that contains `text`, without the line that names its language.
-fn manual_block(text: &str) -> Result<&'static str> {
-    let block = MANUAL.split("```").skip(1).step_by(2).find(|block| block.contains(text));
-    let block = block.with_context(|| format!("the manual has no example with {text:?}"))?;
-    Ok(block.split_once('\n').context("empty code block")?.1)
-}
-
 /// The pods of all clusters have the same namespace and labels.
 fn check_policies([hub, east, west]: &[Cluster; 3]) -> Result<()> {
-    let networks = east.k(manual_block("get clusternetworks")?.trim().trim_start_matches("kubectl "))?;
+    let networks = east.k(example("get clusternetworks")?.code.trim().trim_start_matches("kubectl "))?;
     let west_cidr = east.k(&format!("get clusternetwork {} -ojsonpath={{.spec.podCidrs[0]}}", west.name))?;
     ensure!(networks.contains(&west_cidr), "{west_cidr} is not listed: {networks}");
 
@@ -148,7 +141,7 @@ fn check_policies([hub, east, west]: &[Cluster; 3]) -> Result<()> {
     }
     apply(ALL_LOCAL_PODS_POLICY)?;
     expect("selectors match no remote pod", west, FAILED)?;
-    apply(&manual_block("kind: NetworkPolicy")?.replace("10.245.0.0/16", &west_cidr))?;
+    apply(&example("kind: NetworkPolicy")?.code.replace("10.245.0.0/16", &west_cidr))?;
     expect("an ipBlock admits its cluster", west, &east.name)?;
     expect("an ipBlock admits no other cluster", hub, FAILED)?;
     east.k(&format!("-n {NAMESPACE} delete networkpolicies --all")).map(drop)

@@ -30,6 +30,7 @@ mod expired;
 mod failover;
 mod federation;
 mod federation_chaos;
+mod federation_manual;
 mod federation_membership;
 mod federation_placement;
 mod federation_services;
