@@ -17,8 +17,15 @@ pub fn key(number: u64) -> Key {
     Key::new(&Resource::from("configmaps"), "default", &format!("k{number}"))
 }
 
-/// The value and revision that a client last saw for each key.
-type LastSeen = BTreeMap<u64, Option<(u64, u64)>>;
+/// What a key holds.
+#[derive(Clone, Copy)]
+pub struct Contents {
+    value: u64,
+    revision: u64,
+}
+
+/// What a client last saw at each key.
+type LastSeen = BTreeMap<u64, Option<Contents>>;
 
 /// A simulated client.
 pub struct Worker {
@@ -79,9 +86,9 @@ impl Worker {
                 .fail(format!("a read on member {member} returned revision {revision} after {visible} was visible"));
         }
 
-        let current = view.get(&key(number)).map(|object| (value(object), object.revision));
+        let current = view.get(&key(number)).map(|object| Contents { value: value(object), revision: object.revision });
         self.last_seen.lock().insert(number, current);
-        Some((Action::Read { found: current.map(|(value, _)| value) }, true))
+        Some((Action::Read { found: current.map(|contents| contents.value) }, true))
     }
 
     fn write(&mut self, number: u64) -> (Txn, Action) {
@@ -93,13 +100,13 @@ impl Worker {
 
         let current = self.last_seen.lock().get(&number).copied().flatten();
         let compare = match current {
-            Some((_, revision)) => Compare::Revision(key(number), revision),
+            Some(Contents { revision, .. }) => Compare::Revision(key(number), revision),
             None => Compare::Absent(key(number)),
         };
 
         let remove = current.is_some() && self.rng.percent(25);
         let op = if remove { Op::Delete { key: key(number) } } else { put };
-        let expected = current.map(|(value, _)| value);
+        let expected = current.map(|contents| contents.value);
         let action = Action::Swap { expected, value: (!remove).then_some(value), revision: MaybeKnown::Unknown };
 
         (Txn { compares: vec![compare], ops: vec![op], origin: None }, action)
@@ -118,11 +125,11 @@ impl Worker {
                 let current = match &mut action {
                     Action::Put { value, revision } => {
                         *revision = MaybeKnown::Known(committed_at);
-                        Some((*value, committed_at))
+                        Some(Contents { value: *value, revision: committed_at })
                     }
                     Action::Swap { value, revision, .. } => {
                         *revision = MaybeKnown::Known(Some(committed_at));
-                        value.map(|value| (value, committed_at))
+                        value.map(|value| Contents { value, revision: committed_at })
                     }
                     Action::Read { .. } => None,
                 };

@@ -18,6 +18,14 @@ struct Inner {
     world: Option<Arc<World>>,
 }
 
+/// What a run has recorded.
+pub struct Recording {
+    pub events: Vec<Event>,
+    pub failures: Vec<String>,
+    /// The latest network messages.
+    pub messages: Vec<String>,
+}
+
 impl Recorder {
     /// Records an observation at the current simulated time.
     pub fn record(&self, observation: Observation) {
@@ -42,11 +50,12 @@ impl Recorder {
         self.0.lock().world = Some(world);
     }
 
-    /// Takes the events, the failures and the latest network messages.
-    pub fn take(&self) -> (Vec<Event>, Vec<String>, Vec<String>) {
+    /// Takes all that has been recorded.
+    pub fn take(&self) -> Recording {
         let mut inner = self.0.lock();
         let messages = inner.world.take().map(|world| world.recent_events()).unwrap_or_default();
-        (std::mem::take(&mut inner.events), std::mem::take(&mut inner.failures), messages)
+
+        Recording { events: std::mem::take(&mut inner.events), failures: std::mem::take(&mut inner.failures), messages }
     }
 }
 

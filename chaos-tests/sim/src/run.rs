@@ -4,7 +4,7 @@ use crate::clients::{Worker, key};
 use crate::invariants::{Event, Observation, violations};
 use crate::operator::Operator;
 use crate::plan::Plan;
-use crate::recorder::Recorder;
+use crate::recorder::{Recorder, Recording};
 use crate::watchers::Watcher;
 use crate::{faults, members, observers};
 use raftsman_state::store::MemberChange;
@@ -55,12 +55,12 @@ pub fn run(seed: u64) -> Report {
     let recorder = Recorder::default();
     let result = sim::run(seed, scenario(seed, plan.clone(), recorder.clone()));
 
-    let (events, mut failures, messages) = recorder.take();
-    let (world_digest, simulated, completed) = match result {
+    let Recording { events, mut failures, messages } = recorder.take();
+    let Totals { world_digest, simulated, completed } = match result {
         Ok(ended) => ended,
         Err(stuck) => {
             failures.push(format!("the simulation is stuck: {stuck}"));
-            (0, Duration::ZERO, 0)
+            Totals::default()
         }
     };
     failures.extend(violations(&events).iter().map(ToString::to_string));
@@ -92,9 +92,22 @@ fn hash_event(digest: u64, event: &Event) -> u64 {
     format!("{event:?}").bytes().fold(digest, |digest, byte| (digest ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, u64) {
-    let mut rng = SimRng::new(seed);
-    let world = World::new(rng.next_u64(), plan.size, move |config| {
+/// What a scenario contributes to its [`Report`].
+#[derive(Default)]
+struct Totals {
+    world_digest: u64,
+    simulated: Duration,
+    completed: u64,
+}
+
+impl Totals {
+    fn new(world: &World, completed: u64) -> Self {
+        Self { world_digest: world.digest(), simulated: sim::elapsed(), completed }
+    }
+}
+
+fn new_world(seed: u64, plan: Plan) -> World {
+    World::new(seed, plan.size, move |config| {
         config.snapshot_every = plan.snapshot_every;
         config.snapshot_bytes = plan.snapshot_bytes;
         config.log_bytes = plan.log_bytes;
@@ -108,8 +121,12 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         config.lease_reads = plan.leases;
         config.max_proposals = plan.max_proposals;
         config.profile = if plan.wan { Profile::Wan } else { Profile::Lan };
-    });
-    let world = Arc::new(world);
+    })
+}
+
+async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> Totals {
+    let mut rng = SimRng::new(seed);
+    let world = Arc::new(new_world(rng.next_u64(), plan.clone()));
     recorder.set_world(world.clone());
 
     let operator = Operator::new(world.clone(), recorder.clone(), rng.fork());
@@ -118,7 +135,7 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
     operator.begin_calm_period();
     sim::spawn(operator.clone().run());
     if !wait_until_serving(&world, &recorder, "a new cluster", &world.machines(), RECOVERY_TIMEOUT).await {
-        return (world.digest(), sim::elapsed(), 0);
+        return Totals::new(&world, 0);
     }
 
     operator.begin_fault_period();
@@ -176,7 +193,7 @@ async fn scenario(seed: u64, plan: Plan, recorder: Recorder) -> (u64, Duration, 
         check_convergence(&world, &recorder, &reached).await;
     }
 
-    (world.digest(), sim::elapsed(), completed.load(Ordering::Relaxed))
+    Totals::new(&world, completed.load(Ordering::Relaxed))
 }
 
 async fn promote(world: &World, member: u64) {

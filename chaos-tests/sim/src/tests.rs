@@ -4,7 +4,7 @@
 
 use crate::clients::key;
 use crate::invariants::{Action, MaybeKnown, Observation, Operation, violations};
-use crate::recorder::{Recorder, value};
+use crate::recorder::{Recorder, Recording, value};
 use raftsman_state::{Body, Meta, Op, Outcome, Txn};
 use raftsman_store::sim::{self, Client, ClockSkew, World};
 use std::sync::Arc;
@@ -94,7 +94,7 @@ fn run_partitioned_leader(seed: u64, leader_speed: u64, others_speed: u64, lease
     })
     .unwrap();
 
-    let (events, failures, _) = results.take();
+    let Recording { events, failures, .. } = results.take();
     assert_eq!(failures, Vec::<String>::new());
 
     let reads = events.iter().filter(|event| {

@@ -144,8 +144,14 @@ fn on_signals(stop: &Arc<AtomicBool>) -> Result<()> {
     Ok(())
 }
 
-/// Starts a cluster. `disks` and `clocks` give each host its own. If that fails, the cluster is disposed of.
-async fn start_cluster(options: &Options, disks: bool, clocks: bool) -> Result<Arc<Lab>> {
+/// What each host gets of its own, so that a fault can change it.
+struct PerHost {
+    disks: bool,
+    clocks: bool,
+}
+
+/// Starts a cluster. If that fails, the cluster is disposed of.
+async fn start_cluster(options: &Options, PerHost { disks, clocks }: PerHost) -> Result<Arc<Lab>> {
     let binary = |variable: &str, default: &str| std::env::var_os(variable).unwrap_or_else(|| default.into()).into();
     let name = options.name.clone();
     let cluster = Cluster { name, raftsman: binary("RAFTSMAN", "raftsman"), kubectl: binary("KUBECTL", "kubectl") };
@@ -184,7 +190,8 @@ async fn run_scenario(options: &Options, stop: Arc<AtomicBool>) -> Result<bool> 
     println!("{} faults in {} s; reproduce with: {rerun_command}", schedule.steps.len(), schedule.seconds);
     let sink = options.opensearch.map(|address| LogSink::new(address, &schedule)).transpose()?;
     let extra = Vec::from_iter(sink.map(|sink| Arc::new(sink) as Arc<dyn Workload>));
-    let lab = start_cluster(options, schedule.breaks_disks(), schedule.moves_clocks()).await?;
+    let lab =
+        start_cluster(options, PerHost { disks: schedule.breaks_disks(), clocks: schedule.moves_clocks() }).await?;
     let scratch = lab.cluster.dir().join("podlogs");
     let load = Load { extra, think_time_factor: options.pause_factor, request_pause_factor: options.pause_factor };
     let recorded = run_schedule(Arc::clone(&lab), &schedule, &scratch, load, stop, print_line).await;
@@ -212,7 +219,7 @@ async fn run_endurance(options: &Options, minutes: u64, stop: Arc<AtomicBool>) -
     std::fs::create_dir_all(out).with_context(|| out.display().to_string())?;
     println!("reproduce with: {rerun_command}");
 
-    let lab = start_cluster(options, true, false).await?;
+    let lab = start_cluster(options, PerHost { disks: true, clocks: false }).await?;
     let run = Endurance {
         lab: &lab,
         rounds: &rounds,

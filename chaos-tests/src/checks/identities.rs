@@ -7,17 +7,27 @@ use std::time::Duration;
 
 pub(super) struct UniqueIdentities;
 
-/// The first and last write time of each container instance, ordered by the first.
-fn instances(lines: &[PodLogLine]) -> Vec<(Duration, Duration, &PodLogLine)> {
-    let mut instances: BTreeMap<&str, (Duration, Duration, &PodLogLine)> = BTreeMap::new();
+/// A container instance, and when it wrote.
+struct Instance<'a> {
+    node: &'a str,
+    first_write: Duration,
+    last_write: Duration,
+}
+
+/// The instances, ordered by their first write.
+fn instances(lines: &[PodLogLine]) -> Vec<Instance<'_>> {
+    let mut by_id: BTreeMap<&str, Instance<'_>> = BTreeMap::new();
     for line in lines {
-        let instance = instances.entry(&line.instance).or_insert((line.at, line.at, line));
-        instance.0 = instance.0.min(line.at);
-        instance.1 = instance.1.max(line.at);
+        let new = Instance { node: &line.node, first_write: line.at, last_write: line.at };
+        let instance = by_id.entry(&line.instance).or_insert(new);
+        instance.first_write = instance.first_write.min(line.at);
+        instance.last_write = instance.last_write.max(line.at);
     }
-    let mut all: Vec<_> = instances.into_values().collect();
-    all.sort_by_key(|instance| instance.0);
-    all
+
+    let mut instances: Vec<_> = by_id.into_values().collect();
+    instances.sort_by_key(|instance| instance.first_write);
+
+    instances
 }
 
 impl Check for UniqueIdentities {
@@ -31,22 +41,22 @@ impl Check for UniqueIdentities {
         let mut moved = 0;
         for (name, log) in &record.pod_logs {
             let instances = instances(log);
-            lines = lines + log.len();
-            count = count + instances.len();
+            lines += log.len();
+            count += instances.len();
 
-            let mut latest: Option<&(Duration, Duration, &PodLogLine)> = None;
+            let mut latest: Option<&Instance<'_>> = None;
             for instance in &instances {
-                if let Some(before) = latest.filter(|before| before.1 > instance.0) {
-                    let node = &before.2.node;
-                    let other = &instance.2.node;
+                if let Some(before) = latest.filter(|before| before.last_write > instance.first_write) {
+                    let node = before.node;
+                    let other = instance.node;
                     return Err(format!(
                         "{name} wrote on {node} until {:.2} s, and another {name} on {other} from {:.2} s on",
-                        before.1.as_secs_f64(),
-                        instance.0.as_secs_f64()
+                        before.last_write.as_secs_f64(),
+                        instance.first_write.as_secs_f64()
                     ));
                 }
 
-                moved += usize::from(latest.is_some_and(|before| before.2.node != instance.2.node));
+                moved += usize::from(latest.is_some_and(|before| before.node != instance.node));
                 latest = Some(instance);
             }
         }

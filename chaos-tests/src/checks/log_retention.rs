@@ -79,9 +79,17 @@ struct Loss<'a> {
     until: Duration,
 }
 
-/// The log intervals that the faults may have destroyed. With `has_copies`, a node's broken disk loses only what no
-/// master holds.
-fn losses(record: &RunRecord, has_copies: bool) -> Vec<Loss<'_>> {
+/// Where lines are looked for.
+#[derive(Clone, Copy)]
+enum Destination {
+    /// In the cluster, where a node's broken disk loses only what no master holds.
+    Retained,
+    /// In a sink, which does not get the masters' copies.
+    Shipped,
+}
+
+/// The log intervals that the faults may have destroyed.
+fn losses(record: &RunRecord, destination: Destination) -> Vec<Loss<'_>> {
     let mut losses = Vec::new();
     for span in injected(record) {
         for node in span.targets.iter().filter(|host| host.starts_with('n')) {
@@ -90,7 +98,10 @@ fn losses(record: &RunRecord, has_copies: bool) -> Vec<Loss<'_>> {
                 ["host-loss", "kill-supervisor", "terminate-supervisor"].contains(&span.kind.as_str());
 
             if breaks_disk(span, node) {
-                let copied = if has_copies { copied_until(record, node, span.started) } else { Duration::ZERO };
+                let copied = match destination {
+                    Destination::Retained => copied_until(record, node, span.started),
+                    Destination::Shipped => Duration::ZERO,
+                };
                 add(copied, span.recovered_at());
                 if let Some(until) = copies_lost_until(record, Duration::MAX) {
                     add(Duration::ZERO, until.min(span.recovered_at()));
@@ -153,12 +164,13 @@ fn require(
 
 /// Requires all lines in a search at the end of the run.
 pub(crate) fn require_retained(record: &RunRecord, search: &LogSearch) -> Result<usize, String> {
-    require(record, search, &losses(record, true), |_| true)
+    require(record, search, &losses(record, Destination::Retained), |_| true)
 }
 
 /// Requires all lines in OpenSearch. Masters ship their copies only while the node is lost, so copies do not count.
 pub(crate) fn require_shipped(record: &RunRecord, shipped: &LogSearch) -> Result<usize, String> {
-    require(record, shipped, &losses(record, false), |_| true).map_err(|error| format!("in OpenSearch, {error}"))
+    require(record, shipped, &losses(record, Destination::Shipped), |_| true)
+        .map_err(|error| format!("in OpenSearch, {error}"))
 }
 
 /// Requires the lines that a lost node had time to copy.
@@ -167,7 +179,8 @@ fn require_copied(record: &RunRecord, search: &LogSearch, node: &str, lost_at: D
     // A fault may also start while the search runs.
     let lost_until = copies_lost_until(record, search.ended);
     let is_copied = |line: &PodLogLine| line.node == node && line.at < until && Some(line.at) > lost_until;
-    require(record, search, &losses(record, true), is_copied).map_err(|error| format!("while {node} was lost, {error}"))
+    require(record, search, &losses(record, Destination::Retained), is_copied)
+        .map_err(|error| format!("while {node} was lost, {error}"))
 }
 
 impl Check for LogRetention {

@@ -146,8 +146,7 @@ impl Check for VipFailover {
     }
 
     fn check(&self, record: &RunRecord) -> Result<String, String> {
-        let check_kind = |gone: bool| {
-            let bound = Duration::from_secs(if gone { 1 } else { 4 });
+        let check_bound = |bound: Duration| {
             let leader_losses =
                 leader_losses(record).map(|(_, span)| span).filter(move |span| vip_failover_bound(&span.kind) == bound);
             let required =
@@ -161,7 +160,10 @@ impl Check for VipFailover {
             bound_check.check(leader_losses.map(|span| (span, vip_failover(record, span))), required)
         };
 
-        Ok(join_evidence([("dead", check_kind(true)?), ("stopped or partitioned", check_kind(false)?)]))
+        let dead = check_bound(Duration::from_secs(1))?;
+        let silent = check_bound(Duration::from_secs(4))?;
+
+        Ok(join_evidence([("dead", dead), ("stopped or partitioned", silent)]))
     }
 }
 

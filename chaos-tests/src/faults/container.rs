@@ -34,8 +34,10 @@ impl PodFault {
 
     fn candidate_pids(&self, lab: &Lab) -> Vec<i32> {
         match self.target {
-            Target::Supervisor => lab.supervisors(&self.node).0.into_iter().filter(|pid| !is_resolver(*pid)).collect(),
-            Target::Guard => lab.supervisors(&self.node).1,
+            Target::Supervisor => {
+                lab.supervisors(&self.node).supervisors.into_iter().filter(|pid| !is_resolver(*pid)).collect()
+            }
+            Target::Guard => lab.supervisors(&self.node).guards,
             Target::Container => lab.containers(&self.node),
         }
     }

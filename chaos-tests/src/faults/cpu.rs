@@ -51,7 +51,7 @@ impl CpuStarvation {
         let pod_processes = if self.includes_pods { lab.supervisors(&self.host) } else { Default::default() };
         let master = raftsman_local::host::child_master(host_pid);
 
-        [host_pid].into_iter().chain(master).chain(pod_processes.0).chain(pod_processes.1).collect()
+        [host_pid].into_iter().chain(master).chain(pod_processes.supervisors).chain(pod_processes.guards).collect()
     }
 }
 

@@ -23,7 +23,9 @@ impl DelayedLink {
 
     /// Adds up to `latency` to each round trip.
     pub(crate) fn start(&mut self, latency: Duration) -> Result<()> {
-        let (near, far) = self.veth_pair();
+        let near = self.relay_end();
+        let far = self.bridge_end();
+
         self.set_offloads("off").context("offloads")?;
         run("ip", &["link", "add", &near, "type", "veth", "peer", "name", &far])?;
         run("ethtool", &["-K", &far, "tx", "off", "tso", "off", "gso", "off"])?;
@@ -37,16 +39,21 @@ impl DelayedLink {
     /// Undoes as much of [`Self::start`] as succeeded.
     pub(crate) fn stop(&mut self) -> Result<()> {
         self.relay = None;
-        try_run("ip", &["link", "del", &self.veth_pair().0]);
+        try_run("ip", &["link", "del", &self.relay_end()]);
         // A host that was lost in the meantime has a new link, which is already on the bridge.
         try_run("ethtool", &["-K", &self.link, "tx", "on"]);
         run("ip", &["link", "set", &self.link, "arp", "on", "promisc", "off", "master", &self.bridge])?;
         self.set_offloads("on").context("offloads")
     }
 
-    /// The relay's end of the veth pair, and its peer on the bridge.
-    fn veth_pair(&self) -> (String, String) {
-        (format!("{}a", self.link), format!("{}b", self.link))
+    /// The relay's end of the veth pair.
+    fn relay_end(&self) -> String {
+        format!("{}a", self.link)
+    }
+
+    /// Its peer on the bridge.
+    fn bridge_end(&self) -> String {
+        format!("{}b", self.link)
     }
 
     fn set_offloads(&self, state: &str) -> Result<()> {

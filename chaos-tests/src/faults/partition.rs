@@ -136,7 +136,8 @@ impl Fault for Flap {
         let name = self.cut.name.clone();
         let stop = self.stop.clone();
         let period = self.period;
-        let pairs = pairs(&self.cut.from, &self.cut.to, false);
+        let one_way = false;
+        let pairs = pairs(&self.cut.from, &self.cut.to, one_way);
         self.thread = Some(std::thread::spawn(move || flap(&rules, &name, &pairs, period, &stop)));
         Ok(())
     }

@@ -34,6 +34,13 @@ pub struct Lab {
     membership_lock: parking_lot::Mutex<()>,
 }
 
+#[derive(Debug, Default)]
+pub struct SupervisorPids {
+    pub supervisors: Vec<i32>,
+    /// Only fenced pods have one.
+    pub guards: Vec<i32>,
+}
+
 impl Lab {
     /// Prepares a test bed for a cluster that does not exist yet. `clocks` gives its hosts fake clocks.
     ///
@@ -238,13 +245,14 @@ impl Lab {
         containers.filter_map(|(_, pids)| init_process::find(&pids)).collect()
     }
 
-    /// Supervisors of a node's pods, and the guards of the fenced ones among them.
-    pub fn supervisors(&self, node: &str) -> (Vec<i32>, Vec<i32>) {
+    /// The processes that supervise a node's pods.
+    pub fn supervisors(&self, node: &str) -> SupervisorPids {
         let is_guard = |pid: &i32| {
             std::fs::read_to_string(format!("/proc/{pid}/comm")).is_ok_and(|it| it.trim() == GUARD_PROCESS_NAME)
         };
         let (guards, supervisors) = self.pids(&format!("{node}/pods/supervisors")).into_iter().partition(is_guard);
-        (supervisors, guards)
+
+        SupervisorPids { supervisors, guards }
     }
 
     /// Sends a signal to a host's raftsman process. Returns `false` if it is not running.

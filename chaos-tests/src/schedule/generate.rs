@@ -3,6 +3,7 @@
 use super::quiet::{LOOKAHEAD_MS, clear_around_quorum_losses};
 use super::scenarios::{Lane, Recipe, Scenario};
 use super::{FaultSpec, HostSelector, Schedule, Step};
+use raftsman_util::splitmix::GAMMA;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -29,7 +30,7 @@ fn fill_lanes(scenario: &Scenario, seed: u64, end: u64) -> Vec<Step> {
     let mut steps = Vec::new();
     for (number, lane) in scenario.lanes.iter().enumerate() {
         // One RNG per lane, so that a longer run starts like a shorter one.
-        let mut rng = StdRng::seed_from_u64(seed ^ (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15));
+        let mut rng = StdRng::seed_from_u64(seed ^ (number as u64 + 1).wrapping_mul(GAMMA));
         fill_lane(lane, &mut rng, end, &mut steps);
     }
     steps.sort_by_key(|step| step.at_ms);

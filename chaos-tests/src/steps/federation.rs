@@ -53,12 +53,12 @@ impl Federation {
         down.map(drop)
     }
 
-    /// Waits until the hub has judged `member` as healthy or not, and returns how long that took.
-    pub fn wait_for_health(&self, member: &Cluster, healthy: bool) -> Result<Duration> {
+    /// Waits until the hub has judged `member` as healthy, and returns how long that took.
+    pub fn wait_until_healthy(&self, member: &Cluster) -> Result<Duration> {
         let profile = format!("clusterprofile -n raftsman-federation {}", member.name);
-        let expected = if healthy { "True" } else { "False" };
-        self.hub().wait(&format!("the health of {} is {expected}", member.name), TIMEOUT, || {
-            Ok(self.hub().field(&profile, ".status.conditions[0].status")? == expected)
+
+        self.hub().wait(&format!("the health of {} is True", member.name), TIMEOUT, || {
+            Ok(self.hub().field(&profile, ".status.conditions[0].status")? == "True")
         })
     }
 }

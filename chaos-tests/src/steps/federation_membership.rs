@@ -23,7 +23,7 @@ pub fn lifecycle(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
 
         leave_and_join(federation)?;
         run_manual(hub)?;
-        federation.wait_for_health(third, true)?;
+        federation.wait_until_healthy(third)?;
         wait_for_peers(second, &[hub, third])?;
         wait_for_peers(third, &[hub, second])?;
         remove(hub, second, third)?;
@@ -119,7 +119,7 @@ fn lose_leader_and_member(federation: &Federation, measurements: &mut Measuremen
     hub.host("start", &leader)?;
     third.host("start", "m1")?;
     hub.wait_for_masters(&hub.masters())?;
-    federation.wait_for_health(third, true)?;
+    federation.wait_until_healthy(third)?;
 
     let after = hub.k(&conditions)?;
     ensure!(before == after, "the health of {} changed from {before} to {after}", second.name);
@@ -161,7 +161,7 @@ fn leave_and_join(federation: &Federation) -> Result<()> {
     join(third, &format!("\u{feff}{token}\r\n"))?.ok()?;
     join(third, &token)?.expect_failure("the token is not valid")?;
 
-    federation.wait_for_health(third, true)?;
+    federation.wait_until_healthy(third)?;
     wait_for_peers(second, &[hub, third])?;
     ensure!(hub.raftsman("federation status")?.stdout.contains("zone-9"));
     Ok(())
@@ -213,7 +213,7 @@ fn empty_hub(federation: &Federation) -> Result<()> {
     hub.raftsman(&format!("federation init {}", hub.name))?.ok()?;
     let token = hub.raftsman(&format!("federation token {}", member.name))?.ok()?;
     member.raftsman_with("federation join -", &token)?.ok()?;
-    federation.wait_for_health(member, true)?;
+    federation.wait_until_healthy(member)?;
     hub.k(&format!("-n raftsman-member-{} wait --for=create clusterreport/network --timeout=60s", member.name))?;
 
     let after = copies()?;

@@ -26,7 +26,7 @@ pub fn add_master(c: &Cluster, host: &str) -> Result<()> {
     }
 
     let output = c.raftsman(&format!("members add {host} {address}:{WRONG_PORT}"))?.ok()?;
-    let (_, role, id) = member_info(c, host)?;
+    let MemberInfo { role, id, .. } = member_info(c, host)?;
     ensure!(
         output.contains(&format!("{host} is a member with id {id}")) && role == "learner",
         "{role}, {id}: {output}"
@@ -38,22 +38,28 @@ pub fn add_master(c: &Cluster, host: &str) -> Result<()> {
 
     // The leader first probes the new address, so the update is rejected until the host has started.
     c.wait("the master responds at its real address", WAIT_TIMEOUT, || {
-        ensure!(member_info(c, host)?.1 == "learner", "the master is a voter although it was unreachable");
+        ensure!(member_info(c, host)?.role == "learner", "the master is a voter although it was unreachable");
         c.raftsman(&format!("members update {host} --address {address}"))?.ok().map(|_| true)
     })?;
-    c.wait("the master is a voter", WAIT_TIMEOUT, || Ok(member_info(c, host)?.1 == "voter"))?;
+    c.wait("the master is a voter", WAIT_TIMEOUT, || Ok(member_info(c, host)?.role == "voter"))?;
 
-    let (current_address, ..) = member_info(c, host)?;
+    let current_address = member_info(c, host)?.address;
     ensure!(current_address == format!("{address}:6444"), "unexpected address {current_address}");
     c.wait_for_masters(&[host])
 }
 
-/// Address, role and id of a master.
-fn member_info(c: &Cluster, host: &str) -> Result<(String, String, u64)> {
+struct MemberInfo {
+    address: String,
+    role: String,
+    id: u64,
+}
+
+fn member_info(c: &Cluster, host: &str) -> Result<MemberInfo> {
     let members = members(c)?;
     let row = members.iter().find(|row| row["name"] == host).with_context(|| format!("{host} is not a member"))?;
     let text = |field: &str| row[field].as_str().unwrap_or_default().to_owned();
-    Ok((text("address"), text("role"), row["id"].as_u64().context("no id")?))
+
+    Ok(MemberInfo { address: text("address"), role: text("role"), id: row["id"].as_u64().context("no id")? })
 }
 
 fn members(c: &Cluster) -> Result<Vec<Value>> {

@@ -9,15 +9,21 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Name, namespace, node and tier.
-type Pod = (&'static str, &'static str, &'static str, &'static str);
+#[derive(Clone, Copy)]
+struct Pod {
+    name: &'static str,
+    namespace: &'static str,
+    node: &'static str,
+    tier: &'static str,
+}
+
 static PODS: [Pod; 6] = [
-    ("a1", "mxa", "n1", "front"),
-    ("a2", "mxa", "n2", "back"),
-    ("a3", "mxa", "n3", "front"),
-    ("b1", "mxb", "n1", "front"),
-    ("b2", "mxb", "n2", "back"),
-    ("b3", "mxb", "n3", "back"),
+    Pod { name: "a1", namespace: "mxa", node: "n1", tier: "front" },
+    Pod { name: "a2", namespace: "mxa", node: "n2", tier: "back" },
+    Pod { name: "a3", namespace: "mxa", node: "n3", tier: "front" },
+    Pod { name: "b1", namespace: "mxb", node: "n1", tier: "front" },
+    Pod { name: "b2", namespace: "mxb", node: "n2", tier: "back" },
+    Pod { name: "b3", namespace: "mxb", node: "n3", tier: "back" },
 ];
 
 /// Connections as (source, destination, protocol).
@@ -31,7 +37,7 @@ fn manifest() -> String {
         );
     }
 
-    for (name, namespace, node, tier) in PODS {
+    for Pod { name, namespace, node, tier } in PODS {
         text += &format!(
             r#"
 apiVersion: v1
@@ -55,21 +61,22 @@ spec:
 /// Probes which pod reaches which: TCP by connecting, UDP by the ICMP port-unreachable reply.
 fn probe_matrix(c: &Cluster, addresses: &[String]) -> Result<Pairs> {
     let mut script = String::new();
-    for ((name, ..), ip) in PODS.iter().zip(addresses) {
+    for (Pod { name, .. }, ip) in PODS.iter().zip(addresses) {
         script += &format!("(nc -w 3 {ip} 8080 </dev/null >/dev/null 2>&1 && echo TCP {name}) &\n");
     }
-    for ((name, ..), ip) in PODS.iter().zip(addresses) {
+    for (Pod { name, .. }, ip) in PODS.iter().zip(addresses) {
         // Sequentially, because concurrent probes would receive each other's replies.
         script +=
             &format!("traceroute -n -q 1 -w 1 -f 9 -m 9 -p 8000 {ip} 2>&1 | grep -q '^ 9  {ip} ' && echo UDP {name}\n");
     }
     script += "wait";
 
-    let probe_from = |(name, namespace, ..): Pod| -> Result<Pairs> {
+    let probe_from = |Pod { name, namespace, .. }: Pod| -> Result<Pairs> {
         let output = c.kubectl(&["exec", "-n", namespace, name, "--", "sh", "-c", &script])?.ok()?;
-        let reached = |(to, ..): &Pod, protocol: &str| output.lines().any(|line| line == format!("{protocol} {to}"));
+        let reached =
+            |Pod { name: to, .. }: &Pod, protocol: &str| output.lines().any(|line| line == format!("{protocol} {to}"));
         let all = PODS.iter().flat_map(|to| ["TCP", "UDP"].map(|protocol| (to, protocol)));
-        Ok(all.filter(|(to, protocol)| reached(to, protocol)).map(|(to, protocol)| (name, to.0, protocol)).collect())
+        Ok(all.filter(|(to, protocol)| reached(to, protocol)).map(|(to, protocol)| (name, to.name, protocol)).collect())
     };
 
     std::thread::scope(|scope| {
@@ -87,8 +94,8 @@ fn probe_matrix(c: &Cluster, addresses: &[String]) -> Result<Pairs> {
 fn expected(allows: impl Fn(&Pod, &Pod, &str) -> bool) -> Pairs {
     let pairs = PODS.iter().flat_map(|from| PODS.iter().map(move |to| (from, to)));
     let all = pairs.flat_map(|(from, to)| ["TCP", "UDP"].map(|protocol| (from, to, protocol)));
-    let passing = all.filter(|(from, to, protocol)| from.0 == to.0 || allows(from, to, protocol));
-    passing.map(|(from, to, protocol)| (from.0, to.0, protocol)).collect()
+    let passing = all.filter(|(from, to, protocol)| from.name == to.name || allows(from, to, protocol));
+    passing.map(|(from, to, protocol)| (from.name, to.name, protocol)).collect()
 }
 
 /// Adds an ingress and an egress policy, relabels a pod, and removes the policies again.
@@ -98,7 +105,7 @@ pub fn policies(c: &Cluster, _: &mut Measurements) -> Result<()> {
         c.k(&format!("wait -n {namespace} --for=condition=Ready pod --all --timeout=60s"))?;
     }
 
-    let address = |(name, namespace, ..): Pod| c.field(&format!("pod -n {namespace} {name}"), ".status.podIP");
+    let address = |Pod { name, namespace, .. }: Pod| c.field(&format!("pod -n {namespace} {name}"), ".status.podIP");
     let addresses: Vec<String> = PODS.into_iter().map(address).collect::<Result<_>>()?;
     let expect_matrix = |description: &str, expected: Pairs| {
         // On a busy machine a probe may time out, so allowed connections accumulate over all rounds. Denied connections
@@ -132,11 +139,11 @@ spec:
   - {from: [{namespaceSelector: {matchLabels: {team: b}}}], ports: [{protocol: UDP, port: 8000, endPort: 8100}]}
 "#,
     )?;
-    let to_back = |from: &Pod, protocol: &str| match from.1 {
-        "mxa" => protocol == "TCP" && from.3 == "front",
+    let to_back = |from: &Pod, protocol: &str| match from.namespace {
+        "mxa" => protocol == "TCP" && from.tier == "front",
         _ => protocol == "UDP",
     };
-    let ingress = |from: &Pod, to: &Pod, protocol: &str| to.0 != "a2" || to_back(from, protocol);
+    let ingress = |from: &Pod, to: &Pod, protocol: &str| to.name != "a2" || to_back(from, protocol);
     expect_matrix("a2 is reached by TCP from its namespace, by UDP from the other", expected(ingress))?;
 
     c.apply(
@@ -151,7 +158,7 @@ spec:
 "#,
     )?;
     let egress = |from: &Pod, to: &Pod, protocol: &str| {
-        from.1 != "mxb" || to.1 == "mxb" || (protocol == "UDP" && to.3 == "back")
+        from.namespace != "mxb" || to.namespace == "mxb" || (protocol == "UDP" && to.tier == "back")
     };
     expect_matrix(
         "mxb pods reach only their own namespace, and the back tier by UDP",
@@ -160,11 +167,11 @@ spec:
 
     c.k("label pod -n mxa a1 tier=back --overwrite")?;
     // a1 is now in the back tier, both as a source and as a destination.
-    let with_new_label = |pod: &Pod| if pod.0 == "a1" { (pod.0, pod.1, pod.2, "back") } else { *pod };
+    let with_new_label = |pod: &Pod| if pod.name == "a1" { Pod { tier: "back", ..*pod } } else { *pod };
     let relabelled = |from: &Pod, to: &Pod, protocol: &str| {
         let from = with_new_label(from);
         let to = with_new_label(to);
-        let isolated = to.1 == "mxa" && to.3 == "back";
+        let isolated = to.namespace == "mxa" && to.tier == "back";
         (!isolated || to_back(&from, protocol)) && egress(&from, &to, protocol)
     };
     expect_matrix("a pod's new label applies at both ends", expected(relabelled))?;

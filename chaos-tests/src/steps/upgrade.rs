@@ -52,7 +52,8 @@ struct Binaries {
     /// The symlink that the services execute.
     installed: PathBuf,
     /// Versions before and after.
-    versions: [String; 2],
+    old_version: String,
+    new_version: String,
     new: PathBuf,
 }
 
@@ -87,7 +88,7 @@ impl Binaries {
         std::os::unix::fs::symlink(&old, &installed)?;
         std::fs::write(dir.join("raftsman.env"), "RAFTSMAN_LEVEL_AT_MOST=0\n")?;
 
-        Ok(Self { installed, versions: [other, current], new })
+        Ok(Self { installed, old_version: other, new_version: current, new })
     }
 
     /// Replaces the installed binary atomically, as install.sh does.
@@ -115,7 +116,7 @@ fn start_old_cluster(c: &Cluster, binaries: &Binaries) -> Result<Vec<Service>> {
     let services = c.masters().map(|master| Service::start(c, master, &binaries.installed)).into();
     c.wait_for_masters(&c.masters())?;
 
-    let output = wait_for_version(c, &binaries.versions[0])?;
+    let output = wait_for_version(c, &binaries.old_version)?;
     ensure!(output.contains("cluster level 0"), "the old binary's feature level is too high: {output}");
 
     c.wait("the virtual IP responds", TIMEOUT, || c.field("namespace default", ".metadata.uid").map(|_| true))?;
@@ -150,7 +151,8 @@ fn level_and_versions(c: &Cluster) -> Result<(u64, BTreeSet<String>)> {
 }
 
 fn upgrade(c: &Cluster, measurements: &mut Measurements, binaries: &Binaries) -> Result<()> {
-    let [old, new] = &binaries.versions;
+    let old = &binaries.old_version;
+    let new = &binaries.new_version;
     let reader = c.clone();
     let read =
         move |_: &str| reader.kubectl(&["-n", NAMESPACE, "get", "configmaps", "-oname", "--request-timeout=20s"]);
@@ -234,7 +236,7 @@ fn node_version(c: &Cluster) -> Result<String> {
 fn start_pod_on_old_node(c: &Cluster, binaries: &Binaries) -> Result<CounterPod> {
     c.kill_process(NODE)?;
     Cluster { raftsman: binaries.installed.clone(), ..c.clone() }.host("start", NODE)?;
-    c.wait("the node runs the old binary", TIMEOUT, || Ok(node_version(c)? == binaries.versions[0]))?;
+    c.wait("the node runs the old binary", TIMEOUT, || Ok(node_version(c)? == binaries.old_version))?;
     CounterPod::start(c, "counts", NODE)
 }
 
@@ -242,7 +244,7 @@ fn start_pod_on_old_node(c: &Cluster, binaries: &Binaries) -> Result<CounterPod>
 /// cleaned up on deletion.
 fn upgrade_node(c: &Cluster, binaries: &Binaries, pod: &CounterPod) -> Result<()> {
     c.host("restart", NODE)?;
-    c.wait("the node runs the new binary", TIMEOUT, || Ok(node_version(c)? == binaries.versions[1]))?;
+    c.wait("the node runs the new binary", TIMEOUT, || Ok(node_version(c)? == binaries.new_version))?;
     pod.ensure_uninterrupted(c)?;
     ensure!(c.k("exec counts -- echo reached")?.trim() == "reached", "exec in a pod created by the old binary");
 

@@ -112,7 +112,7 @@ async fn use_pod(c: &Context, master: usize, name: &str) -> Result<()> {
         send(c, master, Method::POST, &path, Some(&object)).await?;
     }
     let path = format!("/api/v1/namespaces/{NAMESPACE}/pods/{name}");
-    while !super::pods::change(&c.api.get(master, &path).await?, false, Duration::ZERO).is_some_and(|pod| pod.ready) {
+    while !super::pods::change(&c.api.get(master, &path).await?, Duration::ZERO).is_some_and(|pod| pod.ready) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

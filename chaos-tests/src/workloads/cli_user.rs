@@ -19,8 +19,11 @@ enum Tool {
     Raftsman,
 }
 
-/// A command line and its stdin.
-type Command = (String, String);
+struct Command {
+    line: String,
+    /// Its standard input.
+    input: String,
+}
 
 pub(super) struct CliUser {
     name: &'static str,
@@ -50,7 +53,7 @@ pub(super) const CLI: CliUser = CliUser {
 
 fn kubectl_commands(round: u64) -> Vec<Command> {
     let name = format!("note-{round}");
-    let command = |line: &str| (line.to_owned(), String::new());
+    let command = |line: &str| Command { line: line.to_owned(), input: String::new() };
     vec![
         command(&format!("create configmap {name} --from-literal=round={round}")),
         command("get nodes"),
@@ -66,9 +69,9 @@ fn raftsman_commands(round: u64) -> Vec<Command> {
     let name = format!("memo-{round}");
     let manifest =
         format!("{{apiVersion: v1, kind: ConfigMap, metadata: {{name: {name}}}, data: {{round: '{round}'}}}}");
-    let command = |line: &str| (format!("{line} -n {NAMESPACE}"), String::new());
+    let command = |line: &str| Command { line: format!("{line} -n {NAMESPACE}"), input: String::new() };
     vec![
-        (format!("create -f - -n {NAMESPACE}"), manifest),
+        Command { line: format!("create -f - -n {NAMESPACE}"), input: manifest },
         command(&format!("get configmap {name} -o yaml")),
         command("get pods -o wide"),
         command(&format!("delete configmap {name}")),
@@ -95,7 +98,7 @@ async fn post_target(c: &Context) -> Option<String> {
 }
 
 impl CliUser {
-    async fn run_one(&self, c: &Context, (line, input): &Command) -> Result<String> {
+    async fn run_one(&self, c: &Context, Command { line, input }: &Command) -> Result<String> {
         match self.tool {
             Tool::Kubectl => c.kubectl(line).await,
             Tool::Raftsman => c.cli_with(line, input).await,
@@ -124,7 +127,7 @@ impl Workload for CliUser {
                 let duration = c.now().saturating_sub(at);
 
                 let is_rejected = self.tool == Tool::Raftsman
-                    && error.as_deref().is_some_and(|error| is_rejected_post(&command.0, error));
+                    && error.as_deref().is_some_and(|error| is_rejected_post(&command.line, error));
                 let through = if is_rejected { post_target(c).await.unwrap_or_default() } else { String::new() };
                 let error = error.map(RequestError::from_message);
                 let request = Request { stream: self.stream, through, keep_alive_client: None, at, duration, error };
@@ -154,7 +157,8 @@ mod tests {
     fn only_an_unavailable_response_to_create_is_attributed_to_a_master() {
         let unavailable = "Error from server (ServiceUnavailable): the disk does not respond";
         let commands = raftsman_commands(1);
-        let attributed: Vec<bool> = commands.iter().map(|(line, _)| is_rejected_post(line, unavailable)).collect();
+        let attributed: Vec<bool> =
+            commands.iter().map(|command| is_rejected_post(&command.line, unavailable)).collect();
         assert_eq!(attributed, [true, false, false, false]);
         assert!(!is_rejected_post("create -f -", "Error from server (AlreadyExists): memo-1"));
         assert!(!is_rejected_post("create -f -", "no master is reachable"));

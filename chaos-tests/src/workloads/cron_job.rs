@@ -40,7 +40,8 @@ impl Workload for CronJob {
     }
 
     async fn prepare(&self, c: &Context) -> Result<()> {
-        let job = json!({ "metadata": { "labels": { "app": "cron" } }, "spec": jobs::spec(&self.log_dir, 1, false) });
+        let spec = jobs::spec(&self.log_dir, 1, jobs::CompletionMode::NonIndexed);
+        let job = json!({ "metadata": { "labels": { "app": "cron" } }, "spec": spec });
         // Keep all Jobs, to count them at the end.
         let spec = json!({ "schedule": "* * * * *", "successfulJobsHistoryLimit": 100_000, "jobTemplate": job });
         let manifest =

@@ -38,7 +38,7 @@ async fn ready_pods_per_node(c: &Context) -> Result<BTreeMap<String, usize>> {
     let count = |node: &Value| {
         let name = node["metadata"]["name"].as_str().unwrap_or_default();
         let pods = pods["items"].as_array().into_iter().flatten();
-        let pods = pods.filter_map(|pod| super::pods::change(pod, false, Duration::ZERO));
+        let pods = pods.filter_map(|pod| super::pods::change(pod, Duration::ZERO));
         (name.to_owned(), pods.filter(|pod| pod.node == name && pod.ready && !pod.deleting).count())
     };
     Ok(nodes["items"].as_array().into_iter().flatten().map(count).collect())

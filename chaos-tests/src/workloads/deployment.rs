@@ -88,10 +88,17 @@ async fn ensure_exact_replicas(c: &Context, replicas: u32) -> Result<()> {
     Ok(())
 }
 
+#[derive(PartialEq, Eq)]
+enum Change {
+    Scale,
+    Rollout,
+}
+
 /// Applies one change and waits for it to settle. The target is recorded before the patch is sent.
-async fn step(c: &Context, replicas: u32, rollout: bool, body: &Value) -> bool {
-    let target = DeploymentTarget { at: c.now(), replicas, rollout, reached: None };
+async fn step(c: &Context, replicas: u32, change: Change, body: &Value) -> bool {
+    let target = DeploymentTarget { at: c.now(), replicas, rollout: change == Change::Rollout, reached: None };
     c.record.lock().targets.push(target);
+
     if !patch(c, body).await {
         return false;
     }
@@ -128,7 +135,7 @@ impl Workload for Deployment {
 
         while !c.is_stopped() {
             let replicas = rng.random_range(2..=6);
-            let scaled = step(c, replicas, false, &json!({"spec": {"replicas": replicas}})).await;
+            let scaled = step(c, replicas, Change::Scale, &json!({"spec": {"replicas": replicas}})).await;
             c.think(Duration::from_secs(2)).await;
 
             // A rollout's guarantees only hold from a fully available state.
@@ -136,7 +143,7 @@ impl Workload for Deployment {
                 round += 1;
                 let annotation = json!({"chaos/round": round.to_string()});
                 let template = json!({"spec": {"template": {"metadata": {"annotations": annotation}}}});
-                step(c, replicas, true, &template).await;
+                step(c, replicas, Change::Rollout, &template).await;
                 c.think(Duration::from_secs(2)).await;
             }
         }

@@ -29,11 +29,21 @@ fn indexed(number: u64) -> bool {
     number.is_multiple_of(2)
 }
 
+/// A Job's `completionMode`.
+#[derive(Clone, Copy)]
+pub(super) enum CompletionMode {
+    Indexed,
+    NonIndexed,
+}
+
 /// The spec of a Job whose pods write to the log file named after it.
-pub(super) fn spec(log_dir: &PodLogDir, completions: u32, indexed: bool) -> Value {
+pub(super) fn spec(log_dir: &PodLogDir, completions: u32, mode: CompletionMode) -> Value {
     let script = "instance=$(cat /proc/sys/kernel/random/uuid); sleep 1; read up rest < /proc/uptime; \
                   echo \"$up $NODE $instance ${JOB_COMPLETION_INDEX:-0}\" >> /podlogs/$JOB";
-    let mode = if indexed { "Indexed" } else { "NonIndexed" };
+    let mode = match mode {
+        CompletionMode::Indexed => "Indexed",
+        CompletionMode::NonIndexed => "NonIndexed",
+    };
     let variable = |name: &str, field: &str| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": field}}});
 
     json!({
@@ -121,7 +131,8 @@ impl Workload for Jobs {
             if pending.len() < MAX_ACTIVE_JOBS {
                 let name = format!("job-{created}");
                 // If an earlier request created the Job without a response, the retry gets 409.
-                let spec = spec(&self.0, COMPLETIONS, indexed(created));
+                let mode = if indexed(created) { CompletionMode::Indexed } else { CompletionMode::NonIndexed };
+                let spec = spec(&self.0, COMPLETIONS, mode);
                 let job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec});
                 if let ApiResult::Response(201 | 409, _) =
                     c.api.request(master, Method::POST, &jobs_path(), Some(&job)).await

@@ -13,7 +13,8 @@ const PODS_PATH: &str = "/api/v1/pods";
 
 pub(super) struct Pods;
 
-pub(super) fn change(pod: &Value, deleted: bool, at: Duration) -> Option<PodChange> {
+/// The state of a pod that exists.
+pub(super) fn change(pod: &Value, at: Duration) -> Option<PodChange> {
     let metadata = &pod["metadata"];
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
@@ -28,7 +29,7 @@ pub(super) fn change(pod: &Value, deleted: bool, at: Duration) -> Option<PodChan
         app: text(&metadata["labels"]["app"]),
         node: text(&pod["spec"]["nodeName"]),
         restarts: restarts.filter_map(|item| item["restartCount"].as_u64()).sum(),
-        deleted,
+        deleted: false,
         deleting: metadata["deletionTimestamp"].is_string(),
         ready,
         terminated: matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")),
@@ -61,8 +62,10 @@ fn describe_status(status: &Value) -> String {
 }
 
 /// Records a pod's state. The invariants apply only to the workloads' namespace.
-fn record_pod(c: &Context, pod: &Value, deleted: bool) {
-    let Some(change) = change(pod, deleted, c.now()) else { return };
+fn record_pod(c: &Context, pod: &Value, event_type: &str) {
+    let Some(mut change) = change(pod, c.now()) else { return };
+    change.deleted = event_type == "DELETED";
+
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned();
     let status = describe_status(&pod["status"]);
     let mut record = c.record.lock();
@@ -86,7 +89,7 @@ impl Workload for Pods {
         let mut master = 0;
         let list = c.api.get(master, PODS_PATH).await?;
         for pod in list["items"].as_array().into_iter().flatten() {
-            record_pod(c, pod, false);
+            record_pod(c, pod, "ADDED");
         }
 
         let mut after: u64 =
@@ -106,7 +109,7 @@ impl Workload for Pods {
 
                     after = revision;
                     if event["type"] != "BOOKMARK" {
-                        record_pod(c, &event["object"], event["type"] == "DELETED");
+                        record_pod(c, &event["object"], event["type"].as_str().unwrap_or_default());
                     }
                 }
             } else {

@@ -27,11 +27,20 @@ pub(super) struct Registers {
     members: Mutex<BTreeMap<String, u64>>,
 }
 
-/// A register's value and revision.
-pub(super) fn value_and_revision(object: &Value) -> Option<(u64, u64)> {
-    let value = object["data"]["v"].as_str()?.parse().ok()?;
-    let revision = object["metadata"]["resourceVersion"].as_str()?.parse().ok()?;
-    Some((value, revision))
+/// What a register holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Contents {
+    pub(super) value: u64,
+    revision: u64,
+}
+
+impl Contents {
+    pub(super) fn of(object: &Value) -> Option<Self> {
+        let value = object["data"]["v"].as_str()?.parse().ok()?;
+        let revision = object["metadata"]["resourceVersion"].as_str()?.parse().ok()?;
+
+        Some(Self { value, revision })
+    }
 }
 
 fn path(key: &str) -> String {
@@ -56,44 +65,53 @@ enum RegisterOp {
     Swap(Option<u64>, u64),
 }
 
-/// Returns the action to record (`None` if the operation certainly had no effect), the value and revision that the
-/// client now knows, and the error.
-fn interpret(op: &RegisterOp, response: &ApiResult) -> (Option<Action>, Option<(u64, u64)>, Option<String>) {
-    let failed = || Some(response.describe());
+/// What a response says about an operation.
+#[derive(Debug, Default, PartialEq)]
+struct Interpretation {
+    /// To be recorded; `None` if the operation certainly had no effect.
+    action: Option<Action>,
+    /// What the client now knows.
+    observed: Option<Contents>,
+    error: Option<String>,
+}
+
+fn interpret(op: &RegisterOp, response: &ApiResult) -> Interpretation {
+    let completed = |action, observed| Interpretation { action: Some(action), observed, error: None };
+    let failed = |action| Interpretation { action, observed: None, error: Some(response.describe()) };
+
     match (op, response) {
-        (RegisterOp::Read, ApiResult::Response(200, object)) => match value_and_revision(object) {
-            Some((value, revision)) => (Some(Action::Read { found: Some(value) }), Some((value, revision)), None),
-            None => (None, None, Some("an object without its value".to_owned())),
+        (RegisterOp::Read, ApiResult::Response(200, object)) => match Contents::of(object) {
+            Some(contents) => completed(Action::Read { found: Some(contents.value) }, Some(contents)),
+            None => {
+                Interpretation { error: Some("an object without its value".to_owned()), ..Interpretation::default() }
+            }
         },
-        (RegisterOp::Read, ApiResult::Response(404, _)) => (Some(Action::Read { found: None }), None, None),
-        (RegisterOp::Read, _) => (None, None, failed()),
+        (RegisterOp::Read, ApiResult::Response(404, _)) => completed(Action::Read { found: None }, None),
+        (RegisterOp::Read, _) => failed(None),
         (RegisterOp::Put(value), ApiResult::Response(200 | 201, object)) => {
-            let Some((_, revision)) = value_and_revision(object) else { return (None, None, failed()) };
+            let Some(Contents { revision, .. }) = Contents::of(object) else { return failed(None) };
             let action = Action::Put { value: *value, revision: MaybeKnown::Known(revision) };
-            (Some(action), Some((*value, revision)), None)
+            completed(action, Some(Contents { value: *value, revision }))
         }
         (RegisterOp::Swap(expected, value), ApiResult::Response(200 | 201, object)) => {
-            let Some((_, revision)) = value_and_revision(object) else { return (None, None, failed()) };
+            let Some(Contents { revision, .. }) = Contents::of(object) else { return failed(None) };
             let action =
                 Action::Swap { expected: *expected, value: Some(*value), revision: MaybeKnown::Known(Some(revision)) };
-            (Some(action), Some((*value, revision)), None)
+            completed(action, Some(Contents { value: *value, revision }))
         }
         // A conflict is a valid result of a swap.
         (RegisterOp::Swap(expected, value), ApiResult::Response(409, _)) => {
             let action = Action::Swap { expected: *expected, value: Some(*value), revision: MaybeKnown::Known(None) };
-            (Some(action), None, None)
+            completed(action, None)
         }
         // The register does not exist yet.
-        (RegisterOp::Put(_), ApiResult::Response(404, _)) => (None, None, None),
+        (RegisterOp::Put(_), ApiResult::Response(404, _)) => Interpretation::default(),
         // Neither a put that ended in a conflict nor an unsent request was applied.
-        (RegisterOp::Put(_), ApiResult::Response(409, _)) | (_, ApiResult::NotSent(_)) => (None, None, failed()),
+        (RegisterOp::Put(_), ApiResult::Response(409, _)) | (_, ApiResult::NotSent(_)) => failed(None),
         // Anything else may have been applied, or may still be.
-        (RegisterOp::Put(value), _) => {
-            (Some(Action::Put { value: *value, revision: MaybeKnown::Unknown }), None, failed())
-        }
+        (RegisterOp::Put(value), _) => failed(Some(Action::Put { value: *value, revision: MaybeKnown::Unknown })),
         (RegisterOp::Swap(expected, value), _) => {
-            let action = Action::Swap { expected: *expected, value: Some(*value), revision: MaybeKnown::Unknown };
-            (Some(action), None, failed())
+            failed(Some(Action::Swap { expected: *expected, value: Some(*value), revision: MaybeKnown::Unknown }))
         }
     }
 }
@@ -101,17 +119,17 @@ fn interpret(op: &RegisterOp, response: &ApiResult) -> (Option<Action>, Option<(
 impl Registers {
     async fn client(&self, c: &Context, master: usize, number: u64) {
         let mut rng = c.rng(number);
-        let mut known: BTreeMap<String, (u64, u64)> = BTreeMap::new();
+        let mut known: BTreeMap<String, Contents> = BTreeMap::new();
 
         while !c.is_stopped() {
             let key = format!("r-{}", rng.random_range(0..KEYS));
             let op = match (rng.random_range(0..10), known.get(&key)) {
                 (0..4, _) => RegisterOp::Read,
                 (4..6, _) => RegisterOp::Put(c.unique_value()),
-                (_, Some((value, _))) => RegisterOp::Swap(Some(*value), c.unique_value()),
+                (_, Some(contents)) => RegisterOp::Swap(Some(contents.value), c.unique_value()),
                 (_, None) => RegisterOp::Swap(None, c.unique_value()),
             };
-            let version = known.get(&key).map(|(_, revision)| *revision);
+            let version = known.get(&key).map(|contents| contents.revision);
 
             let invoked = c.now();
             let response = match &op {
@@ -129,7 +147,7 @@ impl Registers {
             };
             let returned = c.now();
 
-            let (action, observed, error) = interpret(&op, &response);
+            let Interpretation { action, observed, error } = interpret(&op, &response);
             match observed {
                 Some(observed) => drop(known.insert(key.clone(), observed)),
                 // The remembered value is stale.
@@ -202,7 +220,7 @@ impl Workload for Registers {
 
             let revision = list["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok());
             let named =
-                |object: &Value| Some((object["metadata"]["name"].as_str()?.to_owned(), value_and_revision(object)?.0));
+                |object: &Value| Some((object["metadata"]["name"].as_str()?.to_owned(), Contents::of(object)?.value));
             let content = list["items"].as_array().into_iter().flatten().filter_map(named).collect();
             if let Some(revision) = revision {
                 c.record_event(Observation::View { member: master as u64, revision, content });
@@ -224,21 +242,24 @@ mod tests {
         let swap = RegisterOp::Swap(Some(4), 5);
 
         let revision = MaybeKnown::Known(9);
-        assert_eq!(interpret(&put, &response_with(200)).0, Some(Action::Put { value: 5, revision }));
+        assert_eq!(interpret(&put, &response_with(200)).action, Some(Action::Put { value: 5, revision }));
         let lost = Action::Swap { expected: Some(4), value: Some(5), revision: MaybeKnown::Known(None) };
-        assert_eq!(interpret(&swap, &response_with(409)), (Some(lost), None, None));
+        assert_eq!(
+            interpret(&swap, &response_with(409)),
+            Interpretation { action: Some(lost), ..Interpretation::default() }
+        );
 
         // The write may still be applied.
         for response in [ApiResult::Unknown("late".to_owned()), response_with(503), response_with(504)] {
             assert_eq!(
-                interpret(&put, &response).0,
+                interpret(&put, &response).action,
                 Some(Action::Put { value: 5, revision: MaybeKnown::Unknown }),
                 "{response:?}"
             );
         }
 
-        assert_eq!(interpret(&put, &ApiResult::NotSent("refused".to_owned())).0, None);
-        assert_eq!(interpret(&RegisterOp::Read, &ApiResult::Unknown("late".to_owned())).0, None);
-        assert_eq!(interpret(&RegisterOp::Read, &response_with(404)).0, Some(Action::Read { found: None }));
+        assert_eq!(interpret(&put, &ApiResult::NotSent("refused".to_owned())).action, None);
+        assert_eq!(interpret(&RegisterOp::Read, &ApiResult::Unknown("late".to_owned())).action, None);
+        assert_eq!(interpret(&RegisterOp::Read, &response_with(404)).action, Some(Action::Read { found: None }));
     }
 }

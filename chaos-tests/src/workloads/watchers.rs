@@ -1,7 +1,7 @@
 //! Watchers of the registers, one per master. When a master is unavailable, its watcher resumes on another from the
 //! same revision.
 
-use super::registers::value_and_revision;
+use super::registers::Contents;
 use super::{Context, NAMESPACE, Workload};
 use crate::invariants::Observation;
 use anyhow::Result;
@@ -64,7 +64,7 @@ async fn watcher(c: &Context, number: usize) {
                         let value = if event["type"] == "DELETED" {
                             None
                         } else {
-                            value_and_revision(&event["object"]).map(|(v, _)| v)
+                            Contents::of(&event["object"]).map(|contents| contents.value)
                         };
                         let member = master as u64;
                         let key = key.to_owned();
