@@ -15,6 +15,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
+use tokio::task::JoinHandle;
 
 /// Timeout for watchers to see the last change.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
@@ -70,12 +71,7 @@ pub async fn run_schedule(
     log(&started);
     context.note(started);
 
-    let mut running = [Vec::new(), Vec::new()];
-    for workload in &workloads {
-        let task = tokio::spawn(run_workload(Arc::clone(workload), context.clone()));
-        running[usize::from(workload.is_watcher())].push(task);
-    }
-    let [working, watching] = running;
+    let tasks = WorkloadTasks::spawn(&workloads, &context);
 
     run_faults(&lab, schedule, &context, &stop, log).await;
     // A run that was stopped early is not held to the schedule's expectations.
@@ -96,23 +92,7 @@ pub async fn run_schedule(
     log("all faults are healed");
     recovery::wait_for_full_recovery(&context, healed_at).await;
 
-    context.stop();
-    for task in working {
-        task.await.context("a workload task failed")?;
-    }
-
-    // No more writes happen from here on.
-    let end = context.now() + CATCH_UP_TIMEOUT;
-    while context.now() < end && !caught_up(&context.record.lock().events) {
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    // Command-line watchers see a change about as soon as these do.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-
-    context.close();
-    for task in watching {
-        task.await.context("a watcher task failed")?;
-    }
+    tasks.stop(&context).await?;
 
     for workload in &workloads {
         if let Err(error) = workload.finish(&context).await {
@@ -122,6 +102,48 @@ pub async fn run_schedule(
 
     let record = std::mem::take(&mut *context.record.lock());
     Ok(record)
+}
+
+/// The running workloads.
+struct WorkloadTasks {
+    writers: Vec<JoinHandle<()>>,
+    watchers: Vec<JoinHandle<()>>,
+}
+
+impl WorkloadTasks {
+    fn spawn(workloads: &[Arc<dyn Workload>], context: &Context) -> Self {
+        let mut tasks = Self { writers: Vec::new(), watchers: Vec::new() };
+
+        for workload in workloads {
+            let group = if workload.is_watcher() { &mut tasks.watchers } else { &mut tasks.writers };
+            group.push(tokio::spawn(run_workload(Arc::clone(workload), context.clone())));
+        }
+
+        tasks
+    }
+
+    /// Stops the writers, and then the watchers, once they have seen the last write.
+    async fn stop(self, context: &Context) -> Result<()> {
+        context.stop();
+        for task in self.writers {
+            task.await.context("a workload task failed")?;
+        }
+
+        // No more writes happen from here on.
+        let end = context.now() + CATCH_UP_TIMEOUT;
+        while context.now() < end && !caught_up(&context.record.lock().events) {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        // Command-line watchers see a change about as soon as these do.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        context.close();
+        for task in self.watchers {
+            task.await.context("a watcher task failed")?;
+        }
+
+        Ok(())
+    }
 }
 
 /// Whether every watcher has seen the latest change that any watcher has seen.
@@ -263,7 +285,6 @@ fn run_step(
     run_end: Duration,
     log: fn(&str),
 ) {
-    let masters = context.api.names();
     let PreparedFault { mut fault, leader, claim } = match prepare(lab, number, step, context, run_end) {
         Ok(ready) => ready,
         Err(error) => {
@@ -272,30 +293,10 @@ fn run_step(
         }
     };
 
-    let impact = fault.impact();
-    let parts = fault.resources();
-    let host_parts = parts.iter().filter(|(_, part)| *part != HostResource::Replacement);
-    let targets: BTreeSet<String> = host_parts.map(|(host, _)| host.clone()).chain(impact.hosts.clone()).collect();
-    let masters_hit = impact.hosts.iter().filter(|host| masters.contains(host)).count();
-    let hits_leader =
-        leader.as_ref().is_some_and(|leader| impact.hosts.contains(leader)) && masters_hit < masters.len();
-
-    let kind = step.fault.kind();
-    let description = fault.describe();
-    let started = context.now();
-    let span_description = description.clone();
-    let silences = step.fault.silences();
-    let span = FaultSpan {
-        kind,
-        description: span_description,
-        hit_leader: hits_leader,
-        silences,
-        started,
-        injected: started,
-        impact,
-        targets,
-        ..FaultSpan::default()
-    };
+    let span = new_span(fault.as_ref(), step, leader.as_ref(), context);
+    let description = span.description.clone();
+    let started = span.started;
+    let hits_leader = span.hit_leader;
 
     let at = {
         let mut record = context.record.lock();
@@ -305,14 +306,7 @@ fn run_step(
 
     let skip = |reason: String| {
         log(&format!("{:6.1} s  {description}: skipped, {reason}", context.now().as_secs_f64()));
-        if let Some(span) = context.record.lock().faults.get_mut(at) {
-            // A skipped fault disturbs nothing.
-            span.healed = Some(span.started);
-            span.impact = FaultImpact::default();
-            span.hit_leader = false;
-            span.skipped = Some(reason);
-            span.error = None;
-        }
+        update_span(context, at, |span| mark_skipped(span, reason));
     };
     let claim = match claim {
         Ok(claim) => claim,
@@ -322,9 +316,7 @@ fn run_step(
     log(&format!("{:6.1} s  {description}{}", started.as_secs_f64(), if hits_leader { " (the leader)" } else { "" }));
     let injected = inject(fault.as_mut(), lab, context, at);
     let from = context.now();
-    if let Some(span) = context.record.lock().faults.get_mut(at) {
-        span.injected = from;
-    }
+    update_span(context, at, |span| span.injected = from);
 
     let is_no_target = |error: &&anyhow::Error| error.downcast_ref::<NoTarget>().is_some();
     let skipped = injected.as_ref().err().filter(is_no_target).map(|error| format!("{error:#}"));
@@ -357,6 +349,50 @@ fn run_step(
         log(&format!("{:6.1} s  fault failed: {error}", until.as_secs_f64()));
     }
 
+    record_recovery(lab, context, at, until, error);
+}
+
+fn new_span(fault: &dyn Fault, step: &Step, leader: Option<&String>, context: &Context) -> FaultSpan {
+    let impact = fault.impact();
+    let resources = fault.resources();
+    let claimed = resources.iter().filter(|(_, resource)| *resource != HostResource::Replacement);
+    let targets: BTreeSet<String> = claimed.map(|(host, _)| host.clone()).chain(impact.hosts.clone()).collect();
+
+    let masters = context.api.names();
+    let masters_hit = impact.hosts.iter().filter(|host| masters.contains(host)).count();
+    let hit_leader = leader.is_some_and(|leader| impact.hosts.contains(leader)) && masters_hit < masters.len();
+
+    let started = context.now();
+    FaultSpan {
+        kind: step.fault.kind(),
+        description: fault.describe(),
+        hit_leader,
+        silences: step.fault.silences(),
+        started,
+        injected: started,
+        impact,
+        targets,
+        ..FaultSpan::default()
+    }
+}
+
+fn update_span(context: &Context, at: usize, update: impl FnOnce(&mut FaultSpan)) {
+    if let Some(span) = context.record.lock().faults.get_mut(at) {
+        update(span);
+    }
+}
+
+/// A skipped fault disturbs nothing.
+fn mark_skipped(span: &mut FaultSpan, reason: String) {
+    span.healed = Some(span.started);
+    span.impact = FaultImpact::default();
+    span.hit_leader = false;
+    span.skipped = Some(reason);
+    span.error = None;
+}
+
+/// Records that fault `at` was healed at `until`, and when its hosts are operational again.
+fn record_recovery(lab: &Lab, context: &Context, at: usize, until: Duration, error: Option<String>) {
     let hosts = {
         let mut record = context.record.lock();
         let Some(span) = record.faults.get_mut(at) else { return };
@@ -367,10 +403,9 @@ fn run_step(
 
     let work = wait_until_operational(lab, context, at, &hosts, until);
     tokio::runtime::Handle::current().block_on(work);
+
     let now = context.now();
-    if let Some(span) = context.record.lock().faults.get_mut(at) {
-        span.ready = Some(now);
-    }
+    update_span(context, at, |span| span.ready = Some(now));
 }
 
 /// Waits until the affected hosts are operational again, or one of them is hit by another fault.

@@ -31,13 +31,8 @@ fn running_pods(c: &Cluster) -> Result<String> {
     Ok(lines.join("\n"))
 }
 
-/// Partitions a live node. Its stateless pods run elsewhere within ten seconds. Its fenced pod is frozen before the
-/// replacement starts, and is cleaned up without running again when the node returns. Its fenced volume
-/// moves to another node.
-pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let log = HeartbeatLog::new(c)?;
-    c.apply(&log.pod("keeper", "freeze"))?;
-    c.apply(&format!(
+fn stateless_pods() -> String {
+    format!(
         r#"
 apiVersion: apps/v1
 kind: Deployment
@@ -51,7 +46,16 @@ spec:
       terminationGracePeriodSeconds: 0
       containers: [{{name: c, image: {BUSYBOX}, command: [sleep, "100000"]}}]
 "#
-    ))?;
+    )
+}
+
+/// Partitions a live node. Its stateless pods run elsewhere within ten seconds. Its fenced pod is frozen before the
+/// replacement starts, and is cleaned up without running again when the node returns. Its fenced volume
+/// moves to another node.
+pub fn partitioned_node(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    c.apply(&log.pod("keeper", "freeze"))?;
+    c.apply(&stateless_pods())?;
 
     c.k("wait --for=condition=Ready pod/keeper --timeout=60s")?;
     c.k("rollout status deployment/many --timeout=60s")?;
@@ -90,10 +94,7 @@ spec:
     measurements.add("node partitioned to its fenced volume in use elsewhere", start.elapsed());
 
     c.wait("the replacement writes heartbeats", TIMEOUT, || Ok(log.last("keeper")?.node != first.node))?;
-    let lines = log.heartbeats("keeper");
-    let last = lines.iter().rfind(|line| line.node == first.node).context("no line")?.clone();
-    let other = lines.iter().find(|line| line.node != first.node).context("no line")?.clone();
-    ensure!(last.at < other.at, "two instances ran at once: {last:?} and {other:?}");
+    let Handover { last, other } = ensure_handover(&log, "keeper", &first.node)?;
     ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
     measurements.add("node partitioned to its fenced pod frozen", Duration::from_secs_f64((last.at - cut).max(0.0)));
     measurements.add("fenced pod frozen to replacement running", Duration::from_secs_f64(other.at - last.at));
@@ -141,13 +142,21 @@ fn stateful_set(log: &HeartbeatLog, name: &str, annotations: Value, extra_spec: 
     stateful_set.to_string()
 }
 
-/// Returns the last heartbeat of `name` on `node` and the first one elsewhere, and checks that they are in that order.
-fn ensure_handover(log: &HeartbeatLog, name: &str, node: &str) -> Result<(Heartbeat, Heartbeat)> {
+struct Handover {
+    /// The last heartbeat on the old node.
+    last: Heartbeat,
+    /// The first one on another node.
+    other: Heartbeat,
+}
+
+/// Checks that `name` stopped on `node` before it started elsewhere.
+fn ensure_handover(log: &HeartbeatLog, name: &str, node: &str) -> Result<Handover> {
     let lines = log.heartbeats(name);
     let last = lines.iter().rfind(|line| line.node == node).context("no line")?.clone();
     let other = lines.iter().find(|line| line.node != node).context("no line")?.clone();
     ensure!(last.at < other.at, "two instances ran at once: {last:?} and {other:?}");
-    Ok((last, other))
+
+    Ok(Handover { last, other })
 }
 
 /// Partitions a live node. A StatefulSet pod is replaced automatically, but only after it is frozen, and the old one
@@ -185,7 +194,7 @@ pub fn stateful_pod_replaced(c: &Cluster, measurements: &mut Measurements) -> Re
     wait_moved_from(&cut_node)?;
     measurements.add("node partitioned to StatefulSet pod running elsewhere", start.elapsed());
 
-    let (last, other) = ensure_handover(&log, "keeper", &cut_node)?;
+    let Handover { last, other } = ensure_handover(&log, "keeper", &cut_node)?;
     ensure!(last.at > cut + 20.0, "the pod was frozen too early, after {} s", last.at - cut);
     ensure!(other.at > cut + 25.0, "the pod name was released too early, after {} s", other.at - cut);
 
@@ -279,15 +288,9 @@ fn node_has_pod(c: &Cluster, node: &str, pod: &str) -> Result<bool> {
     Ok(records.any(has_name))
 }
 
-/// Loses the quorum, then the last master: all pods keep running, even through an agent restart. A node that also loses
-/// its witnesses freezes its fenced pod until it is thawed manually. When the masters return, nothing is restarted or
-/// moved.
-pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    let log = HeartbeatLog::new(c)?;
-    for (name, annotation) in [("keeper", "freeze"), ("free", "kubernetes")] {
-        c.apply(&log.pod(name, annotation))?;
-    }
-    c.apply(&format!(
+/// A container that keeps crashing, and a client that records when it reaches a Service by name.
+fn outage_workloads(log: &HeartbeatLog) -> String {
+    format!(
         r#"
 apiVersion: v1
 kind: Pod
@@ -330,7 +333,18 @@ spec:
 "#,
         log.volume(),
         log.volume()
-    ))?;
+    )
+}
+
+/// Loses the quorum, then the last master: all pods keep running, even through an agent restart. A node that also loses
+/// its witnesses freezes its fenced pod until it is thawed manually. When the masters return, nothing is restarted or
+/// moved.
+pub fn control_plane_outage(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    let log = HeartbeatLog::new(c)?;
+    for (name, annotation) in [("keeper", "freeze"), ("free", "kubernetes")] {
+        c.apply(&log.pod(name, annotation))?;
+    }
+    c.apply(&outage_workloads(&log))?;
 
     c.k("wait --for=condition=Ready pod/keeper pod/free pod/served pod/asks pod/crashing --timeout=60s")?;
     let all = ["keeper", "free", "asks", "crashing"];
@@ -369,19 +383,7 @@ spec:
         Ok(log.heartbeats("crashing").len() > restarts)
     })?;
 
-    // Alone, the node cannot tell an outage from a partition.
-    c.host("cut", &first.node)?;
-    // Missing heartbeats alone may be a stall on a busy machine.
-    c.wait("the fenced pod is frozen, and status names it", Duration::from_secs(90), || {
-        ensure!(log.seconds_since_last("keeper")? > 3.0, "the pod is still running");
-        let status = c.raftsman(&format!("status --name {}", c.name))?;
-        ensure!(status.stderr.contains("default/keeper"), "{}", status.stderr);
-        Ok(true)
-    })?;
-
-    let config = c.dir().join(&first.node).join("config.yaml");
-    c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
-    wait_for_heartbeat(c, &log, "keeper")?;
+    freeze_and_thaw(c, &log, &first.node)?;
 
     c.host("heal", &first.node)?;
     let back = Instant::now();
@@ -398,6 +400,33 @@ spec:
         "the pod was restarted: {first:?}, {thawed:?}"
     );
 
+    ensure_pods_unchanged(c, &before)?;
+
+    let counts = c.field("pod keeper", ".status.containerStatuses[0].restartCount")?;
+    ensure!(counts == "0", "restarted {counts} times");
+
+    c.k("delete pod/keeper pod/free pod/crashing pod/served pod/asks service/served --timeout=30s").map(drop)
+}
+
+/// Partitions the node of `keeper` while the masters are down, and thaws that pod by hand once it is frozen.
+fn freeze_and_thaw(c: &Cluster, log: &HeartbeatLog, node: &str) -> Result<()> {
+    // Alone, the node cannot tell an outage from a partition.
+    c.host("cut", node)?;
+    // Missing heartbeats alone may be a stall on a busy machine.
+    c.wait("the fenced pod is frozen, and status names it", Duration::from_secs(90), || {
+        ensure!(log.seconds_since_last("keeper")? > 3.0, "the pod is still running");
+        let status = c.raftsman(&format!("status --name {}", c.name))?;
+        ensure!(status.stderr.contains("default/keeper"), "{}", status.stderr);
+        Ok(true)
+    })?;
+
+    let config = c.dir().join(node).join("config.yaml");
+    c.raftsman(&format!("thaw --config {}", config.display()))?.ok()?;
+    wait_for_heartbeat(c, log, "keeper")
+}
+
+/// Checks that the masters, which have just returned, leave the running pods as they were `before`.
+fn ensure_pods_unchanged(c: &Cluster, before: &str) -> Result<()> {
     c.wait("kubectl succeeds", Duration::from_secs(60), || Ok(c.kubectl(&["get", "nodes"])?.code == 0))?;
     c.wait("all nodes are ready", Duration::from_secs(60), || {
         Ok(!c.k("get nodes --no-headers")?.contains("NotReady"))
@@ -411,10 +440,7 @@ spec:
         Ok(true)
     })?;
 
-    let counts = c.field("pod keeper", ".status.containerStatuses[0].restartCount")?;
-    ensure!(counts == "0", "restarted {counts} times");
-
-    c.k("delete pod/keeper pod/free pod/crashing pod/served pod/asks service/served --timeout=30s").map(drop)
+    Ok(())
 }
 
 /// Kills all hosts at once, keeping their data. The cluster recovers to the same state by itself.

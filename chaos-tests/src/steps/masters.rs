@@ -112,6 +112,20 @@ pub fn verb_matrix(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
     c.k("delete namespace table --timeout=60s").map(drop)
 }
 
+fn new_object(kind: &str, name: &str, namespace: Option<&str>, extra_fields: &Value) -> Value {
+    let mut object =
+        json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "annotations": {"by": "apply"}}});
+
+    if let Some(namespace) = namespace {
+        object["metadata"]["namespace"] = namespace.into();
+    }
+    for (field, value) in extra_fields.as_object().into_iter().flatten() {
+        object[field] = value.clone();
+    }
+
+    object
+}
+
 /// Tests one kind: apply, get in several formats, watch, the three patch types, label, edit and delete. `first` is the
 /// index of the master that gets the first call.
 fn check_verbs(c: &Cluster, first: usize, kind: &str, extra_fields: &Value) -> Result<()> {
@@ -121,16 +135,9 @@ fn check_verbs(c: &Cluster, first: usize, kind: &str, extra_fields: &Value) -> R
 
     let name = "tried";
     let resource = kind.to_lowercase();
-    let mut object =
-        json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "annotations": {"by": "apply"}}});
-    let mut scope = Vec::new();
-    if !["Namespace", "Node"].contains(&kind) {
-        object["metadata"]["namespace"] = "table".into();
-        scope = vec!["-n", "table"];
-    }
-    for (field, value) in extra_fields.as_object().into_iter().flatten() {
-        object[field] = value.clone();
-    }
+    let is_namespaced = !["Namespace", "Node"].contains(&kind);
+    let scope = if is_namespaced { vec!["-n", "table"] } else { Vec::new() };
+    let object = new_object(kind, name, is_namespaced.then_some("table"), extra_fields);
 
     let kubectl = |args: &[&str]| -> Result<String> {
         let master = next_master();

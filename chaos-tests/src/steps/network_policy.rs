@@ -10,6 +10,16 @@ use std::time::Duration;
 /// Allows for several rounds of probes. A round runs kubectl six times, and one slow probe fails it.
 const TIMEOUT: Duration = Duration::from_secs(90);
 
+const EGRESS_POLICY: &str = r#"
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: polout}
+spec:
+  podSelector: {matchLabels: {app: polclient}}
+  policyTypes: [Egress]
+  egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}]}]
+"#;
+
 /// The manifest of an idle client pod.
 fn client_pod(name: &str, namespace: &str, node: &str) -> String {
     format!(
@@ -40,9 +50,9 @@ spec:
     )
 }
 
-/// Tests deny-all, then rules by label, namespace and port, a label change, and an egress policy.
-pub fn policies(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
-    c.apply(&format!(
+/// The server `polweb`, and a client on each node.
+fn workloads() -> String {
+    format!(
         r#"
 apiVersion: v1
 kind: Namespace
@@ -64,7 +74,12 @@ spec:
         client_pod("polclient", "default", "n1"),
         client_pod("polother", "default", "n2"),
         client_pod("polblue", "polteam", "n3"),
-    ))?;
+    )
+}
+
+/// Tests deny-all, then rules by label, namespace and port, a label change, and an egress policy.
+pub fn policies(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
+    c.apply(&workloads())?;
 
     c.k("wait --for=condition=Ready pod polweb polclient polother --timeout=60s")?;
     c.k("wait -n polteam --for=condition=Ready pod polblue --timeout=60s")?;
@@ -93,16 +108,15 @@ spec:
             Ok(true)
         })
     };
-    let all = |reachable: bool| {
-        [("polclient", reachable, reachable), ("polother", reachable, reachable), ("polblue", reachable, reachable)]
-    };
+    let all_allowed = [("polclient", true, true), ("polother", true, true), ("polblue", true, true)];
+    let all_denied = [("polclient", false, false), ("polother", false, false), ("polblue", false, false)];
 
-    expect("all clients reach a pod without policies", all(true))?;
+    expect("all clients reach a pod without policies", all_allowed)?;
 
     c.apply(&policy("poldeny", "[]"))?;
     // Twice, because one stall of the machine would make all probes of a round time out.
     for _ in 0..2 {
-        expect("no client reaches an isolated pod", all(false))?;
+        expect("no client reaches an isolated pod", all_denied)?;
     }
     // Readiness probes from the pod's own node still pass.
     c.k("wait --for=condition=Ready pod polweb --timeout=10s")?;
@@ -117,22 +131,12 @@ spec:
     let elapsed = c.wait("the relabelled pod is admitted", TIMEOUT, || reaches("polother", &service))?;
     measurements.add("pod relabelled to admitted by a policy, including kubectl exec", elapsed);
 
-    c.apply(
-        r#"
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: polout}
-spec:
-  podSelector: {matchLabels: {app: polclient}}
-  policyTypes: [Egress]
-  egress: [{to: [{ipBlock: {cidr: 192.0.2.0/24}}]}]
-"#,
-    )?;
+    c.apply(EGRESS_POLICY)?;
     let egress_denied = [("polclient", false, false), ("polother", false, false), ("polblue", true, true)];
     expect("pods with egress limited to another CIDR do not reach the pod", egress_denied)?;
 
     c.k("delete networkpolicy poldeny polclients polblue polout")?;
-    expect("all clients reach the pod again", all(true))?;
+    expect("all clients reach the pod again", all_allowed)?;
 
     c.k("delete service polweb")?;
     c.k("delete pod polweb polclient polother --timeout=30s")?;

@@ -9,6 +9,28 @@ use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+const INGRESS_POLICY: &str = r#"
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: back, namespace: mxa}
+spec:
+  podSelector: {matchLabels: {tier: back}}
+  policyTypes: [Ingress]
+  ingress:
+  - {from: [{podSelector: {matchLabels: {tier: front}}}], ports: [{port: 8080}]}
+  - {from: [{namespaceSelector: {matchLabels: {team: b}}}], ports: [{protocol: UDP, port: 8000, endPort: 8100}]}
+"#;
+
+const EGRESS_POLICY: &str = r#"
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: out, namespace: mxb}
+spec:
+  podSelector: {}
+  policyTypes: [Egress]
+  egress: [{to: [{podSelector: {}}]}, {to: [{namespaceSelector: {}, podSelector: {matchLabels: {tier: back}}}], ports: [{protocol: UDP}]}]
+"#;
+
 #[derive(Clone, Copy)]
 struct Pod {
     name: &'static str,
@@ -126,19 +148,7 @@ pub fn policies(c: &Cluster, _: &mut Measurements) -> Result<()> {
 
     expect_matrix("all pods reach each other", expected(|_, _, _| true))?;
 
-    c.apply(
-        r#"
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: back, namespace: mxa}
-spec:
-  podSelector: {matchLabels: {tier: back}}
-  policyTypes: [Ingress]
-  ingress:
-  - {from: [{podSelector: {matchLabels: {tier: front}}}], ports: [{port: 8080}]}
-  - {from: [{namespaceSelector: {matchLabels: {team: b}}}], ports: [{protocol: UDP, port: 8000, endPort: 8100}]}
-"#,
-    )?;
+    c.apply(INGRESS_POLICY)?;
     let to_back = |from: &Pod, protocol: &str| match from.namespace {
         "mxa" => protocol == "TCP" && from.tier == "front",
         _ => protocol == "UDP",
@@ -146,17 +156,7 @@ spec:
     let ingress = |from: &Pod, to: &Pod, protocol: &str| to.name != "a2" || to_back(from, protocol);
     expect_matrix("a2 is reached by TCP from its namespace, by UDP from the other", expected(ingress))?;
 
-    c.apply(
-        r#"
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata: {name: out, namespace: mxb}
-spec:
-  podSelector: {}
-  policyTypes: [Egress]
-  egress: [{to: [{podSelector: {}}]}, {to: [{namespaceSelector: {}, podSelector: {matchLabels: {tier: back}}}], ports: [{protocol: UDP}]}]
-"#,
-    )?;
+    c.apply(EGRESS_POLICY)?;
     let egress = |from: &Pod, to: &Pod, protocol: &str| {
         from.namespace != "mxb" || to.namespace == "mxb" || (protocol == "UDP" && to.tier == "back")
     };

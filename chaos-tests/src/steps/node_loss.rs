@@ -48,6 +48,23 @@ fn tolerating_pod(name: &str, node: &str, seconds: u32) -> String {
     pod(name, "sleep 100000").replace("\"spec\":{", &spec)
 }
 
+/// The URLs of the Service `moving` on all nodes but `victim`, once each responds.
+fn node_port_urls(c: &Cluster, victim: &str) -> Result<Vec<String>> {
+    let port = c.field("service moving", ".spec.ports[0].nodePort")?;
+    let urls: Vec<String> = c
+        .nodes()
+        .into_iter()
+        .filter(|node| *node != victim)
+        .map(|node| Ok(format!("http://{}:{port}/", c.address(node)?)))
+        .collect::<Result<_>>()?;
+
+    for url in &urls {
+        c.wait("the node port responds", TIMEOUT, || c.http(url).map(|_| true))?;
+    }
+
+    Ok(urls)
+}
+
 /// Within ten seconds, a lost node's pods run elsewhere and no node forwards Service traffic to the dead ones. Pods
 /// with a toleration stay for its duration.
 pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<()> {
@@ -63,16 +80,7 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     let dead_cidr = c.field(&format!("node {victim}"), ".spec.podCIDR")?;
     let dead_prefix = dead_cidr.rsplit_once('.').map(|(net, _)| format!("{net}.")).context("no podCIDR")?;
 
-    let port = c.field("service moving", ".spec.ports[0].nodePort")?;
-    let urls: Vec<String> = c
-        .nodes()
-        .into_iter()
-        .filter(|node| *node != victim)
-        .map(|node| Ok(format!("http://{}:{port}/", c.address(node)?)))
-        .collect::<Result<_>>()?;
-    for url in &urls {
-        c.wait("the node port responds", TIMEOUT, || c.http(url).map(|_| true))?;
-    }
+    let urls = node_port_urls(c, victim)?;
 
     let nodes = OutputWatcher::kubectl(c, "nodes", "{.metadata.name} {.status.conditions[?(@.type=='Ready')].status}")?;
     let available = OutputWatcher::kubectl(c, "deployment moving", "{.status.availableReplicas}")?;
@@ -101,7 +109,6 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     let left = leaving.wait(c, "the pod with a 12 s toleration is evicted", TIMEOUT, lost, |line| {
         line.strip_prefix("leaves ").is_some_and(|time| !time.is_empty())
     })?;
-    let tolerated = left - lost;
     ensure!(
         c.field("pod stays", ".metadata.deletionTimestamp")?.is_empty(),
         "a pod with a one-hour toleration was evicted"
@@ -130,6 +137,22 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
         .ensure_no_failures_since(killed + MAX_RECOVERY_TIME)
         .context("through the surviving nodes' ports, from ten seconds after the loss")?;
 
+    check_timing(&Timeline { killed, gone, lost, left })
+}
+
+/// The moments of a node's loss.
+struct Timeline {
+    /// The command that kills the host started.
+    killed: Instant,
+    /// That command returned.
+    gone: Instant,
+    /// The node's Ready condition became Unknown.
+    lost: Instant,
+    /// The pod with a 12 s toleration was evicted.
+    left: Instant,
+}
+
+fn check_timing(&Timeline { killed, gone, lost, left }: &Timeline) -> Result<()> {
     // A node is lost after five seconds without a heartbeat; heartbeats are sent once a second.
     ensure!(
         lost - killed > Duration::from_millis(3900),
@@ -142,6 +165,8 @@ pub fn pods_rescheduled(c: &Cluster, measurements: &mut Measurements) -> Result<
     // seconds.
     let min_delay = Duration::from_millis(3900) + Duration::from_secs(11);
     ensure!(left - killed > min_delay, "the pod with a 12 s toleration was evicted {:?} after the kill", left - killed);
+
+    let tolerated = left - lost;
     ensure!(tolerated < Duration::from_secs(16), "the pod with a 12 s toleration was evicted after {tolerated:?}");
     Ok(())
 }
