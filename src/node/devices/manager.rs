@@ -5,7 +5,6 @@ use super::cdi::{self, Edits};
 use super::checkpoint::{CheckpointStore, boot_id};
 use super::claim::{Claim, cdi_ids};
 use super::device_plugin::{DevicePluginManager, Injection};
-use super::locks::KeyedLocks;
 use super::registry::PluginRegistry;
 use crate::object_cache::ObjectCache;
 use crate::plan::retry_delay;
@@ -13,6 +12,7 @@ use crate::span::spawn_in_span;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_api::devices;
+use raftsman_util::keyed_locks::KeyedLocks;
 use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use raftsman_util::task;
 use std::collections::HashMap;
@@ -37,7 +37,7 @@ pub struct DeviceManager {
     spec_dirs: Vec<PathBuf>,
     operations: Mutex<HashMap<String, Operation>>,
     /// Locks by pod or claim UID. Lock order: a pod before its claims.
-    locks: KeyedLocks,
+    locks: KeyedLocks<String>,
 }
 
 impl DeviceManager {
@@ -47,14 +47,13 @@ impl DeviceManager {
     }
 
     pub(super) fn with_spec_dirs(kubelet: &Path, spec_dirs: Vec<PathBuf>) -> Self {
-        let (plugins, operations, locks) = Default::default();
         Self {
-            plugins,
+            plugins: PluginRegistry::default(),
             device_plugins: Arc::new(DevicePluginManager::new(kubelet, boot_id())),
             checkpoints: CheckpointStore::load(kubelet.join("device_claims")),
             spec_dirs,
-            operations,
-            locks,
+            operations: Mutex::default(),
+            locks: KeyedLocks::default(),
         }
     }
 
@@ -128,13 +127,13 @@ impl DeviceManager {
     }
 
     async fn prepare(&self, pod: &str, claims: &[Claim]) -> Result<(), DeviceError> {
-        let _pod = self.locks.lock(pod).await;
+        let _pod = self.locks.lock(pod.to_owned()).await;
         for claim in claims {
             if !matches!(self.operations.lock().get(pod), Some(Operation::Preparing { .. })) {
                 return Err(DeviceError("the pod has terminated".to_owned()));
             }
 
-            let _claim = self.locks.lock(&claim.uid).await;
+            let _claim = self.locks.lock(claim.uid.clone()).await;
             if self.checkpoints.claims(pod).iter().any(|stored| stored.uid == claim.uid && stored.prepared.is_some()) {
                 continue;
             }
@@ -238,7 +237,7 @@ impl DeviceManager {
 
     /// Continues after a failed claim, since its driver may be the only one that is unavailable.
     async fn unprepare(&self, pod: &str) -> Result<(), DeviceError> {
-        let _pod = self.locks.lock(pod).await;
+        let _pod = self.locks.lock(pod.to_owned()).await;
         let mut result = Ok(());
         for claim in self.checkpoints.claims(pod) {
             result = result.and(self.unprepare_claim(pod, claim).await);
@@ -247,7 +246,7 @@ impl DeviceManager {
     }
 
     async fn unprepare_claim(&self, pod: &str, claim: Claim) -> Result<(), DeviceError> {
-        let _claim = self.locks.lock(&claim.uid).await;
+        let _claim = self.locks.lock(claim.uid.clone()).await;
         if self.checkpoints.find_in_other_pods(pod, |other| other.uid == claim.uid).is_none() {
             // Whatever the calls return, no other pod may treat the claim as prepared.
             let claim = Claim { prepared: None, ..claim.clone() };

@@ -12,7 +12,6 @@ mod checkpoint;
 mod claim;
 mod device_node;
 mod device_plugin;
-mod locks;
 mod manager;
 mod plugin;
 mod pod_resources;

@@ -12,6 +12,7 @@ use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
 use raftsman_config::HostConfig;
+use raftsman_util::error::error_chain;
 use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
 use std::net::SocketAddr;
@@ -234,18 +235,6 @@ async fn connect_tcp(uri: Uri) -> std::io::Result<TokioIo<TcpStream>> {
     stream.set_nodelay(true)?;
     raftsman_sys::cap_tcp_rto(stream.as_fd());
     Ok(TokioIo::new(stream))
-}
-
-/// Formats an error with its sources.
-pub(super) fn error_chain(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut cause = error.source();
-    while let Some(inner) = cause {
-        text.push_str(": ");
-        text.push_str(&inner.to_string());
-        cause = inner.source();
-    }
-    text
 }
 
 #[cfg(test)]

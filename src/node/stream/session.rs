@@ -15,6 +15,7 @@ use raftsman_proto::v1::master_message::Message as FromMaster;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{Heartbeat, Hello, MasterMessage, NodeMessage, Put};
+use raftsman_util::error::error_chain;
 use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -255,6 +256,6 @@ fn end_from_status(status: &Status) -> SessionEnd {
         return SessionEnd::NameTaken(status.message().to_owned());
     }
     // A certificate that the master rejects shows only in the cause of a "transport error".
-    let cause = std::error::Error::source(status).map(|cause| format!(" ({})", super::client::error_chain(cause)));
+    let cause = std::error::Error::source(status).map(|cause| format!(" ({})", error_chain(cause)));
     SessionEnd::Status(format!("{}: {}{}", status.code(), status.message(), cause.unwrap_or_default()))
 }

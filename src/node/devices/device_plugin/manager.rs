@@ -5,13 +5,13 @@ use super::checkpoint::Checkpoint;
 use super::client::PluginClient;
 use super::inventory::{NumaNodes, Resource};
 use crate::devices::DeviceError;
-use crate::devices::locks::KeyedLocks;
 use crate::plan::{ContainerKind, Containers};
 use crate::volumes::KubeletDir;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use parking_lot::Mutex;
 use raftsman_apimachinery::quantity::Quantity as Amount;
+use raftsman_util::keyed_locks::KeyedLocks;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ pub struct DevicePluginManager {
     pub(super) state: Mutex<State>,
     pub(super) changes: watch::Sender<()>,
     /// Serializes allocations, by resource name.
-    resource_locks: KeyedLocks,
+    resource_locks: KeyedLocks<String>,
     /// Keeps an older checkpoint from overwriting a newer one.
     checkpoint_lock: Arc<tokio::sync::Mutex<()>>,
     /// Whether the checkpoint was loaded. If not, any device may be in use, so none is allocated.
@@ -166,7 +166,7 @@ impl DevicePluginManager {
     }
 
     async fn allocate(&self, mut allocation: Allocation, count: usize) -> Result<Allocation, DeviceError> {
-        let _resource = self.resource_locks.lock(&allocation.resource).await;
+        let _resource = self.resource_locks.lock(allocation.resource.clone()).await;
         let client = self.client(&allocation.resource)?;
 
         let (candidates, mut healthy) = {

@@ -3,7 +3,7 @@
 
 use super::ProbeResult;
 use bytes::{Buf, BufMut};
-use std::error::Error;
+use raftsman_util::error::error_chain;
 use std::net::SocketAddr;
 use tonic::client::Grpc;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
@@ -54,17 +54,6 @@ async fn call_health(address: SocketAddr, service: &str) -> Result<u64, String> 
         )),
         Err(status) => Err(format!("error: health rpc probe failed: {}: {}", status.code(), status.message())),
     }
-}
-
-/// Formats an error with all its sources.
-fn error_chain(error: &dyn Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        text = format!("{text}: {error}");
-        source = error.source();
-    }
-    text
 }
 
 /// Encodes a service name and decodes the serving status.

@@ -9,7 +9,8 @@ use crate::volumes::VolumeError;
 use crate::volumes::kubelet::KubeletDir;
 use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
 use parking_lot::{Mutex, RwLock};
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use raftsman_util::keyed_locks::KeyedLocks;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedMutexGuard, watch};
@@ -29,7 +30,7 @@ pub struct CsiDrivers {
     /// Incremented when the drivers or the volumes in use change.
     changes: watch::Sender<u64>,
     /// Serializes the operations on each volume.
-    volume_locks: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    volume_locks: KeyedLocks<String>,
     /// UIDs of deleted pods whose volumes are being torn down.
     pub(super) cleanups: Mutex<BTreeSet<String>>,
     pub(super) boot_id: String,
@@ -45,7 +46,7 @@ impl CsiDrivers {
             registered: RwLock::default(),
             scanned: watch::Sender::new(false),
             changes: watch::Sender::new(0),
-            volume_locks: Mutex::default(),
+            volume_locks: KeyedLocks::default(),
             cleanups: Mutex::default(),
             boot_id: std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned(),
             serials: ReportSerials::default(),
@@ -107,12 +108,7 @@ impl CsiDrivers {
 
     /// Acquires the lock of a volume.
     pub(super) async fn lock_volume(&self, driver: &str, handle: &str) -> OwnedMutexGuard<()> {
-        let lock = {
-            let mut volume_locks = self.volume_locks.lock();
-            volume_locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-            Arc::clone(volume_locks.entry(CsiVolume::unique_name(driver, handle)).or_default())
-        };
-        lock.lock_owned().await
+        self.volume_locks.lock(CsiVolume::unique_name(driver, handle)).await
     }
 
     /// Builds the node's CSINode object.
