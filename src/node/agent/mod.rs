@@ -1,15 +1,16 @@
 //! Wires the node agent's components together and runs them.
 
-mod components;
 mod dependencies;
 mod tasks;
+mod wiring;
 
 pub use dependencies::Dependencies;
 
 use crate::error::AgentError;
+use crate::eviction::GracefulShutdown;
 use crate::fencing::{FencingMonitor, FencingService, LeaseState};
 use crate::main_loop::MainLoop;
-use crate::network::existing_host_ports;
+use crate::network::{HostPortTable, existing_host_ports};
 use crate::object_cache::ObjectCache;
 use crate::service::{UsageHistory, serve};
 use crate::stream::{Cache, Client, DesiredState, Identity};
@@ -17,6 +18,7 @@ use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
+use raftsman_util::panic_guard::catch_async;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,6 +26,7 @@ use std::time::Duration;
 use tasks::Tasks;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
+use wiring::Wiring;
 
 /// Progress that the host's service manager needs to know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -68,7 +71,7 @@ impl Agent {
         shutdown: CancellationToken,
         on_event: AgentEventHandler,
     ) -> Result<(), AgentError> {
-        let cluster_dns = components::cluster_dns(&config)?;
+        let cluster_dns = wiring::cluster_dns(&config)?;
         let identity = Identity::load(&config.pki.dir)?;
         let state = state_dir(&config);
         create_dir(&state)?;
@@ -76,49 +79,50 @@ impl Agent {
         // Load what is on disk first, so that pods run without the masters.
         let cache = Arc::new(RwLock::new(ObjectCache::default()));
         let (event_tx, events) = mpsc::unbounded_channel();
-        let sources = components::static_pod_sources(&config);
+        let sources = wiring::static_pod_sources(&config);
         let static_pods = sources.load();
         cache.write().set_static_pods(static_pods.pods());
 
         let desired = DesiredState::new(Cache::open(state.join("desired"))?, Arc::clone(&cache), event_tx.clone());
         let fencing = FencingService::new(&config.name);
         let lease = Arc::new(LeaseState::open(&config, Arc::clone(&deps.pods), fencing.ledger()));
-        let host_ports = existing_host_ports(deps.pods.as_ref(), &cache).await;
+        let host_ports = HostPortTable::new(existing_host_ports(deps.pods.as_ref(), &cache).await);
 
         let address = SocketAddr::new(config.address, config.ports.node);
         let client = Client::new(&config, identity.clone(), desired, &lease);
-        let shared = Arc::new(components::shared(config, &deps, &client, cache, cluster_dns, host_ports, logs));
+        let wiring = Wiring::new(config, deps, &client, cache, cluster_dns, host_ports, logs);
         let history = Arc::<UsageHistory>::default();
-        let services = components::services(&shared, &deps, &client, fencing, Arc::clone(&history));
+        let services = wiring.services(&client, fencing, Arc::clone(&history));
         let kubelet_api = Arc::clone(&services.kubelet_api);
 
         let stop = CancellationToken::new();
         let tunnels = client.tunnel_requests.tunnels(identity.clone());
         let server = serve(services, &identity, address, tunnels, stop.clone()).await?;
-        components::lease_renewer(&client, Arc::clone(&lease)).start(stop.clone())?;
+        wiring::lease_renewer(&client, lease).start(stop.clone())?;
 
         let (network_tx, network_changes) = mpsc::unbounded_channel();
-        let monitor =
-            FencingMonitor { shared: Arc::clone(&shared), lease, synced: client.last_acked_heartbeat.subscribe() };
-        let mut tasks = Tasks::new(Arc::clone(&shared), event_tx.clone());
+        let monitor = wiring.fencing_monitor(&client);
+        let mut tasks = Tasks::default();
         tasks.spawn(server);
-        tasks.start_kubelet_api(kubelet_api);
-        tasks.start_network(&client, network_changes);
-        tasks.start_load_balancer(&client, &deps.addresses);
-        tasks.start_fencing_monitor(monitor.clone());
-        tasks.spawn(sources.run(static_pods, event_tx));
-        tasks.start_storage_and_devices();
-        tasks.start_logs(&client);
-        tasks.start_resource_management(history);
+        wiring.start_monitoring(&mut tasks, &client, kubelet_api);
+        wiring.start_network(&mut tasks, &client, network_changes);
+        wiring.start_load_balancer(&mut tasks, &client);
+        tasks.supervise("node-fencing-monitor", monitor.clone(), FencingMonitor::run);
+        tasks.spawn(sources.run(static_pods, event_tx.clone()));
+        wiring.start_storage_and_devices(&mut tasks, &client, event_tx.clone());
+        wiring.start_logs(&mut tasks, &client);
+        wiring.start_resource_management(&mut tasks, &client, event_tx.clone(), history);
         on_event(AgentEvent::Started);
 
-        tasks.start_graceful_shutdown(shutdown, stop.clone(), on_event);
-        tasks.start_status_reporter(identity);
-        tasks.start_certificate_renewal(&client);
-        let stream = tokio::spawn(tasks::run_stream(client, stop.clone()));
+        let graceful_shutdown = wiring.graceful_shutdown(&client, event_tx.clone());
+        tasks.spawn(stop_after(shutdown, graceful_shutdown, stop.clone(), on_event));
+        wiring.start_status_reporter(&mut tasks, &client);
+        wiring.start_certificate_renewal(&mut tasks, &client);
 
+        let main_loop = MainLoop::new(wiring.main_loop_context(&client), events, network_tx);
+        let stream = tokio::spawn(tasks::run_stream(client, stop.clone()));
         if stop.run_until_cancelled(monitor.wait_unless_own_cache()).await.is_some() {
-            MainLoop::new(shared, events, network_tx).run(stop.clone()).await;
+            main_loop.run(stop.clone()).await;
         }
 
         // Let the stream persist its position first.
@@ -127,6 +131,22 @@ impl Agent {
         tasks.shutdown().await;
         Ok(())
     }
+}
+
+/// Cancels `stop` after `shutdown`. If the host is shutting down, everything keeps running until the last pod has
+/// terminated.
+async fn stop_after(
+    shutdown: CancellationToken,
+    graceful_shutdown: GracefulShutdown,
+    stop: CancellationToken,
+    on_event: AgentEventHandler,
+) {
+    shutdown.cancelled().await;
+
+    let on_begin = |timeout| on_event(AgentEvent::StoppingPods { timeout });
+    catch_async("node", "graceful node shutdown", graceful_shutdown.run(on_begin)).await;
+
+    stop.cancel();
 }
 
 fn state_dir(config: &HostConfig) -> PathBuf {

@@ -1,7 +1,7 @@
 //! Devices on the node: Dynamic Resource Allocation (DRA), device plugins ([`device_plugin`]), and the API that lists
 //! the devices of both ([`pod_resources`]).
 //!
-//! DRA plugins register through the same directory as CSI drivers ([`registry`]). A ResourceClaim is prepared before
+//! DRA plugins register through the same directory as CSI drivers ([`registration`]). A ResourceClaim is prepared before
 //! the first container of its first pod on this node starts, and unprepared after the last container of its last pod
 //! exits ([`manager`]). Each claim is checkpointed before the driver is called ([`checkpoint`]), so a restarted agent
 //! can still unprepare it. Drivers return Container Device Interface (CDI) IDs, which local spec files resolve to
@@ -15,15 +15,15 @@ mod device_plugin;
 mod manager;
 mod plugin;
 mod pod_resources;
+mod registration;
 mod registry;
 mod socket;
 #[cfg(test)]
 mod tests;
 
-pub use device_plugin::DEVICE_PLUGIN_TYPE;
 pub use manager::DeviceManager;
 pub use pod_resources::PodResourcesService;
-pub use registry::PLUGIN_TYPE;
+pub use registration::provides_devices;
 
 use std::fmt::Display;
 use std::path::Path;

@@ -3,24 +3,28 @@
 use super::is_critical;
 use super::observe::observe;
 use super::rank::{Candidate, eviction_message, select_victim};
-use super::signal::{Condition, Signal};
+use super::signal::{Condition, PressureConditions, Signal};
 use super::thresholds::{Shortage, ThresholdTracker};
+use crate::events::EventRecorder;
 use crate::fencing::has_started;
+use crate::metrics::OperationMetrics;
+use crate::object_cache::ObjectCache;
 use crate::plan::{EVICTED, Termination, is_terminal};
-use crate::shared::Shared;
 use crate::stream::SyncEvent;
 use crate::volumes::usage;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
 use raftsman_config::HostConfig;
-use raftsman_runtime::interface::{ContainerPhase, PodUsage};
+use raftsman_logs::store::Store as LogStore;
+use raftsman_runtime::interface::{ContainerPhase, Images, PodUsage, Pods};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeSet, HashMap};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 /// Same as the kubelet's.
@@ -32,8 +36,17 @@ const POD_CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of files counted per directory of a pod.
 const MAX_ENTRIES: usize = 200_000;
 
+#[derive(Clone)]
 pub struct EvictionManager {
-    pub shared: Arc<Shared>,
+    pub config: Arc<HostConfig>,
+    pub pods: Arc<dyn Pods>,
+    pub images: Arc<dyn Images>,
+    pub log_store: Arc<LogStore>,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub events: EventRecorder,
+    pub metrics: Arc<OperationMetrics>,
+    /// Publishes the conditions, for admission and the Node's status.
+    pub pressure: watch::Sender<PressureConditions>,
     /// Channel to the agent's main loop.
     pub sender: mpsc::UnboundedSender<SyncEvent>,
 }
@@ -50,8 +63,8 @@ fn relieves(signal: Signal, logs: &Path, images: &Path) -> bool {
 
 impl EvictionManager {
     /// Runs until the channel closes.
-    pub async fn run(&self) {
-        let mut tracker = ThresholdTracker::new(&self.shared.config.kubelet);
+    pub async fn run(self) {
+        let mut tracker = ThresholdTracker::new(&self.config.kubelet);
         let start = Instant::now();
 
         while !tracker.is_empty() && !self.sender.is_closed() {
@@ -74,7 +87,7 @@ impl EvictionManager {
     }
 
     async fn poll(&self, tracker: &mut ThresholdTracker, start: Instant) -> super::thresholds::Evaluation {
-        let config = &self.shared.config;
+        let config = &self.config;
         let pods = config.data_dir.join("node");
         let images = image_dir(config);
         // Signals that cannot be observed are not evaluated.
@@ -85,7 +98,7 @@ impl EvictionManager {
     }
 
     fn publish_conditions(&self, conditions: &BTreeSet<Condition>) {
-        self.shared.pressure.send_if_modified(|current| {
+        self.pressure.send_if_modified(|current| {
             let changed = !current.keys().eq(conditions);
             if changed {
                 tracing::warn!(?conditions, "node pressure conditions changed");
@@ -101,17 +114,17 @@ impl EvictionManager {
     /// Removes retained logs and unused images before any pod is evicted. Returns true if any were removed.
     async fn reclaim_node_resources(&self, signal: Signal) -> bool {
         let text = format!("Attempting to reclaim {}", signal.resource());
-        self.shared.emit_node_warning("EvictionThresholdMet", text);
+        self.events.node_warning("EvictionThresholdMet", text);
         if signal.condition() != Condition::DiskPressure {
             return false;
         }
 
-        let logs = Arc::clone(&self.shared.logs.store);
-        let images = image_dir(&self.shared.config);
+        let logs = Arc::clone(&self.log_store);
+        let images = image_dir(&self.config);
         let release = move || relieves(signal, logs.directory(), &images) && logs.release_space();
         let has_removed_logs = try_catch_blocking(release).await.unwrap_or_default();
 
-        match self.shared.images.prune().await {
+        match self.images.prune().await {
             Ok(removed) => has_removed_logs || removed > 0,
             Err(error) => {
                 tracing::warn!(%error, "failed to remove unused images");
@@ -128,7 +141,7 @@ impl EvictionManager {
         };
 
         let uid = candidate.pod.metadata.uid.clone().unwrap_or_default();
-        let max_grace = Duration::from_secs(self.shared.config.kubelet.eviction_max_pod_grace_period.into());
+        let max_grace = Duration::from_secs(self.config.kubelet.eviction_max_pod_grace_period.into());
         let termination = Termination {
             reason: EVICTED,
             message: eviction_message(&candidate, shortage),
@@ -141,15 +154,15 @@ impl EvictionManager {
             return false;
         }
 
-        self.shared.metrics.operations.record_eviction(shortage.signal);
+        self.metrics.record_eviction(shortage.signal);
         // If the pod does not stop in time, the next one is evicted.
-        let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(&self.shared, &[uid])).await;
+        let _ = timeout(POD_CLEANUP_TIMEOUT.saturating_add(max_grace), wait_for_exit(self.pods.as_ref(), &[uid])).await;
         true
     }
 
     async fn candidates(&self, signal: Signal) -> Vec<Candidate> {
         let mut pods: Vec<Arc<Pod>> = Vec::new();
-        for (_, pod) in self.shared.cache.read().pods() {
+        for (_, pod) in self.cache.read().pods() {
             let finished = pod.status.as_ref().is_some_and(is_terminal) || pod.metadata.deletion_timestamp.is_some();
             if has_started(pod) && !finished && !is_critical(pod) {
                 pods.push(Arc::clone(pod));
@@ -159,7 +172,6 @@ impl EvictionManager {
         let measured = match signal.condition() {
             Condition::DiskPressure => HashMap::new(),
             _ => self
-                .shared
                 .pods
                 .usage()
                 .await
@@ -185,8 +197,8 @@ impl EvictionManager {
 
     /// A pod's disk usage in bytes or inodes: the total, and by container.
     async fn disk_usage(&self, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
-        let written = self.shared.pods.writable_paths(uid).await.unwrap_or_default();
-        let volumes = crate::volumes::shared_writable_paths(&self.shared.pods.pod_dir(uid));
+        let written = self.pods.writable_paths(uid).await.unwrap_or_default();
+        let volumes = crate::volumes::shared_writable_paths(&self.pods.pod_dir(uid));
         let work = move || {
             let count = |dirs: &[PathBuf]| -> u64 {
                 let usages = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());
@@ -211,11 +223,11 @@ fn memory_or_pid_usage(pod: Option<&PodUsage>, signal: Signal) -> (Option<u64>, 
 }
 
 /// Waits until no container of these pods is running.
-pub(super) async fn wait_for_exit(shared: &Shared, uids: &[String]) {
-    let mut events = shared.pods.events();
+pub(super) async fn wait_for_exit(pods: &dyn Pods, uids: &[String]) {
+    let mut events = pods.events();
     for uid in uids {
         loop {
-            let status = shared.pods.pod(uid).await;
+            let status = pods.pod(uid).await;
             let is_running = |phase: &ContainerPhase| matches!(phase, ContainerPhase::Running { .. });
             if !status.is_ok_and(|pod| pod.containers.iter().any(|container| is_running(&container.phase))) {
                 break;

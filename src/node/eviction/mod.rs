@@ -15,7 +15,7 @@ mod tests;
 mod thresholds;
 
 pub use admission::{is_critical, pressure_rejection};
-pub use graceful_shutdown::{is_system_stopping, shut_down_pods};
+pub use graceful_shutdown::{GracefulShutdown, is_system_stopping};
 pub use manager::{EvictionManager, image_dir};
 pub use observe::{observe, pid_capacity};
 pub use signal::{Condition, PressureConditions, Signal};

@@ -3,6 +3,7 @@
 //! Heartbeats renew the lease; while they are late, a dedicated thread does so on a connection of its own. The lease is
 //! published where every pod's supervisor can read it.
 
+mod epochs;
 mod ledger;
 mod monitor;
 mod policy;
@@ -12,6 +13,7 @@ mod state;
 mod tracker;
 mod vouches;
 
+pub use epochs::LeaseEpochs;
 pub use ledger::VouchLedger;
 pub use monitor::FencingMonitor;
 pub use policy::{NodeFencing, has_started};

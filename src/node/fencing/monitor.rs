@@ -1,12 +1,14 @@
 //! Periodic fencing work: switches to new witness sets, writes the report on frozen pods, and handles `raftsman thaw`.
 //! It may block on the disk, so it is kept off the thread that renews the lease. [`super::tracker`] defines the terms.
 
-use super::LeaseState;
 use super::state::replace_file;
-use crate::object_cache::internal_ips;
-use crate::shared::Shared;
+use super::{LeaseEpochs, LeaseState, NodeFencing};
+use crate::node_status::StatusTrigger;
+use crate::object_cache::{ObjectCache, internal_ips};
+use parking_lot::RwLock;
 use raftsman_api::fencing::{FrozenReport, has_grant, thaw_request_path, witness_sets};
-use raftsman_runtime::interface::PodStatus;
+use raftsman_config::HostConfig;
+use raftsman_runtime::interface::{PodStatus, Pods};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -18,8 +20,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The agent's fencing monitor task.
 #[derive(Clone)]
 pub struct FencingMonitor {
-    pub shared: Arc<Shared>,
+    pub config: Arc<HostConfig>,
+    pub pods: Arc<dyn Pods>,
+    pub cache: Arc<RwLock<ObjectCache>>,
     pub lease: Arc<LeaseState>,
+    pub epochs: LeaseEpochs,
+    pub fencing: Arc<NodeFencing>,
+    pub status_trigger: StatusTrigger,
     /// `Some` once the initial sync from a master is complete. Until then the cached Node may be an outdated copy from
     /// the disk.
     pub synced: watch::Receiver<Option<Instant>>,
@@ -29,9 +36,8 @@ impl FencingMonitor {
     /// Returns at once, unless the cached Node has another address than this host: then waits until a master has
     /// accepted this host. The disk may be a clone, and a clone must not start the pods that its original runs.
     pub async fn wait_unless_own_cache(mut self) {
-        let config = &self.shared.config;
-        let cached: Vec<_> =
-            self.shared.cache.read().node(&config.name).iter().flat_map(|node| internal_ips(node)).collect();
+        let config = &self.config;
+        let cached: Vec<_> = self.cache.read().node(&config.name).iter().flat_map(|node| internal_ips(node)).collect();
         if !cached.is_empty() && !cached.contains(&config.address) {
             tracing::warn!(?cached, address = %config.address, "this node had another address; starting no pods until a master accepts it");
             // Waiting fails only when the agent stops.
@@ -41,7 +47,7 @@ impl FencingMonitor {
 
     /// Runs for as long as the agent does.
     pub async fn run(self) {
-        let request = thaw_request_path(&self.shared.config.data_dir);
+        let request = thaw_request_path(&self.config.data_dir);
         let mut published: Option<FrozenReport> = None;
 
         loop {
@@ -58,13 +64,11 @@ impl FencingMonitor {
                 self.lease.update(|tracker, now| tracker.thaw(now));
             }
 
-            let lease_epoch = *self.shared.lease_epoch.borrow();
+            let lease_epoch = self.epochs.current();
             if lease_epoch.thawed {
                 // Pod workers wait for a full sync in each new epoch. No master will send one during a thaw, so mark
                 // the epoch as synced.
-                self.shared
-                    .synced_epoch
-                    .send_if_modified(|synced| std::mem::replace(synced, lease_epoch.epoch) != lease_epoch.epoch);
+                self.epochs.mark_synced(lease_epoch.epoch);
             }
 
             self.adopt_witnesses().await;
@@ -79,7 +83,7 @@ impl FencingMonitor {
     /// Switches to the newest witness set that the Node lists, if that is safe, and reports the set in use.
     async fn adopt_witnesses(&self) {
         if self.synced.borrow().is_some() {
-            let node = self.shared.cache.read().node(&self.shared.config.name).cloned();
+            let node = self.cache.read().node(&self.config.name).cloned();
             let newest = node.and_then(|node| witness_sets(&node).pop());
             self.lease.update(|tracker, now| tracker.adopt(newest, now));
         }
@@ -87,7 +91,7 @@ impl FencingMonitor {
         // Save the set before reporting it. The leader then stops asking the previous set, so a restarted agent must
         // not go back to that one.
         match self.lease.save().await {
-            Ok(id) if self.shared.fencing.set_witnesses_in_use(id) => self.shared.node_changed.notify_one(),
+            Ok(id) if self.fencing.set_witnesses_in_use(id) => self.status_trigger.request_report(),
             Ok(_) => {}
             Err(error) => tracing::warn!(%error, "cannot save the fencing state; retrying"),
         }
@@ -100,14 +104,14 @@ impl FencingMonitor {
             return Vec::new();
         }
 
-        let pods = self.shared.pods.pods().await.unwrap_or_else(|error| {
+        let pods = self.pods.pods().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "cannot list pods to find the frozen ones");
             Vec::new()
         });
 
-        let lease = self.shared.pods.lease();
+        let lease = self.pods.lease();
         let now = raftsman_sys::boottime();
-        let cache = self.shared.cache.read();
+        let cache = self.cache.read();
         let is_frozen = |pod: &&PodStatus| {
             let desired = cache.pod(&(pod.spec.namespace.clone(), pod.spec.name.clone()));
             let had_grant = desired.is_some_and(|desired_pod| {
@@ -133,7 +137,7 @@ impl FencingMonitor {
             );
         }
 
-        let path = FrozenReport::path(&self.shared.config.data_dir);
+        let path = FrozenReport::path(&self.config.data_dir);
         let written = if *report == FrozenReport::default() {
             tokio::fs::remove_file(&path).await
         } else {

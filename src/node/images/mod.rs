@@ -12,3 +12,4 @@ pub use peers::NodePeers;
 pub use registries::{gc_policy, registries};
 pub use rendezvous::Rendezvous;
 pub use secrets::{PullSecrets, pull_secrets};
+pub use tenant::PodImages;

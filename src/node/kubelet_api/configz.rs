@@ -1,12 +1,12 @@
 //! `/configz`: the node's settings as a KubeletConfiguration.
 
-use crate::shared::Shared;
+use raftsman_config::HostConfig;
 use serde_json::{Value, json};
+use std::net::IpAddr;
 
 /// Only `kubelet` is copied whole. The rest of the host's configuration has credentials, as may `staticPodURL`.
-pub(super) fn configz(shared: &Shared) -> Value {
-    let config = &shared.config;
-    let kubelet = &shared.config.kubelet;
+pub(super) fn configz(config: &HostConfig, cluster_dns: IpAddr) -> Value {
+    let kubelet = &config.kubelet;
     let images = kubelet.image_gc_policy();
 
     let mut settings = json!(kubelet);
@@ -23,7 +23,7 @@ pub(super) fn configz(shared: &Shared) -> Value {
         },
         "authorization": { "mode": "Webhook" },
         "cgroupDriver": "cgroupfs",
-        "clusterDNS": [shared.cluster_dns],
+        "clusterDNS": [cluster_dns],
         "clusterDomain": config.network.domain,
         "enableSystemLogHandler": kubelet.serves_system_logs(),
         "imageGCHighThresholdPercent": images.high,

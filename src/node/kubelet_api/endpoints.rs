@@ -6,12 +6,16 @@ use super::http_server::{Body, JSON, buffered, text};
 use super::log_files;
 use super::route::Route;
 use crate::metrics::{CONTENT_TYPE, NodeMetrics};
-use crate::shared::Shared;
+use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
+use parking_lot::RwLock;
+use raftsman_config::HostConfig;
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::sync::Arc;
+use tokio::sync::watch;
 
 const NOT_FOUND: &str = "this path is not served; a node serves /metrics, /metrics/cadvisor, /metrics/probes, \
     /metrics/resource, /metrics/slis, /stats/summary, /pods, /healthz, /configz and /logs/";
@@ -21,32 +25,41 @@ pub(super) trait Endpoints: Send + Sync {
     async fn respond(&self, route: Route, query: &str) -> Response<Body>;
 }
 
-pub(super) struct NodeEndpoints {
-    shared: Arc<Shared>,
+/// What the kubelet API serves.
+pub struct NodeEndpoints {
+    config: Arc<HostConfig>,
+    cluster_dns: IpAddr,
+    cache: Arc<RwLock<ObjectCache>>,
     metrics: NodeMetrics,
     health: Health,
 }
 
 impl NodeEndpoints {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
-        let health = Health::new(shared.network_ready.subscribe());
-        Self { metrics: NodeMetrics::new(Arc::clone(&shared)), health, shared }
+    /// The node is healthy once `network_ready` is true.
+    pub fn new(
+        config: Arc<HostConfig>,
+        cluster_dns: IpAddr,
+        cache: Arc<RwLock<ObjectCache>>,
+        metrics: NodeMetrics,
+        network_ready: watch::Receiver<bool>,
+    ) -> Self {
+        Self { config, cluster_dns, cache, metrics, health: Health::new(network_ready) }
     }
 
     fn pod_list(&self) -> Result<String, serde_json::Error> {
-        let pods: Vec<Arc<Pod>> = self.shared.cache.read().pods().map(|(_, pod)| Arc::clone(pod)).collect();
+        let pods: Vec<Arc<Pod>> = self.cache.read().pods().map(|(_, pod)| Arc::clone(pod)).collect();
         let items = serde_json::to_string(&pods)?;
         Ok(format!(r#"{{"kind":"PodList","apiVersion":"v1","metadata":{{}},"items":{items}}}"#))
     }
 
     async fn logs(&self, path: &str, query: &str) -> Response<Body> {
-        if !self.shared.config.kubelet.serves_system_logs() {
+        if !self.config.kubelet.serves_system_logs() {
             return text(StatusCode::METHOD_NOT_ALLOWED, "/logs is disabled by kubelet.enableSystemLogHandler");
         }
         if parameter(query, "query").is_some() {
             return text(StatusCode::NOT_IMPLEMENTED, "log queries are not supported; request a file below /logs/");
         }
-        log_files::respond(crate::logs::log_dir(&self.shared.config), path).await
+        log_files::respond(crate::logs::log_dir(&self.config), path).await
     }
 }
 
@@ -65,7 +78,7 @@ impl Endpoints for NodeEndpoints {
                 Ok(()) => text(StatusCode::OK, "ok"),
                 Err(failure) => text(StatusCode::INTERNAL_SERVER_ERROR, failure),
             },
-            Route::Configz => buffered(StatusCode::OK, JSON, configz(&self.shared).to_string()),
+            Route::Configz => buffered(StatusCode::OK, JSON, configz(&self.config, self.cluster_dns).to_string()),
             Route::Logs(path) => self.logs(&path, query).await,
             Route::Unknown => text(StatusCode::NOT_FOUND, NOT_FOUND),
         }

@@ -1,7 +1,7 @@
 //! Listens on optional ports. A port that is in use is reported and tried again; it never stops the agent.
 
-use crate::shared::Shared;
 use futures::future::{BoxFuture, join_all};
+use raftsman_config::HostConfig;
 use raftsman_util::connection_slots::Slots;
 use raftsman_util::task::SpawnBoxed;
 use std::collections::BTreeSet;
@@ -17,17 +17,22 @@ const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Per listening address. A further connection displaces one of the client that has the most.
 const MAX_CONNECTIONS: usize = 256;
 
+/// Emits Warning Events about the node.
+pub trait NodeWarnings: Send + Sync {
+    fn warn(&self, reason: &str, message: String);
+}
+
 pub(super) type ConnectionHandler<'a> = &'a (dyn Fn(TcpStream, IpAddr) -> BoxFuture<'static, ()> + Send + Sync);
 
 /// The port on the host's configured addresses and on loopback. Other interfaces may face the internet.
-pub(super) fn host_addresses(shared: &Shared, port: u16) -> BTreeSet<SocketAddr> {
-    let addresses = shared.config.addresses();
+pub(super) fn host_addresses(config: &HostConfig, port: u16) -> BTreeSet<SocketAddr> {
+    let addresses = config.addresses();
     addresses.iter().copied().chain([Ipv4Addr::LOCALHOST.into()]).map(|ip| SocketAddr::new(ip, port)).collect()
 }
 
 /// Serves the addresses until it is dropped, except those with port 0. `setting` is the field that configures them.
 pub(super) async fn listen(
-    shared: &Shared,
+    warnings: &dyn NodeWarnings,
     setting: &str,
     addresses: BTreeSet<SocketAddr>,
     handler: ConnectionHandler<'_>,
@@ -35,14 +40,14 @@ pub(super) async fn listen(
     let mut listeners = Vec::new();
     for address in addresses {
         if address.port() != 0 {
-            listeners.push(accept(shared, setting, address, handler));
+            listeners.push(accept(warnings, setting, address, handler));
         }
     }
     join_all(listeners).await;
 }
 
-async fn accept(shared: &Shared, setting: &str, address: SocketAddr, handler: ConnectionHandler<'_>) {
-    serve(bind(shared, setting, address).await, handler).await;
+async fn accept(warnings: &dyn NodeWarnings, setting: &str, address: SocketAddr, handler: ConnectionHandler<'_>) {
+    serve(bind(warnings, setting, address).await, handler).await;
 }
 
 async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
@@ -63,7 +68,7 @@ async fn serve(listener: TcpListener, handler: ConnectionHandler<'_>) {
     }
 }
 
-async fn bind(shared: &Shared, setting: &str, address: SocketAddr) -> TcpListener {
+async fn bind(warnings: &dyn NodeWarnings, setting: &str, address: SocketAddr) -> TcpListener {
     let mut is_reported = false;
     loop {
         match TcpListener::bind(address).await {
@@ -75,7 +80,7 @@ async fn bind(shared: &Shared, setting: &str, address: SocketAddr) -> TcpListene
                     ErrorKind::AddrInUse => format!("stop the process that `ss -ltnp` shows, or change {setting}"),
                     _ => format!("check the host's addresses and {setting}"),
                 };
-                shared.emit_node_warning("ListenFailed", format!("cannot listen on {address}: {error}; {remedy}"));
+                warnings.warn("ListenFailed", format!("cannot listen on {address}: {error}; {remedy}"));
             }
             Err(_) => {}
         }

@@ -21,5 +21,7 @@ mod server;
 #[cfg(test)]
 mod tests;
 
-pub use proxy_status::{ServiceSyncs, serve_proxy_status};
+pub use endpoints::NodeEndpoints;
+pub use listener::NodeWarnings;
+pub use proxy_status::{ProxyStatus, ServiceSyncs};
 pub use server::KubeletApi;

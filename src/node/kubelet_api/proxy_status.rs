@@ -1,16 +1,17 @@
 //! kube-proxy's status ports, over plain HTTP: health for external load balancers, and metrics.
 
 use super::http_server::{Body, Handler, JSON, buffered, reject_method, serve_http, text};
-use super::listener::{host_addresses, listen};
-use crate::metrics::CONTENT_TYPE;
-use crate::shared::Shared;
+use super::listener::{NodeWarnings, host_addresses, listen};
+use crate::metrics::{CONTENT_TYPE, OperationMetrics};
+use crate::object_cache::ObjectCache;
 use crate::time::until;
 use futures::FutureExt as _;
 use http::request::Parts;
 use http::{Response, StatusCode};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
+use raftsman_config::HostConfig;
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry, process_metrics};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -18,6 +19,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpStream;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// How long the rules may be out of date before the node is unhealthy. The same as kube-proxy's default.
@@ -122,8 +124,45 @@ enum Port {
     Metrics,
 }
 
+/// The server of both ports.
+pub struct ProxyStatus {
+    pub config: Arc<HostConfig>,
+    pub syncs: Arc<ServiceSyncs>,
+    /// For the `rest_client_*` metrics, which kube-proxy has too.
+    pub operations: Arc<OperationMetrics>,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub shutting_down: watch::Receiver<bool>,
+    pub warnings: Arc<dyn NodeWarnings>,
+}
+
+impl ProxyStatus {
+    /// Serves until it is dropped.
+    pub async fn serve(self: Arc<Self>) {
+        let health = host_addresses(&self.config, self.config.kubelet.proxy_health_port());
+        let metrics = BTreeSet::from([self.config.kubelet.proxy_metrics_address()]);
+
+        tokio::join!(
+            self.serve_port("kubelet.proxyHealthzPort", health, Port::Health),
+            self.serve_port("kubelet.proxyMetricsBindAddress", metrics, Port::Metrics),
+        );
+    }
+
+    async fn serve_port(self: &Arc<Self>, setting: &str, addresses: BTreeSet<SocketAddr>, port: Port) {
+        let status: Arc<dyn Handler> = Arc::new(StatusHandler { status: Arc::clone(self), port });
+        let handler = move |stream: TcpStream, _: IpAddr| serve_http(Box::new(stream), Arc::clone(&status)).boxed();
+
+        listen(self.warnings.as_ref(), setting, addresses, &handler).await;
+    }
+
+    /// Whether load balancers should send new connections to this node.
+    fn is_node_eligible(&self) -> bool {
+        let is_kept = self.cache.read().node(&self.config.name).is_none_or(|node| is_eligible(node));
+        is_kept && !*self.shutting_down.borrow()
+    }
+}
+
 struct StatusHandler {
-    shared: Arc<Shared>,
+    status: Arc<ProxyStatus>,
     port: Port,
 }
 
@@ -134,39 +173,19 @@ impl Handler for StatusHandler {
             return response;
         }
 
-        let shared = &self.shared;
-        let syncs = &self.shared.service_syncs;
+        let syncs = &self.status.syncs;
         match (self.port, request.uri.path()) {
-            (_, "/healthz") => {
-                let is_kept = shared.cache.read().node(&shared.config.name).is_none_or(|node| is_eligible(node));
-                syncs.health(Some(is_kept && !*shared.shutting_down.borrow()))
-            }
+            (_, "/healthz") => syncs.health(Some(self.status.is_node_eligible())),
             (Port::Health, "/livez") => syncs.health(None),
             (Port::Metrics, "/proxyMode") => text(StatusCode::OK, "nftables"),
             (Port::Metrics, "/metrics") => {
-                let parts = [syncs.registry.encode(), shared.metrics.operations.encode_requests(), process_metrics()];
+                let parts = [syncs.registry.encode(), self.status.operations.encode_requests(), process_metrics()];
                 buffered(StatusCode::OK, CONTENT_TYPE, parts.concat())
             }
             (Port::Health, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz and /livez"),
             (Port::Metrics, _) => text(StatusCode::NOT_FOUND, "this port serves /healthz, /metrics and /proxyMode"),
         }
     }
-}
-
-/// Serves both ports until it is dropped.
-pub async fn serve_proxy_status(shared: Arc<Shared>) {
-    let health = host_addresses(&shared, shared.config.kubelet.proxy_health_port());
-    let metrics = BTreeSet::from([shared.config.kubelet.proxy_metrics_address()]);
-    tokio::join!(
-        serve_port(&shared, "kubelet.proxyHealthzPort", health, Port::Health),
-        serve_port(&shared, "kubelet.proxyMetricsBindAddress", metrics, Port::Metrics),
-    );
-}
-
-async fn serve_port(shared: &Arc<Shared>, setting: &str, addresses: BTreeSet<SocketAddr>, port: Port) {
-    let status: Arc<dyn Handler> = Arc::new(StatusHandler { shared: Arc::clone(shared), port });
-    let handler = move |stream: TcpStream, _: IpAddr| serve_http(Box::new(stream), Arc::clone(&status)).boxed();
-    listen(shared, setting, addresses, &handler).await;
 }
 
 #[cfg(test)]

@@ -2,16 +2,17 @@
 
 use super::auth::{Authorizer, Credential, Denial};
 use super::endpoints::{Endpoints, NodeEndpoints};
-use super::http_server::{Body, Handler, reject_method, serve_http, text};
-use super::listener::{host_addresses, listen};
+use super::http_server::{Body, Handler, Transport, reject_method, serve_http, text};
+use super::listener::{NodeWarnings, host_addresses, listen};
 use super::reviews::MasterReviews;
 use super::route::Route;
-use crate::shared::Shared;
-use crate::stream::{Client, Transport};
+use crate::object_cache::ObjectCache;
 use futures::FutureExt as _;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
+use parking_lot::RwLock;
+use raftsman_config::HostConfig;
 use raftsman_pki::{Derived, HostCredentials, Pems, RetirementGuard};
 use raftsman_util::connection_slots::Slots;
 use raftsman_util::tls::{ClientVerifier, Identity, server_config};
@@ -40,14 +41,18 @@ pub struct KubeletApi {
 }
 
 impl KubeletApi {
-    pub fn for_node(shared: &Arc<Shared>, client: &Client) -> Arc<Self> {
-        let config = &shared.config;
-        let credentials = client.identity.credentials();
-        let masters = Arc::clone(&client.known_masters);
+    /// `masters` has the known masters' peer addresses, as `ip:port`, and `cache` the revoked certificates.
+    pub fn for_node(
+        config: &HostConfig,
+        credentials: &HostCredentials,
+        masters: Arc<RwLock<Vec<String>>>,
+        cache: Arc<RwLock<ObjectCache>>,
+        endpoints: NodeEndpoints,
+    ) -> Arc<Self> {
         let reviews = MasterReviews::new(config.name.clone(), masters, config.ports.api, credentials.clone());
-        let authorizer = Authorizer::new(Arc::new(reviews), Arc::clone(&shared.cache));
-        let endpoints = Arc::new(NodeEndpoints::new(Arc::clone(shared)));
-        Self::new(authorizer, endpoints, credentials.clone(), config.kubelet.api_port() != 0)
+        let authorizer = Authorizer::new(Arc::new(reviews), cache);
+
+        Self::new(authorizer, Arc::new(endpoints), credentials.clone(), config.kubelet.api_port() != 0)
     }
 
     pub(super) fn new(
@@ -62,12 +67,13 @@ impl KubeletApi {
     }
 
     /// Serves `kubelet.port` until it is dropped.
-    pub async fn listen(self: Arc<Self>, shared: Arc<Shared>) {
-        let mut addresses = host_addresses(&shared, shared.config.kubelet.api_port());
+    pub async fn listen(self: Arc<Self>, config: &HostConfig, warnings: &dyn NodeWarnings) {
+        let mut addresses = host_addresses(config, config.kubelet.api_port());
         // `ports.node` may be the same port, and serves the API already.
-        addresses.remove(&SocketAddr::new(shared.config.address, shared.config.ports.node));
+        addresses.remove(&SocketAddr::new(config.address, config.ports.node));
+
         let handler = move |stream: TcpStream, source: IpAddr| Arc::clone(&self).accept(stream, source).boxed();
-        listen(&shared, "kubelet.port", addresses, &handler).await;
+        listen(warnings, "kubelet.port", addresses, &handler).await;
     }
 
     pub(super) async fn accept(self: Arc<Self>, stream: TcpStream, source: IpAddr) {

@@ -4,7 +4,6 @@ mod source;
 mod targets;
 
 use crate::object_cache::ObjectCache;
-use crate::shared::Shared;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
@@ -25,13 +24,28 @@ pub fn collector(config: &HostConfig, logs: &HostLogs, cache: Arc<RwLock<ObjectC
     logs.config.is_enabled().then(|| ContainerCollector::new(logs.clone(), log_dir(config).join("pods"), describe))
 }
 
-/// Collects the rest of a pod's logs. Call before any of their files is removed.
-pub async fn drain(shared: &Shared, pod: &Pod) {
-    let (Some(collector), Some(uid)) = (&shared.log_collector, &pod.metadata.uid) else { return };
-    // A pod that was deleted by force has already left the cache.
-    let cache = Arc::clone(&shared.cache);
-    let pod = pod.clone();
-    collector.drain(uid, Box::new(move |instance| source::describe_pod(&cache.read(), &pod, instance))).await;
+/// Lets a pod worker have its pod's logs collected before it removes their files.
+pub struct LogDrain {
+    /// `None` if logs are disabled.
+    collector: Option<ContainerCollector>,
+    cache: Arc<RwLock<ObjectCache>>,
+}
+
+impl LogDrain {
+    pub fn new(collector: Option<ContainerCollector>, cache: Arc<RwLock<ObjectCache>>) -> Self {
+        Self { collector, cache }
+    }
+
+    /// Collects the rest of a pod's logs.
+    pub async fn drain(&self, pod: &Pod) {
+        let Some(collector) = &self.collector else { return };
+        let Some(uid) = &pod.metadata.uid else { return };
+
+        // A pod that was deleted by force has already left the cache.
+        let cache = Arc::clone(&self.cache);
+        let pod = pod.clone();
+        collector.drain(uid, Box::new(move |instance| source::describe_pod(&cache.read(), &pod, instance))).await;
+    }
 }
 
 /// Adds namespace UIDs to streams that started without one, as they do while the masters are of an earlier release.

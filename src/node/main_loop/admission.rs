@@ -1,14 +1,12 @@
 //! Admits new pods and in-place resizes against the node's conditions and the resources of its other pods.
 
 use super::{MainLoop, WorkerHandle};
-use crate::eviction::{pid_capacity, pressure_rejection};
 use crate::object_cache::ObjectCache;
 use crate::plan::{
     Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, is_terminal, resize_rank,
     resize_summary,
 };
 use crate::pod_worker::DesiredPod;
-use crate::spec::{needs_app_armor, unlisted_sysctl};
 use crate::tenant;
 use k8s_openapi::api::core::v1::Pod;
 use std::sync::Arc;
@@ -18,33 +16,18 @@ use std::time::Instant;
 impl MainLoop {
     /// Checks whether the node can run this pod alongside its others.
     pub(super) fn admit(&self, pod: &Pod, footprint: &PodFootprint) -> Result<(), Rejection> {
-        if *self.shared.shutting_down.borrow() {
-            let message = "Pod was rejected as the node is shutting down.".to_owned();
-            return Err(Rejection { reason: "NodeShutdown".to_owned(), message });
-        }
+        self.context.admission.check(pod)?;
 
-        if let Some(rejection) = needs_app_armor(pod).filter(|_| !self.shared.machine.app_armor && !is_finished(pod)) {
-            return Err(rejection);
-        }
-        if let Some(rejection) = unlisted_sysctl(pod, &self.shared.config.kubelet).filter(|_| !is_finished(pod)) {
-            return Err(rejection);
-        }
-
-        let conditions: Vec<_> = self.shared.pressure.borrow().keys().copied().collect();
-        if let Some(rejection) = pressure_rejection(pod, &conditions).filter(|_| !is_finished(pod)) {
-            return Err(rejection);
-        }
-
-        let cache = self.shared.cache.read();
+        let cache = self.context.cache.read();
         if tenant::is_tenant_pod(pod, &cache) && !is_finished(pod) {
             self.admit_for_tenant(pod)?;
         }
 
-        let Some(node) = cache.node(&self.shared.config.name).filter(|_| !is_finished(pod)) else {
+        let Some(node) = cache.node(&self.context.node).filter(|_| !is_finished(pod)) else {
             return Ok(());
         };
         let own = pod.metadata.uid.as_deref().unwrap_or_default();
-        let node = self.shared.volumes.drivers.devices.device_plugins.node_for_admission(node);
+        let node = self.context.devices.device_plugins.node_for_admission(node);
         admit(pod, footprint, &self.other_footprints(&cache, own), &node)
     }
 
@@ -58,9 +41,8 @@ impl MainLoop {
                 && handle.footprint.is_some()
                 && !handle.finished.load(Ordering::SeqCst)
         });
-        let pod_limit = self.shared.config.pod_pids_limit.unwrap_or_else(|| tenant::default_pod_pids(pid_capacity()));
 
-        tenant::check_pids(other_pods.count() as u64, pod_limit, pid_capacity().unwrap_or(u64::MAX))
+        self.context.admission.check_tenant_pids(other_pods.count() as u64)
     }
 
     /// Sends the updated pod to its worker. A resize is passed on only if the node has capacity for it.
@@ -109,8 +91,8 @@ impl MainLoop {
         current: &PodFootprint,
         own: &PodFootprint,
     ) -> Result<(), (ResizeReason, String)> {
-        let cache = self.shared.cache.read();
-        let Some(node) = cache.node(&self.shared.config.name) else { return Ok(()) };
+        let cache = self.context.cache.read();
+        let Some(node) = cache.node(&self.context.node) else { return Ok(()) };
         admit_resize(current, own, &self.other_footprints(&cache, uid), node)
     }
 
@@ -126,7 +108,7 @@ impl MainLoop {
     fn next_deferred_resize(&self) -> Option<(String, Arc<Pod>)> {
         let if_fits = |(uid, since): (&String, &Instant)| {
             let handle = self.workers.get(uid)?;
-            let pod = self.shared.cache.read().pod(&handle.name).cloned()?;
+            let pod = self.context.cache.read().pod(&handle.name).cloned()?;
             let current = handle.footprint.as_ref()?;
             let own = PodFootprint::from_pod(&pod);
             let fits = pod.metadata.uid.as_ref() == Some(uid) && self.check_resize(uid, current, &own).is_ok();
@@ -148,6 +130,6 @@ impl MainLoop {
 }
 
 /// Whether the pod has a terminal phase and so occupies no resources.
-fn is_finished(pod: &Pod) -> bool {
+pub(super) fn is_finished(pod: &Pod) -> bool {
     pod.status.as_ref().is_some_and(is_terminal)
 }

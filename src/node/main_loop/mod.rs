@@ -3,16 +3,24 @@
 
 mod admission;
 mod mirrors;
+mod node_admission;
 mod orphans;
 mod recycle;
 mod workers;
 
-use crate::object_cache::{Change, Name};
+pub use node_admission::NodeAdmission;
+
+use crate::devices::DeviceManager;
+use crate::fencing::LeaseEpochs;
+use crate::node_status::StatusTrigger;
+use crate::object_cache::{Change, Name, ObjectCache};
 use crate::plan::{Allocation, PodFootprint};
-use crate::pod_worker::{DesiredPod, WorkerEvent};
-use crate::shared::Shared;
-use crate::stream::SyncEvent;
-use raftsman_runtime::interface::RuntimeEvent;
+use crate::pod_worker::{DesiredPod, WorkerContext, WorkerEvent};
+use crate::stream::{Outbox, SyncEvent};
+use crate::volumes::VolumeHost;
+use parking_lot::RwLock;
+use raftsman_network::interface::Network;
+use raftsman_runtime::interface::{Pods, RuntimeEvent};
 use raftsman_util::panic_guard::{catch, catch_async};
 use raftsman_util::task;
 use std::collections::{HashMap, HashSet};
@@ -53,8 +61,24 @@ impl WorkerHandle {
     }
 }
 
+/// What the main loop uses to admit pods, to start their workers, and to clean up after pods that have none.
+pub struct MainLoopContext {
+    pub node: String,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub outbox: Arc<Outbox>,
+    pub admission: NodeAdmission,
+    pub epochs: LeaseEpochs,
+    pub status_trigger: StatusTrigger,
+    pub pods: Arc<dyn Pods>,
+    pub network: Arc<dyn Network>,
+    pub volumes: Arc<VolumeHost>,
+    pub devices: Arc<DeviceManager>,
+    /// Only passed on to the workers.
+    pub worker: Arc<WorkerContext>,
+}
+
 pub struct MainLoop {
-    shared: Arc<Shared>,
+    context: MainLoopContext,
     sync_events: mpsc::UnboundedReceiver<SyncEvent>,
     network: mpsc::UnboundedSender<Vec<Change>>,
     workers: HashMap<String, WorkerHandle>,
@@ -80,12 +104,12 @@ struct PendingEpoch {
 impl MainLoop {
     /// `network` receives every change after the loop has handled it.
     pub fn new(
-        shared: Arc<Shared>,
+        context: MainLoopContext,
         sync_events: mpsc::UnboundedReceiver<SyncEvent>,
         network: mpsc::UnboundedSender<Vec<Change>>,
     ) -> Self {
         Self {
-            shared,
+            context,
             sync_events,
             network,
             workers: HashMap::new(),
@@ -101,7 +125,7 @@ impl MainLoop {
     /// Runs until `shutdown`. Pods keep running afterwards.
     pub async fn run(mut self, shutdown: CancellationToken) {
         // Subscribe before listing pods, so that no event is missed.
-        let mut events = self.shared.pods.events();
+        let mut events = self.context.pods.events();
         self.start_cached_pods().await;
 
         loop {
@@ -143,7 +167,7 @@ impl MainLoop {
             SyncEvent::StaticPods(pods) => self.set_static_pods(pods),
             SyncEvent::Synced(epoch) => {
                 self.mark_synced();
-                self.shared.volumes.directories.wake();
+                self.context.volumes.directories.wake();
                 let orphans = self.remove_orphans().await;
                 self.reconcile_mirrors();
                 self.pending_epoch = Some(PendingEpoch { epoch, orphans, since: Instant::now() });
@@ -172,20 +196,20 @@ impl MainLoop {
             Change::Pod(name) => {
                 self.pod_changed(name);
                 self.reconcile_mirror(name);
-                self.shared.volumes.directories.wake();
+                self.context.volumes.directories.wake();
             }
             Change::Secret(_) | Change::ConfigMap(_) | Change::TrustBundle | Change::Claim(_) => {
                 self.content_changed(change)
             }
             Change::Driver(_) => {
-                self.shared.volumes.drivers.notify();
+                self.context.volumes.drivers.notify();
                 self.content_changed(change);
             }
             Change::Volume(name) => {
                 self.recycle_volume(name);
-                self.shared.volumes.directories.wake();
+                self.context.volumes.directories.wake();
             }
-            Change::Node(name) if *name == self.shared.config.name => self.shared.node_changed.notify_one(),
+            Change::Node(name) if *name == self.context.node => self.context.status_trigger.request_report(),
             Change::Service(_) | Change::ServiceCidrs | Change::Node(_) | Change::Address(_) => {}
             Change::UnresponsiveNodes | Change::Backend | Change::Policies => {}
         }

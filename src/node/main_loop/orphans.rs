@@ -12,7 +12,7 @@ use std::sync::Arc;
 impl MainLoop {
     /// After a full sync, removes whatever the runtime has that is not desired. Returns the UIDs of the fenced orphans.
     pub(super) async fn remove_orphans(&mut self) -> HashSet<String> {
-        let running = match self.shared.pods.pods().await {
+        let running = match self.context.pods.pods().await {
             Ok(running) => running,
             Err(error) => {
                 // The next sync retries.
@@ -39,14 +39,14 @@ impl MainLoop {
         self.adopted_all = true;
 
         let by_uid: BTreeMap<&str, &ObservedPod> = running.iter().map(|pod| (pod.spec.uid.as_str(), pod)).collect();
-        match self.shared.network.attached().await {
+        match self.context.network.attached().await {
             Ok(attached) => {
                 for (uid, ips) in attached {
                     if self.workers.contains_key(&uid) || by_uid.contains_key(uid.as_str()) {
                         continue;
                     }
                     tracing::info!(uid, ?ips, "removing orphaned pod interface");
-                    if let Err(error) = self.shared.network.detach(&uid).await {
+                    if let Err(error) = self.context.network.detach(&uid).await {
                         tracing::warn!(uid, %error, "failed to remove pod interface");
                     }
                 }
@@ -54,12 +54,12 @@ impl MainLoop {
             Err(error) => tracing::warn!(%error, "failed to list pod interfaces"),
         }
 
-        let kubelet = &self.shared.volumes.kubelet;
+        let kubelet = &self.context.volumes.kubelet;
         for uid in kubelet.exposed_pods().into_iter().filter(|uid| !self.workers.contains_key(uid)) {
             kubelet.unexpose_in_background(uid);
         }
-        self.shared.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
-        self.shared.volumes.drivers.devices.release_orphans(|uid| self.workers.contains_key(uid));
+        self.context.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
+        self.context.devices.release_orphans(|uid| self.workers.contains_key(uid));
 
         let orphan = |uid: &String| self.workers.get(uid).is_some_and(|handle| handle.desired.borrow().orphan);
         let fenced = running.iter().filter(|pod| pod.spec.fenced).map(|pod| &pod.spec.uid);
@@ -73,9 +73,7 @@ impl MainLoop {
             .pending_epoch
             .take_if(|pending| pending.orphans.is_empty() || pending.since.elapsed() >= ORPHAN_REMOVAL_TIMEOUT)
         {
-            self.shared
-                .synced_epoch
-                .send_if_modified(|synced| std::mem::replace(synced, pending.epoch) != pending.epoch);
+            self.context.epochs.mark_synced(pending.epoch);
         }
     }
 }

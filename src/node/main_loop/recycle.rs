@@ -11,9 +11,9 @@ use std::sync::Arc;
 impl MainLoop {
     /// Scrubs a released volume exactly once: it may be bound to another claim as soon as the masters get the report.
     pub(super) fn recycle_volume(&mut self, name: &str) {
-        let cache = self.shared.cache.read();
+        let cache = self.context.cache.read();
         let volume = cache.volume(name).cloned();
-        let Some(volume) = volume.filter(|volume| recycler_node(volume) == Some(&self.shared.config.name)) else {
+        let Some(volume) = volume.filter(|volume| recycler_node(volume) == Some(&self.context.node)) else {
             self.scrubbed.remove(name);
             return;
         };
@@ -29,14 +29,14 @@ impl MainLoop {
         if cache.freshness.void_orders.contains(&uid) {
             let name = name.to_owned();
             let error = RECYCLE_PREDATES_RESTORE.to_owned();
-            self.shared.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
+            self.context.outbox.volume(VolumeReport { name, uid, error, ..VolumeReport::default() });
             return;
         }
 
-        let shared = Arc::clone(&self.shared);
+        let host = Arc::clone(&self.context.volumes);
+        let outbox = Arc::clone(&self.context.outbox);
         let name = name.to_owned();
         task::spawn(async move {
-            let host = Arc::clone(&shared.volumes);
             let result = try_catch_blocking(move || crate::volumes::scrub(&volume, &host)).await;
             let error = match result {
                 Ok(Ok(())) => String::new(),
@@ -45,7 +45,7 @@ impl MainLoop {
             };
 
             let scrubbed = error.is_empty();
-            shared.outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });
+            outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });
         });
     }
 }

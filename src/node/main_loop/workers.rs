@@ -20,14 +20,14 @@ impl MainLoop {
     /// Starts workers for the cached pods. Pods that already started here come first and skip admission; the others
     /// follow in creation order.
     pub(super) async fn start_cached_pods(&mut self) {
-        let local = self.shared.pods.pods().await.unwrap_or_else(|error| {
+        let local = self.context.pods.pods().await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to list pods; using their status to tell which have started");
             Vec::new()
         });
         let local: HashSet<String> = local.into_iter().map(|pod| pod.spec.uid).collect();
 
         let mut cached: Vec<(bool, Option<Timestamp>, Name)> = Vec::new();
-        for (name, pod) in self.shared.cache.read().pods() {
+        for (name, pod) in self.context.cache.read().pods() {
             let started = has_started(pod) || pod.metadata.uid.as_ref().is_some_and(|uid| local.contains(uid));
             cached.push((!started, pod.metadata.creation_timestamp.as_ref().map(|time| time.0), name.clone()));
         }
@@ -50,7 +50,7 @@ impl MainLoop {
     /// Starts, updates or orphans the worker for this pod name. `needs_admission`: whether a pod without a worker must
     /// pass admission.
     fn sync_pod(&mut self, name: &Name, needs_admission: bool) {
-        let pod = self.shared.cache.read().pod(name).cloned();
+        let pod = self.context.cache.read().pod(name).cloned();
         let uid = pod.as_ref().and_then(|pod| pod.metadata.uid.clone()).unwrap_or_default();
         for (other, handle) in &self.workers {
             if handle.name == *name && *other != uid {
@@ -114,12 +114,13 @@ impl MainLoop {
 
         let (sender, receiver) = watch::channel(desired);
         let (waker, wakes) = mpsc::channel(WAKE_CHANNEL_CAPACITY);
-        let worker = Worker::new(Arc::clone(&self.shared), uid.clone(), receiver, rejected, (waker.clone(), wakes));
+        let worker =
+            Worker::new(Arc::clone(&self.context.worker), uid.clone(), receiver, rejected, (waker.clone(), wakes));
         let finished = Arc::clone(&worker.finished);
         let allocation = Allocation::from_spec(&sender.borrow().pod);
         let task = self.tasks.spawn(worker.run().instrument(pod_span(&name.0, &name.1, &uid))).id();
 
-        self.shared.volumes.directories.pods_with_worker.lock().insert(uid.clone());
+        self.context.volumes.directories.pods_with_worker.lock().insert(uid.clone());
         self.workers.insert(
             uid,
             WorkerHandle { name, from_api, desired: sender, waker, task, footprint, allocation, finished },
@@ -132,10 +133,10 @@ impl MainLoop {
         };
         let name = self.workers.remove(&uid).map(|handle| handle.name).unwrap_or_default();
         self.deferred.remove(&uid);
-        self.shared.volumes.directories.pods_with_worker.lock().remove(&uid);
-        self.shared.volumes.directories.wake();
+        self.context.volumes.directories.pods_with_worker.lock().remove(&uid);
+        self.context.volumes.directories.wake();
         self.retry_deferred_resizes();
-        if self.shared.cache.read().is_static(&name) {
+        if self.context.cache.read().is_static(&name) {
             self.pod_changed(&name);
         }
         self.reconcile_mirror(&name);

@@ -2,9 +2,12 @@
 
 use super::file_systems::{ClaimUsage, FileSystemUsage};
 use super::pods::PodSnapshot;
-use crate::shared::Shared;
+use super::{MetricSources, OperationMetrics};
 use jiff::Timestamp;
 use raftsman_api::version::{GIT_VERSION, MAJOR, MINOR};
+use raftsman_logs::host::HostLogs;
+use raftsman_network::interface::Network;
+use raftsman_pki::{CertificateInfo, HostCredentials};
 use raftsman_util::metrics::{Registry, process_metrics};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,54 +16,83 @@ use std::time::Duration;
 /// A resolver that does not respond must not make the whole scrape time out.
 const DNS_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The metrics of the resolver process, or nothing if it does not respond.
-pub(super) async fn dns_metrics(shared: &Shared) -> String {
-    match tokio::time::timeout(DNS_TIMEOUT, shared.network.dns_metrics()).await {
-        Ok(Ok(text)) => return text,
-        Ok(Err(error)) => tracing::warn!(%error, "omitting the DNS metrics from a scrape"),
-        Err(_) => tracing::warn!("omitting the DNS metrics from a scrape: the resolver does not respond"),
+pub(super) struct KubeletCollector {
+    node: String,
+    /// As in Go's `GOARCH`.
+    arch: String,
+    credentials: HostCredentials,
+    operations: Arc<OperationMetrics>,
+    network: Arc<dyn Network>,
+    logs: HostLogs,
+}
+
+impl KubeletCollector {
+    pub fn new(sources: &MetricSources) -> Self {
+        Self {
+            node: sources.config.name.clone(),
+            arch: sources.machine.arch.clone(),
+            credentials: sources.credentials.clone(),
+            operations: Arc::clone(&sources.operations),
+            network: Arc::clone(&sources.network),
+            logs: sources.logs.clone(),
+        }
     }
-    String::new()
-}
 
-/// Blocks.
-pub(super) fn render(shared: &Shared, pods: &[Arc<PodSnapshot>], claims: &ClaimUsage, dns: String) -> String {
-    let mut registry = Registry::default();
-    add_node(&mut registry, shared);
-    add_pods(&mut registry, pods);
-    add_claims(&mut registry, claims);
-    [registry.encode(), shared.metrics.operations.encode(), process_metrics(), dns, shared.logs.metrics()].concat()
-}
+    /// The metrics of the resolver process, or nothing if it does not respond.
+    pub async fn dns_metrics(&self) -> String {
+        match tokio::time::timeout(DNS_TIMEOUT, self.network.dns_metrics()).await {
+            Ok(Ok(text)) => return text,
+            Ok(Err(error)) => tracing::warn!(%error, "omitting the DNS metrics from a scrape"),
+            Err(_) => tracing::warn!("omitting the DNS metrics from a scrape: the resolver does not respond"),
+        }
+        String::new()
+    }
 
-fn add_node(registry: &mut Registry, shared: &Shared) {
-    let node = [([shared.config.name.as_str()], 1_u64)];
-    registry.const_gauges("kubelet_node_name", "The node's name. Always 1.", ["node"], node);
+    /// Blocks.
+    pub fn render(&self, pods: &[Arc<PodSnapshot>], claims: &ClaimUsage, dns: String) -> String {
+        let mut registry = Registry::default();
+        self.add_node(&mut registry);
+        add_pods(&mut registry, pods);
+        add_claims(&mut registry, claims);
 
-    let platform = format!("linux/{}", shared.machine.arch);
-    registry.const_gauges(
-        "kubernetes_build_info",
-        "The Kubernetes version. Always 1.",
-        ["git_version", "major", "minor", "platform"],
-        [([GIT_VERSION, MAJOR, MINOR, platform.as_str()], 1_u64)],
-    );
-    registry.const_gauge(
-        "kubelet_node_config_error",
-        "Always 0, because an agent with an invalid configuration does not start.",
-        0_u64,
-    );
+        [registry.encode(), self.operations.encode(), process_metrics(), dns, self.logs.metrics()].concat()
+    }
 
-    if let Some(expiry) = shared.metrics.identity.not_after() {
-        let ttl = expiry.as_second() - Timestamp::now().as_second();
-        registry.const_gauge(
-            "kubelet_certificate_manager_client_ttl_seconds",
-            "Time until the node's certificate expires.",
-            ttl,
+    fn add_node(&self, registry: &mut Registry) {
+        let node = [([self.node.as_str()], 1_u64)];
+        registry.const_gauges("kubelet_node_name", "The node's name. Always 1.", ["node"], node);
+
+        let platform = format!("linux/{}", self.arch);
+        registry.const_gauges(
+            "kubernetes_build_info",
+            "The Kubernetes version. Always 1.",
+            ["git_version", "major", "minor", "platform"],
+            [([GIT_VERSION, MAJOR, MINOR, platform.as_str()], 1_u64)],
         );
         registry.const_gauge(
-            "kubelet_certificate_manager_server_ttl_seconds",
-            "Time until the node's certificate, which it also serves with, expires.",
-            ttl,
+            "kubelet_node_config_error",
+            "Always 0, because an agent with an invalid configuration does not start.",
+            0_u64,
         );
+
+        if let Some(expiry) = self.certificate_expiry() {
+            let ttl = expiry.as_second() - Timestamp::now().as_second();
+            registry.const_gauge(
+                "kubelet_certificate_manager_client_ttl_seconds",
+                "Time until the node's certificate expires.",
+                ttl,
+            );
+            registry.const_gauge(
+                "kubelet_certificate_manager_server_ttl_seconds",
+                "Time until the node's certificate, which it also serves with, expires.",
+                ttl,
+            );
+        }
+    }
+
+    fn certificate_expiry(&self) -> Option<Timestamp> {
+        let certificate = CertificateInfo::parse(&self.credentials.current().certificate).ok()?;
+        Timestamp::from_second(certificate.not_after).ok()
     }
 }
 

@@ -20,13 +20,20 @@ mod tests;
 
 pub use operations::OperationMetrics;
 pub use pods::{PodInventory, PodMetrics};
+pub use probes::ProbeOutcome;
 
-use crate::shared::Shared;
-use crate::stream::Identity;
+use crate::node_status::MachineInfo;
+use crate::object_cache::ObjectCache;
+use crate::volumes::CsiDrivers;
 use bytes::Bytes;
 use cgroup::Cgroup;
-use parking_lot::Mutex;
-use raftsman_runtime::interface::{CounterScope, RuntimeError};
+use kubelet::KubeletCollector;
+use parking_lot::{Mutex, RwLock};
+use raftsman_config::HostConfig;
+use raftsman_logs::host::HostLogs;
+use raftsman_network::interface::Network;
+use raftsman_pki::HostCredentials;
+use raftsman_runtime::interface::{CounterScope, Images, Pods, RuntimeError};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -48,35 +55,44 @@ pub enum MetricsPath {
     Probes,
 }
 
-/// The metrics that the agent's components record for [`NodeMetrics`].
-pub struct AgentMetrics {
+/// Where the metrics come from. Each collector keeps only the sources that it reads.
+pub struct MetricSources {
+    pub config: Arc<HostConfig>,
+    pub machine: Arc<MachineInfo>,
+    pub credentials: HostCredentials,
     pub operations: Arc<OperationMetrics>,
-    pub pods: PodInventory,
-    identity: Identity,
-}
-
-impl AgentMetrics {
-    pub fn new(identity: Identity, operations: Arc<OperationMetrics>) -> Self {
-        Self { operations, pods: PodInventory::default(), identity }
-    }
+    pub pods: Arc<PodInventory>,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub runtime: Arc<dyn Pods>,
+    pub images: Arc<dyn Images>,
+    pub network: Arc<dyn Network>,
+    pub drivers: Arc<CsiDrivers>,
+    pub logs: HostLogs,
 }
 
 /// Produces the bodies of the kubelet API's metrics and statistics paths. Create one per agent.
 pub struct NodeMetrics {
-    shared: Arc<Shared>,
+    pods: Arc<PodInventory>,
+    machine: Arc<MachineInfo>,
     host: Arc<Cgroup>,
+    drivers: Arc<CsiDrivers>,
+    kubelet: Arc<KubeletCollector>,
     summary: SummaryCollector,
     /// The last body of `/metrics/cadvisor`. Page faults in a new buffer would cost as much as filling it.
     cadvisor_buffer: Mutex<Bytes>,
 }
 
 impl NodeMetrics {
-    pub fn new(shared: Arc<Shared>) -> Self {
-        let host = Arc::new(Cgroup::new(shared.pods.counter_source(CounterScope::Host), boot_time()));
+    pub fn new(sources: MetricSources) -> Self {
+        let host = Arc::new(Cgroup::new(sources.runtime.counter_source(CounterScope::Host), boot_time()));
+
         Self {
-            summary: SummaryCollector::new(Arc::clone(&shared), Arc::clone(&host)),
-            shared,
+            kubelet: Arc::new(KubeletCollector::new(&sources)),
+            summary: SummaryCollector::new(&sources, Arc::clone(&host)),
+            pods: sources.pods,
+            machine: sources.machine,
             host,
+            drivers: sources.drivers,
             cadvisor_buffer: Mutex::default(),
         }
     }
@@ -86,20 +102,23 @@ impl NodeMetrics {
     /// # Errors
     /// A collector panicked.
     pub async fn render(&self, path: MetricsPath) -> Result<Bytes, RuntimeError> {
-        let shared = Arc::clone(&self.shared);
         let host = Arc::clone(&self.host);
-        let pods = shared.metrics.pods.snapshots();
+        let pods = self.pods.snapshots();
 
         match path {
             MetricsPath::Kubelet => {
-                let claims = file_systems::claim_usage(&pods, &shared.volumes.drivers);
-                let (claims, dns) = tokio::join!(claims, kubelet::dns_metrics(&shared));
-                collect(move || kubelet::render(&shared, &pods, &claims, dns)).await.map(Bytes::from)
+                let claims = file_systems::claim_usage(&pods, &self.drivers);
+                let (claims, dns) = tokio::join!(claims, self.kubelet.dns_metrics());
+
+                let kubelet = Arc::clone(&self.kubelet);
+                collect(move || kubelet.render(&pods, &claims, dns)).await.map(Bytes::from)
             }
             MetricsPath::Cadvisor => {
                 // This copies if the last response is still being sent.
                 let buffer = Vec::from(std::mem::take(&mut *self.cadvisor_buffer.lock()));
-                let body = Bytes::from(collect(move || cadvisor::render(&shared.machine, &host, &pods, buffer)).await?);
+                let machine = Arc::clone(&self.machine);
+
+                let body = Bytes::from(collect(move || cadvisor::render(&machine, &host, &pods, buffer)).await?);
                 *self.cadvisor_buffer.lock() = body.clone();
                 Ok(body)
             }
@@ -115,7 +134,7 @@ impl NodeMetrics {
     /// # Errors
     /// A collector panicked.
     pub async fn summary(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
-        self.summary.render(only_cpu_and_memory).await
+        self.summary.render(self.pods.snapshots(), only_cpu_and_memory).await
     }
 }
 

@@ -5,9 +5,8 @@ use super::exposition::Labels;
 use super::file_systems::{FileSystemUsage, PodDiskUsage, WritablePaths};
 use super::interfaces::{HostInterfaces, PodInterfaces};
 use super::measurement::Measurement;
-use super::probes::ProbeCounters;
+use super::probes::{ProbeCounters, ProbeOutcome};
 use crate::object_cache::{ObjectCache, claim_name};
-use crate::probe::ProbeEvent;
 use crate::volumes::used_volume_names;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use parking_lot::{Mutex, RwLock};
@@ -17,6 +16,7 @@ use raftsman_runtime::interface::{
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::Duration;
 use tokio::sync::OnceCell;
 
 /// A pod with `NET_ADMIN` can create any number of interfaces, each of which would add series.
@@ -162,8 +162,9 @@ impl PodMetrics {
         *self.snapshot.lock() = Some(Arc::new(snapshot));
     }
 
-    pub fn record_probe(&self, event: &ProbeEvent) {
-        self.probes.record(event);
+    /// `probe_type` is `Startup`, `Liveness` or `Readiness`.
+    pub fn record_probe(&self, container: &str, probe_type: &'static str, outcome: ProbeOutcome, duration: Duration) {
+        self.probes.record(container, probe_type, outcome, duration);
     }
 }
 

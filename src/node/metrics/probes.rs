@@ -2,15 +2,34 @@
 
 use super::operations::DEFAULT_BUCKETS;
 use super::pods::PodSnapshot;
-use crate::probe::{ProbeEvent, ProbeKind, ProbeResult};
 use parking_lot::Mutex;
 use raftsman_util::metrics::{Histogram, Registry};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// The probes of one pod, by container and kind.
+/// The result of a probe, as the metrics count it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ProbeOutcome {
+    Successful,
+    Failed,
+    /// The node could not run the probe.
+    Unknown,
+}
+
+impl ProbeOutcome {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Successful => "successful",
+            Self::Failed => "failed",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+/// The probes of one pod, by container and type.
 #[derive(Default)]
-pub(super) struct ProbeCounters(Mutex<BTreeMap<(String, ProbeKind), ProbeSeries>>);
+pub(super) struct ProbeCounters(Mutex<BTreeMap<(String, &'static str), ProbeSeries>>);
 
 #[derive(Clone)]
 struct ProbeSeries {
@@ -19,18 +38,14 @@ struct ProbeSeries {
 }
 
 impl ProbeCounters {
-    pub fn record(&self, event: &ProbeEvent) {
-        let result = match event.outcome {
-            ProbeResult::Success | ProbeResult::Warning(_) => "successful",
-            ProbeResult::Failure(_) => "failed",
-            ProbeResult::Error(_) => "unknown",
-        };
+    pub fn record(&self, container: &str, probe_type: &'static str, outcome: ProbeOutcome, duration: Duration) {
         let mut probes = self.0.lock();
         let series = probes
-            .entry((event.container.clone(), event.kind))
+            .entry((container.to_owned(), probe_type))
             .or_insert_with(|| ProbeSeries { results: BTreeMap::new(), duration: Histogram::new(&DEFAULT_BUCKETS) });
-        *series.results.entry(result).or_default() += 1;
-        series.duration.observe_duration(event.duration);
+
+        *series.results.entry(outcome.label()).or_default() += 1;
+        series.duration.observe_duration(duration);
     }
 }
 
@@ -41,15 +56,14 @@ pub(super) fn render(pods: &[Arc<PodSnapshot>]) -> String {
     let mut results = Vec::new();
     let mut durations = Vec::new();
     for (pod, probes) in &probes {
-        for ((container, kind), series) in probes {
+        for ((container, probe_type), series) in probes {
             let container = container.as_str();
             let namespace = pod.namespace();
             let name = pod.name();
-            let kind = kind.title();
             for (result, count) in &series.results {
-                results.push(([container, namespace, name, pod.uid.as_str(), kind, *result], *count));
+                results.push(([container, namespace, name, pod.uid.as_str(), *probe_type, *result], *count));
             }
-            durations.push(([container, namespace, name, kind], series.duration.snapshot()));
+            durations.push(([container, namespace, name, *probe_type], series.duration.snapshot()));
         }
     }
 

@@ -1,18 +1,21 @@
 //! `/stats/summary`, in the shape of `k8s.io/kubelet/pkg/apis/stats/v1alpha1`.
 
 use super::cgroup::Cgroup;
-use super::collect;
 use super::file_systems::{ClaimUsage, DiskScanner, FileSystemUsage, PodDiskUsage, claim_usage};
 use super::interfaces::HostInterfaces;
 use super::measurement::{Measurement, on_own_thread};
 use super::pods::{PodSnapshot, RunningContainer};
+use super::{MetricSources, collect};
 use crate::eviction::{Signal, image_dir, observe};
-use crate::shared::Shared;
+use crate::object_cache::ObjectCache;
 use crate::time::{from_system_time, to_meta_time};
+use crate::volumes::CsiDrivers;
 use futures::future::join_all;
 use jiff::Timestamp;
-use raftsman_runtime::interface::{InterfaceCounters, RuntimeError};
+use parking_lot::RwLock;
+use raftsman_runtime::interface::{Images, InterfaceCounters, RuntimeError};
 use serde::{Serialize, Serializer};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 use tokio::sync::Semaphore;
@@ -207,28 +210,48 @@ struct NodeUsage {
 }
 
 pub(super) struct SummaryCollector {
-    shared: Arc<Shared>,
-    host: Arc<Cgroup>,
+    counters: Arc<CounterReader>,
+    drivers: Arc<CsiDrivers>,
     scanner: DiskScanner,
-    node: Measurement<NodeUsage>,
+    node_disks: Arc<NodeDisks>,
+    node_usage: Measurement<NodeUsage>,
 }
 
 impl SummaryCollector {
-    pub fn new(shared: Arc<Shared>, host: Arc<Cgroup>) -> Self {
+    pub fn new(sources: &MetricSources, host: Arc<Cgroup>) -> Self {
+        let config = &sources.config;
+
+        let counters = CounterReader {
+            node: config.name.clone(),
+            memory: sources.machine.memory,
+            host,
+            cache: Arc::clone(&sources.cache),
+        };
         let scanner = DiskScanner {
-            runtime: Arc::clone(&shared.pods),
-            log_dir: crate::logs::log_dir(&shared.config).join("pods"),
+            runtime: Arc::clone(&sources.runtime),
+            log_dir: crate::logs::log_dir(config).join("pods"),
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
         };
-        Self { shared, host, scanner, node: Measurement::default() }
+        let node_disks = NodeDisks {
+            state_dir: config.data_dir.join("node"),
+            image_dir: image_dir(config),
+            images: Arc::clone(&sources.images),
+        };
+
+        Self {
+            counters: Arc::new(counters),
+            drivers: Arc::clone(&sources.drivers),
+            scanner,
+            node_disks: Arc::new(node_disks),
+            node_usage: Measurement::default(),
+        }
     }
 
-    pub async fn render(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
-        let pods = self.shared.metrics.pods.snapshots();
+    pub async fn render(&self, pods: Vec<Arc<PodSnapshot>>, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
         let storage = if only_cpu_and_memory { None } else { Some(self.measure_storage(&pods).await) };
-        let shared = Arc::clone(&self.shared);
-        let host = Arc::clone(&self.host);
-        let json = collect(move || serde_json::to_string(&summary(&shared, &host, &pods, storage.as_ref()))).await?;
+
+        let counters = Arc::clone(&self.counters);
+        let json = collect(move || serde_json::to_string(&counters.summary(&pods, storage.as_ref()))).await?;
         json.map_err(|error| RuntimeError::Transient(format!("failed to encode the summary: {error}")))
     }
 
@@ -237,54 +260,76 @@ impl SummaryCollector {
         for pod in pods {
             scans.push(self.scanner.pod_usage(pod));
         }
-        let claims = claim_usage(pods, &self.shared.volumes.drivers);
-        let node = self.node.get(measure_node(Arc::clone(&self.shared)));
+        let claims = claim_usage(pods, &self.drivers);
+        let node = self.node_usage.get(Arc::clone(&self.node_disks).measure());
+
         let (claims, pods, node) = tokio::join!(claims, join_all(scans), node);
         StorageUsage { claims, pods, node: node.unwrap_or_default() }
     }
 }
 
-async fn measure_node(shared: Arc<Shared>) -> Option<NodeUsage> {
-    let image_bytes = shared.images.list().await.ok().map(|images| images.iter().map(|image| image.size).sum::<u64>());
-    let pods = shared.config.data_dir.join("node");
-    let images = image_dir(&shared.config);
-
-    let measure = move || {
-        let pids = observe(&pods, &images).remove(&Signal::Pids);
-        NodeUsage {
-            fs: FileSystemUsage::read(&pods),
-            image_fs: FileSystemUsage::read(&images)
-                .map(|usage| FileSystemUsage { used_bytes: image_bytes.unwrap_or(usage.used_bytes), ..usage }),
-            rlimit: pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available }),
-        }
-    };
-
-    on_own_thread(measure).await
+/// The node's own file systems.
+struct NodeDisks {
+    state_dir: PathBuf,
+    image_dir: PathBuf,
+    images: Arc<dyn Images>,
 }
 
-/// Without `storage`, has only CPU and memory. Blocks.
-fn summary(shared: &Shared, host: &Cgroup, pods: &[Arc<PodSnapshot>], storage: Option<&StorageUsage>) -> Summary {
-    let interfaces = storage.map(|_| HostInterfaces::read(host)).unwrap_or_default();
-    let node = NodeStats {
-        node_name: shared.config.name.clone(),
-        usage: cgroup_stats(host, Some(shared.machine.memory)),
-        details: storage.map(|storage| node_details(&interfaces, storage.node)),
-    };
+impl NodeDisks {
+    async fn measure(self: Arc<Self>) -> Option<NodeUsage> {
+        let image_bytes =
+            self.images.list().await.ok().map(|images| images.iter().map(|image| image.size).sum::<u64>());
+        let pods = self.state_dir.clone();
+        let images = self.image_dir.clone();
 
-    let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
-        let details =
-            storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref), &interfaces));
-        let mut stats = pod_stats(pod, details)?;
+        let measure = move || {
+            let pids = observe(&pods, &images).remove(&Signal::Pids);
+            NodeUsage {
+                fs: FileSystemUsage::read(&pods),
+                image_fs: FileSystemUsage::read(&images)
+                    .map(|usage| FileSystemUsage { used_bytes: image_bytes.unwrap_or(usage.used_bytes), ..usage }),
+                rlimit: pids.map(|pids| RlimitStats { maxpid: pids.capacity, curproc: pids.capacity - pids.available }),
+            }
+        };
 
-        // Clients know a static pod by the UID of its mirror.
-        let name = (pod.namespace().to_owned(), pod.name().to_owned());
-        if let Some(uid) = shared.cache.read().api_uid(&name, &pod.uid) {
-            stats.reference.uid = uid;
-        }
-        Some(stats)
-    });
+        on_own_thread(measure).await
+    }
+}
 
-    Summary { node, pods: pods.collect() }
+/// Reads the kernel's counters of the node and its pods.
+struct CounterReader {
+    node: String,
+    /// The machine's memory in bytes.
+    memory: u64,
+    host: Arc<Cgroup>,
+    cache: Arc<RwLock<ObjectCache>>,
+}
+
+impl CounterReader {
+    /// Without `storage`, has only CPU and memory. Blocks.
+    fn summary(&self, pods: &[Arc<PodSnapshot>], storage: Option<&StorageUsage>) -> Summary {
+        let interfaces = storage.map(|_| HostInterfaces::read(&self.host)).unwrap_or_default();
+        let node = NodeStats {
+            node_name: self.node.clone(),
+            usage: cgroup_stats(&self.host, Some(self.memory)),
+            details: storage.map(|storage| node_details(&interfaces, storage.node)),
+        };
+
+        let pods = pods.iter().enumerate().filter_map(|(index, pod)| {
+            let details =
+                storage.map(|storage| (&storage.claims, storage.pods.get(index).and_then(Option::as_ref), &interfaces));
+            let mut stats = pod_stats(pod, details)?;
+
+            // Clients know a static pod by the UID of its mirror.
+            let name = (pod.namespace().to_owned(), pod.name().to_owned());
+            if let Some(uid) = self.cache.read().api_uid(&name, &pod.uid) {
+                stats.reference.uid = uid;
+            }
+            Some(stats)
+        });
+
+        Summary { node, pods: pods.collect() }
+    }
 }
 
 fn node_details(interfaces: &HostInterfaces, usage: NodeUsage) -> NodeDetails {

@@ -2,10 +2,9 @@ use super::cgroup::Cgroup;
 use super::exposition::{Exposition, Labels, Metric, Value};
 use super::file_systems::{ClaimUsage, MAX_ENTRIES, claim_usage, measure_pod};
 use super::interfaces::HostInterfaces;
-use super::{OperationMetrics, PodInventory, PodMetrics, cadvisor, kubelet, probes, resource, summary};
+use super::{OperationMetrics, PodInventory, PodMetrics, ProbeOutcome, cadvisor, kubelet, probes, resource, summary};
 use crate::node_status::MachineInfo;
 use crate::object_cache::ObjectCache;
-use crate::probe::{ProbeEvent, ProbeKind, ProbeResult};
 use crate::testing::FakePods;
 use crate::volumes::{CsiDrivers, KubeletDir};
 use jiff::Timestamp;
@@ -182,10 +181,8 @@ async fn counts_pods_and_volumes_and_reports_a_shared_claim_once() {
 async fn counts_probes_by_result() {
     let fixture = Fixture::new();
     let metrics = fixture.start("u", pod(json!({})), Limits::default()).await;
-    for outcome in [ProbeResult::Success, ProbeResult::Warning(String::new()), ProbeResult::Failure(String::new())] {
-        let kind = ProbeKind::Readiness;
-        let duration = Duration::from_millis(20);
-        metrics.record_probe(&ProbeEvent { container: "c".into(), attempt: 0, kind, outcome, duration, health: None });
+    for outcome in [ProbeOutcome::Successful, ProbeOutcome::Successful, ProbeOutcome::Failed] {
+        metrics.record_probe("c", "Readiness", outcome, Duration::from_millis(20));
     }
 
     let labels = r#"container="c",namespace="ns",pod="web""#;

@@ -8,9 +8,39 @@ use raftsman_network::interface::{HostPort, Protocol};
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
+use tokio::sync::watch;
 
 /// Host ports by pod UID.
 pub type HostPorts = BTreeMap<String, Vec<HostPort>>;
+
+/// The host ports that are forwarded to local pods. Each pod's worker sets its own, and the reconciler programs them.
+#[derive(Clone)]
+pub struct HostPortTable(watch::Sender<HostPorts>);
+
+impl HostPortTable {
+    pub fn new(existing: HostPorts) -> Self {
+        Self(watch::Sender::new(existing))
+    }
+
+    /// Replaces the ports of the pod with this UID.
+    pub fn set(&self, uid: &str, ports: Vec<HostPort>) {
+        self.0.send_if_modified(|all| {
+            if ports.is_empty() {
+                return all.remove(uid).is_some();
+            }
+            if all.get(uid) == Some(&ports) {
+                return false;
+            }
+
+            all.insert(uid.to_owned(), ports);
+            true
+        });
+    }
+
+    pub(super) fn subscribe(&self) -> watch::Receiver<HostPorts> {
+        self.0.subscribe()
+    }
+}
 
 fn protocol(name: Option<&str>) -> Protocol {
     match name {

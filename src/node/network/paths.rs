@@ -2,13 +2,14 @@
 //!
 //! Each round takes the next few nodes in the order of their names, so its cost does not depend on the cluster's size.
 
+use super::NetworkStatus;
 use super::nodes::{pod_cidrs, reachability};
 use crate::object_cache::{ObjectCache, internal_ips};
-use crate::shared::Shared;
 use futures::future::join_all;
+use parking_lot::RwLock;
 use raftsman_api::nat::private_network;
 use raftsman_config::BackendName;
-use raftsman_network::interface::PathTest;
+use raftsman_network::interface::{Network, PathTest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -26,34 +27,55 @@ struct Check {
     failure: String,
 }
 
-/// Reports the paths that fail in two consecutive rounds.
-pub async fn monitor_paths(shared: Arc<Shared>) {
-    let mut cursor = shared.config.name.clone();
-    let mut failing = BTreeMap::<String, String>::new();
-    let mut delay = FIRST_DELAY;
+#[derive(Clone)]
+pub struct PathMonitor {
+    pub node: String,
+    pub network: Arc<dyn Network>,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub status: Arc<NetworkStatus>,
+}
 
-    let mut network_ready = shared.network_ready.subscribe();
-    let _ = network_ready.wait_for(|ready| *ready).await;
+impl PathMonitor {
+    /// Reports the paths that fail in two consecutive rounds.
+    pub async fn run(self) {
+        let mut cursor = self.node.clone();
+        let mut failing = BTreeMap::<String, String>::new();
+        let mut delay = FIRST_DELAY;
 
-    loop {
-        tokio::time::sleep(delay).await;
+        self.status.wait_until_ready().await;
 
-        let mut peers: BTreeSet<String> = failing.keys().cloned().collect();
-        for _ in 0..NODES_PER_ROUND {
-            cursor = shared.cache.read().node_after(&cursor).cloned().unwrap_or_default();
-            peers.insert(cursor.clone());
+        loop {
+            tokio::time::sleep(delay).await;
+
+            let mut peers: BTreeSet<String> = failing.keys().cloned().collect();
+            for _ in 0..NODES_PER_ROUND {
+                cursor = self.cache.read().node_after(&cursor).cloned().unwrap_or_default();
+                peers.insert(cursor.clone());
+            }
+
+            let tests: Vec<_> = peers.iter().map(|peer| self.test_peer(peer)).collect();
+            let results = join_all(tests).await;
+            let failures = peers.into_iter().zip(results).filter_map(|(peer, failure)| Some((peer, failure?)));
+            let previous = std::mem::replace(&mut failing, failures.take(NODES_PER_ROUND).collect());
+
+            let has_result = self.status.has_path_result();
+            let confirmed = confirmed_failures(&previous, &failing).or_else(|| has_result.then(Vec::new));
+            self.status.set_path_failures(confirmed);
+
+            delay = if has_result && failing.is_empty() { INTERVAL } else { RECHECK_INTERVAL };
+        }
+    }
+
+    async fn test_peer(&self, peer: &str) -> Option<String> {
+        let checks = checks(&self.cache.read(), &self.node, peer)?;
+
+        for check in checks {
+            if !self.network.test_path(check.test).await {
+                return Some(check.failure);
+            }
         }
 
-        let tests: Vec<_> = peers.iter().map(|peer| test_peer(&shared, peer)).collect();
-        let results = join_all(tests).await;
-        let failures = peers.into_iter().zip(results).filter_map(|(peer, failure)| Some((peer, failure?)));
-        let previous = std::mem::replace(&mut failing, failures.take(NODES_PER_ROUND).collect());
-
-        let has_result = shared.path_failures.borrow().is_some();
-        let confirmed = confirmed_failures(&previous, &failing).or_else(|| has_result.then(Vec::new));
-        shared.path_failures.send_if_modified(|current| std::mem::replace(current, confirmed) != *current);
-
-        delay = if has_result && failing.is_empty() { INTERVAL } else { RECHECK_INTERVAL };
+        None
     }
 }
 
@@ -63,18 +85,6 @@ fn confirmed_failures(previous: &BTreeMap<String, String>, failing: &BTreeMap<St
     let confirmed: Vec<String> = repeated.map(|(_, failure)| failure.clone()).collect();
 
     (failing.is_empty() || !confirmed.is_empty()).then_some(confirmed)
-}
-
-async fn test_peer(shared: &Shared, peer: &str) -> Option<String> {
-    let checks = checks(&shared.cache.read(), &shared.config.name, peer)?;
-
-    for check in checks {
-        if !shared.network.test_path(check.test).await {
-            return Some(check.failure);
-        }
-    }
-
-    None
 }
 
 /// `None` for a node that is not expected to respond.

@@ -1,42 +1,60 @@
 //! Programs NetworkPolicies for this node's pods: before a pod is attached, and on every change.
 
-use super::reconciler::reference;
-use crate::object_cache::PolicyTracker;
-use crate::shared::Shared;
+use crate::events::EventRecorder;
+use crate::object_cache::{ObjectCache, PolicyTracker};
 use ipnet::IpNet;
-use raftsman_network::interface::NetworkError;
+use parking_lot::RwLock;
+use raftsman_config::PerFamily;
+use raftsman_network::interface::{Network, NetworkError};
+use std::sync::Arc;
 use tokio::sync::Mutex;
 
-/// The policies that have been passed to the network.
-#[derive(Default)]
-pub struct AppliedPolicies(Mutex<PolicyTracker>);
+/// Passes the cached policies to the network, for the reconciler and the pod workers.
+pub struct PolicyEnforcer {
+    /// The policies that have been passed to the network. Locked for a whole update, so that updates stay in order.
+    applied: Mutex<PolicyTracker>,
+    pod_cidr: PerFamily<IpNet>,
+    network: Arc<dyn Network>,
+    cache: Arc<RwLock<ObjectCache>>,
+    events: EventRecorder,
+}
 
-impl Shared {
+impl PolicyEnforcer {
+    /// `pod_cidr` is that of the whole cluster.
+    pub fn new(
+        pod_cidr: PerFamily<IpNet>,
+        network: Arc<dyn Network>,
+        cache: Arc<RwLock<ObjectCache>>,
+        events: EventRecorder,
+    ) -> Self {
+        Self { applied: Mutex::default(), pod_cidr, network, cache, events }
+    }
+
     /// Applies the current network policies.
     ///
     /// # Errors
     /// The network failed to apply them. The previous policies stay in force.
-    pub async fn apply_network_policies(&self) -> Result<(), NetworkError> {
-        let mut applied = self.applied_policies.0.lock().await;
+    pub async fn apply(&self) -> Result<(), NetworkError> {
+        let mut applied = self.applied.lock().await;
         applied.set_pod_cidrs(self.federation_pod_cidrs());
 
         let changes = applied.update(&self.cache);
         for (pod, message) in std::mem::take(&mut applied.warnings) {
-            self.emit_warning(&reference("Pod", &pod.metadata), "NetworkLimitExceeded", message);
+            self.events.warning("Pod", &pod.metadata, "NetworkLimitExceeded", message);
         }
 
         if changes.is_empty() {
             return Ok(());
         }
+
         let result = self.network.set_policies(changes).await;
         applied.is_synced = result.is_ok();
         result
     }
 
     fn federation_pod_cidrs(&self) -> Vec<IpNet> {
-        let own = &self.config.network.pod_cidr;
-        let mut cidrs = vec![own.first];
-        cidrs.extend(own.second);
+        let mut cidrs = vec![self.pod_cidr.first];
+        cidrs.extend(self.pod_cidr.second);
 
         for (_, remote) in self.cache.read().cluster_networks() {
             cidrs.extend(&remote.pod_cidrs);

@@ -13,15 +13,16 @@ use super::service_cidrs::ServiceCidrs;
 use super::service_filter::ServiceFilter;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
-use crate::object_cache::{Change, Name};
-use crate::shared::Shared;
-use k8s_openapi::api::core::v1::ObjectReference;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use super::{ClusterAddresses, HostPortTable, NetworkStatus, PolicyEnforcer};
+use crate::events::EventRecorder;
+use crate::kubelet_api::ServiceSyncs;
+use crate::object_cache::{Change, Name, ObjectCache};
 use parking_lot::RwLock;
 use raftsman_api::backend::Backend;
 use raftsman_api::nat::private_network;
+use raftsman_config::HostConfig;
 use raftsman_network::interface::{
-    HostPort, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
+    HostPort, Network, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -31,22 +32,25 @@ use tokio::sync::{mpsc, watch};
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// A reference to an object of the core API group.
-pub(super) fn reference(kind: &str, metadata: &ObjectMeta) -> ObjectReference {
-    ObjectReference {
-        api_version: Some("v1".to_owned()),
-        kind: Some(kind.to_owned()),
-        namespace: metadata.namespace.clone(),
-        name: metadata.name.clone(),
-        uid: metadata.uid.clone(),
-        ..ObjectReference::default()
-    }
+/// What the reconciler reads, programs and publishes. It outlives a reconciler that panics.
+#[derive(Clone)]
+pub struct ReconcilerContext {
+    pub config: Arc<HostConfig>,
+    pub cache: Arc<RwLock<ObjectCache>>,
+    /// The masters' peer addresses, as `ip:port`.
+    pub known_masters: Arc<RwLock<Vec<String>>>,
+    pub host_ports: HostPortTable,
+    pub network: Arc<dyn Network>,
+    pub policies: Arc<PolicyEnforcer>,
+    pub status: Arc<NetworkStatus>,
+    pub cluster_addresses: Arc<ClusterAddresses>,
+    pub service_syncs: Arc<ServiceSyncs>,
+    pub events: EventRecorder,
 }
 
 /// Reconciles the node's network with the cluster state.
 pub struct NetworkReconciler {
-    shared: Arc<Shared>,
-    known_masters: Arc<RwLock<Vec<String>>>,
+    context: ReconcilerContext,
     /// The masters that `reserved` reflects.
     reserved_masters: Vec<String>,
     reserved: Reserved,
@@ -86,19 +90,18 @@ pub struct NetworkReconciler {
 }
 
 impl NetworkReconciler {
-    pub fn new(shared: Arc<Shared>, known_masters: Arc<RwLock<Vec<String>>>) -> Self {
-        let dirty_services = shared.cache.read().service_names().cloned().collect();
+    pub fn new(context: ReconcilerContext) -> Self {
+        let dirty_services = context.cache.read().service_names().cloned().collect();
         let private_networks = {
-            let cache = shared.cache.read();
+            let cache = context.cache.read();
             cache.nodes().filter_map(|(name, node)| Some((name.clone(), private_network(node)?.to_owned()))).collect()
         };
 
         Self {
-            desired_ports: shared.host_ports.subscribe(),
-            remote_health_updates: shared.network.remote_health(),
-            localhost_ports: LocalhostPorts::new(shared.config.address),
-            shared,
-            known_masters,
+            desired_ports: context.host_ports.subscribe(),
+            remote_health_updates: context.network.remote_health(),
+            localhost_ports: LocalhostPorts::new(context.config.address),
+            context,
             reserved_masters: Vec::new(),
             reserved: Reserved::default(),
             service_cidrs: ServiceCidrs::default(),
@@ -127,7 +130,7 @@ impl NetworkReconciler {
 
     /// Runs until the channel closes.
     pub async fn run(mut self, changes: &mut mpsc::UnboundedReceiver<Vec<Change>>) {
-        let mut used_ports = self.shared.used_ports.subscribe();
+        let mut used_ports = self.context.status.subscribe_used_ports();
         let mut resync = tokio::time::interval(RESYNC_INTERVAL);
         resync.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
 
@@ -167,14 +170,14 @@ impl NetworkReconciler {
                 }
                 Change::Node(name) => {
                     self.config_dirty = true;
-                    self.reconnection.observe(&self.shared.cache.read(), &self.shared.config.name);
+                    self.reconnection.observe(&self.context.cache.read(), &self.context.config.name);
                     self.update_private_network(name);
                 }
                 Change::Backend => self.config_dirty = true,
                 Change::ServiceCidrs | Change::Address(_) => self.service_cidrs.mark_dirty(),
                 change if dns::is_dns_config(&change) => self.config_dirty = true,
                 Change::UnresponsiveNodes => {
-                    self.dirty_services.extend(self.shared.cache.read().service_names().cloned())
+                    self.dirty_services.extend(self.context.cache.read().service_names().cloned())
                 }
                 _ => {}
             }
@@ -182,7 +185,7 @@ impl NetworkReconciler {
     }
 
     fn update_private_network(&mut self, node: String) {
-        let cache = self.shared.cache.read();
+        let cache = self.context.cache.read();
         let current = cache.node(&node).and_then(|node| private_network(node));
         let previous = match current {
             Some(network) => self.private_networks.insert(node, network.to_owned()),
@@ -194,21 +197,21 @@ impl NetworkReconciler {
     }
 
     fn update_reserved(&mut self) {
-        let masters = self.known_masters.read().clone();
+        let masters = self.context.known_masters.read().clone();
         if !self.config_dirty && masters == self.reserved_masters {
             return;
         }
 
-        let used_ports = self.shared.used_ports.borrow().clone();
-        let cache = self.shared.cache.read();
-        let reserved = Reserved::new(&self.shared.config, &cache, &masters, used_ports);
+        let used_ports = self.context.status.used_ports();
+        let cache = self.context.cache.read();
+        let reserved = Reserved::new(&self.context.config, &cache, &masters, used_ports);
         self.reserved_masters = masters;
         self.service_cidrs.mark_dirty();
         if reserved == self.reserved {
             return;
         }
 
-        *self.shared.host_ips.write() = &reserved.hosts.ips | &reserved.hosts.other_ips;
+        self.context.cluster_addresses.set_host_ips(&reserved.hosts.ips | &reserved.hosts.other_ips);
         self.hosts_synced = false;
         self.dirty_services.extend(self.service_filter.exposed());
         self.host_ports.take_if(|ports| !ports.is_empty());
@@ -218,14 +221,14 @@ impl NetworkReconciler {
     async fn reconcile(&mut self) -> bool {
         self.update_reserved();
         if !self.hosts_synced {
-            match self.shared.network.set_hosts(&self.reserved.hosts).await {
+            match self.context.network.set_hosts(&self.reserved.hosts).await {
                 Ok(()) => self.hosts_synced = true,
                 Err(error) => tracing::error!(%error, "failed to program the rules that protect the hosts"),
             }
         }
 
         // First, so that no other failure keeps a range in force that now contains a host.
-        let cidrs_synced = self.service_cidrs.sync(&self.shared, &self.reserved).await;
+        let cidrs_synced = self.service_cidrs.sync(&self.context, &self.reserved).await;
 
         let mut succeeded = true;
         if self.config_dirty {
@@ -248,7 +251,7 @@ impl NetworkReconciler {
         if self.configured.is_none() {
             return true;
         }
-        let applied = self.shared.apply_network_policies().await;
+        let applied = self.context.policies.apply().await;
         if let Err(error) = &applied {
             tracing::error!(%error, "failed to apply network policies; the previous ones stay in force");
         }
@@ -256,12 +259,12 @@ impl NetworkReconciler {
     }
 
     async fn sync_backend(&mut self) -> bool {
-        let desired = self.shared.cache.read().backend().clone();
+        let desired = self.context.cache.read().backend().clone();
         if self.backend.as_ref() == Some(&desired) {
             return true;
         }
 
-        match self.shared.network.set_backend(&desired).await {
+        match self.context.network.set_backend(&desired).await {
             Ok(()) => {
                 self.backend = Some(desired);
                 true
@@ -275,21 +278,17 @@ impl NetworkReconciler {
 
     /// Publishes how other nodes reach this node's pods.
     async fn publish_reachability(&self) {
-        let reach = self.shared.network.reach().await;
-        self.shared.reachability.send_if_modified(|current| {
-            let changed = *current != reach;
-            *current = reach;
-            changed
-        });
+        let reachability = self.context.network.reach().await;
+        self.context.status.set_reachability(reachability);
     }
 
     async fn sync_peers(&mut self) -> bool {
-        let peers = peers(&self.shared.cache.read(), &self.shared.config.name);
+        let peers = peers(&self.context.cache.read(), &self.context.config.name);
         if self.configured.is_none() || self.peers.as_ref() == Some(&peers) {
             return true;
         }
 
-        match self.shared.network.set_peers(&peers).await {
+        match self.context.network.set_peers(&peers).await {
             Ok(()) => {
                 self.peers = Some(peers);
                 true
@@ -305,18 +304,18 @@ impl NetworkReconciler {
 
     async fn sync_remote_clusters(&mut self) -> bool {
         let Some(configured) = &self.configured else { return true };
-        let clusters = remote_clusters(&self.shared.cache.read(), &self.shared.config, &configured.external_dns);
+        let clusters = remote_clusters(&self.context.cache.read(), &self.context.config, &configured.external_dns);
         if self.remote_clusters.as_ref() == Some(&clusters) {
             return true;
         }
 
-        let result = self.shared.network.set_remote_clusters(&clusters).await;
+        let result = self.context.network.set_remote_clusters(&clusters).await;
         self.remote_clusters = result.is_ok().then_some(clusters);
 
         let problems = result.unwrap_or_else(|error| vec![error.to_string()]);
         for problem in problems.iter().filter(|problem| !self.remote_problems.contains(problem)) {
             tracing::error!(problem, "cannot connect to pods of other clusters");
-            self.shared.emit_node_warning("RemoteClusterUnreachable", problem.clone());
+            self.context.events.node_warning("RemoteClusterUnreachable", problem.clone());
         }
 
         self.remote_problems = problems;
@@ -346,7 +345,7 @@ impl NetworkReconciler {
         }
 
         self.localhost_ports.set_host_ports(&allowed);
-        match self.shared.network.set_host_ports(&allowed).await {
+        match self.context.network.set_host_ports(&allowed).await {
             Ok(()) => {
                 self.host_ports = Some(desired);
                 true
@@ -360,27 +359,26 @@ impl NetworkReconciler {
     }
 
     fn report_reserved_host_port(&self, port: &HostPort) {
-        let cache = self.shared.cache.read();
+        let cache = self.context.cache.read();
         let owner = cache.pods().find(|(_, pod)| pod.metadata.uid.as_ref() == Some(&port.uid));
         let Some((_, pod)) = owner else { return };
 
         let message = format!("hostPort {} is ignored: it is reserved on this host. Use another port.", port.port);
-        self.shared.emit_warning(&reference("Pod", &pod.metadata), "ReservedAddress", message);
+        self.context.events.warning("Pod", &pod.metadata, "ReservedAddress", message);
     }
 
     async fn configure(&mut self) -> bool {
-        let config = &self.shared.config;
-        let families = self.shared.cache.read().node(&config.name).map(|node| families(config, node));
+        let config = &self.context.config;
+        let families = self.context.cache.read().node(&config.name).map(|node| families(config, node));
         let (Some(families), Some(dns_ip)) = (families.filter(|all| !all.is_empty()), config.network.cluster_dns_ip())
         else {
             return true;
         };
 
-        let updated = self.dns.update(&self.shared.cache.read());
+        let updated = self.dns.update(&self.context.cache.read());
         if let Err((map, problem)) = updated {
             tracing::error!(problem, "invalid cluster DNS configuration");
-            let regarding = reference("ConfigMap", &map.metadata);
-            self.shared.emit_warning(&regarding, "InvalidDNSConfig", problem);
+            self.context.events.warning("ConfigMap", &map.metadata, "InvalidDNSConfig", problem);
         }
 
         let external_dns = self.dns.resolver_config(&config.network);
@@ -389,9 +387,9 @@ impl NetworkReconciler {
             return true;
         }
 
-        let configured = match self.shared.network.configure(&desired).await {
+        let configured = match self.context.network.configure(&desired).await {
             // Before any pod is attached.
-            Ok(()) => self.shared.apply_network_policies().await,
+            Ok(()) => self.context.policies.apply().await,
             failed => failed,
         };
 
@@ -403,22 +401,17 @@ impl NetworkReconciler {
                 self.configured = Some(desired);
                 self.remote_clusters = None;
                 self.needs_full_sync = true;
-                self.shared.network_problem.send_replace(None);
+                self.context.status.clear_problem();
 
                 // Check before the node becomes Ready, so that no pod is scheduled to a blocked node.
-                check_forwarding(&self.shared).await;
+                check_forwarding(self.context.network.as_ref(), &self.context.status).await;
                 self.publish_reachability().await;
-                self.shared.network_ready.send_replace(true);
+                self.context.status.set_ready();
                 true
             }
             Err(error) => {
                 tracing::error!(%error, "cannot configure the node's network");
-                let problem = Some(error.to_string());
-                self.shared.network_problem.send_if_modified(|current| {
-                    let changed = *current != problem;
-                    *current = problem;
-                    changed
-                });
+                self.context.status.set_problem(error.to_string());
                 false
             }
         }
@@ -438,14 +431,14 @@ impl NetworkReconciler {
         };
 
         let started = tokio::time::Instant::now();
-        let result = self.shared.network.set_services(update).await;
-        self.shared.service_syncs.record(started, result.is_ok());
+        let result = self.context.network.set_services(update).await;
+        self.context.service_syncs.record(started, result.is_ok());
 
         match result {
             Ok(()) => {
                 self.needs_full_sync = false;
                 for trigger_time in self.trigger_times.take_pending() {
-                    self.shared.service_syncs.record_programmed(trigger_time);
+                    self.context.service_syncs.record_programmed(trigger_time);
                 }
                 true
             }
@@ -459,8 +452,8 @@ impl NetworkReconciler {
 
     /// The dirty Services whose entries differ from what was last sent to the network.
     fn changed_services(&mut self) -> Vec<(Name, Option<Arc<ServiceEntry>>)> {
-        let cache = self.shared.cache.read();
-        let own = &self.shared.config.name;
+        let cache = self.context.cache.read();
+        let own = &self.context.config.name;
         let mut changed = BTreeMap::new();
         let zone = zone(&cache, own).map(str::to_owned);
         if std::mem::replace(&mut self.zone, zone.clone()) != zone {
@@ -475,14 +468,14 @@ impl NetworkReconciler {
                     self.reconnection.keep_endpoints(&name, old, new);
                 }
 
-                if remove_unreachable_endpoints(new, &self.shared.config.network.pod_cidr, &self.remote_health) {
+                if remove_unreachable_endpoints(new, &self.context.config.network.pod_cidr, &self.remote_health) {
                     self.remote_services.insert(name.clone());
                 }
-                let service_cidr = &self.shared.config.network.service_cidr;
+                let service_cidr = &self.context.config.network.service_cidr;
                 new.grown = new.cluster_ips.iter().any(|ip| !service_cidr.contains(ip));
             }
 
-            let retries = self.service_filter.apply(&self.shared, &cache, &self.reserved, &name, new.as_mut());
+            let retries = self.service_filter.apply(&self.context, &cache, &self.reserved, &name, new.as_mut());
             self.dirty_services.extend(retries);
 
             self.localhost_ports.set_service(&name, new.as_ref());

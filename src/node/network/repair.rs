@@ -3,7 +3,7 @@
 //! The two run apart from each other and from the reconciler, because a firewall that drops packets makes a check take
 //! seconds.
 
-use crate::shared::Shared;
+use super::NetworkStatus;
 use raftsman_network::interface::{Network, NetworkError};
 use std::time::Duration;
 use tokio::sync::Notify;
@@ -15,10 +15,11 @@ pub(super) const RESYNC_INTERVAL: Duration = Duration::from_secs(30);
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 
 /// Runs forever, starting when the network is configured.
-pub async fn keep_network_intact(shared: &Shared) {
-    let _ = shared.network_ready.subscribe().wait_for(|ready| *ready).await;
+pub async fn keep_network_intact(network: &dyn Network, status: &NetworkStatus) {
+    status.wait_until_ready().await;
+
     let repaired = Notify::new();
-    tokio::join!(repair(shared.network.as_ref(), &repaired), watch_firewall(shared, &repaired));
+    tokio::join!(repair(network, &repaired), watch_firewall(network, status, &repaired));
 }
 
 async fn repair(network: &dyn Network, repaired: &Notify) {
@@ -42,20 +43,20 @@ async fn repair(network: &dyn Network, repaired: &Notify) {
 }
 
 /// Also checks after each repair: a probe may have failed only because a route was missing.
-async fn watch_firewall(shared: &Shared, repaired: &Notify) {
+async fn watch_firewall(network: &dyn Network, status: &NetworkStatus, repaired: &Notify) {
     loop {
         tokio::select! {
-            () = shared.network.firewall_changed() => {}
+            () = network.firewall_changed() => {}
             () = repaired.notified() => {}
         }
-        check_forwarding(shared).await;
+        check_forwarding(network, status).await;
         sleep(MIN_PAUSE).await;
     }
 }
 
 /// Checks whether other firewall rules let pod traffic through this host. If not, the Node reports it.
-pub(super) async fn check_forwarding(shared: &Shared) {
-    let blocked = match shared.network.ensure_forwarding().await {
+pub(super) async fn check_forwarding(network: &dyn Network, status: &NetworkStatus) {
+    let blocker = match network.ensure_forwarding().await {
         Ok(()) => None,
         Err(NetworkError::Blocked(blocker)) => Some(blocker),
         Err(error) => {
@@ -64,16 +65,7 @@ pub(super) async fn check_forwarding(shared: &Shared) {
         }
     };
 
-    shared.network_blocked.send_if_modified(|current| {
-        let changed = *current != blocked;
-        match &blocked {
-            Some(blocker) if changed => tracing::error!("pods have no network: {blocker}"),
-            None if changed => tracing::info!("this host forwards pod traffic again"),
-            _ => {}
-        }
-        *current = blocked;
-        changed
-    });
+    status.set_blocker(blocker);
 }
 
 #[cfg(test)]

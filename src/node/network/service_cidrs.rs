@@ -3,9 +3,9 @@
 //! A range that overlaps addresses in use is left out entirely, because it probably also contains routers, DNS servers
 //! and future hosts, which the node does not know.
 
+use super::ReconcilerContext;
 use super::reserved::Reserved;
 use crate::object_cache::ObjectCache;
-use crate::shared::Shared;
 use ipnet::IpNet;
 use raftsman_api::federation::overlaps;
 use raftsman_config::NetworkConfig;
@@ -26,19 +26,19 @@ impl ServiceCidrs {
     }
 
     /// Returns `false` if it must be retried.
-    pub async fn sync(&mut self, shared: &Shared, reserved: &Reserved) -> bool {
+    pub async fn sync(&mut self, context: &ReconcilerContext, reserved: &Reserved) -> bool {
         if self.in_sync {
             return true;
         }
 
-        let selection = select(&shared.cache.read(), &shared.config.network, reserved);
+        let selection = select(&context.cache.read(), &context.config.network, reserved);
         for problem in selection.problems.iter().filter(|problem| !self.problems.contains(problem)) {
-            shared.emit_node_warning("ServiceCIDROverlap", problem.clone());
+            context.events.node_warning("ServiceCIDROverlap", problem.clone());
         }
         self.problems = selection.problems;
 
         let cidrs: Vec<IpNet> = selection.cidrs.into_iter().collect();
-        match shared.network.set_service_cidrs(&cidrs).await {
+        match context.network.set_service_cidrs(&cidrs).await {
             Ok(()) => self.in_sync = true,
             Err(error) => tracing::error!(%error, "failed to program the rules for additional ServiceCIDRs"),
         }

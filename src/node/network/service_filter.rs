@@ -1,10 +1,10 @@
 //! Removes from a Service what would harm other namespaces or the cluster, and tells its owner.
 
-use super::reconciler::reference;
+use super::ReconcilerContext;
 use super::reserved::Reserved;
 use super::services::service_entry;
 use crate::object_cache::{Name, ObjectCache};
-use crate::shared::Shared;
+use raftsman_config::NetworkConfig;
 use raftsman_network::interface::{Affinity, ServiceEntry};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -58,7 +58,7 @@ impl ServiceFilter {
     /// Filters a Service, or forgets one that is `None`. Returns the Services that may now fit their namespace's limit.
     pub fn apply(
         &mut self,
-        shared: &Shared,
+        context: &ReconcilerContext,
         cache: &ObjectCache,
         reserved: &Reserved,
         name: &Name,
@@ -69,7 +69,7 @@ impl ServiceFilter {
         let mut problem = None;
         if let Some(entry) = entry.as_deref_mut().filter(|entry| is_exposed(entry)) {
             self.exposed.insert(name.clone());
-            problem = remove_reserved(shared, reserved, entry).or(self.preserve_client_address(entry));
+            problem = remove_reserved(&context.config.network, reserved, entry).or(self.preserve_client_address(entry));
         }
 
         let budget = self.budgets.entry(name.0.clone()).or_default();
@@ -91,7 +91,7 @@ impl ServiceFilter {
         let reported = self.problems.remove(name);
         if let Some((problem, service)) = problem.zip(cache.service(name)) {
             if reported.as_ref() != Some(&problem) {
-                shared.emit_warning(&reference("Service", &service.metadata), problem.reason, problem.message.clone());
+                context.events.warning("Service", &service.metadata, problem.reason, problem.message.clone());
             }
             self.problems.insert(name.clone(), problem);
         }
@@ -124,12 +124,12 @@ fn endpoint_ips(entry: &ServiceEntry) -> impl Iterator<Item = IpAddr> {
     entry.ports.iter().flat_map(|port| &port.endpoints).map(|endpoint| endpoint.ip)
 }
 
-fn remove_reserved(shared: &Shared, reserved: &Reserved, entry: &mut ServiceEntry) -> Option<Problem> {
+fn remove_reserved(config: &NetworkConfig, reserved: &Reserved, entry: &mut ServiceEntry) -> Option<Problem> {
     let mut messages = reserved.restrict(entry);
 
     // Anyone who may create a Service could otherwise intercept the ClusterIP of another, such as `kubernetes`.
     for ips in [&mut entry.external_ips, &mut entry.balanced_ips] {
-        for ip in ips.extract_if(.., |ip| shared.config.network.service_cidr.contains(ip)) {
+        for ip in ips.extract_if(.., |ip| config.service_cidr.contains(ip)) {
             messages.push(format!("Address {ip} is ignored: it is in the Service CIDR. Use another."));
         }
     }

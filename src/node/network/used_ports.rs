@@ -1,6 +1,8 @@
 //! Finds the ports that this host uses, so that no LoadBalancer Service takes them on its address.
 
-use crate::shared::Shared;
+use super::{HostPortTable, NetworkStatus};
+use crate::object_cache::ObjectCache;
+use parking_lot::RwLock;
 use raftsman_network::interface::Protocol;
 use std::collections::BTreeSet;
 use std::io;
@@ -17,39 +19,48 @@ const TABLES: [(&str, &str, &str); 4] =
 
 type Ports = BTreeSet<(&'static str, u16)>;
 
-/// Publishes the ports while the cluster serves Services on node addresses.
-pub async fn monitor_used_ports(shared: Arc<Shared>) {
-    let mut host_ports = shared.host_ports.subscribe();
-    let mut network_ready = shared.network_ready.subscribe();
-    let mut previous: Option<Ports> = None;
+#[derive(Clone)]
+pub struct UsedPortsMonitor {
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub host_ports: HostPortTable,
+    pub status: Arc<NetworkStatus>,
+}
 
-    loop {
-        let is_enabled = shared.cache.read().backend().node_load_balancer;
-        let scanned = if is_enabled { tokio::task::spawn_blocking(scan).await.ok().and_then(Result::ok) } else { None };
+impl UsedPortsMonitor {
+    /// Publishes the ports while the cluster serves Services on node addresses.
+    pub async fn run(self) {
+        let mut host_ports = self.host_ports.subscribe();
+        let mut network_ready = self.status.subscribe_ready();
+        let mut previous: Option<Ports> = None;
 
-        let mut names = BTreeSet::new();
-        if let Some(ports) = &scanned {
-            for (protocol, port) in ports {
-                // A short-lived socket on an ephemeral port is a client's.
-                if *port < FIRST_EPHEMERAL_PORT
-                    || previous.as_ref().is_none_or(|seen| seen.contains(&(*protocol, *port)))
-                {
-                    names.insert(format!("{protocol}/{port}"));
+        loop {
+            let is_enabled = self.cache.read().backend().node_load_balancer;
+            let scanned =
+                if is_enabled { tokio::task::spawn_blocking(scan).await.ok().and_then(Result::ok) } else { None };
+
+            let mut names = BTreeSet::new();
+            if let Some(ports) = &scanned {
+                for (protocol, port) in ports {
+                    // A short-lived socket on an ephemeral port is a client's.
+                    if *port < FIRST_EPHEMERAL_PORT
+                        || previous.as_ref().is_none_or(|seen| seen.contains(&(*protocol, *port)))
+                    {
+                        names.insert(format!("{protocol}/{port}"));
+                    }
                 }
+
+                let of_pods = host_ports.borrow();
+                names.extend(of_pods.values().flatten().map(|port| port_name(port.protocol, port.port)));
             }
+            previous = scanned;
 
-            let of_pods = host_ports.borrow();
-            names.extend(of_pods.values().flatten().map(|port| port_name(port.protocol, port.port)));
-        }
-        previous = scanned;
+            self.status.set_used_ports(Vec::from_iter(names).join(","));
 
-        let text = Vec::from_iter(names).join(",");
-        shared.used_ports.send_if_modified(|current| std::mem::replace(current, text) != *current);
-
-        tokio::select! {
-        () = tokio::time::sleep(SCAN_INTERVAL) => {}
-        Ok(()) = host_ports.changed() => {}
-        Ok(()) = network_ready.changed() => {}
+            tokio::select! {
+                () = tokio::time::sleep(SCAN_INTERVAL) => {}
+                Ok(()) = host_ports.changed() => {}
+                Ok(()) = network_ready.changed() => {}
+            }
         }
     }
 }

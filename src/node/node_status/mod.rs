@@ -1,5 +1,6 @@
 //! Machine information and the Node object built from it, like the kubelet's node status setters.
 
+mod csi_node;
 mod log_sinks;
 mod machine;
 mod network;
@@ -7,7 +8,10 @@ mod node;
 mod pressure;
 mod reporter;
 mod storage;
+mod trigger;
 
+pub use csi_node::report_csi_drivers;
 pub use machine::MachineInfo;
 pub use node::allocatable;
-pub use reporter::{report_csi_drivers, report_node_status};
+pub use reporter::StatusReporter;
+pub use trigger::StatusTrigger;

@@ -1,19 +1,30 @@
-//! Tasks that report the Node object and the node's CSI drivers to the masters.
+//! The task that reports the Node object to the masters.
 
 use super::log_sinks::LogSinkReport;
-use super::network::{set_network_unavailable, set_path_failures, set_reachability, set_used_ports};
+use super::network::NetworkReport;
 use super::node::{build_node, is_up_to_date};
 use super::pressure::{set_pressure_conditions, set_shutting_down};
 use super::storage::{set_csi_drivers, set_directory_annotations, set_fenced_volumes};
-use crate::network::pod_cidr;
-use crate::shared::Shared;
-use crate::stream::Identity;
+use super::{MachineInfo, StatusTrigger};
+use crate::devices::DeviceManager;
+use crate::eviction::PressureConditions;
+use crate::fencing::NodeFencing;
+use crate::network::{NetworkStatus, pod_cidr};
+use crate::object_cache::ObjectCache;
+use crate::stream::{Identity, Outbox};
+use crate::volumes::VolumeHost;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
+use parking_lot::RwLock;
+use raftsman_api::fencing::FencingPolicy;
+use raftsman_config::HostConfig;
+use raftsman_logs::ship::Shipper;
 use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust};
+use raftsman_runtime::interface::{ImageInfo, Images};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 const CONTROL_PLANE_LABEL: &str = "node-role.kubernetes.io/control-plane";
 /// Interval of node status updates. Images change without notification, so the node's image list lags by up to this.
@@ -24,36 +35,125 @@ const NODE_STATUS_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// be slow, and pods evicted because of a premature NotReady do not come back.
 const NETWORK_STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Reports the node's CSI drivers to the masters; initially none.
-pub async fn report_csi_drivers(shared: Arc<Shared>) {
-    let drivers = &shared.volumes.drivers;
-    let mut changes = drivers.subscribe();
-    let mut reported = None;
-    drivers.wait_for_initial_scan().await;
+/// Keeps the Node object on the masters up to date.
+#[derive(Clone)]
+pub struct StatusReporter {
+    pub config: Arc<HostConfig>,
+    pub machine: Arc<MachineInfo>,
+    pub identity: Identity,
+    pub images: Arc<dyn Images>,
+    pub network: Arc<NetworkStatus>,
+    pub fencing: Arc<NodeFencing>,
+    pub volumes: Arc<VolumeHost>,
+    pub devices: Arc<DeviceManager>,
+    pub log_shipper: Arc<Shipper>,
+    pub pressure: watch::Receiver<PressureConditions>,
+    pub shutting_down: watch::Receiver<bool>,
+    /// Has the Node as the masters have stored it.
+    pub cache: Arc<RwLock<ObjectCache>>,
+    pub outbox: Arc<Outbox>,
+    pub trigger: StatusTrigger,
+}
 
-    loop {
-        changes.mark_unchanged();
-        let now = drivers.csi_node();
-        if reported.as_ref() != Some(&now) {
-            match serde_json::to_vec(&now) {
-                Ok(json) => shared.outbox.drivers(json.into()),
-                Err(error) => tracing::error!(%error, "failed to serialize the node's CSI drivers"),
-            }
-            reported = Some(now);
+impl StatusReporter {
+    /// Runs for as long as the agent does.
+    pub async fn run(mut self) {
+        let mut credentials = self.identity.credentials().subscribe();
+        let mut network = NetworkReport::new(&self.network);
+        let mut masters = self.fencing.masters();
+        let mut driver_changes = self.volumes.drivers.subscribe();
+        let mut device_changes = self.devices.device_plugins.subscribe();
+
+        // Reporting NotReady, even briefly, would get all the node's pods evicted.
+        let is_registered = self.stored_node().is_some_and(|node| pod_cidr(&node).is_some());
+        if is_registered {
+            let _ = tokio::time::timeout(NETWORK_STARTUP_TIMEOUT, network.wait_until_ready()).await;
         }
 
-        let next = drivers.refresh_volume_limits(&shared.cache).await;
-        let delay = async {
-            match next {
-                Some(next) => tokio::time::sleep(next).await,
-                None => std::future::pending().await,
-            }
-        };
+        network.start();
+        let mut log_sinks = LogSinkReport::new(&self.log_shipper);
 
-        tokio::select! {
-            changed = changes.changed() => if changed.is_err() { return },
-            () = delay => {}
+        loop {
+            network.update_readiness();
+            let images = self.images.list().await.unwrap_or_default();
+            network.update_problems();
+
+            masters.mark_unchanged();
+            let (fencing, settled) = self.fencing.declare();
+            let mut node = self.base_node(fencing, &images, &network);
+
+            network.set_status(&mut node);
+            crate::host_addresses::annotate(&mut node);
+            set_pressure_conditions(&mut node, &self.pressure.borrow_and_update());
+
+            driver_changes.mark_unchanged();
+            self.set_storage(&mut node).await;
+
+            device_changes.mark_unchanged();
+            self.devices.device_plugins.set_node_resources(&mut node);
+            log_sinks.set_annotation(&mut node);
+            if *self.shutting_down.borrow_and_update() {
+                set_shutting_down(&mut node, Timestamp::now());
+            }
+
+            match serde_json::to_vec(&node) {
+                Ok(json) => self.outbox.node(json.into()),
+                Err(error) => tracing::error!(%error, "failed to serialize the Node object"),
+            }
+
+            let is_stored = self.stored_node().is_some_and(|stored| is_up_to_date(&stored, &node));
+            let delay = if is_stored && settled { NODE_STATUS_INTERVAL } else { NODE_STATUS_RETRY_DELAY };
+            tokio::select! {
+                () = network.changed() => {}
+                Ok(()) = masters.changed() => {}
+                Ok(()) = self.pressure.changed() => {}
+                Ok(()) = driver_changes.changed() => {}
+                Ok(()) = device_changes.changed() => {}
+                Ok(()) = self.shutting_down.changed() => {}
+                Ok(()) = credentials.changed() => {}
+                () = log_sinks.changed() => {}
+                () = self.trigger.requested() => {}
+                () = tokio::time::sleep(delay) => if !is_stored { self.outbox.resend_node() },
+            }
         }
+    }
+
+    fn stored_node(&self) -> Option<Arc<Node>> {
+        self.cache.read().node(&self.config.name).cloned()
+    }
+
+    /// The Node with what the configuration, the machine, its certificate and fencing determine.
+    fn base_node(&self, fencing: FencingPolicy, images: &[ImageInfo], network: &NetworkReport) -> Node {
+        let certificate_end = self.identity.not_after();
+        let since = network.readiness_since();
+        let mut node =
+            build_node(&self.config, &self.machine, fencing, images, network.readiness(), since, certificate_end);
+
+        if let Some(stored) = self.stored_node() {
+            keep_control_plane_value(&mut node, &stored);
+            if self.config.kubelet.cloud_provider.is_some() {
+                keep_host_names(&mut node, &stored);
+            }
+        }
+
+        if let Some(trust) = HostTrust::of(&self.identity.credentials().current()) {
+            let annotations = node.metadata.annotations.get_or_insert_default();
+            annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
+        }
+        self.fencing.report_witnesses(&mut node);
+
+        node
+    }
+
+    async fn set_storage(&self, node: &mut Node) {
+        let drivers = &self.volumes.drivers;
+
+        let blocking_drivers = Arc::clone(drivers);
+        let in_use = try_catch_blocking(move || blocking_drivers.in_use()).await.unwrap_or_default();
+        set_csi_drivers(node, drivers.labels(), in_use);
+
+        set_fenced_volumes(node, Arc::clone(drivers), self.stored_node()).await;
+        set_directory_annotations(node, self.volumes.directories.orphans.lock().as_ref());
     }
 }
 
@@ -74,120 +174,6 @@ fn keep_host_names(node: &mut Node, stored: &Node) {
     // The masters keep the types of address that a report omits.
     if has_host_name && let Some(own) = node.status.as_mut().and_then(|status| status.addresses.as_mut()) {
         own.retain(|address| address.type_ != "Hostname");
-    }
-}
-
-/// Keeps the Node object on the masters up to date.
-pub async fn report_node_status(shared: &Shared, identity: &Identity) {
-    let mut credentials = identity.credentials().subscribe();
-    let mut network = shared.network_ready.subscribe();
-    let mut problem = shared.network_problem.subscribe();
-    let mut blocked = shared.network_blocked.subscribe();
-    let mut path_failures = shared.path_failures.subscribe();
-    let mut paths_since = Timestamp::now();
-    let mut used_ports = shared.used_ports.subscribe();
-    let mut reach = shared.reachability.subscribe();
-    let mut masters = shared.fencing.masters();
-    let drivers = &shared.volumes.drivers;
-    let mut driver_changes = drivers.subscribe();
-    let mut device_changes = drivers.devices.device_plugins.subscribe();
-    let mut pressure = shared.pressure.subscribe();
-    let mut leaving = shared.shutting_down.subscribe();
-
-    // Reporting NotReady, even briefly, would get all the node's pods evicted.
-    let is_registered = shared.cache.read().node(&shared.config.name).is_some_and(|node| pod_cidr(node).is_some());
-    if is_registered {
-        let _ = tokio::time::timeout(NETWORK_STARTUP_TIMEOUT, network.wait_for(|ready| *ready)).await;
-    }
-
-    let mut since = Timestamp::now();
-    let mut before = *network.borrow();
-    let mut blocked_reason = None;
-    let mut blocked_since = since;
-    let mut log_sinks = LogSinkReport::new(&shared.logs.shipper);
-
-    loop {
-        let ready = *network.borrow_and_update();
-        if std::mem::replace(&mut before, ready) != ready {
-            since = Timestamp::now();
-        }
-
-        let images = shared.images.list().await.unwrap_or_default();
-        let reason = problem.borrow_and_update().clone();
-        let network_state = if ready { Ok(()) } else { Err(reason.as_deref()) };
-
-        let current_blocked = blocked.borrow_and_update().clone();
-        if std::mem::replace(&mut blocked_reason, current_blocked) != blocked_reason {
-            blocked_since = Timestamp::now();
-        }
-
-        masters.mark_unchanged();
-        let (fencing, settled) = shared.fencing.declare();
-        let certificate_end = identity.not_after();
-        let mut node =
-            build_node(&shared.config, &shared.machine, fencing, &images, network_state, since, certificate_end);
-
-        let stored = shared.cache.read().node(&shared.config.name).cloned();
-        if let Some(stored) = stored {
-            keep_control_plane_value(&mut node, &stored);
-            if shared.config.kubelet.cloud_provider.is_some() {
-                keep_host_names(&mut node, &stored);
-            }
-        }
-
-        if let Some(trust) = HostTrust::of(&identity.credentials().current()) {
-            let annotations = node.metadata.annotations.get_or_insert_default();
-            annotations.insert(HOST_TRUST_ANNOTATION.to_owned(), serde_json::json!(trust).to_string());
-        }
-        shared.fencing.report_witnesses(&mut node);
-
-        set_network_unavailable(&mut node, blocked_reason.as_deref(), blocked_since);
-        // `deploy` attributes a condition that is older than `Ready` to an earlier agent.
-        set_path_failures(&mut node, path_failures.borrow().as_deref(), paths_since.max(since));
-        set_used_ports(&mut node, &used_ports.borrow_and_update());
-        crate::host_addresses::annotate(&mut node);
-        set_reachability(&mut node, &reach.borrow_and_update());
-        set_pressure_conditions(&mut node, &pressure.borrow_and_update());
-
-        driver_changes.mark_unchanged();
-        let csi_drivers = Arc::clone(drivers);
-        let in_use = try_catch_blocking(move || csi_drivers.in_use()).await.unwrap_or_default();
-        set_csi_drivers(&mut node, drivers.labels(), in_use);
-        set_fenced_volumes(&mut node, shared).await;
-        set_directory_annotations(&mut node, shared.volumes.directories.orphans.lock().as_ref());
-
-        device_changes.mark_unchanged();
-        drivers.devices.device_plugins.set_node_resources(&mut node);
-        log_sinks.set_annotation(&mut node);
-        if *leaving.borrow_and_update() {
-            set_shutting_down(&mut node, Timestamp::now());
-        }
-
-        match serde_json::to_vec(&node) {
-            Ok(json) => shared.outbox.node(json.into()),
-            Err(error) => tracing::error!(%error, "failed to serialize the Node object"),
-        }
-
-        let stored = shared.cache.read().node(&shared.config.name).cloned();
-        let is_stored = stored.is_some_and(|stored| is_up_to_date(&stored, &node));
-        let delay = if is_stored && settled { NODE_STATUS_INTERVAL } else { NODE_STATUS_RETRY_DELAY };
-        tokio::select! {
-            changed = network.changed() => if changed.is_err() { return },
-            Ok(()) = problem.changed() => {}
-            Ok(()) = blocked.changed() => {}
-            Ok(()) = path_failures.changed() => paths_since = Timestamp::now(),
-            Ok(()) = used_ports.changed() => {}
-            Ok(()) = reach.changed() => {}
-            Ok(()) = masters.changed() => {}
-            Ok(()) = pressure.changed() => {}
-            Ok(()) = driver_changes.changed() => {}
-            Ok(()) = device_changes.changed() => {}
-            Ok(()) = leaving.changed() => {}
-            Ok(()) = credentials.changed() => {}
-            () = log_sinks.changed() => {}
-            () = shared.node_changed.notified() => {}
-            () = tokio::time::sleep(delay) => if !is_stored { shared.outbox.resend_node() },
-        }
     }
 }
 

@@ -1,6 +1,6 @@
 //! Storage labels, annotations and status of the Node.
 
-use crate::shared::Shared;
+use crate::volumes::CsiDrivers;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
@@ -34,10 +34,11 @@ pub fn set_csi_drivers(
 }
 
 /// Lists the node's fenced volumes, and tells the pod workers which report the masters have stored.
-pub async fn set_fenced_volumes(node: &mut Node, shared: &Shared) {
-    let drivers = Arc::clone(&shared.volumes.drivers);
-    let stored = shared.cache.read().node(&shared.config.name).cloned();
-    stored.iter().for_each(|stored| drivers.on_node_stored(stored));
+pub async fn set_fenced_volumes(node: &mut Node, drivers: Arc<CsiDrivers>, stored: Option<Arc<Node>>) {
+    if let Some(stored) = &stored {
+        drivers.on_node_stored(stored);
+    }
+
     let report = try_catch_blocking(move || drivers.fencing_report()).await.unwrap_or_default();
     // An empty value makes the masters remove the annotation.
     let value = report.map(|report| report.annotation()).unwrap_or_default();

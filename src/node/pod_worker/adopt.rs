@@ -14,7 +14,7 @@ impl Worker {
         let main = status.and_then(|status| status.container_statuses.as_deref()).unwrap_or_default();
         let reported: Vec<&ContainerStatus> = init.iter().chain(main).collect();
 
-        if observed.is_some_and(|observed| observed.released) && self.shared.volumes.drivers.has_volumes(&self.uid) {
+        if observed.is_some_and(|observed| observed.released) && self.context.volumes.drivers.has_volumes(&self.uid) {
             let message = "the pod's volumes are still mounted".to_owned();
             self.state.release_error = Some(Retry::next(None, Timestamp::now(), "FailedKillPod", message));
         }

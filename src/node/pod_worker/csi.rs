@@ -1,7 +1,7 @@
 //! CSI volumes in the pod worker: maintained while the pod runs, and unpublished when it ends.
 
+use super::WorkerContext;
 use super::worker::{DesiredPod, Worker};
-use crate::shared::Shared;
 use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
 use crate::volumes::{self, VolumeContext};
@@ -25,13 +25,13 @@ impl Worker {
             return;
         }
 
-        if self.csi_task.is_none() && volumes::has_csi_volumes(&desired.pod, &self.shared.cache.read()) {
-            let shared = Arc::clone(&self.shared);
+        if self.csi_task.is_none() && volumes::has_csi_volumes(&desired.pod, &self.context.cache.read()) {
+            let context = Arc::clone(&self.context);
             let tokens = Arc::clone(&self.tokens);
             let changed = Arc::clone(&self.content_notify);
             let pod = Arc::clone(&desired.pod);
             let task = move || {
-                maintain_volumes(Arc::clone(&shared), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&changed))
+                maintain_volumes(Arc::clone(&context), Arc::clone(&pod), Arc::clone(&tokens), Arc::clone(&changed))
             };
             let task = restart_on_panic("pod-csi-volumes", task);
             self.csi_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
@@ -39,18 +39,18 @@ impl Worker {
     }
 }
 
-async fn maintain_volumes(shared: Arc<Shared>, pod: Arc<Pod>, tokens: Arc<PodTokens>, changed: Arc<Notify>) {
+async fn maintain_volumes(context: Arc<WorkerContext>, pod: Arc<Pod>, tokens: Arc<PodTokens>, changed: Arc<Notify>) {
     let uid = pod.metadata.uid.clone().unwrap_or_default();
-    let dir = shared.pods.pod_dir(&uid);
+    let dir = context.pods.pod_dir(&uid);
     let group = VolumeContext::fs_group_of(&pod);
 
     loop {
-        tokens.add_requests(volumes::token_requests(&pod, &shared.cache.read()));
+        tokens.add_requests(volumes::token_requests(&pod, &context.cache.read()));
         let issued = tokens.refresh(&pod, &dir, Timestamp::now()).await;
-        let drivers = &shared.volumes.drivers;
+        let drivers = &context.volumes.drivers;
         let (reports, republish) =
-            volumes::maintain_volumes(drivers, shared.pods.as_ref(), &pod, group, &shared.cache, &issued).await;
-        reports.into_iter().for_each(|report| shared.outbox.volume(report));
+            volumes::maintain_volumes(drivers, context.pods.as_ref(), &pod, group, &context.cache, &issued).await;
+        reports.into_iter().for_each(|report| context.outbox.volume(report));
 
         let pause = async {
             match republish {

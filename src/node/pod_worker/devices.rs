@@ -40,8 +40,7 @@ impl Worker {
             Err(error) => emit(&event_pod, None, prepare_failed(&error)),
         };
 
-        let ready =
-            self.shared.volumes.drivers.devices.ensure_prepared(pod, has_started, &self.shared.cache.read(), done);
+        let ready = self.context.devices.ensure_prepared(pod, has_started, &self.context.cache.read(), done);
         let ready = ready.inspect_err(|error| self.event_emitter()(pod, None, prepare_failed(error)));
         (ready != Ok(true)).then(|| "the devices of its ResourceClaims are not prepared yet".to_owned())
     }
@@ -63,7 +62,7 @@ impl Worker {
         container: &Container,
         spec: &mut ContainerSpec,
     ) -> Result<(), String> {
-        let devices = &self.shared.volumes.drivers.devices;
+        let devices = &self.context.devices;
         let changes = devices.device_plugins.subscribe();
         let injections = devices.device_plugins.prepare(&self.uid, pod, container).await;
         let injections = injections.inspect_err(|_| self.wake_on_device_change(changes)).map_err(|error| error.0)?;
@@ -75,7 +74,7 @@ impl Worker {
             self.event_emitter()(pod, Some(&container.name), warning("UnsupportedCDIEdits", text));
         }
 
-        edits.apply(spec, &self.shared.pods.pod_dir(&self.uid)).map_err(|error| error.0)
+        edits.apply(spec, &self.context.pods.pod_dir(&self.uid)).map_err(|error| error.0)
     }
 
     /// Unprepares a finished pod's devices before its terminal phase is reported, since the masters may then allocate
@@ -86,7 +85,7 @@ impl Worker {
         observed: Option<&ObservedPod>,
         network_ready: bool,
     ) {
-        let devices = &self.shared.volumes.drivers.devices;
+        let devices = &self.context.devices;
         let pod = &desired.pod;
 
         // The stub of an orphaned pod declares no containers, so only the runtime can tell.

@@ -20,7 +20,7 @@ impl Worker {
         if referenced.is_empty() {
             return Ok(EnvFiles::default());
         }
-        let dir = self.shared.pods.pod_dir(&self.uid);
+        let dir = self.context.pods.pod_dir(&self.uid);
         try_catch_blocking(move || read_files(&dir, referenced)).await.map_err(|panic| SpecError(panic.to_string()))?
     }
 }

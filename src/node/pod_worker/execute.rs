@@ -40,7 +40,7 @@ impl From<SpecError> for CreateContainerError {
 impl Worker {
     pub(super) async fn execute(&mut self, desired: &DesiredPod, observed: Option<&ObservedPod>, action: PodAction) {
         let pod = &desired.pod;
-        let operations = Arc::clone(&self.shared.metrics.operations);
+        let operations = Arc::clone(&self.context.metrics);
 
         match action {
             PodAction::SetUpVolumes => self.set_up_volumes(pod, observed),
@@ -55,7 +55,7 @@ impl Worker {
                 self.stop(pod, container, attempt, grace, message, cause);
             }
             PodAction::Resize(resize) => {
-                let resize = self.shared.pods.resize_pod(&self.uid, &resize);
+                let resize = self.context.pods.resize_pod(&self.uid, &resize);
                 let resized = operations.runtime_call("update_container", resize).await;
                 match resized {
                     Ok(()) => self.state.resize_error = None,
@@ -71,9 +71,9 @@ impl Worker {
             }
             PodAction::RemoveContainer { container, attempt } => {
                 self.state.emitted_events.insert((container.clone(), CONTAINER_REMOVED_KEY.to_owned(), attempt));
-                crate::logs::drain(&self.shared, pod).await;
+                self.context.logs.drain(pod).await;
 
-                let remove = self.shared.pods.remove_container(&self.uid, &container, attempt);
+                let remove = self.context.pods.remove_container(&self.uid, &container, attempt);
                 if let Err(error) = operations.runtime_call("remove_container", remove).await {
                     tracing::warn!(container, attempt, %error, "failed to remove old container instance");
                 }
@@ -97,23 +97,23 @@ impl Worker {
     }
 
     async fn create_sandbox(&mut self, pod: &Pod, observed: Option<&ObservedPod>) {
-        let config = &self.shared.config;
-        let fenced = self.shared.fencing.fences(pod);
-        let is_tenant = is_tenant_pod(pod, &self.shared.cache.read());
+        let config = &self.context.config;
+        let fenced = self.context.fencing.fences(pod);
+        let is_tenant = is_tenant_pod(pod, &self.context.cache.read());
         let pids = config.pod_pids_limit.or(is_tenant.then(|| default_pod_pids(pid_capacity())));
 
         // A pod that already started here keeps its original spec, even if its RuntimeClass has changed.
         let spec = match observed {
             Some(observed) => Ok(observed.spec.clone()),
-            None => check_handler(pod, &self.shared.cache.read(), &config.kubelet)
-                .and_then(|()| pod_spec(pod, &config.name, pids, &self.shared.resolver(), fenced)),
+            None => check_handler(pod, &self.context.cache.read(), &config.kubelet)
+                .and_then(|()| pod_spec(pod, &config.name, pids, &self.context.dns_settings(), fenced)),
         };
 
         let created = match spec {
             Ok(spec) => {
-                let _slot = self.shared.runtime_permits.acquire().await;
-                let create = self.shared.pods.create_pod(&spec);
-                match self.shared.metrics.operations.runtime_call("run_podsandbox", create).await {
+                let _slot = self.context.runtime_permits.acquire().await;
+                let create = self.context.pods.create_pod(&spec);
+                match self.context.metrics.runtime_call("run_podsandbox", create).await {
                     Ok(created) if created.ready => Ok(created),
                     Ok(_) => Err("the pod's supervisor does not respond".to_owned()),
                     Err(error) => Err(error.to_string()),
@@ -122,7 +122,7 @@ impl Worker {
             Err(error) => Err(error.to_string()),
         };
 
-        self.shared.metrics.operations.record_sandbox_start(pod, created.is_ok());
+        self.context.metrics.record_sandbox_start(pod, created.is_ok());
         self.state.attached = false;
         let sandbox = match created {
             Ok(sandbox) => sandbox,
@@ -149,8 +149,8 @@ impl Worker {
             Some(netns) => {
                 let interface = PodInterface { uid: self.uid.clone(), netns, previous: previous.clone() };
                 // Network policies must be in force before the pod's first packet.
-                let attached = match self.shared.apply_network_policies().await {
-                    Ok(()) => self.shared.network.attach(&interface).await,
+                let attached = match self.context.policies.apply().await {
+                    Ok(()) => self.context.network.attach(&interface).await,
                     Err(error) => Err(error),
                 };
                 attached.map_err(|error| error.to_string())
@@ -162,7 +162,7 @@ impl Worker {
             Ok(addresses) if addresses.is_empty() => Err("no IP address was assigned to the pod".to_owned()),
             Ok(addresses) if addresses == previous => Ok(()),
             Ok(addresses) => {
-                self.shared.pods.set_addresses(&self.uid, &addresses).await.map_err(|error| error.to_string())
+                self.context.pods.set_addresses(&self.uid, &addresses).await.map_err(|error| error.to_string())
             }
             Err(error) => Err(error),
         };
@@ -242,7 +242,7 @@ impl Worker {
 
         self.state.container_mut(&container.name).pending_post_start = Some(attempt);
 
-        let pods = Arc::clone(&self.shared.pods);
+        let pods = Arc::clone(&self.context.pods);
         let uid = self.uid.clone();
         let waker = self.event_sender.clone();
         let emit = self.event_emitter();
@@ -277,9 +277,9 @@ impl Worker {
         attempt: u32,
         image: &ResolvedImage,
     ) -> Result<(), CreateContainerError> {
-        let facts = self.shared.downward_info(&self.addresses);
+        let facts = self.context.downward_info(&self.addresses);
         let files = self.env_files(container).await?;
-        let env = environment(pod, container, &self.shared.cache.read(), &files, &facts)?;
+        let env = environment(pod, container, &self.context.cache.read(), &files, &facts)?;
         for (source, names) in &env.skipped {
             self.emit_event(pod, None, EventMessage::invalid_env_names(names, source));
         }
@@ -289,14 +289,15 @@ impl Worker {
             self.resolve_mounts(pod, container, &env).await.map_err(|error| CreateContainerError::Config(error.0))?;
         let mut spec = container_spec(pod, container, attempt, image, &env, bound, &facts)?;
         self.add_devices(pod, container, &mut spec).await.map_err(CreateContainerError::Transient)?;
-        if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.shared.machine.app_armor {
+        if attempt == 0 && spec.security.app_armor == Some(AppArmor::RuntimeDefault) && !self.context.machine.app_armor
+        {
             self.emit_event(pod, Some(&container.name), EventMessage::no_app_armor());
         }
 
-        let _slot = self.shared.runtime_permits.acquire().await;
-        let operations = &self.shared.metrics.operations;
+        let _slot = self.context.runtime_permits.acquire().await;
+        let operations = &self.context.metrics;
         let started =
-            operations.runtime_call("start_container", self.shared.pods.start_container(&self.uid, &spec)).await;
+            operations.runtime_call("start_container", self.context.pods.start_container(&self.uid, &spec)).await;
         operations.record_container_start(pod, &container.name, attempt, started.is_ok());
 
         match started {

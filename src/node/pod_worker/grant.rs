@@ -11,7 +11,7 @@ use raftsman_runtime::interface::PodStatus as ObservedPod;
 
 impl Worker {
     pub(super) fn request_grant(&mut self, pod: &Pod, epoch: u32) {
-        let lease = *self.shared.lease_epoch.borrow();
+        let lease = self.context.epochs.current();
         if lease.thawed && lease.epoch == epoch && has_grant(pod) {
             // A forced thaw by an administrator replaces the grant for pods that a leader admitted earlier.
             self.state.granted_epoch = Some(epoch);
@@ -21,7 +21,7 @@ impl Worker {
         let metadata = &pod.metadata;
         let text = |part: &Option<String>| part.clone().unwrap_or_default();
         // The text must be unique, so that every request is a write and is ordered with all other writes.
-        let until = self.shared.pods.lease().until.as_secs_f64();
+        let until = self.context.pods.lease().until.as_secs_f64();
         let term = lease.term;
         let promise = format!("term {term}, row {epoch} of renewals, {until:.3} s of boot time");
         self.state.grant_request = Some((epoch, promise.clone()));
@@ -29,7 +29,7 @@ impl Worker {
         let namespace = text(&metadata.namespace);
         let name = text(&metadata.name);
         let uid = text(&metadata.uid);
-        self.shared.outbox.admission(PodAdmission { namespace, name, uid, promise, sequence: 0 });
+        self.context.outbox.admission(PodAdmission { namespace, name, uid, promise, sequence: 0 });
     }
 
     /// Fences a pod that started while fencing was off, as it is with one master. The grant comes last, because the leader
@@ -41,16 +41,16 @@ impl Worker {
             return;
         }
 
-        if !self.shared.fencing.fences_while_running(pod) {
+        if !self.context.fencing.fences_while_running(pod) {
             return;
         }
 
-        let epoch = *self.shared.synced_epoch.borrow();
-        if !self.shared.pods.lease().admits(epoch, raftsman_sys::boottime()) {
+        let epoch = self.context.epochs.synced();
+        if !self.context.pods.lease().admits(epoch, raftsman_sys::boottime()) {
             return;
         }
 
-        match self.shared.pods.start_fencing(&self.uid, epoch).await {
+        match self.context.pods.start_fencing(&self.uid, epoch).await {
             Ok(()) => self.request_grant(pod, epoch),
             Err(error) => tracing::warn!(%error, "failed to fence a running pod; recreate it to enable its failover"),
         }
@@ -70,7 +70,7 @@ impl Worker {
     }
 
     pub(super) async fn admit(&mut self, pod: &Pod, epoch: u32) {
-        match self.shared.pods.admit_pod(&self.uid, epoch).await {
+        match self.context.pods.admit_pod(&self.uid, epoch).await {
             Ok(true) => self.state.grant_error = None,
             Ok(false) => {
                 // The lease has expired in the meantime, so a new grant is needed.

@@ -30,14 +30,6 @@ impl Worker {
             }
         }
 
-        self.shared.host_ports.send_if_modified(|all| match ports.is_empty() {
-            true => all.remove(&self.uid).is_some(),
-            false => {
-                all.get(&self.uid) != Some(&ports) && {
-                    all.insert(self.uid.clone(), ports);
-                    true
-                }
-            }
-        });
+        self.context.host_ports.set(&self.uid, ports);
     }
 }

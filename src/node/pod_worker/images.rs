@@ -38,8 +38,8 @@ impl Worker {
         }
         self.state.container_mut(&name).image.clone_from(&image_name);
 
-        let secrets = pull_secrets(pod, &self.shared.cache.read());
-        let images = self.shared.images_for(pod);
+        let secrets = pull_secrets(pod, &self.context.cache.read());
+        let images = self.context.images.for_pod(pod);
         let waker = self.event_sender.clone();
         let event_pod = Arc::clone(pod);
         let emit = self.event_emitter();
@@ -133,8 +133,8 @@ impl Worker {
 
         match &result {
             Ok(PulledImage { pull_duration: None, .. }) | Err((_, false)) => {}
-            Ok(pulled) => self.shared.metrics.operations.record_image_pull(pulled.pull_duration),
-            Err(_) => self.shared.metrics.operations.record_image_pull(None),
+            Ok(pulled) => self.context.metrics.record_image_pull(pulled.pull_duration),
+            Err(_) => self.context.metrics.record_image_pull(None),
         }
 
         let state = match result {

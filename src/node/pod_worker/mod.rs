@@ -1,6 +1,7 @@
 //! One task per pod: it observes the pod, executes what `plan` decides, and reports the status.
 
 mod adopt;
+mod context;
 mod csi;
 mod devices;
 mod env_files;
@@ -19,4 +20,5 @@ mod volume_fencing;
 mod volume_setup;
 mod worker;
 
+pub use context::{MAX_CONCURRENT_RUNTIME_OPS, WorkerContext};
 pub use worker::{DesiredPod, Worker, WorkerEvent};

@@ -1,6 +1,7 @@
 //! Pod worker: manages probes and refreshes mounted files.
 
 use super::worker::{DesiredPod, DownwardSnapshot, Worker};
+use crate::metrics::ProbeOutcome;
 use crate::plan::{ContainerKind, Containers, EventMessage, InstanceState, VolumeState, instances, is_in_post_start};
 use crate::probe::{Health, ProbeEvent, ProbeKind, ProbeResult, ProbeSettings, ProbeTasks, Prober, resolve_target};
 use crate::time::{duration_from_secs, until};
@@ -29,7 +30,7 @@ impl Worker {
 
         // After a boot, containers are still recorded as running, and their probes would take the default route.
         let has_process = observed.is_some_and(|pod| pod.containers.iter().any(|container| container.pid.is_some()));
-        if !has_process && !*self.shared.network_ready.borrow() {
+        if !has_process && !*self.context.network_ready.borrow() {
             return self.probes = ProbeTasks::default();
         }
 
@@ -72,7 +73,7 @@ impl Worker {
                 }
 
                 let prober = Prober {
-                    pods: Arc::clone(&self.shared.pods),
+                    pods: Arc::clone(&self.context.pods),
                     uid: self.uid.clone(),
                     container: container.name.clone(),
                     attempt,
@@ -89,7 +90,13 @@ impl Worker {
     }
 
     pub(super) fn on_probe_event(&mut self, event: ProbeEvent) {
-        self.metrics.record_probe(&event);
+        let outcome = match event.outcome {
+            ProbeResult::Success | ProbeResult::Warning(_) => ProbeOutcome::Successful,
+            ProbeResult::Failure(_) => ProbeOutcome::Failed,
+            ProbeResult::Error(_) => ProbeOutcome::Unknown,
+        };
+        self.metrics.record_probe(&event.container, event.kind.title(), outcome, event.duration);
+
         let pod = Arc::clone(&self.desired.borrow().pod);
         let name = event.container.as_str();
 
@@ -144,11 +151,11 @@ impl Worker {
         self.content_stale = false;
         self.downward_snapshot = shown;
 
-        let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
-        let dir = self.shared.pods.pod_dir(&self.uid);
-        let cache = Arc::clone(&self.shared.cache);
+        let facts = self.context.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
+        let dir = self.context.pods.pod_dir(&self.uid);
+        let cache = Arc::clone(&self.context.cache);
         let pod = Arc::clone(&desired.pod);
-        let host = Arc::clone(&self.shared.volumes);
+        let host = Arc::clone(&self.context.volumes);
         let tokens = self.tokens.issued();
         let work = move || volumes::refresh(&pod, &facts, &dir, &host, &cache, &tokens);
 

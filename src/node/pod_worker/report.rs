@@ -48,19 +48,19 @@ impl Worker {
     pub(super) fn report_status(&mut self, desired: &DesiredPod, status: PodStatus) {
         let previous = self.state.status.as_ref();
         let first_seen = self.state.first_seen;
-        self.shared.metrics.operations.record_status(&desired.pod, previous, &status, first_seen);
+        self.context.metrics.record_status(&desired.pod, previous, &status, first_seen);
 
         let metadata = &desired.pod.metadata;
         let namespace = or_empty(&metadata.namespace);
         let name = or_empty(&metadata.name);
         let key = (namespace.clone(), name.clone());
         let api_uid = {
-            let cache = self.shared.cache.read();
+            let cache = self.context.cache.read();
             if cache.has_terminated_mirror(&key) && !is_terminal(&status) {
                 // A final phase is permanent, so the mirror is deleted and the main loop creates another. The lock is held so
                 // that this request cannot replace that one.
                 let (namespace, name) = key;
-                self.shared.outbox.mirror(PodMirror { namespace, name, ..PodMirror::default() });
+                self.context.outbox.mirror(PodMirror { namespace, name, ..PodMirror::default() });
                 None
             } else {
                 cache.api_uid(&key, &self.uid)
@@ -115,7 +115,7 @@ impl Worker {
         let namespace = or_empty(&metadata.namespace);
         let name = or_empty(&metadata.name);
         let uid = or_empty(&metadata.uid);
-        self.shared.outbox.gone(PodGone { namespace, name, uid, sequence: 0 });
+        self.context.outbox.gone(PodGone { namespace, name, uid, sequence: 0 });
     }
 
     /// Emits an Event about the pod or one of its containers.
@@ -124,12 +124,12 @@ impl Worker {
     }
 
     pub(super) fn emit(&self, pod: &Pod, event: PodEvent) {
-        queue_event(&self.shared.outbox, pod, event);
+        queue_event(&self.context.outbox, pod, event);
     }
 
     /// An event emitter for background tasks.
     pub(super) fn event_emitter(&self) -> impl Fn(&Pod, Option<&str>, EventMessage) + Send + Sync + use<> {
-        let outbox = Arc::clone(&self.shared.outbox);
+        let outbox = Arc::clone(&self.context.outbox);
         move |pod, container, message| {
             queue_event(&outbox, pod, PodEvent { container: container.map(str::to_owned), message })
         }

@@ -1,9 +1,9 @@
 //! Enforces local ephemeral storage limits: periodically measures a pod's disk usage and evicts it if a limit is
 //! exceeded.
 
+use super::WorkerContext;
 use super::worker::{DesiredPod, Worker, WorkerEvent};
 use crate::plan::{Containers, EVICTED, EventMessage, Termination, VolumeState, main_containers};
-use crate::shared::Shared;
 use crate::span::spawn_in_span;
 use crate::tenant::is_tenant_pod;
 use crate::volumes::{self, Usage};
@@ -105,13 +105,13 @@ impl Worker {
         }
         let limits = self.storage_limits(&desired.pod);
         if !limits.is_empty() {
-            let shared = Arc::clone(&self.shared);
+            let context = Arc::clone(&self.context);
             let pod = Arc::clone(&desired.pod);
             let uid = self.uid.clone();
             let waker = self.event_sender.clone();
 
             let task = move || {
-                monitor_usage(Arc::clone(&shared), Arc::clone(&pod), uid.clone(), limits.clone(), waker.clone())
+                monitor_usage(Arc::clone(&context), Arc::clone(&pod), uid.clone(), limits.clone(), waker.clone())
             };
             let task = restart_on_panic("pod-storage-limits", task);
             self.storage_limit_task = Some(AbortOnDropHandle::new(spawn_in_span(task)));
@@ -136,11 +136,11 @@ impl Worker {
             .get(EPHEMERAL_STORAGE)
             .and_then(|pod_limit| parse_limit(&pod_limit.to_string()));
         if let Some((bytes, declared)) = pod_limit {
-            let pod_dir = self.shared.pods.pod_dir(&self.uid);
+            let pod_dir = self.context.pods.pod_dir(&self.uid);
             let dirs = volumes::shared_writable_paths(&pod_dir);
             all.push(StorageLimit { scope: LimitScope::Pod, dirs, bytes, declared: declared.clone() });
 
-            if is_tenant_pod(pod, &self.shared.cache.read()) {
+            if is_tenant_pod(pod, &self.context.cache.read()) {
                 // The previous instance of each container is kept too.
                 let bytes = bytes.saturating_mul(2).saturating_add(RECORD_BYTES);
                 all.push(StorageLimit {
@@ -165,7 +165,7 @@ impl Worker {
 
     pub(super) fn on_storage_finding(&mut self, finding: StorageFinding) {
         let pod = Arc::clone(&self.desired.borrow().pod);
-        let is_tenant = is_tenant_pod(&pod, &self.shared.cache.read());
+        let is_tenant = is_tenant_pod(&pod, &self.context.cache.read());
 
         match finding {
             StorageFinding::Exceeds(message) => {
@@ -219,18 +219,18 @@ fn volume_of<'a>(pod: &'a Pod, file: &DeletedFile) -> Option<&'a Volume> {
 }
 
 /// Only a tenant's deleted files count. The kubelet ignores them, and other pods' limits may rely on that.
-async fn deleted_files(shared: &Shared, pod: &Pod, uid: &str) -> DeletedFiles {
-    let is_tenant = is_tenant_pod(pod, &shared.cache.read());
+async fn deleted_files(context: &WorkerContext, pod: &Pod, uid: &str) -> DeletedFiles {
+    let is_tenant = is_tenant_pod(pod, &context.cache.read());
     if !is_tenant {
         return DeletedFiles::default();
     }
 
-    let result = shared.pods.deleted_files(uid, MAX_ENTRIES).await;
+    let result = context.pods.deleted_files(uid, MAX_ENTRIES).await;
     result.inspect_err(|error| tracing::warn!(%error, "failed to measure the pod's deleted files")).unwrap_or_default()
 }
 
 async fn monitor_usage(
-    shared: Arc<Shared>,
+    context: Arc<WorkerContext>,
     pod: Arc<Pod>,
     uid: String,
     limits: Vec<StorageLimit>,
@@ -240,11 +240,11 @@ async fn monitor_usage(
     loop {
         let start = Instant::now();
         let written = if needs_writable_paths {
-            shared.pods.writable_paths(&uid).await.unwrap_or_default()
+            context.pods.writable_paths(&uid).await.unwrap_or_default()
         } else {
             BTreeMap::new()
         };
-        let deleted = deleted_files(&shared, &pod, &uid).await;
+        let deleted = deleted_files(&context, &pod, &uid).await;
 
         let pod = Arc::clone(&pod);
         let limits = limits.clone();

@@ -25,12 +25,12 @@ impl Worker {
         let finished = CancellationToken::new();
         self.pre_stop_finished.insert(name.to_owned(), finished.clone());
 
-        let pods = Arc::clone(&self.shared.pods);
+        let pods = Arc::clone(&self.context.pods);
         let pod = Arc::clone(pod);
         let uid = self.uid.clone();
         let name = name.to_owned();
         let is_on_host = pod.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
-        let address = self.addresses.first().copied().or(is_on_host.then_some(self.shared.config.address));
+        let address = self.addresses.first().copied().or(is_on_host.then_some(self.context.config.address));
         let emit = self.event_emitter();
 
         spawn_in_span(async move {
@@ -76,7 +76,7 @@ impl Worker {
             self.emit_event(pod, Some(&name), EventMessage::killing(message));
         }
 
-        let pods = Arc::clone(&self.shared.pods);
+        let pods = Arc::clone(&self.context.pods);
         let uid = self.uid.clone();
         let waker = self.event_sender.clone();
 
@@ -85,7 +85,7 @@ impl Worker {
         }
         let hook_finished = self.pre_stop_finished.get(&name).cloned();
 
-        let operations = Arc::clone(&self.shared.metrics.operations);
+        let operations = Arc::clone(&self.context.metrics);
         let pod = Arc::clone(pod);
         let emit = self.event_emitter();
 
@@ -129,25 +129,24 @@ impl Worker {
         }
 
         let mut errors = Vec::new();
-        match self.shared.metrics.operations.runtime_call(operation, stop_sandbox).await {
+        match self.context.metrics.runtime_call(operation, stop_sandbox).await {
             Ok(()) | Err(RuntimeError::NotFound(_)) => {}
             Err(error) => errors.push(error.to_string()),
         }
 
-        let drivers = &self.shared.volumes.drivers;
         // A process that could not be killed may still use its devices.
         if errors.is_empty() {
-            errors.extend(drivers.devices.release(&self.uid).await.err().map(|error| error.0));
+            errors.extend(self.context.devices.release(&self.uid).await.err().map(|error| error.0));
         }
 
-        let kubelet = self.shared.volumes.kubelet.clone();
+        let kubelet = self.context.volumes.kubelet.clone();
         let uid = self.uid.clone();
         match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
         }
 
-        errors.extend(drivers.tear_down_pod(&self.uid).await.err().map(|error| error.0));
+        errors.extend(self.context.volumes.drivers.tear_down_pod(&self.uid).await.err().map(|error| error.0));
         errors
     }
 
@@ -156,10 +155,10 @@ impl Worker {
         (self.probes, self.storage_limit_task, self.token_task, self.csi_task) = Default::default();
 
         let mut errors = Vec::new();
-        if let Err(error) = self.shared.network.detach(&self.uid).await {
+        if let Err(error) = self.context.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        errors.extend(self.tear_down("stop_podsandbox", self.shared.pods.release_pod(&self.uid)).await);
+        errors.extend(self.tear_down("stop_podsandbox", self.context.pods.release_pod(&self.uid)).await);
         self.state.attached = false;
 
         if errors.is_empty() {
@@ -177,11 +176,11 @@ impl Worker {
         (self.probes, self.csi_task) = Default::default();
 
         let mut errors = Vec::new();
-        if let Err(error) = self.shared.network.detach(&self.uid).await {
+        if let Err(error) = self.context.network.detach(&self.uid).await {
             errors.push(error.to_string());
         }
-        crate::logs::drain(&self.shared, pod).await;
-        errors.extend(self.tear_down("remove_podsandbox", self.shared.pods.remove_pod(&self.uid)).await);
+        self.context.logs.drain(pod).await;
+        errors.extend(self.tear_down("remove_podsandbox", self.context.pods.remove_pod(&self.uid)).await);
 
         if errors.is_empty() {
             self.state.removal_error = None;

@@ -29,7 +29,7 @@ impl Worker {
         }
 
         if self.token_task.is_none() && self.tokens.next_refresh_in(Timestamp::now()).is_some() {
-            let dir = self.shared.pods.pod_dir(&self.uid);
+            let dir = self.context.pods.pod_dir(&self.uid);
             let tokens = Arc::clone(&self.tokens);
             let pod = Arc::clone(&desired.pod);
             let waker = self.event_sender.clone();

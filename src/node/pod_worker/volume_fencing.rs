@@ -14,25 +14,25 @@ const VOLUME_SHUT_DOWN: &str = "VolumeShutDown";
 
 impl Worker {
     pub(super) fn pod_fencing(&self, pod: &Pod, observed: Option<&ObservedPod>) -> PodFencing {
-        let is_fenced = observed.map_or_else(|| self.shared.fencing.fences(pod), |pod| pod.spec.fenced);
-        let lease = *self.shared.lease_epoch.borrow();
+        let is_fenced = observed.map_or_else(|| self.context.fencing.fences(pod), |pod| pod.spec.fenced);
+        let lease = self.context.epochs.current();
         let admitted_epoch = observed.and_then(|pod| pod.fence).map(|fence| fence.epoch);
         let is_granted = [self.state.granted_epoch, admitted_epoch].contains(&Some(lease.epoch));
         let granted_epoch = (is_granted && !lease.thawed).then_some(lease.epoch);
-        PodFencing { pods: Arc::clone(&self.shared.pods), is_fenced, granted_epoch }
+        PodFencing { pods: Arc::clone(&self.context.pods), is_fenced, granted_epoch }
     }
 
     /// Describes the wait for the grant that a new pod needs to mount a fenced volume. This is not an error.
     pub(super) fn grant_blocker(&self, pod: &Pod, observed: Option<&ObservedPod>) -> Option<String> {
         let fencing = self.pod_fencing(pod, observed);
         let needs_grant = observed.is_none() && fencing.is_fenced && fencing.granted_epoch.is_none();
-        (needs_grant && volumes::has_fenceable_volumes(pod, &self.shared.cache.read()))
+        (needs_grant && volumes::has_fenceable_volumes(pod, &self.context.cache.read()))
             .then(|| "waiting for a leader's fencing grant".to_owned())
     }
 
     pub(super) async fn fence_volumes(&mut self, pod: &Pod, observed: Option<&ObservedPod>) -> Result<(), VolumeError> {
         let fencing = self.pod_fencing(pod, observed);
-        let outcomes = self.shared.volumes.drivers.fence_volumes(&self.uid, &fencing).await?;
+        let outcomes = self.context.volumes.drivers.fence_volumes(&self.uid, &fencing).await?;
 
         for (volume, outcome) in outcomes {
             let event = match outcome {
@@ -56,7 +56,7 @@ impl Worker {
 
     /// Unregisters the pod's volumes from its supervisor. Its containers must be stopped or frozen.
     pub(super) async fn unfence_volumes(&self) -> Result<(), VolumeError> {
-        self.shared.volumes.drivers.unfence_volumes(&self.uid, self.shared.pods.as_ref()).await
+        self.context.volumes.drivers.unfence_volumes(&self.uid, self.context.pods.as_ref()).await
     }
 
     /// Fails the pod if its supervisor has shut down its volumes. Its replacement mounts them again.
@@ -68,7 +68,7 @@ impl Worker {
 
     /// The same if only the volume's record shows it, because the supervisor never received the volume.
     pub(super) fn terminate_if_mount_is_shut_down(&mut self) {
-        if self.shared.volumes.drivers.has_shut_down_volume(&self.uid, self.shared.pods.as_ref()) {
+        if self.context.volumes.drivers.has_shut_down_volume(&self.uid, self.context.pods.as_ref()) {
             let desired = self.desired.borrow().clone();
             self.terminate_unless_ending(&desired);
         }

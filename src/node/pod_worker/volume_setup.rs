@@ -33,7 +33,7 @@ impl Worker {
             _ => None,
         };
 
-        let awaited = volumes::waiting_for(pod, &self.shared.cache.read());
+        let awaited = volumes::waiting_for(pod, &self.context.cache.read());
         let awaited = awaited.or_else(|| self.grant_blocker(pod, observed));
         if let Some(reason) = awaited.or_else(|| self.devices_blocker(pod, observed)) {
             // Not a failure: a change of the awaited object triggers the retry at once.
@@ -45,17 +45,17 @@ impl Worker {
         self.state.volumes = VolumeState::InProgress { since: Timestamp::now(), last };
         self.downward_snapshot = DownwardSnapshot::from_pod(pod);
 
-        let facts = self.shared.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
-        let pods = Arc::clone(&self.shared.pods);
+        let facts = self.context.downward_info(observed.map_or(&[][..], |observed| &observed.addresses[..]));
+        let pods = Arc::clone(&self.context.pods);
         let uid = self.uid.clone();
         let waker = self.event_sender.clone();
         let dir = pods.pod_dir(&uid);
-        let cache = Arc::clone(&self.shared.cache);
-        let host = Arc::clone(&self.shared.volumes);
+        let cache = Arc::clone(&self.context.cache);
+        let host = Arc::clone(&self.context.volumes);
         let pod = Arc::clone(pod);
         let removed = Arc::clone(&self.removed);
         let tokens = Arc::clone(&self.tokens);
-        let images = self.shared.images_for(&pod);
+        let images = self.context.images.for_pod(&pod);
         let emit = self.event_emitter();
 
         let secrets = pull_secrets(&pod, &cache.read());
@@ -120,17 +120,17 @@ impl Worker {
         let pod = Arc::clone(&self.desired.borrow().pod);
         let is_ready = self.state.volumes == VolumeState::Ready;
 
-        if is_ready && self.shared.volumes.directories.is_any_lost(&pod, &self.shared.cache.read()) {
+        if is_ready && self.context.volumes.directories.is_any_lost(&pod, &self.context.cache.read()) {
             self.state.volumes = VolumeState::Absent;
         }
     }
 
     pub(super) fn on_volumes_result(&mut self, result: Result<VolumePaths, VolumeError>) {
         let VolumeState::InProgress { since, last } = &self.state.volumes else { return };
-        self.shared.metrics.operations.record_volume_setup(*since, result.is_ok());
+        self.context.metrics.record_volume_setup(*since, result.is_ok());
 
         let pod = Arc::clone(&self.desired.borrow().pod);
-        let is_lost = result.is_err() && self.shared.volumes.directories.is_any_lost(&pod, &self.shared.cache.read());
+        let is_lost = result.is_err() && self.context.volumes.directories.is_any_lost(&pod, &self.context.cache.read());
         self.state.has_lost_volume = Some(is_lost);
 
         self.state.volumes = match result {
@@ -167,8 +167,8 @@ impl Worker {
         let container_copy = container.clone();
         let env = Arc::clone(env);
         let paths = self.volume_paths.clone();
-        let dir = self.shared.pods.pod_dir(&self.uid);
-        let host = Arc::clone(&self.shared.volumes);
+        let dir = self.context.pods.pod_dir(&self.uid);
+        let host = Arc::clone(&self.context.volumes);
         let uid = self.uid.clone();
 
         let work = move || {

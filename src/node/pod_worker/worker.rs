@@ -1,5 +1,6 @@
 //! The pod worker: observes the pod, plans, executes, reports its status, and waits for the next event.
 
+use super::WorkerContext;
 use super::status_sender::StatusSender;
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
@@ -9,7 +10,6 @@ use crate::plan::{
     Termination, plan, sandbox_removed_key, status, status_deferred_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
-use crate::shared::Shared;
 use crate::time::until;
 use crate::tokens::PodTokens;
 use crate::volumes::VolumeError;
@@ -81,7 +81,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_ROUNDS: u32 = 32;
 
 pub struct Worker {
-    pub(super) shared: Arc<Shared>,
+    pub(super) context: Arc<WorkerContext>,
     pub(super) uid: String,
     pub(super) desired: watch::Receiver<DesiredPod>,
     pub(super) events: mpsc::Receiver<WorkerEvent>,
@@ -134,20 +134,20 @@ impl DownwardSnapshot {
 impl Worker {
     /// `rejected` is the reason why the node did not admit the pod, if any.
     pub fn new(
-        shared: Arc<Shared>,
+        context: Arc<WorkerContext>,
         uid: String,
         desired: watch::Receiver<DesiredPod>,
         rejected: Option<Rejection>,
         (event_sender, events): (mpsc::Sender<WorkerEvent>, mpsc::Receiver<WorkerEvent>),
     ) -> Self {
         Self {
-            tokens: Arc::new(PodTokens::new(Arc::clone(&shared.tokens))),
-            metrics: shared.metrics.pods.register(),
-            status_sender: StatusSender::new(Arc::clone(&shared.outbox)),
+            tokens: Arc::new(PodTokens::new(Arc::clone(&context.tokens))),
+            metrics: context.pod_inventory.register(),
+            status_sender: StatusSender::new(Arc::clone(&context.outbox)),
             token_task: None,
             csi_task: None,
             content_notify: Arc::default(),
-            shared,
+            context,
             uid,
             desired,
             events,
@@ -192,9 +192,9 @@ impl Worker {
     }
 
     async fn sync_loop(&mut self) {
-        let mut network = self.shared.network_ready.subscribe();
-        let mut synced_epoch = self.shared.synced_epoch.subscribe();
-        let mut masters = self.shared.fencing.masters();
+        let mut network = self.context.network_ready.clone();
+        let mut synced_epoch = self.context.epochs.subscribe_synced();
+        let mut masters = self.context.fencing.masters();
         let mut adopted = false;
         let mut rounds = 0_u32;
 
@@ -220,7 +220,7 @@ impl Worker {
             }
             let host_network = desired.pod.spec.as_ref().and_then(|spec| spec.host_network).unwrap_or(false);
             self.addresses = match &observed {
-                _ if host_network => self.shared.config.addresses().iter().copied().collect(),
+                _ if host_network => self.context.config.addresses().iter().copied().collect(),
                 Some(observed) => observed.addresses.clone(),
                 None => Vec::new(),
             };
@@ -247,7 +247,7 @@ impl Worker {
                 }
 
                 let operation = if observed.is_some() { "update" } else { "create" };
-                self.shared.metrics.operations.record_worker_round(operation, round_start);
+                self.context.metrics.record_worker_round(operation, round_start);
                 if self.state.removal_reported {
                     return;
                 }
@@ -267,7 +267,7 @@ impl Worker {
             let due = self.report(&desired, observed.as_ref(), network_ready);
             // The phase may have become terminal.
             self.reconcile_host_ports(&desired, observed.as_ref());
-            self.shared.metrics.operations.record_worker_round("sync", round_start);
+            self.context.metrics.record_worker_round("sync", round_start);
 
             self.wait(plan.wake_at.into_iter().chain(due).min(), &mut network, &mut synced_epoch, &mut masters).await;
         }
@@ -275,16 +275,16 @@ impl Worker {
 
     /// Reads the pod's state from the runtime, and publishes it for metrics.
     async fn observe(&self, desired: &DesiredPod) -> Result<Option<ObservedPod>, RuntimeError> {
-        let shared = &self.shared;
+        let context = &self.context;
         let start = Instant::now();
-        let result = match shared.pods.pod(&self.uid).await {
+        let result = match context.pods.pod(&self.uid).await {
             Err(RuntimeError::NotFound(_)) => Ok(None),
             result => result.map(Some),
         };
-        shared.metrics.operations.record_status_read(start, result.is_ok());
+        context.metrics.record_status_read(start, result.is_ok());
         let observed = result?;
         let pod = (self.uid.as_str(), &desired.pod);
-        self.metrics.update(shared.pods.as_ref(), &shared.cache, pod, observed.as_ref(), &self.volume_paths);
+        self.metrics.update(context.pods.as_ref(), &context.cache, pod, observed.as_ref(), &self.volume_paths);
         Ok(observed)
     }
 
@@ -303,29 +303,32 @@ impl Worker {
             orphan: desired.orphan,
             unsynced: desired.unsynced,
             pinned_before_sync: desired.unsynced
-                && self.shared.fencing.is_tied_to_node(&desired.pod)
-                && !ran_elsewhere(&desired.pod, &[Some(self.shared.config.address), self.shared.config.second_address]),
+                && self.context.fencing.is_tied_to_node(&desired.pod)
+                && !ran_elsewhere(
+                    &desired.pod,
+                    &[Some(self.context.config.address), self.context.config.second_address],
+                ),
             observed,
             state: &self.state,
             network_ready,
             fence: self.fence_state(desired, observed),
-            host_ips: self.shared.config.addresses(),
+            host_ips: self.context.config.addresses(),
             now: Timestamp::now(),
         }
     }
 
     fn fence_state(&self, desired: &DesiredPod, observed: Option<&ObservedPod>) -> FenceState {
-        let fenced = observed.map_or_else(|| self.shared.fencing.fences(&desired.pod), |pod| pod.spec.fenced);
+        let fenced = observed.map_or_else(|| self.context.fencing.fences(&desired.pod), |pod| pod.spec.fenced);
         if !fenced {
             return FenceState::default();
         }
-        if observed.is_none() && self.shared.fencing.mobility(&desired.pod) == Mobility::Unknown {
+        if observed.is_none() && self.context.fencing.mobility(&desired.pod) == Mobility::Unknown {
             // No grant is requested until the pod's volumes show whether it needs one.
             return FenceState { fenced, ..FenceState::default() };
         }
-        let lease = self.shared.pods.lease();
+        let lease = self.context.pods.lease();
         let lease_epoch = lease.admits(lease.epoch, raftsman_sys::boottime()).then_some(lease.epoch);
-        FenceState { fenced, lease_epoch, synced_epoch: *self.shared.synced_epoch.borrow() }
+        FenceState { fenced, lease_epoch, synced_epoch: self.context.epochs.synced() }
     }
 
     /// Reports the pod's status. If the report is deferred, returns when it is due.

@@ -4,10 +4,10 @@
 //! per pod through the files that the metrics keep open, and does not list the runtime's records.
 
 use super::stats::millis;
-use crate::shared::Shared;
+use crate::metrics::PodInventory;
 use parking_lot::Mutex;
 use raftsman_proto::v1::PastUsage;
-use raftsman_runtime::interface::{CounterScope, ResourceCounters};
+use raftsman_runtime::interface::{CounterScope, Pods, ResourceCounters};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -33,14 +33,16 @@ pub struct UsageHistory {
 
 impl UsageHistory {
     /// Samples forever. A failed read leaves a gap.
-    pub async fn run(&self, shared: Arc<Shared>) {
+    pub async fn run(&self, runtime: Arc<dyn Pods>, inventory: Arc<PodInventory>) {
         let mut ticker = interval(SAMPLE_INTERVAL);
         ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
 
         loop {
             ticker.tick().await;
-            let shared = Arc::clone(&shared);
-            match try_catch_blocking(move || read_counters(&shared)).await {
+
+            let runtime = Arc::clone(&runtime);
+            let inventory = Arc::clone(&inventory);
+            match try_catch_blocking(move || read_counters(runtime.as_ref(), &inventory)).await {
                 Ok(Some(counters)) => self.add(SystemTime::now(), counters),
                 Ok(None) => tracing::debug!("failed to read the host's resource usage"),
                 Err(panic) => {
@@ -78,9 +80,9 @@ impl UsageHistory {
 }
 
 /// The counters of the running pods and of the node, keyed like [`UsageHistory::samples`]. Blocks.
-fn read_counters(shared: &Shared) -> Option<Vec<(String, ResourceCounters)>> {
-    let host = shared.pods.counter_source(CounterScope::Host).resources()?;
-    let mut counters = shared.metrics.pods.resources();
+fn read_counters(runtime: &dyn Pods, inventory: &PodInventory) -> Option<Vec<(String, ResourceCounters)>> {
+    let host = runtime.counter_source(CounterScope::Host).resources()?;
+    let mut counters = inventory.resources();
     counters.push((String::new(), host));
     Some(counters)
 }

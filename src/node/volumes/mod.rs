@@ -38,7 +38,7 @@ mod usage;
 
 pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
 pub use content::{Content, ContentBudget, File};
-pub use csi::{CsiDrivers, FencingOutcome, PodFencing, maintain_volumes};
+pub use csi::{CsiDrivers, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
 pub use devices::devices;
 pub use directories::{Deletion, Directories};
 pub use empty_dir::empty_dir_limits;

@@ -4,7 +4,6 @@ use super::driver::Driver;
 use super::fencing::ReportSerials;
 use super::record::Records;
 use super::volume::{CsiVolume, StringMap};
-use crate::devices::DeviceManager;
 use crate::volumes::VolumeError;
 use crate::volumes::kubelet::KubeletDir;
 use k8s_openapi::api::storage::v1::{CSINode, CSINodeDriver, CSINodeSpec, VolumeNodeResources};
@@ -21,8 +20,6 @@ const INITIAL_SCAN_TIMEOUT: Duration = Duration::from_secs(20);
 /// The registered CSI drivers, and the records of the volumes that they have published.
 pub struct CsiDrivers {
     pub(super) kubelet: KubeletDir,
-    /// Device drivers register in the same directory.
-    pub(crate) devices: Arc<DeviceManager>,
     pub(super) records: Records,
     registered: RwLock<BTreeMap<String, Arc<Driver>>>,
     /// Whether every socket has been scanned once.
@@ -40,7 +37,6 @@ pub struct CsiDrivers {
 impl CsiDrivers {
     pub fn new(kubelet: KubeletDir) -> Self {
         Self {
-            devices: Arc::new(DeviceManager::new(kubelet.root())),
             records: Records::new(kubelet.clone()),
             kubelet,
             registered: RwLock::default(),

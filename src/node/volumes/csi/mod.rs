@@ -22,6 +22,7 @@ mod volume_limits;
 pub use drivers::CsiDrivers;
 pub use fencing::{FencingOutcome, PodFencing};
 pub use maintenance::maintain_volumes;
+pub use registration::PluginHandler;
 pub use volume::CsiVolume;
 pub(super) use volume::pending_attachment;
 

@@ -3,15 +3,15 @@
 
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;
-use crate::devices::{DEVICE_PLUGIN_TYPE, PLUGIN_TYPE};
 use crate::plan::retry_delay;
 use crate::volumes::VolumeError;
 use raftsman_proto::registration::registration_client::RegistrationClient;
-use raftsman_proto::registration::{InfoRequest, RegistrationStatus};
+use raftsman_proto::registration::{InfoRequest, PluginInfo, RegistrationStatus};
 use raftsman_runtime::DirectoryWatch;
 use raftsman_util::panic_guard::try_catch_async;
 use raftsman_util::task::SpawnBoxed;
 use std::collections::BTreeMap;
+use std::error::Error;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
@@ -26,18 +26,35 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(10);
 /// Path, inode and ctime: a new socket at the same path is a new registration.
 type Socket = (PathBuf, u64, i64);
 
+/// Takes the plugins that register in the same directory as CSI drivers, but provide something else, such as devices.
+#[async_trait::async_trait]
+pub trait PluginHandler: Send + Sync {
+    fn handles(&self, plugin_type: &str) -> bool;
+
+    /// Registers the plugin that announced itself on `socket` and serves on `endpoint`. The plugin is told the error.
+    async fn register(
+        &self,
+        socket: &Path,
+        info: &PluginInfo,
+        endpoint: &Path,
+    ) -> Result<(), Box<dyn Error + Send + Sync>>;
+
+    /// Called for every socket that disappears, whatever its plugin.
+    fn deregister(&self, socket: &Path);
+}
+
 enum Plugin {
     Csi(Driver),
-    /// The name of a DRA driver, or the resource of a device plugin.
-    Devices(String),
+    /// The name of a plugin that the [`PluginHandler`] has taken.
+    Other(String),
 }
 
 enum SocketState {
     Registering,
     /// A CSI driver with this name.
     Driver(String),
-    /// A device driver.
-    Devices,
+    /// A plugin of the [`PluginHandler`].
+    Other,
     /// The number of failures, and when to retry.
     Failed(u32, Instant),
 }
@@ -53,11 +70,16 @@ fn sockets(dir: &Path) -> Vec<Socket> {
 
 impl CsiDrivers {
     /// Adds drivers as they register and removes those whose socket is gone. Calls `on_change` with the driver's name.
+    /// Plugins of other types go to `others`.
     ///
     /// # Errors
     ///
     /// The directory cannot be created or watched.
-    pub async fn watch_registrations(self: &Arc<Self>, on_change: impl Fn(&str)) -> Result<(), VolumeError> {
+    pub async fn watch_registrations(
+        self: &Arc<Self>,
+        others: Arc<dyn PluginHandler>,
+        on_change: impl Fn(&str),
+    ) -> Result<(), VolumeError> {
         let dir = self.kubelet.root().join(REGISTRY_DIR);
         // Drivers expect all of these to exist.
         for present in [dir.clone(), self.kubelet.root().join("plugins"), self.kubelet.root().join("pods")] {
@@ -74,8 +96,7 @@ impl CsiDrivers {
 
             let gone: Vec<Socket> = states.keys().filter(|socket| !present.contains(socket)).cloned().collect();
             for socket in gone {
-                self.devices.plugins.deregister(&socket.0);
-                self.devices.device_plugins.deregister(&socket.0);
+                others.deregister(&socket.0);
                 let driver = match states.remove(&socket) {
                     Some(SocketState::Driver(name)) => name,
                     _ => continue,
@@ -96,8 +117,9 @@ impl CsiDrivers {
 
                 states.insert(socket.clone(), SocketState::Registering);
                 let drivers = Arc::clone(self);
+                let others = Arc::clone(&others);
                 registrations.spawn_boxed(async move {
-                    let result = try_catch_async(drivers.register(&socket.0, failures == 0)).await;
+                    let result = try_catch_async(drivers.register(&socket.0, others.as_ref(), failures == 0)).await;
                     let result = result.unwrap_or_else(|panic| {
                         Err(VolumeError(panic.record("node", "registering a plugin").to_string()))
                     });
@@ -123,9 +145,9 @@ impl CsiDrivers {
                     }
 
                     let state = match result {
-                        Ok(Plugin::Devices(name)) => {
+                        Ok(Plugin::Other(name)) => {
                             on_change(&name);
-                            SocketState::Devices
+                            SocketState::Other
                         }
                         Ok(Plugin::Csi(driver)) => {
                             let name = driver.name.clone();
@@ -148,7 +170,12 @@ impl CsiDrivers {
     }
 
     /// Performs the registration handshake on a socket. Failures are logged as warnings only on the first attempt.
-    async fn register(&self, socket: &Path, is_first_attempt: bool) -> Result<Plugin, VolumeError> {
+    async fn register(
+        &self,
+        socket: &Path,
+        others: &dyn PluginHandler,
+        is_first_attempt: bool,
+    ) -> Result<Plugin, VolumeError> {
         let mut registrar = RegistrationClient::new(channel(socket)?);
         let timed_out = |_| VolumeError(format!("the plugin did not respond within {REGISTRATION_TIMEOUT:?}"));
         let rpc_error = |status: tonic::Status| VolumeError(status.message().to_owned());
@@ -158,12 +185,9 @@ impl CsiDrivers {
         let is_supported =
             info.supported_versions.iter().any(|version| version.trim_start_matches('v').starts_with("1."));
         let endpoint = if info.endpoint.is_empty() { socket.to_owned() } else { PathBuf::from(&info.endpoint) };
-        let driver = if info.r#type == PLUGIN_TYPE {
-            let registered = self.devices.plugins.register(socket, &info, channel(&self.kubelet.remap(&endpoint))?);
-            registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
-        } else if info.r#type == DEVICE_PLUGIN_TYPE {
-            let registered = self.devices.device_plugins.register(socket, &info, &self.kubelet.remap(&endpoint)).await;
-            registered.map(|()| Plugin::Devices(info.name.clone())).map_err(|error| VolumeError(error.0))
+        let driver = if others.handles(&info.r#type) {
+            let registered = others.register(socket, &info, &self.kubelet.remap(&endpoint)).await;
+            registered.map(|()| Plugin::Other(info.name.clone())).map_err(|error| VolumeError(error.to_string()))
         } else if info.r#type != "CSIPlugin" {
             Err(VolumeError(format!("plugins of type {:?} are not supported by this node", info.r#type)))
         } else if !is_supported {

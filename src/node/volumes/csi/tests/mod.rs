@@ -3,7 +3,7 @@
 mod fencing;
 
 use super::fake::{FakeDriver, NAME};
-use super::{CsiDrivers, maintain_volumes};
+use super::{CsiDrivers, PluginHandler, maintain_volumes};
 use crate::object_cache::ObjectCache;
 use crate::testing::FakePods;
 use crate::tokens::{IssuedCredentials, Token, TokenRequest};
@@ -11,13 +11,30 @@ use crate::volumes::tests::volumes as volumes_tests;
 use crate::volumes::{KubeletDir, PodFencing, VolumeHost, refresh, set_up, waiting_for};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_proto::registration::PluginInfo;
 use serde_json::{Value, json};
-use std::path::PathBuf;
+use std::error::Error;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 
 const TEST_TIMEOUT: Duration = Duration::from_secs(20);
+
+struct NoOtherPlugins;
+
+#[async_trait::async_trait]
+impl PluginHandler for NoOtherPlugins {
+    fn handles(&self, _plugin_type: &str) -> bool {
+        false
+    }
+
+    async fn register(&self, _: &Path, _: &PluginInfo, _: &Path) -> Result<(), Box<dyn Error + Send + Sync>> {
+        unreachable!("it handles no type")
+    }
+
+    fn deregister(&self, _socket: &Path) {}
+}
 
 struct Fixture {
     pub dir: tempfile::TempDir,
@@ -34,7 +51,7 @@ impl Fixture {
 
     pub fn watch_registrations(&self) -> JoinHandle<()> {
         let drivers = Arc::clone(&self.host.drivers);
-        tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() })
+        tokio::spawn(async move { drivers.watch_registrations(Arc::new(NoOtherPlugins), |_| {}).await.unwrap() })
     }
 
     pub async fn wait_until(&self, condition: impl Fn(&CsiDrivers) -> bool) {
@@ -163,7 +180,8 @@ async fn volume_is_unstaged_after_its_last_pod() {
     let restarted = Arc::new(VolumeHost::new(PathBuf::new(), fixture.host.kubelet.clone()));
     watcher.abort();
     let drivers = Arc::clone(&restarted.drivers);
-    let watcher = tokio::spawn(async move { drivers.watch_registrations(|_| {}).await.unwrap() });
+    let watcher =
+        tokio::spawn(async move { drivers.watch_registrations(Arc::new(NoOtherPlugins), |_| {}).await.unwrap() });
 
     restarted.drivers.tear_down_pod("a").await.unwrap();
     assert_eq!(driver.calls(), ["registered true", "unpublish v1"]);

@@ -1,0 +1,13 @@
+//! Reads the host's DNS configuration.
+
+use crate::spec::choose_resolv_conf;
+
+const HOST_RESOLV_CONF: &str = "/etc/resolv.conf";
+/// Lists the upstream servers of systemd-resolved's stub resolver.
+const SYSTEMD_RESOLV_CONF: &str = "/run/systemd/resolve/resolv.conf";
+
+/// Reads the host's current `resolv.conf`, bypassing a local stub resolver.
+pub fn host_resolv_conf() -> String {
+    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
+    choose_resolv_conf(read(HOST_RESOLV_CONF), || read(SYSTEMD_RESOLV_CONF))
+}
