@@ -1,7 +1,7 @@
 //! Claim checkpoints: one file per pod, written before the drivers are called.
 
-use super::DeviceError;
-use super::claim::Claim;
+use crate::DeviceError;
+use crate::claim::Claim;
 use parking_lot::Mutex;
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use raftsman_util::panic_guard::try_catch_blocking;
@@ -22,14 +22,14 @@ struct Checkpoint {
 }
 
 /// The claims of all pods, by pod UID. Callers must serialize changes for each pod.
-pub(super) struct CheckpointStore {
+pub(crate) struct CheckpointStore {
     dir: PathBuf,
     boot: String,
     by_pod: Mutex<BTreeMap<String, Vec<Claim>>>,
 }
 
 /// Empty if it cannot be read.
-pub(super) fn boot_id() -> String {
+pub(crate) fn boot_id() -> String {
     fs::read_to_string(BOOT_ID_PATH).unwrap_or_default().trim().to_owned()
 }
 

@@ -1,17 +1,17 @@
 //! Resolves a pod's ResourceClaims to drivers, devices and CDI IDs. No I/O.
 
-use super::DeviceError;
-use crate::object_cache::ObjectCache;
+use crate::DeviceError;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use k8s_openapi::api::resource::v1::ResourceClaim;
 use raftsman_api::devices;
+use raftsman_node_objects::cache::ObjectCache;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// A ResourceClaim as used by one pod.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Claim {
+pub(crate) struct Claim {
     /// Names under `spec.resourceClaims`; a pod may reference a claim more than once.
     pub entries: Vec<String>,
     pub namespace: String,
@@ -28,7 +28,7 @@ pub(super) struct Claim {
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct PreparedDevice {
+pub(crate) struct PreparedDevice {
     /// The requests that the device serves; empty means all.
     pub requests: Vec<String>,
     pub cdi_ids: Vec<String>,
@@ -99,7 +99,7 @@ impl Claim {
 }
 
 /// Returns the deduplicated CDI IDs that a container gets from its pod's claims.
-pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
+pub(crate) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
     let mut ids: Vec<String> = Vec::new();
     for id in container_devices(claims, container).into_iter().flat_map(|device| &device.cdi_ids) {
         if !ids.contains(id) {
@@ -110,7 +110,7 @@ pub(super) fn cdi_ids(claims: &[Claim], container: &Container) -> Vec<String> {
 }
 
 /// Returns the deduplicated devices that a container gets from its pod's claims.
-pub(super) fn container_devices<'a>(claims: &'a [Claim], container: &Container) -> Vec<&'a PreparedDevice> {
+pub(crate) fn container_devices<'a>(claims: &'a [Claim], container: &Container) -> Vec<&'a PreparedDevice> {
     let mut selected: Vec<&PreparedDevice> = Vec::new();
     for claim_ref in container.resources.iter().flat_map(|resources| resources.claims.iter().flatten()) {
         let request = claim_ref.request.as_deref().filter(|request| !request.is_empty());

@@ -1,8 +1,9 @@
 //! The device nodes of a container. Each is a copy, so that a container's `chmod` or `chown` changes nothing on the host.
 
-use super::DeviceError;
+use crate::DeviceError;
 use nix::mount::{MsFlags, mount};
 use nix::sys::stat::{Mode, SFlag, major, makedev, minor, mknod};
+use raftsman_node_host::pod_volume_dir;
 use raftsman_runtime::interface::BlockDevice;
 use serde::Deserialize;
 use std::fs::{self, Metadata, Permissions};
@@ -18,7 +19,7 @@ const DEFAULT_MODE: u32 = 0o666;
 /// An entry of a CDI spec's `deviceNodes`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct NodeSpec {
+pub(crate) struct NodeSpec {
     pub path: PathBuf,
     pub host_path: Option<PathBuf>,
     pub permissions: Option<String>,
@@ -31,7 +32,7 @@ pub(super) struct NodeSpec {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct DeviceNode {
+pub(crate) struct DeviceNode {
     /// In the container.
     pub path: PathBuf,
     pub device: BlockDevice,
@@ -79,7 +80,7 @@ impl NodeSpec {
 impl DeviceNode {
     /// Creates the node under the pod's directory, replacing any of that name, and returns its path.
     pub fn create(&self, pod_dir: &Path, name: &str) -> io::Result<PathBuf> {
-        let dir = crate::volumes::pod_volume_dir(pod_dir, NODE_DIR);
+        let dir = pod_volume_dir(pod_dir, NODE_DIR);
         if !raftsman_sys::is_mount_point(&dir) {
             fs::create_dir_all(&dir)?;
             // The file system of the pod's directory may be mounted with `nodev`.

@@ -1,11 +1,13 @@
-//! Devices on the node: Dynamic Resource Allocation (DRA), device plugins ([`device_plugin`]), and the API that lists
-//! the devices of both ([`pod_resources`]).
+//! The devices of a node's pods: Dynamic Resource Allocation (DRA), device plugins (`device_plugin`), and the API that
+//! lists the devices of both (`pod_resources`).
 //!
-//! DRA plugins register through the same directory as CSI drivers ([`registration`]). A ResourceClaim is prepared before
+//! DRA plugins register through the same directory as CSI drivers (`registration`). A ResourceClaim is prepared before
 //! the first container of its first pod on this node starts, and unprepared after the last container of its last pod
-//! exits ([`manager`]). Each claim is checkpointed before the driver is called ([`checkpoint`]), so a restarted agent
-//! can still unprepare it. Drivers return Container Device Interface (CDI) IDs, which local spec files resolve to
-//! container edits ([`cdi`]).
+//! exits (`manager`). Each claim is checkpointed before the driver is called (`checkpoint`), so a restarted agent can
+//! still unprepare it. Drivers return Container Device Interface (CDI) IDs, which local spec files resolve to container
+//! edits (`cdi`).
+//!
+//! The agent (`node`) decides when a pod needs or releases its devices, and reports them to the masters.
 
 mod cdi;
 mod checkpoint;

@@ -1,23 +1,23 @@
 //! Prepares and unprepares the ResourceClaims of pods. A slow driver blocks only the pods that use its claim.
 
-use super::DeviceError;
-use super::cdi::{self, Edits};
-use super::checkpoint::{CheckpointStore, boot_id};
-use super::claim::{Claim, cdi_ids};
-use super::device_plugin::{DevicePluginManager, Injection};
-use super::registry::PluginRegistry;
-use crate::object_cache::ObjectCache;
-use crate::plan::retry_delay;
-use crate::span::spawn_in_span;
+use crate::cdi::Edits;
+use crate::checkpoint::{CheckpointStore, boot_id};
+use crate::claim::{Claim, cdi_ids};
+use crate::device_plugin::{DevicePluginManager, Injection};
+use crate::registry::PluginRegistry;
+use crate::{DeviceError, cdi};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
 use raftsman_api::devices;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::time::retry_delay;
 use raftsman_util::keyed_locks::KeyedLocks;
 use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use raftsman_util::task;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use tracing::Instrument as _;
 
 /// The operation in progress for a pod.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl DeviceManager {
         Self::with_spec_dirs(kubelet, cdi::SPEC_DIRS.map(PathBuf::from).into())
     }
 
-    pub(super) fn with_spec_dirs(kubelet: &Path, spec_dirs: Vec<PathBuf>) -> Self {
+    pub(crate) fn with_spec_dirs(kubelet: &Path, spec_dirs: Vec<PathBuf>) -> Self {
         Self {
             plugins: PluginRegistry::default(),
             device_plugins: Arc::new(DevicePluginManager::new(kubelet, boot_id())),
@@ -57,7 +57,7 @@ impl DeviceManager {
         }
     }
 
-    pub(super) fn claims(&self, pod: &str) -> Vec<Claim> {
+    pub(crate) fn claims(&self, pod: &str) -> Vec<Claim> {
         self.checkpoints.claims(pod)
     }
 
@@ -97,10 +97,12 @@ impl DeviceManager {
             None => {
                 operations.insert(uid.clone(), Operation::Preparing { retry: false });
                 let devices = Arc::clone(self);
-                spawn_in_span(async move {
+                let preparation = async move {
                     let outcome = devices.prepare_with_retry(&uid, &claims).await;
                     done(outcome);
-                });
+                };
+                // The caller's span names the pod.
+                task::spawn(preparation.in_current_span());
             }
         }
 

@@ -1,7 +1,7 @@
 //! gRPC client for one DRA plugin.
 
-use super::DeviceError;
-use super::claim::{Claim, PreparedDevice};
+use crate::DeviceError;
+use crate::claim::{Claim, PreparedDevice};
 use raftsman_proto::dra::{v1, v1beta1};
 use raftsman_proto::registration::PluginInfo;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub struct Plugin {
     channel: Channel,
 }
 
-pub(super) async fn call_with_timeout<T>(
+pub(crate) async fn call_with_timeout<T>(
     call: &str,
     response: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, DeviceError> {
@@ -66,7 +66,7 @@ impl Plugin {
     }
 
     /// Prepares the claim's devices that belong to this driver.
-    pub(super) async fn prepare(&self, claim: &Claim) -> Result<Vec<PreparedDevice>, DeviceError> {
+    pub(crate) async fn prepare(&self, claim: &Claim) -> Result<Vec<PreparedDevice>, DeviceError> {
         const CALL: &str = "NodePrepareResources";
         let request = v1::NodePrepareResourcesRequest { claims: to_proto_claims(claim) };
         let channel = self.channel.clone();
@@ -92,7 +92,7 @@ impl Plugin {
             .collect())
     }
 
-    pub(super) async fn unprepare(&self, claim: &Claim) -> Result<(), DeviceError> {
+    pub(crate) async fn unprepare(&self, claim: &Claim) -> Result<(), DeviceError> {
         const CALL: &str = "NodeUnprepareResources";
         let request = v1::NodeUnprepareResourcesRequest { claims: to_proto_claims(claim) };
         let channel = self.channel.clone();

@@ -1,12 +1,12 @@
 //! The pod resources API on `pod-resources/kubelet.sock`: tells monitoring agents which container has which device.
 
-use super::claim::{Claim, container_devices};
-use super::device_plugin::NumaNodes;
-use super::{DeviceError, DeviceManager, socket};
-use crate::object_cache::ObjectCache;
-use crate::plan::{ContainerKind, Containers, is_terminal};
+use crate::claim::{Claim, container_devices};
+use crate::device_plugin::NumaNodes;
+use crate::{DeviceError, DeviceManager, socket};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal};
 use raftsman_proto::pod_resources::v1::pod_resources_lister_server::{PodResourcesLister, PodResourcesListerServer};
 use raftsman_proto::pod_resources::v1::{
     AllocatableResourcesRequest, AllocatableResourcesResponse, CdiDevice, ClaimResource, ContainerDevices,

@@ -1,8 +1,8 @@
 //! Passes a plugin that registers in the kubelet's `plugins_registry` directory to the registry of its type.
 
-use super::device_plugin::DEVICE_PLUGIN_TYPE;
-use super::registry::PLUGIN_TYPE as DRA_PLUGIN_TYPE;
-use super::{DeviceError, DeviceManager};
+use crate::device_plugin::DEVICE_PLUGIN_TYPE;
+use crate::registry::PLUGIN_TYPE as DRA_PLUGIN_TYPE;
+use crate::{DeviceError, DeviceManager};
 use raftsman_proto::registration::PluginInfo;
 use std::path::Path;
 use std::time::Duration;

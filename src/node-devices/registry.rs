@@ -1,7 +1,7 @@
 //! Registry of the DRA plugins on this node.
 
-use super::DeviceError;
-use super::plugin::Plugin;
+use crate::DeviceError;
+use crate::plugin::Plugin;
 use parking_lot::Mutex;
 use raftsman_proto::registration::PluginInfo;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub struct PluginRegistry {
     grace_deadlines: Mutex<BTreeMap<String, Instant>>,
     deregistered: Notify,
     /// Wakes all waiters when a plugin registers.
-    pub(super) registered: Notify,
+    pub(crate) registered: Notify,
 }
 
 impl PluginRegistry {
@@ -33,7 +33,7 @@ impl PluginRegistry {
     ///
     /// # Errors
     /// The plugin supports no API version that this node supports.
-    pub fn register(&self, socket: &Path, info: &PluginInfo, channel: Channel) -> Result<(), DeviceError> {
+    pub(crate) fn register(&self, socket: &Path, info: &PluginInfo, channel: Channel) -> Result<(), DeviceError> {
         let plugin = Plugin::new(info, channel)?;
         tracing::info!(driver = plugin.name, "DRA driver registered");
         let mut plugins = self.plugins.lock();
@@ -44,7 +44,7 @@ impl PluginRegistry {
     }
 
     /// Deregisters the plugin, if any, whose socket has disappeared.
-    pub fn deregister(&self, socket: &Path) {
+    pub(crate) fn deregister(&self, socket: &Path) {
         let gone: Vec<_> = self.plugins.lock().extract_if(.., |(path, _)| path == socket).collect();
         for (_, plugin) in gone {
             tracing::info!(driver = plugin.name, "DRA driver deregistered");
@@ -53,7 +53,7 @@ impl PluginRegistry {
         }
     }
 
-    pub(super) fn get(&self, name: &str) -> Result<Plugin, DeviceError> {
+    pub(crate) fn get(&self, name: &str) -> Result<Plugin, DeviceError> {
         let latest =
             self.plugins.lock().iter().rev().find(|(_, plugin)| plugin.name == name).map(|(_, plugin)| plugin.clone());
         latest.ok_or_else(|| DeviceError(format!("DRA driver {name} is not registered")))

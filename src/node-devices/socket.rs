@@ -3,7 +3,7 @@
 //! Go clients that dial a socket by its path send that path as `:authority`, which the HTTP/2 server rejects as
 //! malformed. Most device plugins do so. Each connection therefore passes through a relay that replaces the value.
 
-use super::DeviceError;
+use crate::DeviceError;
 use raftsman_util::task;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io;
@@ -39,7 +39,7 @@ const AUTHORITY: [u8; 2] = [1, b'x'];
 ///
 /// # Errors
 /// Another process serves the socket, or it cannot be created.
-pub(super) async fn serve(dir: &Path, routes: Routes) -> Result<(), DeviceError> {
+pub(crate) async fn serve(dir: &Path, routes: Routes) -> Result<(), DeviceError> {
     let path = dir.join(SOCKET_NAME);
     if raftsman_sys::connect_path(&path).is_ok() {
         return Err(DeviceError::io(&path, "another process serves this socket; stop it or set another kubeletDir"));

@@ -1,7 +1,7 @@
 use super::*;
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use parking_lot::Mutex;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::dra::{v1, v1beta1};
 use raftsman_proto::registration::PluginInfo;
 use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Hook, HookStage, MountSource};

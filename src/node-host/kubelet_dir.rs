@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-pub(super) const DEFAULT_KUBELET_DIR: &str = "/var/lib/kubelet";
+pub const DEFAULT_KUBELET_DIR: &str = "/var/lib/kubelet";
 
 /// The actual location of the kubelet root directory.
 #[derive(Debug, Clone, PartialEq, Eq)]

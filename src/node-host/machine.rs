@@ -1,7 +1,7 @@
 //! Machine information from `/proc`, `/sys` and `/etc`.
 
-use crate::spec::huge_pages::HugePages;
 use nix::sys::statvfs::statvfs;
+use std::collections::BTreeMap;
 use std::path::Path;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -10,8 +10,8 @@ pub struct MachineInfo {
     pub cpus: u32,
     /// Memory in bytes.
     pub memory: u64,
-    /// The preallocated huge pages, which are part of `memory`.
-    pub huge_pages: HugePages,
+    /// Bytes of preallocated huge pages, by page size in bytes. They are part of `memory`.
+    pub huge_pages: BTreeMap<u64, u64>,
     /// Size in bytes of the filesystem that holds the pods.
     pub disk: u64,
     /// Kernel release.
@@ -43,7 +43,7 @@ fn parse_mem_total(meminfo: &str) -> u64 {
 }
 
 /// `dir` has a directory such as `hugepages-2048kB` for each page size.
-fn read_huge_pages(dir: &Path) -> HugePages {
+fn read_huge_pages(dir: &Path) -> BTreeMap<u64, u64> {
     let pool = |entry: std::fs::DirEntry| -> Option<(u64, u64)> {
         let name = entry.file_name().into_string().ok()?;
         let kib: u64 = name.strip_prefix("hugepages-")?.strip_suffix("kB")?.parse().ok()?;
@@ -99,7 +99,7 @@ mod tests {
             std::fs::create_dir(dir.path().join(name)).unwrap();
             std::fs::write(dir.path().join(name).join("nr_hugepages"), pages).unwrap();
         }
-        assert_eq!(read_huge_pages(dir.path()), HugePages::from([(2 << 20, 6 << 20), (1 << 30, 0)]));
+        assert_eq!(read_huge_pages(dir.path()), BTreeMap::from([(2 << 20, 6 << 20), (1 << 30, 0)]));
     }
 
     #[test]

@@ -17,13 +17,13 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 
-pub(super) const TEXT: &str = "text/plain; charset=utf-8";
-pub(super) const JSON: &str = "application/json";
+pub(crate) const TEXT: &str = "text/plain; charset=utf-8";
+pub(crate) const JSON: &str = "application/json";
 /// Longer than the usual scrape intervals, so that scrapers keep their connections.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 const MAX_HEAD_BYTES: usize = 64 << 10;
 
-pub(super) type Body = UnsyncBoxBody<Bytes, io::Error>;
+pub(crate) type Body = UnsyncBoxBody<Bytes, io::Error>;
 
 /// A byte stream to a client.
 pub trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -31,11 +31,11 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
 /// No endpoint reads a request body.
 #[async_trait::async_trait]
-pub(super) trait Handler: Send + Sync {
+pub(crate) trait Handler: Send + Sync {
     async fn handle(&self, request: &Parts) -> Response<Body>;
 }
 
-pub(super) async fn serve_http(transport: Box<dyn Transport>, handler: Arc<dyn Handler>) {
+pub(crate) async fn serve_http(transport: Box<dyn Transport>, handler: Arc<dyn Handler>) {
     let service = service_fn(move |request: Request<Incoming>| {
         let handler = Arc::clone(&handler);
         let request = request.into_parts().0;
@@ -52,7 +52,7 @@ pub(super) async fn serve_http(transport: Box<dyn Transport>, handler: Arc<dyn H
     }
 }
 
-pub(super) fn streamed(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
+pub(crate) fn streamed(status: StatusCode, content_type: &'static str, body: Body) -> Response<Body> {
     let mut response = Response::new(body);
     *response.status_mut() = status;
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
@@ -60,17 +60,17 @@ pub(super) fn streamed(status: StatusCode, content_type: &'static str, body: Bod
     response
 }
 
-pub(super) fn buffered(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
+pub(crate) fn buffered(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Response<Body> {
     let body = Full::<Bytes>::new(body.into()).map_err(|never| -> io::Error { match never {} });
     streamed(status, content_type, body.boxed_unsync())
 }
 
-pub(super) fn text(status: StatusCode, message: &str) -> Response<Body> {
+pub(crate) fn text(status: StatusCode, message: &str) -> Response<Body> {
     buffered(status, TEXT, message.to_owned())
 }
 
 /// 405 for any method but GET and HEAD.
-pub(super) fn reject_method(request: &Parts) -> Option<Response<Body>> {
+pub(crate) fn reject_method(request: &Parts) -> Option<Response<Body>> {
     if matches!(request.method, Method::GET | Method::HEAD) {
         return None;
     }

@@ -22,16 +22,16 @@ pub trait NodeWarnings: Send + Sync {
     fn warn(&self, reason: &str, message: String);
 }
 
-pub(super) type ConnectionHandler<'a> = &'a (dyn Fn(TcpStream, IpAddr) -> BoxFuture<'static, ()> + Send + Sync);
+pub(crate) type ConnectionHandler<'a> = &'a (dyn Fn(TcpStream, IpAddr) -> BoxFuture<'static, ()> + Send + Sync);
 
 /// The port on the host's configured addresses and on loopback. Other interfaces may face the internet.
-pub(super) fn host_addresses(config: &HostConfig, port: u16) -> BTreeSet<SocketAddr> {
+pub(crate) fn host_addresses(config: &HostConfig, port: u16) -> BTreeSet<SocketAddr> {
     let addresses = config.addresses();
     addresses.iter().copied().chain([Ipv4Addr::LOCALHOST.into()]).map(|ip| SocketAddr::new(ip, port)).collect()
 }
 
 /// Serves the addresses until it is dropped, except those with port 0. `setting` is the field that configures them.
-pub(super) async fn listen(
+pub(crate) async fn listen(
     warnings: &dyn NodeWarnings,
     setting: &str,
     addresses: BTreeSet<SocketAddr>,

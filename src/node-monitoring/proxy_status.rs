@@ -1,10 +1,8 @@
 //! kube-proxy's status ports, over plain HTTP: health for external load balancers, and metrics.
 
-use super::http_server::{Body, Handler, JSON, buffered, reject_method, serve_http, text};
-use super::listener::{NodeWarnings, host_addresses, listen};
+use crate::http_server::{Body, Handler, JSON, buffered, reject_method, serve_http, text};
+use crate::listener::{NodeWarnings, host_addresses, listen};
 use crate::metrics::{CONTENT_TYPE, OperationMetrics};
-use crate::object_cache::ObjectCache;
-use crate::time::until;
 use futures::FutureExt as _;
 use http::request::Parts;
 use http::{Response, StatusCode};
@@ -12,6 +10,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::{Mutex, RwLock};
 use raftsman_config::HostConfig;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::time::until;
 use raftsman_util::metrics::{Counter, Gauge, Histogram, Registry, process_metrics};
 use serde_json::json;
 use std::collections::BTreeSet;

@@ -1,8 +1,11 @@
-//! Time conversions and saturating arithmetic. Kubernetes timestamps have whole seconds.
+//! Time conversions, saturating arithmetic and retry delays. Kubernetes timestamps have whole seconds.
 
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Time;
 use std::time::{Duration, SystemTime};
+
+const INITIAL_RETRY_DELAY: Duration = Duration::from_millis(500);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// Truncates a timestamp to a `metav1.Time`, which has whole seconds.
 pub fn to_meta_time(at: Timestamp) -> Time {
@@ -29,4 +32,14 @@ pub fn duration_from_secs(seconds: i64) -> Duration {
 /// Time until `at`; zero if it has passed.
 pub fn until(at: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(at.duration_since(now)).unwrap_or(Duration::ZERO)
+}
+
+/// `initial`, doubled `exponent` times, up to `max`.
+pub fn exponential_delay(initial: Duration, exponent: u32, max: Duration) -> Duration {
+    initial.saturating_mul(2_u32.saturating_pow(exponent)).min(max)
+}
+
+/// Delay after the n-th (from 1) failure of an action that has no backoff of its own: 0.5, 1, 2 … 30 s.
+pub fn retry_delay(failures: u32) -> Duration {
+    exponential_delay(INITIAL_RETRY_DELAY, failures.saturating_sub(1), MAX_RETRY_DELAY)
 }

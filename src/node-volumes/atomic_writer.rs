@@ -4,8 +4,8 @@
 //! `DIR/..data` points to the newest `DIR/..VERSION`, and `DIR/NAME` to `..data/NAME`. Readers always see one complete
 //! version.
 
-use super::ownership::FsGroup;
-use super::{Content, VolumeError};
+use crate::ownership::FsGroup;
+use crate::{Content, VolumeError};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
@@ -47,7 +47,7 @@ pub fn write(dir: &Path, content: &Content, group: Option<u32>) -> Result<bool, 
 }
 
 /// Returns the current version, unless the link was changed to point elsewhere.
-pub(super) fn current_version(dir: &Path) -> Option<PathBuf> {
+pub(crate) fn current_version(dir: &Path) -> Option<PathBuf> {
     let target = fs::read_link(dir.join(DATA_LINK)).ok()?;
     let mut parts = target.components();
     let is_ours = match (parts.next(), parts.next()) {

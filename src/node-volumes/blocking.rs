@@ -1,6 +1,6 @@
 //! Runs async work from the blocking threads on which volumes are set up.
 
-use super::VolumeError;
+use crate::VolumeError;
 use tokio::runtime::Handle;
 
 /// Blocks this thread until `work` completes.
@@ -8,7 +8,7 @@ use tokio::runtime::Handle;
 /// # Errors
 ///
 /// `work` failed, or there is no Tokio runtime.
-pub(super) fn block_on<T>(work: impl Future<Output = Result<T, VolumeError>>) -> Result<T, VolumeError> {
+pub(crate) fn block_on<T>(work: impl Future<Output = Result<T, VolumeError>>) -> Result<T, VolumeError> {
     let runtime = Handle::try_current().map_err(|error| VolumeError(error.to_string()))?;
     runtime.block_on(work)
 }

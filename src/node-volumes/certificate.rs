@@ -1,12 +1,12 @@
 //! `podCertificate` of a projected volume.
 
-use super::content::clean_path;
-use super::token::credential_file;
-use super::{Content, VolumeContext, VolumeError};
-use crate::tokens::CredentialPaths;
+use crate::content::clean_path;
+use crate::credentials::CredentialPaths;
+use crate::token::credential_file;
+use crate::{Content, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::PodCertificateProjection;
 
-pub(super) fn files(
+pub(crate) fn files(
     source: &PodCertificateProjection,
     default: Option<i32>,
     context: &VolumeContext,

@@ -1,28 +1,28 @@
 //! `persistentVolumeClaim`: resolves a claim to its bound volume.
 
-use super::csi::{self, CsiVolume};
-use super::host_path::HostPath;
-use super::local::Local;
-use super::local_path::LocalPath;
-use super::nfs::Nfs;
-use super::{Volume, VolumeError, used_volume_names};
-use crate::fencing::has_started;
-use crate::object_cache::{ObjectCache, claim_name};
-use crate::tokens::TokenRequest;
+use crate::credentials::TokenRequest;
+use crate::csi::CsiVolume;
+use crate::host_path::HostPath;
+use crate::local::Local;
+use crate::local_path::LocalPath;
+use crate::nfs::Nfs;
+use crate::{Volume, VolumeError, csi, used_volume_names};
 use k8s_openapi::api::core::v1::{Container, PersistentVolume, PersistentVolumeClaim, Pod, Volume as ApiVolume};
 use raftsman_api::volumes::{
     LOCAL_PATH, directory_name, is_bound_to, is_owned_by, is_reachable_from, was_directory_created,
 };
+use raftsman_node_objects::cache::{ObjectCache, claim_name};
+use raftsman_node_objects::pod::{has_started, is_terminal};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Whether another pod on this node already uses the claim, in which case its files are left unchanged.
-pub(super) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
+pub(crate) fn is_in_use(claim: &str, pod: &Pod, cache: &ObjectCache) -> bool {
     let mounts = |other: &Pod| {
         let mut volumes = other.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
         volumes.any(|volume| claim_name(other, volume).is_some_and(|other| other == claim))
     };
-    let is_finished = |other: &Pod| other.status.as_ref().is_some_and(crate::plan::is_terminal);
+    let is_finished = |other: &Pod| other.status.as_ref().is_some_and(is_terminal);
 
     cache.pods().any(|((namespace, _), other)| {
         pod.metadata.namespace.as_ref() == Some(namespace)
@@ -80,12 +80,12 @@ fn binding(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Bindi
 }
 
 /// The PersistentVolume behind a volume of the pod, if it has one.
-pub(super) fn bound_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<Arc<PersistentVolume>> {
+pub(crate) fn bound_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<Arc<PersistentVolume>> {
     binding(declared, pod, cache).ok().map(|(_, volume)| volume)
 }
 
 /// The local-path directories that a pod uses.
-pub(super) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item = String> + 'a {
+pub(crate) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iterator<Item = String> + 'a {
     let bound = bound_volumes(pod, cache).filter_map(|(_, (_, volume))| directory_name(&volume).map(str::to_owned));
     // A provisioned directory has the name of its volume, which a claim remembers after the volume was removed by force.
     let declared = pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
@@ -95,7 +95,7 @@ pub(super) fn directories<'a>(pod: &'a Pod, cache: &'a ObjectCache) -> impl Iter
 }
 
 /// The UID of the PersistentVolume behind a volume of the pod, if only one pod may use it.
-pub(super) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<String> {
+pub(crate) fn exclusive_volume(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Option<String> {
     let volume = bound_volume(declared, pod, cache)?;
     let exclusive = volume.spec.as_ref()?.access_modes.iter().flatten().any(|mode| mode == "ReadWriteOncePod");
     volume.metadata.uid.clone().filter(|_| exclusive)
@@ -128,7 +128,7 @@ fn check_volume_mode(name: &str, pod: &Pod, block: bool) -> Result<(), VolumeErr
 }
 
 /// Returns the plugin for the volume bound to a claim.
-pub(super) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
+pub(crate) fn resolve(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
     let (claim, volume) = binding(declared, pod, cache)?;
 
     // A pod with `nodeName` bypasses the scheduler, and would find an empty directory instead of its data.
@@ -219,7 +219,7 @@ pub fn token_requests(pod: &Pod, cache: &ObjectCache) -> Vec<TokenRequest> {
 }
 
 /// Returns the pod's CSI volumes, both persistent and inline.
-pub(super) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
+pub(crate) fn csi_volumes(pod: &Pod, cache: &ObjectCache) -> Vec<CsiVolume> {
     let claimed = bound_volumes(pod, cache).filter_map(|(declared, (claim, volume))| {
         volume.spec.as_ref()?.csi.as_ref().filter(|csi| csi.driver != LOCAL_PATH)?;
         let read_only = declared.persistent_volume_claim.as_ref().and_then(|source| source.read_only) == Some(true);

@@ -1,15 +1,15 @@
 //! `configMap` volumes: a ConfigMap's keys as files, updated when it changes.
 
-use super::content::{ContentBudget, project};
-use super::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
-use crate::object_cache::ObjectCache;
+use crate::content::{ContentBudget, project};
+use crate::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{ConfigMap, ConfigMapVolumeSource};
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-pub(super) struct ConfigMapVolume(pub ConfigMapVolumeSource);
+pub(crate) struct ConfigMapVolume(pub ConfigMapVolumeSource);
 
-pub(super) fn bytes(map: &ConfigMap) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn bytes(map: &ConfigMap) -> BTreeMap<String, Vec<u8>> {
     let text = map.data.iter().flatten().map(|(key, value)| (key.clone(), value.clone().into_bytes()));
     let binary = map.binary_data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone()));
     text.chain(binary).collect()

@@ -1,6 +1,6 @@
 //! File content of volumes that are projected from API objects.
 
-use super::VolumeError;
+use crate::VolumeError;
 use k8s_openapi::api::core::v1::KeyToPath;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -27,16 +27,16 @@ pub type Content = BTreeMap<String, File>;
 pub struct ContentBudget(usize);
 
 impl ContentBudget {
-    pub(super) const UNLIMITED: Self = Self(usize::MAX);
+    pub(crate) const UNLIMITED: Self = Self(usize::MAX);
 
     /// A failed update leaves the later volumes as they were. So that such remains cannot add up, the pod's `current`
     /// directories and its new content together may take twice the limit.
-    pub(super) fn for_tenant(current: impl Iterator<Item = PathBuf>) -> Self {
+    pub(crate) fn for_tenant(current: impl Iterator<Item = PathBuf>) -> Self {
         let stored: usize = current.map(|dir| stored_bytes(&dir)).sum();
         Self((2 * TENANT_POD_BYTES).saturating_sub(stored).min(TENANT_POD_BYTES))
     }
 
-    pub(super) fn charge(&mut self, path: &str, bytes: usize) -> Result<(), VolumeError> {
+    pub(crate) fn charge(&mut self, path: &str, bytes: usize) -> Result<(), VolumeError> {
         let cost = bytes + path.split('/').count() * ENTRY_BYTES;
 
         self.0 = self.0.checked_sub(cost).ok_or_else(|| {
@@ -46,7 +46,7 @@ impl ContentBudget {
         Ok(())
     }
 
-    pub(super) fn charge_all(&mut self, content: Content) -> Result<Content, VolumeError> {
+    pub(crate) fn charge_all(&mut self, content: Content) -> Result<Content, VolumeError> {
         content.iter().try_for_each(|(path, file)| self.charge(path, file.data.len()))?;
         Ok(content)
     }

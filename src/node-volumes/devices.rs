@@ -1,13 +1,23 @@
 //! `volumeDevices`: raw block volumes.
 
-use super::VolumeError;
-use crate::spec::BoundDevice;
+use crate::VolumeError;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use nix::sys::stat::{major, minor};
 use raftsman_runtime::interface::BlockDevice;
 use std::collections::BTreeMap;
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::PathBuf;
+
+/// A `volumeDevice` resolved to a host path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BoundDevice {
+    /// The path on the host.
+    pub source: PathBuf,
+    /// The path in the container.
+    pub target: PathBuf,
+    /// The device numbers.
+    pub numbers: BlockDevice,
+}
 
 /// Resolves the container's devices. `volume_paths` holds the host paths of the pod's volumes. Blocks.
 ///

@@ -1,12 +1,13 @@
 //! The life cycle of local-path directories. A directory is deleted only on a current [`DeleteOrder`], and never while
 //! in use. One that no volume refers to is kept and reported.
 
-use super::{VolumeError, VolumeHost, claim, local_path, mount_table};
-use crate::object_cache::ObjectCache;
+use crate::{VolumeError, VolumeHost, claim, local_path, mount_table};
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::{Mutex, RwLock};
 use raftsman_api::orphans::{MAX_DIRECTORIES, OrphanedDirectory, OrphanedPod, Orphans};
 use raftsman_api::volumes::{DeleteOrder, directory_name, directory_node, was_directory_created};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::is_terminal;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,9 +22,9 @@ pub struct Directories {
     /// UIDs of the pods that have a worker. A deleted pod keeps its worker until it has terminated.
     pub pods_with_worker: Mutex<BTreeSet<String>>,
     /// The directories that pods may be writing to, each after its pod's UID.
-    pub(super) mounted: Mutex<BTreeSet<(String, PathBuf)>>,
+    pub(crate) mounted: Mutex<BTreeSet<(String, PathBuf)>>,
     /// The names of the directories that were missing or emptied at the last attempt to mount them.
-    pub(super) lost: Mutex<BTreeSet<String>>,
+    pub(crate) lost: Mutex<BTreeSet<String>>,
     /// The directory that is being deleted, which no pod may mount meanwhile.
     deleting: Mutex<Option<String>>,
     changed: Notify,
@@ -64,7 +65,7 @@ impl Directories {
         known != Some(&pod.uid) && self.pods_with_worker.lock().contains(&pod.uid)
     }
 
-    pub(super) fn is_being_deleted(&self, name: &str) -> bool {
+    pub(crate) fn is_being_deleted(&self, name: &str) -> bool {
         self.deleting.lock().as_deref() == Some(name)
     }
 }
@@ -89,7 +90,7 @@ fn is_ordered(cache: &ObjectCache, volume: &PersistentVolume, node: &str) -> boo
 
 /// One pod for each directory that unfinished pods use.
 fn users(cache: &ObjectCache) -> BTreeMap<String, String> {
-    let unfinished = cache.pods().filter(|(_, pod)| !pod.status.as_ref().is_some_and(crate::plan::is_terminal));
+    let unfinished = cache.pods().filter(|(_, pod)| !pod.status.as_ref().is_some_and(is_terminal));
     let mut users = BTreeMap::new();
     for ((namespace, name), pod) in unfinished {
         users.extend(claim::directories(pod, cache).map(|directory| (directory, format!("{namespace}/{name}"))));
@@ -168,8 +169,8 @@ impl VolumeHost {
         drop(cache);
         // A handle that is not a plain name never had a directory.
         let removed = local_path::volume_dir(&self.local_path_dir, name).map_or(Ok(()), |directory| {
-            let disk = super::fault_disk::of_local_path(self, name);
-            super::fault_disk::unlink_local_path(&disk, &directory)
+            let disk = crate::fault_disk::of_local_path(self, name);
+            crate::fault_disk::unlink_local_path(&disk, &directory)
                 .map_err(|error| VolumeError::io(&directory, error))?;
             remove_unless_mounted(&directory)?;
             self.remove_marker(&directory);

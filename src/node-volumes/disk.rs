@@ -21,7 +21,7 @@ enum Signature {
     Format(String),
 }
 
-pub(super) struct Disk<'a> {
+pub(crate) struct Disk<'a> {
     pub device: &'a Path,
     /// If absent, any file system is mounted, and a blank device gets the default one.
     pub fs_type: Option<&'a str>,

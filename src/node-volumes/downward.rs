@@ -1,15 +1,15 @@
 //! `downwardAPI` volumes: the pod's own fields as files. Labels and annotations are kept up to date.
 
-use super::content::{ContentBudget, clean_path, mode};
-use super::{Content, File, Volume, VolumeContext, VolumeError, atomic_writer};
-use crate::object_cache::ObjectCache;
-use crate::spec::{field, resource_field};
+use crate::content::{ContentBudget, clean_path, mode};
+use crate::{Content, File, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{DownwardAPIVolumeFile, DownwardAPIVolumeSource};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{field, resource_field};
 use std::path::PathBuf;
 
-pub(super) struct DownwardVolume(pub DownwardAPIVolumeSource);
+pub(crate) struct DownwardVolume(pub DownwardAPIVolumeSource);
 
-pub(super) fn files(
+pub(crate) fn files(
     context: &VolumeContext,
     items: &[DownwardAPIVolumeFile],
     default: Option<i32>,

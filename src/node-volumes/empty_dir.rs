@@ -1,20 +1,20 @@
 //! `emptyDir`: a directory that lives as long as its pod, on disk, in memory or in huge pages.
 
-use super::{Content, Volume, VolumeContext, VolumeError, fault_disk};
-use crate::spec::huge_pages;
-use crate::spec::resources::pod_limits;
+use crate::{Content, Volume, VolumeContext, VolumeError, fault_disk};
 use k8s_openapi::api::core::v1::{EmptyDirVolumeSource, Pod};
 use nix::mount::{MsFlags, mount};
 use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_objects::pod::huge_pages;
+use raftsman_node_objects::pod::resources::pod_limits;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 
-pub(super) struct EmptyDir(pub EmptyDirVolumeSource);
+pub(crate) struct EmptyDir(pub EmptyDirVolumeSource);
 
 /// Mounts a tmpfs at `dir` unless one is already there. Returns whether it was mounted.
-pub(super) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, VolumeError> {
+pub(crate) fn ensure_tmpfs(dir: &Path, size: Option<i64>) -> Result<bool, VolumeError> {
     fs::create_dir_all(dir).map_err(|error| VolumeError::io(dir, error))?;
     if is_tmpfs_mount(dir)? {
         return Ok(false);
@@ -143,7 +143,7 @@ mod tests {
 
     #[test]
     fn tmpfs_is_no_larger_than_allocatable_memory() {
-        let mut context = crate::volumes::tests::volumes::context(Path::new("/pod"), "v");
+        let mut context = crate::tests::volumes::context(Path::new("/pod"), "v");
         context.downward.memory = 8 << 30;
         context.downward.allocatable = serde_json::from_value(json!({"memory": "7Gi"})).unwrap();
 

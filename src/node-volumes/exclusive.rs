@@ -3,12 +3,13 @@
 //! The holder has a marker file among its volumes. The marker survives agent restarts and is removed only when the
 //! pod's containers are gone, even if the Pod object was force-deleted earlier.
 
-use super::{VolumeError, VolumeHost, pod_volume_dir};
+use crate::{VolumeError, VolumeHost};
+use raftsman_node_host::pod_volume_dir;
 use std::fs;
 use std::path::Path;
 
 /// Acquires a PersistentVolume for the pod whose directory is `pod_dir`. Idempotent. Blocks.
-pub(super) fn acquire(host: &VolumeHost, pod_dir: &Path, volume_uid: &str) -> Result<(), VolumeError> {
+pub(crate) fn acquire(host: &VolumeHost, pod_dir: &Path, volume_uid: &str) -> Result<(), VolumeError> {
     // Volume names cannot contain a dot, so this cannot collide.
     let name = format!(".holds-{volume_uid}");
     let marker = pod_volume_dir(pod_dir, &name);

@@ -3,9 +3,10 @@
 //! `volumes/.fault-disks/VOLUME` in the pod's directory holds `disk`, a symlink to the disk, and `data`, the bind mount that
 //! containers get.
 
-use super::{VolumeContext, VolumeError, VolumeHost};
-use crate::spec::huge_pages::parse_bytes;
+use crate::{VolumeContext, VolumeError, VolumeHost};
 use raftsman_api::faults::DISK_ANNOTATION;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_objects::pod::huge_pages::parse_bytes;
 use raftsman_runtime::faults::disk::{Disk, POD_DIRECTORY};
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -20,13 +21,13 @@ const DATA: &str = "data";
 const SIZES: RangeInclusive<u64> = (16 << 20)..=(16 << 30);
 
 /// The disk that a local-path volume may have.
-pub(super) fn of_local_path(host: &VolumeHost, handle: &str) -> Disk {
+pub(crate) fn of_local_path(host: &VolumeHost, handle: &str) -> Disk {
     Disk(host.local_path_dir.with_file_name("fault-disks").join(handle))
 }
 
 /// Mounts a local-path volume's disk, if it has one, and makes `dir` a symlink to its files. Without the disk the link
 /// dangles, so no release takes the volume for an empty one.
-pub(super) fn link_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
+pub(crate) fn link_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
     if !disk.exists()? {
         return Ok(());
     }
@@ -38,7 +39,7 @@ pub(super) fn link_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
     }
 
     let data = disk.mount_point().join(DATA);
-    super::local_path::create(&data)?;
+    crate::local_path::create(&data)?;
 
     let parent = dir.parent().unwrap_or(dir);
     fs::create_dir_all(parent)?;
@@ -47,7 +48,7 @@ pub(super) fn link_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
 }
 
 /// Removes the symlink of [`link_local_path`], and nothing else.
-pub(super) fn unlink_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
+pub(crate) fn unlink_local_path(disk: &Disk, dir: &Path) -> io::Result<()> {
     if is_linked(disk, dir) { fs::remove_file(dir) } else { Ok(()) }
 }
 
@@ -56,24 +57,24 @@ fn is_linked(disk: &Disk, dir: &Path) -> bool {
 }
 
 /// The disk that an `emptyDir` may have. It is deleted with the pod's directory.
-pub(super) fn of_empty_dir(context: &VolumeContext) -> Disk {
+pub(crate) fn of_empty_dir(context: &VolumeContext) -> Disk {
     Disk(entry_of(context).join("empty-dir"))
 }
 
 /// The disks of a pod, by volume name.
-pub(crate) fn of_pod(pod_dir: &Path) -> BTreeMap<String, Disk> {
+pub fn of_pod(pod_dir: &Path) -> BTreeMap<String, Disk> {
     let entries = fs::read_dir(pod_dir.join(POD_DIRECTORY)).into_iter().flatten().flatten();
     entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, linked_disk(&entry.path())?))).collect()
 }
 
 /// Where the files of an `emptyDir` are, with or without a disk.
-pub(crate) fn empty_dir_path(pod_dir: &Path, volume: &str) -> PathBuf {
+pub fn empty_dir_path(pod_dir: &Path, volume: &str) -> PathBuf {
     let entry = pod_dir.join(POD_DIRECTORY).join(volume);
-    if linked_disk(&entry).is_some() { entry.join(DATA) } else { super::pod_volume_dir(pod_dir, volume) }
+    if linked_disk(&entry).is_some() { entry.join(DATA) } else { pod_volume_dir(pod_dir, volume) }
 }
 
 /// The paths of the volumes in a pod's directory. A disk counts by its files, because its image is fully allocated.
-pub(super) fn volume_paths(pod_dir: &Path) -> Vec<PathBuf> {
+pub(crate) fn volume_paths(pod_dir: &Path) -> Vec<PathBuf> {
     let volumes = pod_dir.join("volumes");
     let disks = pod_dir.join(POD_DIRECTORY);
     if !disks.exists() {
@@ -94,7 +95,7 @@ fn entry_of(context: &VolumeContext) -> PathBuf {
 }
 
 /// Gives a volume whose directory is about to be created a disk, if its pod asks for one.
-pub(super) fn create_if_requested(context: &VolumeContext, disk: &Disk) -> Result<(), VolumeError> {
+pub(crate) fn create_if_requested(context: &VolumeContext, disk: &Disk) -> Result<(), VolumeError> {
     let annotations = context.pod.metadata.annotations.as_ref();
     let Some(size) = annotations.and_then(|annotations| annotations.get(DISK_ANNOTATION)) else { return Ok(()) };
     if !context.host.allows_faults {
@@ -115,7 +116,7 @@ pub(super) fn create_if_requested(context: &VolumeContext, disk: &Disk) -> Resul
 }
 
 /// The host path of a volume: on its disk if it has one, whatever the pod asks for, and otherwise `plain`.
-pub(super) fn host_path(context: &VolumeContext, disk: &Disk, plain: &Path) -> Result<PathBuf, VolumeError> {
+pub(crate) fn host_path(context: &VolumeContext, disk: &Disk, plain: &Path) -> Result<PathBuf, VolumeError> {
     let failed = |error: io::Error| VolumeError::io(&disk.0, error);
     let entry = entry_of(context);
     if !disk.exists().map_err(failed)? {
@@ -130,7 +131,7 @@ pub(super) fn host_path(context: &VolumeContext, disk: &Disk, plain: &Path) -> R
 }
 
 /// Before a container starts: recovers the volume's disk, if it has one that a fault has shut down.
-pub(super) fn recover(pod_dir: &Path, volume: &str) -> Result<(), VolumeError> {
+pub(crate) fn recover(pod_dir: &Path, volume: &str) -> Result<(), VolumeError> {
     let entry = pod_dir.join(POD_DIRECTORY).join(volume);
     let Some(disk) = linked_disk(&entry) else { return Ok(()) };
 
@@ -175,7 +176,7 @@ fn bind(disk: &Disk, entry: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::volumes::local_path::create;
+    use crate::local_path::create;
 
     #[test]
     fn link_to_a_lost_disk_blocks_a_new_volume_until_it_is_removed() {

@@ -1,12 +1,12 @@
 //! `gitRepo` volumes: a one-time clone of a repository. The repository's author must gain nothing on the node, so git
 //! runs as user `nobody`, with a fixed configuration and a timeout, and may use only network protocols.
 
-use super::blocking::block_on;
-use super::content::clean_path;
-use super::{Content, Volume, VolumeContext, VolumeError};
-use crate::object_cache::ObjectCache;
+use crate::blocking::block_on;
+use crate::content::clean_path;
+use crate::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::{GitRepoVolumeSource, Pod};
 use raftsman_api::isolation::Isolation;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_runtime::{EXIT_NOT_FOUND, confined_command};
 use std::fs;
 use std::io::ErrorKind;
@@ -31,7 +31,7 @@ const _: () = assert!(raftsman_runtime::CONFINED_GID == raftsman_network::interf
 /// Builds a command to run in a directory, paired with the protocols that git may use.
 type GitRunner = (fn(&str, &Path) -> Command, &'static str);
 
-pub(super) struct GitRepo(pub GitRepoVolumeSource);
+pub(crate) struct GitRepo(pub GitRepoVolumeSource);
 
 impl GitRepo {
     /// The checkout directory within the volume; empty means its root.
@@ -116,7 +116,7 @@ impl GitRepo {
         block_on(self.clone_into_dir(&checkout, runner))?;
         fs::set_permissions(&staging, fs::Permissions::from_mode(0o777)).map_err(failed)?;
         if let Some(group) = context.fs_group {
-            super::ownership::FsGroup { group, read_only: false }.apply(&staging)?;
+            crate::ownership::FsGroup { group, read_only: false }.apply(&staging)?;
         }
 
         fs::rename(&staging, dir).map_err(failed)?;
@@ -125,7 +125,7 @@ impl GitRepo {
 }
 
 /// Refuses a clone for a pod with an egress policy, which cannot apply to the node's address.
-pub(super) fn check_egress(pod: &Pod, cache: &ObjectCache) -> Result<(), VolumeError> {
+pub(crate) fn check_egress(pod: &Pod, cache: &ObjectCache) -> Result<(), VolumeError> {
     let labels = pod.metadata.labels.as_ref();
     let policies = cache.network_policies().policies(pod.metadata.namespace.as_deref().unwrap_or_default());
 
@@ -237,7 +237,7 @@ mod tests {
         }
 
         let set_up = |revision: Option<&str>, protocols: &'static str, name: &str| {
-            let context = crate::volumes::tests::volumes::context(&dir.path().join("pod"), name);
+            let context = crate::tests::volumes::context(&dir.path().join("pod"), name);
             let volume = repo(&format!("file://{}", origin.display()), revision, None);
             tokio::task::spawn_blocking(move || volume.set_up_with(&context, (nobody, protocols)))
         };

@@ -1,13 +1,13 @@
 //! `hostPath` volumes: a file or directory of the host.
 
-use super::log_paths::remap_log_path;
-use super::{Content, Volume, VolumeContext, VolumeError};
+use crate::log_paths::remap_log_path;
+use crate::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-pub(super) struct HostPath(pub HostPathVolumeSource);
+pub(crate) struct HostPath(pub HostPathVolumeSource);
 
 fn create_file(path: &Path) -> std::io::Result<()> {
     fs::OpenOptions::new().create(true).append(true).open(path)?;

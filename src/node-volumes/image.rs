@@ -1,11 +1,11 @@
 //! `image` volumes: an image's files, read-only. The image is pulled and mounted before the pod's other volumes are set
 //! up.
 
-use super::{Content, Volume, VolumeContext, VolumeError, used_volume_names};
+use crate::{Content, Volume, VolumeContext, VolumeError, used_volume_names};
 use k8s_openapi::api::core::v1::{ImageVolumeSource, Pod};
 use std::path::PathBuf;
 
-pub(super) struct ImageVolume;
+pub(crate) struct ImageVolume;
 
 /// Returns the image volumes that the pod's containers mount, by volume name.
 pub fn images(pod: &Pod) -> Vec<(&str, &ImageVolumeSource)> {

@@ -3,11 +3,12 @@
 //! Volumes that hold data are bind mounts, so that they are visible in a container that mounts `pods`. Volumes projected from API
 //! objects are symbolic links: nearly every pod has one, and each mount slows down the start of all containers.
 
-use super::{KubeletDir, claim};
-use crate::object_cache::ObjectCache;
+use crate::claim;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use nix::mount::{MsFlags, mount};
 use raftsman_api::volumes::LOCAL_PATH;
+use raftsman_node_host::KubeletDir;
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, ErrorKind, Write};
@@ -116,9 +117,19 @@ fn remove_path(path: &Path) -> io::Result<()> {
     removed.map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
 }
 
-impl KubeletDir {
+/// The pods' directories below the kubelet directory.
+#[derive(Debug, Clone)]
+pub struct KubeletPaths {
+    pods_dir: PathBuf,
+}
+
+impl KubeletPaths {
+    pub(crate) fn new(kubelet: &KubeletDir) -> Self {
+        Self { pods_dir: kubelet.root().join("pods") }
+    }
+
     fn pod_dir(&self, uid: &str) -> PathBuf {
-        self.root().join("pods").join(uid)
+        self.pods_dir.join(uid)
     }
 
     /// Creates the kubelet paths of a pod's volumes. Idempotent. Blocks.
@@ -176,16 +187,16 @@ impl KubeletDir {
 
     /// The UIDs of the pods that have kubelet paths.
     pub fn exposed_pods(&self) -> Vec<String> {
-        let entries = fs::read_dir(self.root().join("pods")).into_iter().flatten().flatten();
+        let entries = fs::read_dir(&self.pods_dir).into_iter().flatten().flatten();
         let uids = entries.filter_map(|entry| entry.file_name().into_string().ok());
         uids.filter(|uid| self.pod_dir(uid).join(RECORD_FILE).exists()).collect()
     }
 
     /// Like [`Self::unexpose`], for a pod without a worker. The last unmount of a dead file server's volume can block.
     pub fn unexpose_in_background(&self, uid: String) {
-        let kubelet = self.clone();
+        let paths = self.clone();
         tokio::task::spawn_blocking(move || {
-            if let Err(error) = kubelet.unexpose(&uid) {
+            if let Err(error) = paths.unexpose(&uid) {
                 tracing::warn!(uid, %error, "failed to remove the kubelet paths of a deleted pod's volumes");
             }
         });

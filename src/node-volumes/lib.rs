@@ -1,4 +1,8 @@
-//! Volume plugins, one per file. To add a type, write its file and add it to [`from_spec`].
+//! The volumes of a node's pods: sets them up, refreshes their content, and tears them down.
+//!
+//! There is one plugin per file. To add a type, write its file and add it to `from_spec`. The crate also holds the
+//! registry of CSI drivers, and the life cycle of local-path directories. It does not decide when any of this happens,
+//! and never calls the masters: the agent (`node`) passes in the cached objects and the pod's [`credentials`].
 
 mod atomic_writer;
 mod blocking;
@@ -6,6 +10,7 @@ mod certificate;
 mod claim;
 mod config_map;
 mod content;
+pub mod credentials;
 mod csi;
 mod devices;
 mod directories;
@@ -13,11 +18,10 @@ mod disk;
 mod downward;
 mod empty_dir;
 mod exclusive;
-pub(crate) mod fault_disk;
+pub mod fault_disk;
 mod git_repo;
 mod host_path;
 mod image;
-mod kubelet;
 mod kubelet_paths;
 mod local;
 mod local_path;
@@ -32,31 +36,32 @@ mod predecessor;
 mod projected;
 mod recycle;
 mod secret;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod token;
 mod trust_bundle;
 mod usage;
 
 pub use claim::{has_csi_volumes, has_fenceable_volumes, token_requests, waiting_for};
-pub use content::{Content, ContentBudget, File};
 pub use csi::{CsiDrivers, FencingOutcome, PluginHandler, PodFencing, maintain_volumes};
-pub use devices::devices;
+pub use devices::{BoundDevice, devices};
 pub use directories::{Deletion, Directories};
 pub use empty_dir::empty_dir_limits;
 pub use image::images;
-pub use kubelet::KubeletDir;
-pub use kubelet_paths::exposed_volumes;
-pub(crate) use mounts::is_recursive_read_only;
-pub use mounts::resolve_mounts;
-pub use pod_volumes::{pod_volume_dir, refresh, set_up, shared_writable_paths, used_volume_names};
+pub use kubelet_paths::{KubeletPaths, exposed_volumes};
+pub use mounts::{BoundMount, is_recursive_read_only, resolve_mounts};
+pub use pod_volumes::{fs_group, refresh, set_up, shared_writable_paths, used_volume_names};
 pub use predecessor::check_no_predecessor;
 pub use recycle::scrub;
 pub use usage::{Usage, usage};
 
-use crate::object_cache::{ObjectCache, claim_name};
-use crate::spec::DownwardInfo;
-use crate::tokens::IssuedCredentials;
+use crate::credentials::IssuedCredentials;
+use content::{Content, ContentBudget, File};
 use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
 use parking_lot::Mutex;
+use raftsman_node_host::KubeletDir;
+use raftsman_node_objects::cache::{ObjectCache, claim_name};
+use raftsman_node_objects::pod::DownwardInfo;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -78,6 +83,7 @@ pub struct VolumeHost {
     /// The state of those directories.
     pub directories: Directories,
     pub kubelet: KubeletDir,
+    pub kubelet_paths: KubeletPaths,
     /// `logDir`, if it is configured.
     pub log_dir: Option<PathBuf>,
     /// Whether pods may ask for fault disks.
@@ -90,15 +96,22 @@ pub struct VolumeHost {
 
 impl VolumeHost {
     pub fn new(local_path_dir: PathBuf, kubelet: KubeletDir) -> Self {
-        let (directories, exclusive) = Default::default();
-        let drivers = Arc::new(CsiDrivers::new(kubelet.clone()));
-        Self { local_path_dir, directories, drivers, kubelet, log_dir: None, allows_faults: false, exclusive }
+        Self {
+            local_path_dir,
+            directories: Directories::default(),
+            drivers: Arc::new(CsiDrivers::new(kubelet.clone())),
+            kubelet_paths: KubeletPaths::new(&kubelet),
+            kubelet,
+            log_dir: None,
+            allows_faults: false,
+            exclusive: Mutex::default(),
+        }
     }
 }
 
 /// The inputs for setting up one volume.
 #[derive(Clone)]
-pub struct VolumeContext {
+struct VolumeContext {
     pub pod: Arc<Pod>,
     /// Values for the downward API.
     pub downward: DownwardInfo,
@@ -127,7 +140,7 @@ impl VolumeContext {
 }
 
 /// One volume of a pod.
-pub trait Volume: Send + Sync {
+trait Volume: Send + Sync {
     /// Computes the volume's files from API objects, without I/O.
     ///
     /// # Errors
@@ -165,7 +178,7 @@ pub trait Volume: Send + Sync {
 /// # Errors
 ///
 /// The type is unsupported, or a claim does not resolve to a volume.
-pub fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
+fn from_spec(declared: &ApiVolume, pod: &Pod, cache: &ObjectCache) -> Result<Box<dyn Volume>, VolumeError> {
     if claim_name(pod, declared).is_some() {
         return claim::resolve(declared, pod, cache);
     }

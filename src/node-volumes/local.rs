@@ -1,9 +1,9 @@
 //! `local` volumes: a disk or directory of the host, prepared by an administrator.
 
-use super::disk::Disk;
-use super::host_path::HostPath;
-use super::nfs::USERSPACE_OPTIONS;
-use super::{Content, Volume, VolumeContext, VolumeError};
+use crate::disk::Disk;
+use crate::host_path::HostPath;
+use crate::nfs::USERSPACE_OPTIONS;
+use crate::{Content, Volume, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::HostPathVolumeSource;
 use nix::mount::{MsFlags, mount};
 use nix::sys::statvfs::{FsFlags, statvfs};
@@ -16,7 +16,7 @@ const ATIME_MODES: MsFlags = MsFlags::MS_NOATIME.union(MsFlags::MS_RELATIME).uni
 /// Not in `nix`.
 const NO_SYMLINKS: MsFlags = MsFlags::from_bits_retain(256);
 
-pub(super) struct Local {
+pub(crate) struct Local {
     pub path: String,
     /// The pod gets the raw block device.
     pub block: bool,

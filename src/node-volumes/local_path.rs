@@ -1,13 +1,13 @@
 //! The built-in provisioner's volumes: directories under the node's own data directory.
 
-use super::{Content, Volume, VolumeContext, VolumeError, fault_disk};
+use crate::{Content, Volume, VolumeContext, VolumeError, fault_disk};
 use raftsman_api::lineage::volume::{MountPlan, plan_mount};
 use raftsman_api::volumes::DIRECTORY_CREATED;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-pub(super) struct LocalPath {
+pub(crate) struct LocalPath {
     pub volume_name: String,
     pub handle: String,
     /// The API records that the directory has existed, so a missing one means lost data.
@@ -15,13 +15,13 @@ pub(super) struct LocalPath {
 }
 
 /// Returns a volume's directory, or `None` unless its handle is a single path component.
-pub(super) fn volume_dir(root: &Path, handle: &str) -> Option<PathBuf> {
+pub(crate) fn volume_dir(root: &Path, handle: &str) -> Option<PathBuf> {
     let mut parts = Path::new(handle).components();
     let is_plain_name = matches!(parts.next(), Some(Component::Normal(_))) && parts.next().is_none();
     is_plain_name.then(|| root.join(handle))
 }
 
-pub(super) fn create(dir: &Path) -> std::io::Result<()> {
+pub(crate) fn create(dir: &Path) -> std::io::Result<()> {
     fs::create_dir_all(dir)?;
     fs::set_permissions(dir, fs::Permissions::from_mode(0o777))?;
 

@@ -6,7 +6,7 @@ const DEFAULT_LOG_DIR: &str = "/var/log";
 
 /// The actual location of a path below `/var/log/pods` or `/var/log/containers`, and of `/var/log` itself if `logDir` ends in
 /// `var/log`, as those of a local cluster do. Other paths hold the machine's logs or a volume's data, which have not moved.
-pub(super) fn remap_log_path(path: &Path, log_dir: &Path) -> Option<PathBuf> {
+pub(crate) fn remap_log_path(path: &Path, log_dir: &Path) -> Option<PathBuf> {
     let relative = path.strip_prefix(DEFAULT_LOG_DIR).ok().filter(|_| !path.starts_with(log_dir))?;
     let is_replaced = relative.as_os_str().is_empty() && log_dir.ends_with("var/log");
     let is_moved = relative.starts_with("pods") || relative.starts_with("containers") || is_replaced;

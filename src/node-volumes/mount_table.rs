@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// A line of `/proc/PID/mountinfo`.
-pub(super) struct Mount {
+pub(crate) struct Mount {
     /// `MAJOR:MINOR` of the file system.
     pub device: String,
     /// The mounted directory, as a path within its file system.
@@ -20,7 +20,7 @@ fn unescape(field: &str) -> PathBuf {
     field.replace("\\040", " ").replace("\\011", "\t").replace("\\012", "\n").replace("\\134", "\\").into()
 }
 
-pub(super) fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
+pub(crate) fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
     let parse = |line: &str| {
         let mut fields = line.split(' ').skip(2);
         Some(Mount {
@@ -34,7 +34,7 @@ pub(super) fn read_table(process: &Path) -> io::Result<Vec<Mount>> {
 }
 
 /// Whether `directory`, or anything in it, is mounted outside itself in any mount namespace. Blocks.
-pub(super) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
+pub(crate) fn is_mounted_elsewhere(directory: &Path) -> io::Result<bool> {
     let directory = fs::canonicalize(directory)?;
     let own = read_table(Path::new("/proc/self"))?;
     let holders = own.iter().filter_map(|mount| Some((mount, directory.strip_prefix(&mount.point).ok()?)));

@@ -1,13 +1,26 @@
 //! `volumeMounts`: resolves a container's mounts, including `subPath`.
 
-use super::{VolumeContext, VolumeError};
-use crate::spec::{BoundMount, expand};
+use crate::VolumeError;
 use k8s_openapi::api::core::v1::{Container, Pod, Volume as ApiVolume, VolumeMount};
+use raftsman_node_objects::pod::expand;
 use raftsman_runtime::interface::MountPropagation;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 const MAX_PATH_LEN: usize = 4096;
+
+/// A `volumeMount` resolved to a host path.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct BoundMount {
+    /// The path on the host.
+    pub source: PathBuf,
+    /// The path in the container.
+    pub target: PathBuf,
+    pub read_only: bool,
+    /// Submounts are read-only too (`recursiveReadOnly`).
+    pub recursive_read_only: bool,
+    pub propagation: MountPropagation,
+}
 
 /// Resolves the container's mounts. `volume_paths` holds the host paths of the pod's volumes, `dir` is the pod
 /// directory, and `value` looks up environment variables for `subPathExpr`. Blocks.
@@ -26,7 +39,7 @@ pub fn resolve_mounts(
     for (index, mount) in container.volume_mounts.iter().flatten().enumerate() {
         let volume_path = volume_paths.get(&mount.name);
         let volume_path = volume_path.ok_or_else(|| VolumeError(format!("volume \"{}\" is not ready", mount.name)))?;
-        super::fault_disk::recover(dir, &mount.name)?;
+        crate::fault_disk::recover(dir, &mount.name)?;
 
         let sub_path = match (&mount.sub_path, &mount.sub_path_expr) {
             (Some(path), _) if !path.is_empty() => Some(path.clone()),
@@ -64,7 +77,7 @@ pub fn resolve_mounts(
 }
 
 /// All supported kernels can make submounts read-only, so `IfPossible` means `Enabled`.
-pub(crate) fn is_recursive_read_only(mount: &VolumeMount) -> bool {
+pub fn is_recursive_read_only(mount: &VolumeMount) -> bool {
     matches!(mount.recursive_read_only.as_deref(), Some("Enabled" | "IfPossible"))
 }
 
@@ -80,12 +93,4 @@ fn is_read_only(pod: &Pod, volume: &str) -> bool {
             || declared.image.is_some()
             || claimed(declared) == Some(true)
     })
-}
-
-impl VolumeContext {
-    /// `securityContext.fsGroup` of a pod.
-    pub fn fs_group_of(pod: &k8s_openapi::api::core::v1::Pod) -> Option<u32> {
-        let context = pod.spec.as_ref()?.security_context.as_ref()?;
-        context.fs_group.and_then(|fs_group_of| u32::try_from(fs_group_of).ok())
-    }
 }

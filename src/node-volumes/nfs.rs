@@ -1,7 +1,7 @@
 //! `nfs` volumes, mounted by the kernel client without helper binaries.
 
-use super::blocking::block_on;
-use super::{Content, Volume, VolumeContext, VolumeError};
+use crate::blocking::block_on;
+use crate::{Content, Volume, VolumeContext, VolumeError};
 use nix::libc;
 use raftsman_runtime::{RemoteMount, mount_remote};
 use std::io;
@@ -25,14 +25,14 @@ const UNREACHABLE: [i32; 6] = [
 /// As `UNREACHABLE`, from a server that responded. It may export the directory to one address family only.
 const REFUSED: [i32; 2] = [libc::EACCES, libc::EOPNOTSUPP];
 /// Options for mount(8) rather than for the kernel.
-pub(super) const USERSPACE_OPTIONS: [&str; 16] = [
+pub(crate) const USERSPACE_OPTIONS: [&str; 16] = [
     "rw", "suid", "dev", "exec", "async", "atime", "diratime", "defaults", "auto", "noauto", "nofail", "_netdev",
     "user", "nouser", "bg", "fg",
 ];
 
 /// An NFS export.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Nfs {
+pub(crate) struct Nfs {
     /// A hostname or IP address.
     pub server: String,
     pub path: String,

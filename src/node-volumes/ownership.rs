@@ -1,6 +1,6 @@
 //! `fsGroup`: changes the group and permissions of a volume's files so that the pod can use them.
 
-use super::VolumeError;
+use crate::VolumeError;
 use nix::libc::{O_NOFOLLOW, O_PATH};
 use std::fs::{File, Metadata, OpenOptions, Permissions, ReadDir, read_dir, set_permissions};
 use std::io;

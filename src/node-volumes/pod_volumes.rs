@@ -1,15 +1,15 @@
 //! Sets up and refreshes all volumes of a pod.
 
-use super::ownership::FsGroup;
-use super::{
+use crate::credentials::IssuedCredentials;
+use crate::ownership::FsGroup;
+use crate::{
     ContentBudget, PodFencing, VolumeContext, VolumeError, VolumeHost, atomic_writer, claim, exclusive, from_spec,
 };
-use crate::object_cache::{ObjectCache, claim_name};
-use crate::spec::DownwardInfo;
-use crate::tenant::is_tenant_pod;
-use crate::tokens::IssuedCredentials;
 use k8s_openapi::api::core::v1::{Pod, Volume as ApiVolume};
 use parking_lot::RwLock;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_objects::cache::{ObjectCache, claim_name, is_tenant_pod};
+use raftsman_node_objects::pod::DownwardInfo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -26,14 +26,15 @@ pub fn used_volume_names(pod: &Pod) -> BTreeSet<String> {
     mounts.chain(devices).cloned().collect()
 }
 
-/// Returns a volume's directory under the pod directory `dir`.
-pub fn pod_volume_dir(dir: &Path, volume: &str) -> PathBuf {
-    dir.join("volumes").join(volume)
+/// `securityContext.fsGroup` of a pod.
+pub fn fs_group(pod: &Pod) -> Option<u32> {
+    let context = pod.spec.as_ref()?.security_context.as_ref()?;
+    context.fs_group.and_then(|group| u32::try_from(group).ok())
 }
 
 /// The paths in a pod's directory that all its containers can write: volumes, and the files mounted in `/etc`.
 pub fn shared_writable_paths(dir: &Path) -> Vec<PathBuf> {
-    let mut paths = super::fault_disk::volume_paths(dir);
+    let mut paths = crate::fault_disk::volume_paths(dir);
     paths.extend(["hosts", "hostname", "resolv.conf"].map(|name| dir.join(name)));
     paths
 }
@@ -117,12 +118,12 @@ fn prepare(
             downward: downward.clone(),
             dir: pod_volume_dir(dir, &declared.name),
             host: Arc::clone(host),
-            fs_group: VolumeContext::fs_group_of(pod),
+            fs_group: fs_group(pod),
             tokens: tokens.clone(),
             fencing: fencing.cloned(),
         };
         if declared.git_repo.is_some() && !context.dir.exists() {
-            super::git_repo::check_egress(pod, &cache.read()).map_err(with_name)?;
+            crate::git_repo::check_egress(pod, &cache.read()).map_err(with_name)?;
         }
 
         let content = volume.content(&context, &cache.read(), &mut budget).map_err(with_name)?;

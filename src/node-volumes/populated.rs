@@ -2,12 +2,12 @@
 //!
 //! The markers are outside the volumes, because databases refuse to initialize a directory that is not empty.
 
-use super::{VolumeHost, local_path};
-use crate::object_cache::ObjectCache;
+use crate::{VolumeHost, local_path};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use parking_lot::RwLock;
 use raftsman_api::lineage::volume::{Directory, VolumeFacts, expects_files};
 use raftsman_api::volumes::{directory_name, was_directory_created};
+use raftsman_node_objects::cache::ObjectCache;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -31,7 +31,7 @@ impl VolumeHost {
     }
 
     /// Inspects a volume's directory and updates its marker. Blocks.
-    pub(super) fn observe_directory(&self, dir: &Path, was_created: bool) -> io::Result<VolumeFacts> {
+    pub(crate) fn observe_directory(&self, dir: &Path, was_created: bool) -> io::Result<VolumeFacts> {
         let marker = self.markers_dir().join(dir.file_name().unwrap_or_default());
         let is_in_use = self.directories.mounted.lock().iter().any(|(_, mounted)| mounted == dir);
         let facts =
@@ -81,7 +81,7 @@ impl VolumeHost {
     }
 
     /// Forgets a directory that was deleted on an order.
-    pub(super) fn remove_marker(&self, dir: &Path) {
+    pub(crate) fn remove_marker(&self, dir: &Path) {
         // A leftover marker is harmless: a new volume of the same name ignores and removes it.
         let _ = fs::remove_file(self.markers_dir().join(dir.file_name().unwrap_or_default()));
     }

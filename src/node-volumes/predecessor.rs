@@ -3,10 +3,10 @@
 //! The API has one pod per name, but a restore or a forced deletion replaces a pod that is still running. The check asks
 //! the runtime, because after an agent restart only the runtime knows the replaced pod.
 
-use super::VolumeError;
-use crate::static_pods::is_static;
+use crate::VolumeError;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::lineage::volume::waits_for_predecessor;
+use raftsman_node_objects::pod::is_static;
 use raftsman_runtime::interface::{ContainerPhase, PodStatus as ObservedPod, Pods};
 
 /// Checks that no other pod of this name can write to the pod's volumes. The main loop orders static pods itself.

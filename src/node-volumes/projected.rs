@@ -1,16 +1,16 @@
 //! `projected`: several sources in one directory.
 
-use super::content::{ContentBudget, project};
-use super::empty_dir::ensure_tmpfs;
-use super::{
+use crate::content::{ContentBudget, project};
+use crate::empty_dir::ensure_tmpfs;
+use crate::{
     Content, Volume, VolumeContext, VolumeError, atomic_writer, certificate, config_map, downward, secret, token,
     trust_bundle,
 };
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{ProjectedVolumeSource, VolumeProjection};
+use raftsman_node_objects::cache::ObjectCache;
 use std::path::PathBuf;
 
-pub(super) struct ProjectedVolume(pub ProjectedVolumeSource);
+pub(crate) struct ProjectedVolume(pub ProjectedVolumeSource);
 
 impl ProjectedVolume {
     fn source_content(

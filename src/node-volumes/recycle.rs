@@ -1,7 +1,7 @@
 //! `persistentVolumeReclaimPolicy: Recycle`: empties a released volume for the next claim.
 
-use super::nfs::Nfs;
-use super::{VolumeError, VolumeHost};
+use crate::nfs::Nfs;
+use crate::{VolumeError, VolumeHost};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -69,10 +69,10 @@ fn remove_contents(dir: &Path) -> Result<(), VolumeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::object_cache::recycler_node;
-    use crate::volumes::KubeletDir;
     use nix::mount::{MntFlags, MsFlags, mount, umount2};
     use raftsman_api::volumes::SCRUBBED_BY;
+    use raftsman_node_host::KubeletDir;
+    use raftsman_node_objects::cache::recycler_node;
     use serde_json::json;
 
     #[test]

@@ -1,16 +1,16 @@
 //! `secret` volumes: a Secret's keys as files on a tmpfs, updated when it changes.
 
-use super::content::{ContentBudget, project};
-use super::empty_dir::ensure_tmpfs;
-use super::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
-use crate::object_cache::ObjectCache;
+use crate::content::{ContentBudget, project};
+use crate::empty_dir::ensure_tmpfs;
+use crate::{Content, Volume, VolumeContext, VolumeError, atomic_writer};
 use k8s_openapi::api::core::v1::{Secret, SecretVolumeSource};
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-pub(super) struct SecretVolume(pub SecretVolumeSource);
+pub(crate) struct SecretVolume(pub SecretVolumeSource);
 
-pub(super) fn bytes(secret: &Secret) -> BTreeMap<String, Vec<u8>> {
+pub(crate) fn bytes(secret: &Secret) -> BTreeMap<String, Vec<u8>> {
     secret.data.iter().flatten().map(|(key, value)| (key.clone(), value.0.clone())).collect()
 }
 

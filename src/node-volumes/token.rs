@@ -1,14 +1,15 @@
 //! `serviceAccountToken` of a projected volume.
 
-use super::content::{clean_path, mode};
-use super::{Content, File, VolumeContext, VolumeError};
-use crate::tokens::TokenRequest;
+use crate::content::{clean_path, mode};
+use crate::credentials::TokenRequest;
+use crate::{Content, File, VolumeContext, VolumeError};
 use k8s_openapi::api::core::v1::{Pod, ServiceAccountTokenProjection};
+use raftsman_node_objects::pod::main_containers;
 
 /// Used when the file is meant for a single user or group.
 const PRIVATE_MODE: u32 = 0o600;
 
-pub(super) fn file(
+pub(crate) fn file(
     source: &ServiceAccountTokenProjection,
     default: Option<i32>,
     context: &VolumeContext,
@@ -22,7 +23,7 @@ pub(super) fn file(
 }
 
 /// Builds a credential file, restricted to the pod's user or group if it has one.
-pub(super) fn credential_file(text: String, default: Option<i32>, context: &VolumeContext) -> File {
+pub(crate) fn credential_file(text: String, default: Option<i32>, context: &VolumeContext) -> File {
     let user = common_user(&context.pod);
     let private = user.is_some() || context.fs_group.is_some();
     let mode = if private { PRIVATE_MODE } else { mode(None, default) };
@@ -33,7 +34,7 @@ pub(super) fn credential_file(text: String, default: Option<i32>, context: &Volu
 fn common_user(pod: &Pod) -> Option<u32> {
     let spec = pod.spec.as_ref()?;
     let pod_user = spec.security_context.as_ref().and_then(|context| context.run_as_user);
-    let containers = spec.init_containers.iter().flatten().chain(crate::plan::main_containers(spec));
+    let containers = spec.init_containers.iter().flatten().chain(main_containers(spec));
     let mut users = containers
         .map(|container| container.security_context.as_ref().and_then(|context| context.run_as_user).or(pod_user));
     let first = users.next()??;

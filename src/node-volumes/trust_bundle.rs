@@ -1,16 +1,16 @@
 //! `clusterTrustBundle` of a projected volume.
 
-use super::content::{clean_path, mode};
-use super::{Content, File, VolumeError};
-use crate::object_cache::ObjectCache;
+use crate::content::{clean_path, mode};
+use crate::{Content, File, VolumeError};
 use k8s_openapi::api::certificates::v1beta1::ClusterTrustBundle;
 use k8s_openapi::api::core::v1::ClusterTrustBundleProjection;
 use pem::{EncodeConfig, LineEnding, Pem};
 use raftsman_apimachinery::selector::Selector;
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 
 /// Builds a file with the deduplicated trust anchors of the selected bundles, without any text between the PEM blocks.
-pub(super) fn file(
+pub(crate) fn file(
     source: &ClusterTrustBundleProjection,
     default: Option<i32>,
     cache: &ObjectCache,

@@ -1,9 +1,9 @@
 //! Records the node's Warning Events.
 
-use crate::kubelet_api::NodeWarnings;
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::ObjectReference;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use raftsman_node_monitoring::NodeWarnings;
 use raftsman_proto::v1::EventReport;
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
 //! All addresses at which hosts can be reached, including those that the cluster does not use.
 
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::backend::HOST_ADDRESSES_ANNOTATION;
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
@@ -51,8 +51,8 @@ pub fn reported(cache: &ObjectCache) -> BTreeSet<IpAddr> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::object_cache::Change;
     use raftsman_network::MASTER_ADDRESSES;
+    use raftsman_node_objects::cache::Change;
 
     #[test]
     fn a_masters_addresses_count_while_it_reports_them() {

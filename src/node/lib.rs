@@ -1,14 +1,15 @@
 //! The node agent, raftsman's kubelet: runs the pods that are assigned to one node.
 //!
 //! This crate holds the stream to the masters, the pod lifecycle planner (`plan`, pure) and its executor
-//! (`pod_worker`), the translation of pods into runtime specs (`spec`), probes, volumes, the Services and peers for the
-//! `network` crate, the kubelet API, and the gRPC service that masters call for logs, exec, attach and port-forward. It
-//! must not handle processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling decisions,
-//! or the Kubernetes API: the agent calls the masters over gRPC, except to renew its certificate and to review access.
+//! (`pod_worker`), the translation of pods into runtime specs (`spec`), probes, eviction, fencing, the Services and
+//! peers for the `network` crate, and the gRPC service that masters call for logs, exec, attach and port-forward.
+//! `agent` starts them all, together with `node-volumes`, `node-devices` and `node-monitoring`.
+//!
+//! It must not handle processes, namespaces or images (`runtime`), netlink or nftables (`network`), scheduling
+//! decisions, or the Kubernetes API: the agent calls the masters over gRPC, except to renew its certificate.
 
 mod agent;
 mod conn_sync;
-mod devices;
 mod error;
 mod events;
 mod eviction;
@@ -16,28 +17,23 @@ mod faults;
 mod fencing;
 mod host_addresses;
 mod images;
-mod kubelet_api;
 mod local_directories;
 mod logs;
 mod main_loop;
-mod metrics;
 mod network;
 mod node_status;
-pub mod object_cache;
-pub mod plan;
+mod plan;
 mod plugins;
 mod pod_worker;
 mod probe;
 mod resolv_conf;
 mod service;
 mod span;
-pub mod spec;
+mod spec;
 mod static_pods;
 mod stream;
 mod tenant;
-mod time;
 mod tokens;
-pub mod volumes;
 
 pub use agent::{Agent, AgentEvent, AgentEventHandler, Dependencies};
 pub use error::AgentError;

@@ -2,11 +2,11 @@
 
 use crate::events::EventRecorder;
 use crate::node_status::StatusTrigger;
-use crate::object_cache::ObjectCache;
 use crate::stream::Outbox;
-use crate::volumes::{Deletion, VolumeHost};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_volumes::{Deletion, VolumeHost};
 use raftsman_proto::v1::VolumeReport;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;
@@ -71,40 +71,43 @@ impl DirectoryReconciler {
     /// Returns whether every requested deletion is finished. Blocks.
     fn delete_ordered(&self) -> bool {
         let mut finished = true;
+
         for (volume, outcome) in self.volumes.delete_ordered(&self.cache, &self.node) {
             let name = volume.metadata.name.clone().unwrap_or_default();
+            let uid = volume.metadata.uid.clone().unwrap_or_default();
+
             let error = match outcome {
-                Ok(Deletion::Deleted) => String::new(),
-                Ok(Deletion::SharedWith(other)) => {
-                    let message =
-                        format!("the directory of released volume {name} is kept: volume {other} uses it too");
-                    self.events.node_warning("DirectoryKept", message);
-                    String::new()
-                }
-                Ok(Deletion::Void) => {
-                    let message =
-                        format!("the directory of released volume {name} is kept: the masters were rolled back");
-                    self.events.node_warning("DirectoryKept", message);
+                Ok(deletion) => {
+                    self.warn_if_kept(&name, deletion);
                     String::new()
                 }
                 Err(error) => {
-                    tracing::warn!(volume = name, %error, "cannot delete the directory of a released volume; will retry");
+                    tracing::warn!(
+                        volume = name,
+                        %error,
+                        "cannot delete the directory of a released volume; will retry"
+                    );
                     finished = false;
                     error.to_string()
                 }
             };
 
-            let uid = volume.metadata.uid.clone().unwrap_or_default();
-            self.outbox.volume(VolumeReport {
-                name,
-                uid,
-                scrubbed: error.is_empty(),
-                error,
-                ..VolumeReport::default()
-            });
+            let scrubbed = error.is_empty();
+            self.outbox.volume(VolumeReport { name, uid, scrubbed, error, ..VolumeReport::default() });
         }
 
         finished
+    }
+
+    fn warn_if_kept(&self, volume: &str, deletion: Deletion) {
+        let reason = match deletion {
+            Deletion::Deleted => return,
+            Deletion::SharedWith(other) => format!("volume {other} uses it too"),
+            Deletion::Void => "the masters were rolled back".to_owned(),
+        };
+
+        let message = format!("the directory of released volume {volume} is kept: {reason}");
+        self.events.node_warning("DirectoryKept", message);
     }
 
     /// Blocks.

@@ -1,9 +1,10 @@
 //! The tasks that serve the sockets of CSI drivers, DRA drivers and device plugins. Each starts over after an error.
 
-use crate::devices::{DeviceManager, PodResourcesService, provides_devices};
-use crate::object_cache::Change;
 use crate::stream::SyncEvent;
-use crate::volumes::{CsiDrivers, KubeletDir, PluginHandler};
+use raftsman_node_devices::{DeviceManager, PodResourcesService, provides_devices};
+use raftsman_node_host::KubeletDir;
+use raftsman_node_objects::cache::Change;
+use raftsman_node_volumes::{CsiDrivers, PluginHandler};
 use raftsman_proto::registration::PluginInfo;
 use raftsman_util::panic_guard::Backoff;
 use std::error::Error;

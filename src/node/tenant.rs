@@ -1,16 +1,12 @@
 //! What a node refuses to do for the pods of a tenant. No I/O.
 
-use crate::object_cache::ObjectCache;
-use crate::plan::{Containers, Rejection};
+use crate::plan::Rejection;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_node_objects::pod::Containers;
 
 /// The PID limit of a tenant's pod on a node without `podPidsLimit`. 64 pods, more than the default quota, fit the share.
 pub fn default_pod_pids(capacity: Option<u64>) -> u64 {
     (capacity.unwrap_or(u64::MAX) / 2 / 64).clamp(128, 4096)
-}
-
-pub fn is_tenant_pod(pod: &Pod, cache: &ObjectCache) -> bool {
-    cache.network_policies().is_tenant(pod.metadata.namespace.as_deref().unwrap_or_default())
 }
 
 /// Rejects the fields that make the node connect, from its own address, to a host of the pod's choice.

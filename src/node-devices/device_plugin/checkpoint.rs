@@ -1,7 +1,7 @@
 //! The checkpoint of device allocations, written before a container gets its devices.
 
 use super::allocation::Allocation;
-use crate::devices::DeviceError;
+use crate::DeviceError;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use raftsman_util::panic_guard::try_catch_blocking;
 use serde::{Deserialize, Serialize};

@@ -1,7 +1,7 @@
 //! gRPC client for one device plugin.
 
-use crate::devices::DeviceError;
-use crate::devices::plugin::call_with_timeout;
+use crate::DeviceError;
+use crate::plugin::call_with_timeout;
 use raftsman_proto::device_plugin::device_plugin_client::DevicePluginClient;
 use raftsman_proto::device_plugin::{
     AllocateRequest, ContainerAllocateRequest, ContainerAllocateResponse, ContainerPreferredAllocationRequest,

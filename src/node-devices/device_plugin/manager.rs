@@ -4,13 +4,13 @@ use super::allocation::{Allocation, Candidates, Injection, extended_limits};
 use super::checkpoint::Checkpoint;
 use super::client::PluginClient;
 use super::inventory::{NumaNodes, Resource};
-use crate::devices::DeviceError;
-use crate::plan::{ContainerKind, Containers};
-use crate::volumes::KubeletDir;
+use crate::DeviceError;
 use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use parking_lot::Mutex;
 use raftsman_apimachinery::quantity::Quantity as Amount;
+use raftsman_node_host::KubeletDir;
+use raftsman_node_objects::pod::{ContainerKind, Containers};
 use raftsman_util::keyed_locks::KeyedLocks;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -58,7 +58,7 @@ fn quantity(count: usize) -> Quantity {
 
 impl DevicePluginManager {
     /// Creates the manager and loads its checkpoint under the kubelet directory. `boot` is the boot ID. Blocks.
-    pub fn new(kubelet: &Path, boot: String) -> Self {
+    pub(crate) fn new(kubelet: &Path, boot: String) -> Self {
         let dir = kubelet.join(SOCKET_DIR);
         let checkpoint = Checkpoint::load(&dir, &boot);
         let loaded = checkpoint.as_ref().map(|_| ()).map_err(DeviceError::clone);
@@ -106,11 +106,11 @@ impl DevicePluginManager {
     }
 
     /// All healthy devices, whether allocated or not.
-    pub fn healthy_devices(&self) -> Vec<DeviceInfo> {
+    pub(crate) fn healthy_devices(&self) -> Vec<DeviceInfo> {
         self.state.lock().resources.iter().flat_map(|(name, resource)| describe(name, &resource.healthy)).collect()
     }
 
-    pub fn container_devices(&self, pod: &str, container: &str) -> Vec<DeviceInfo> {
+    pub(crate) fn container_devices(&self, pod: &str, container: &str) -> Vec<DeviceInfo> {
         let state = self.state.lock();
         let own = state.allocations.iter().filter(|held| held.pod == pod && held.container == container);
         own.flat_map(|held| describe(&held.resource, &held.devices)).collect()
@@ -204,14 +204,14 @@ impl DevicePluginManager {
         Ok(allocation)
     }
 
-    pub fn has_devices(&self, pod: &str) -> bool {
+    pub(crate) fn has_devices(&self, pod: &str) -> bool {
         self.state.lock().allocations.iter().any(|held| held.pod == pod)
     }
 
     /// Frees the devices of the pods, by UID, whose containers are gone.
     ///
     /// The checkpoint is not written: the next allocation writes it, and a restarted agent frees the same pods again.
-    pub fn release(&self, is_gone: impl Fn(&str) -> bool) {
+    pub(crate) fn release(&self, is_gone: impl Fn(&str) -> bool) {
         let mut state = self.state.lock();
         let before = state.allocations.len();
         state.allocations.retain(|held| !is_gone(&held.pod));

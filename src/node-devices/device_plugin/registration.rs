@@ -3,7 +3,7 @@
 use super::client::PluginClient;
 use super::inventory::{Connection, Resource};
 use super::manager::DevicePluginManager;
-use crate::devices::{DeviceError, socket};
+use crate::{DeviceError, socket};
 use raftsman_proto::device_plugin::registration_server::{Registration, RegistrationServer};
 use raftsman_proto::device_plugin::{Empty, RegisterRequest};
 use raftsman_proto::registration::PluginInfo;
@@ -71,7 +71,7 @@ impl DevicePluginManager {
     ///
     /// # Errors
     /// Its API version or resource name is not supported, or it does not respond.
-    pub async fn register(
+    pub(crate) async fn register(
         self: &Arc<Self>,
         socket: &Path,
         info: &PluginInfo,
@@ -82,7 +82,7 @@ impl DevicePluginManager {
     }
 
     /// Deregisters the plugin, if any, whose socket in `plugins_registry` has disappeared.
-    pub fn deregister(&self, socket: &Path) {
+    pub(crate) fn deregister(&self, socket: &Path) {
         for resource in self.state.lock().resources.values_mut() {
             if resource.connection.as_ref().is_some_and(|own| own.registration_socket.as_deref() == Some(socket)) {
                 resource.disconnect(Instant::now());

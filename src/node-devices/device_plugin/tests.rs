@@ -3,6 +3,7 @@ use super::registration::RegistrationService;
 use futures::stream::{BoxStream, StreamExt as _};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::Mutex;
+use raftsman_node_objects::pod::Containers;
 use raftsman_proto::device_plugin::device_plugin_server::{DevicePlugin, DevicePluginServer};
 use raftsman_proto::device_plugin::registration_server::Registration as _;
 use raftsman_proto::device_plugin::{
@@ -158,7 +159,7 @@ impl Fixture {
 
     /// Returns the IDs that the container gets.
     async fn prepare_in(&self, uid: &str, pod: &Pod, name: &str) -> Result<String, String> {
-        let (_, container) = crate::plan::Containers::find(pod, name).unwrap();
+        let (_, container) = Containers::find(pod, name).unwrap();
         let injections = self.manager.prepare(uid, pod, container).await.map_err(|error| error.0)?;
         Ok(injections.iter().map(|injection| injection.env["GPUS"].as_str()).collect())
     }

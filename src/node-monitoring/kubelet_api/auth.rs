@@ -4,10 +4,10 @@
 use super::decision_cache::DecisionCache;
 use super::review_queue::ReviewQueue;
 use super::reviews::{ReviewError, Reviews};
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::{Mutex, RwLock};
 use raftsman_config::Role;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{HostIdentity, MASTERS_GROUP};
 use sha2::{Digest as _, Sha256};
 use std::net::IpAddr;

@@ -1,6 +1,7 @@
 //! `/configz`: the node's settings as a KubeletConfiguration.
 
 use raftsman_config::HostConfig;
+use raftsman_node_host::log_dir;
 use serde_json::{Value, json};
 use std::net::IpAddr;
 
@@ -29,7 +30,7 @@ pub(super) fn configz(config: &HostConfig, cluster_dns: IpAddr) -> Value {
         "imageGCHighThresholdPercent": images.high,
         "imageGCLowThresholdPercent": images.low,
         "maxPods": kubelet.pod_limit(),
-        "podLogsDir": crate::logs::log_dir(config).join("pods").to_string_lossy(),
+        "podLogsDir": log_dir(config).join("pods").to_string_lossy(),
         "podPidsLimit": config.pod_pids_limit.map_or(json!(-1), Value::from),
         "serializeImagePulls": kubelet.parallel_pulls() == Some(1),
         "staticPodPath": config.static_pod_path.as_ref().map(|path| path.to_string_lossy()).unwrap_or_default(),

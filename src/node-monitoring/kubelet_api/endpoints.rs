@@ -2,16 +2,17 @@
 
 use super::configz::configz;
 use super::health::Health;
-use super::http_server::{Body, JSON, buffered, text};
 use super::log_files;
 use super::route::Route;
+use crate::http_server::{Body, JSON, buffered, text};
 use crate::metrics::{CONTENT_TYPE, NodeMetrics};
-use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
+use raftsman_node_host::log_dir;
+use raftsman_node_objects::cache::ObjectCache;
 use std::fmt::Display;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -59,7 +60,7 @@ impl NodeEndpoints {
         if parameter(query, "query").is_some() {
             return text(StatusCode::NOT_IMPLEMENTED, "log queries are not supported; request a file below /logs/");
         }
-        log_files::respond(crate::logs::log_dir(&self.config), path).await
+        log_files::respond(log_dir(&self.config), path).await
     }
 }
 

@@ -1,12 +1,12 @@
 //! The kubelet API with fake masters and endpoints.
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use super::KubeletApi;
 use super::auth::Authorizer;
 use super::endpoints::Endpoints;
-use super::http_server::{Body, text};
 use super::reviews::{ReviewError, Reviews};
 use super::route::Route;
-use crate::object_cache::ObjectCache;
+use crate::http_server::{Body, text};
 use crate::testing::TestPki;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -15,6 +15,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper_util::rt::TokioIo;
 use k8s_openapi::api::authentication::v1::UserInfo;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::Pems;
 use raftsman_util::tls::{Identity, Trust, client_config};
 use rustls::pki_types::ServerName;

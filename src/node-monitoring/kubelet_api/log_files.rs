@@ -3,7 +3,7 @@
 //! A pod that mounts that directory can create symlinks and FIFOs in it, so what a path resolves to is checked on the
 //! open descriptor, before anything is read.
 
-use super::http_server::{Body, TEXT, buffered, streamed, text};
+use crate::http_server::{Body, TEXT, buffered, streamed, text};
 use futures::TryStreamExt as _;
 use http::header::{HeaderValue, LOCATION};
 use http::{Response, StatusCode};

@@ -155,8 +155,8 @@ impl Reviews for MasterReviews {
 
 #[cfg(test)]
 mod tests {
-    use super::super::http_server::{Body, Handler, serve_http, text};
     use super::*;
+    use crate::http_server::{Body, Handler, serve_http, text};
     use crate::testing::TestPki;
     use http::request::Parts;
     use http::{Response, StatusCode};

@@ -2,17 +2,17 @@
 
 use super::auth::{Authorizer, Credential, Denial};
 use super::endpoints::{Endpoints, NodeEndpoints};
-use super::http_server::{Body, Handler, Transport, reject_method, serve_http, text};
-use super::listener::{NodeWarnings, host_addresses, listen};
 use super::reviews::MasterReviews;
 use super::route::Route;
-use crate::object_cache::ObjectCache;
+use crate::http_server::{Body, Handler, Transport, reject_method, serve_http, text};
+use crate::listener::{NodeWarnings, host_addresses, listen};
 use futures::FutureExt as _;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{HeaderMap, Response, StatusCode};
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{Derived, HostCredentials, Pems, RetirementGuard};
 use raftsman_util::connection_slots::Slots;
 use raftsman_util::tls::{ClientVerifier, Identity, server_config};

@@ -5,7 +5,7 @@ use super::exposition::Value::Integer;
 use super::exposition::{Exposition, Labels, Metric, Value, since_epoch};
 use super::interfaces::HostInterfaces;
 use super::pods::{PodSnapshot, RunningContainer};
-use crate::node_status::MachineInfo;
+use raftsman_node_host::MachineInfo;
 use raftsman_runtime::interface::{
     ActivityCounters, DiskCounters, InterfaceCounters, Limits, MemoryCounters, ThrottlingCounters,
 };

@@ -2,9 +2,9 @@
 
 use super::measurement::on_own_thread;
 use super::pods::{EMPTY_DIR_PLUGIN, PodSnapshot, PodVolume};
-use crate::volumes::{self, CsiDrivers};
 use futures::future::join_all;
 use nix::sys::statvfs::statvfs;
+use raftsman_node_volumes::{self as volumes, CsiDrivers};
 use raftsman_proto::csi::VolumeUsage;
 use raftsman_proto::csi::volume_usage::Unit;
 use raftsman_runtime::interface::Pods;

@@ -22,9 +22,6 @@ pub use operations::OperationMetrics;
 pub use pods::{PodInventory, PodMetrics};
 pub use probes::ProbeOutcome;
 
-use crate::node_status::MachineInfo;
-use crate::object_cache::ObjectCache;
-use crate::volumes::CsiDrivers;
 use bytes::Bytes;
 use cgroup::Cgroup;
 use kubelet::KubeletCollector;
@@ -32,6 +29,9 @@ use parking_lot::{Mutex, RwLock};
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
 use raftsman_network::interface::Network;
+use raftsman_node_host::MachineInfo;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_volumes::CsiDrivers;
 use raftsman_pki::HostCredentials;
 use raftsman_runtime::interface::{CounterScope, Images, Pods, RuntimeError};
 use raftsman_util::panic_guard::try_catch_blocking;
@@ -40,11 +40,11 @@ use std::time::SystemTime;
 use summary::SummaryCollector;
 
 /// The `Content-Type` of [`NodeMetrics::render`]'s result.
-pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 /// A metrics path of the kubelet API.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MetricsPath {
+pub(crate) enum MetricsPath {
     /// `/metrics`
     Kubelet,
     /// `/metrics/cadvisor`
@@ -101,7 +101,7 @@ impl NodeMetrics {
     ///
     /// # Errors
     /// A collector panicked.
-    pub async fn render(&self, path: MetricsPath) -> Result<Bytes, RuntimeError> {
+    pub(crate) async fn render(&self, path: MetricsPath) -> Result<Bytes, RuntimeError> {
         let host = Arc::clone(&self.host);
         let pods = self.pods.snapshots();
 
@@ -133,7 +133,7 @@ impl NodeMetrics {
     ///
     /// # Errors
     /// A collector panicked.
-    pub async fn summary(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
+    pub(crate) async fn summary(&self, only_cpu_and_memory: bool) -> Result<String, RuntimeError> {
         self.summary.render(self.pods.snapshots(), only_cpu_and_memory).await
     }
 }

@@ -1,11 +1,11 @@
 //! Counts and times the agent's operations. Names and labels are the kubelet's (`pkg/kubelet/metrics`).
 
-use crate::eviction::Signal;
-use crate::plan::{ContainerKind, Containers};
-use crate::time::until;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod, PodStatus};
 use parking_lot::Mutex;
+use raftsman_node_host::pressure::Signal;
+use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::time::until;
 use raftsman_util::metrics::{Counter, Family, Histogram, Registry};
 use std::time::{Duration, Instant};
 use tonic::Code;
@@ -115,7 +115,7 @@ impl OperationMetrics {
     }
 
     /// Only `rest_client_*`.
-    pub fn encode_requests(&self) -> String {
+    pub(crate) fn encode_requests(&self) -> String {
         self.client_registry.encode()
     }
 

@@ -6,10 +6,10 @@ use super::file_systems::{FileSystemUsage, PodDiskUsage, WritablePaths};
 use super::interfaces::{HostInterfaces, PodInterfaces};
 use super::measurement::Measurement;
 use super::probes::{ProbeCounters, ProbeOutcome};
-use crate::object_cache::{ObjectCache, claim_name};
-use crate::volumes::used_volume_names;
 use k8s_openapi::api::core::v1::{PersistentVolumeSpec, Pod, Volume};
 use parking_lot::{Mutex, RwLock};
+use raftsman_node_objects::cache::{ObjectCache, claim_name};
+use raftsman_node_volumes::used_volume_names;
 use raftsman_runtime::interface::{
     ContainerPhase, CounterScope, InterfaceCounters, Limits, PodStatus as ObservedPod, Pods, ResourceCounters,
 };

@@ -6,13 +6,14 @@ use super::interfaces::HostInterfaces;
 use super::measurement::{Measurement, on_own_thread};
 use super::pods::{PodSnapshot, RunningContainer};
 use super::{MetricSources, collect};
-use crate::eviction::{Signal, image_dir, observe};
-use crate::object_cache::ObjectCache;
-use crate::time::{from_system_time, to_meta_time};
-use crate::volumes::CsiDrivers;
 use futures::future::join_all;
 use jiff::Timestamp;
 use parking_lot::RwLock;
+use raftsman_node_host::pressure::{Signal, observe};
+use raftsman_node_host::{image_dir, log_dir, state_dir};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::time::{from_system_time, to_meta_time};
+use raftsman_node_volumes::CsiDrivers;
 use raftsman_runtime::interface::{Images, InterfaceCounters, RuntimeError};
 use serde::{Serialize, Serializer};
 use std::path::PathBuf;
@@ -229,11 +230,11 @@ impl SummaryCollector {
         };
         let scanner = DiskScanner {
             runtime: Arc::clone(&sources.runtime),
-            log_dir: crate::logs::log_dir(config).join("pods"),
+            log_dir: log_dir(config).join("pods"),
             permits: Arc::new(Semaphore::new(MAX_CONCURRENT_SCANS)),
         };
         let node_disks = NodeDisks {
-            state_dir: config.data_dir.join("node"),
+            state_dir: state_dir(config),
             image_dir: image_dir(config),
             images: Arc::clone(&sources.images),
         };

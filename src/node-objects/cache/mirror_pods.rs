@@ -1,8 +1,7 @@
 //! Static pods and the mirror pods that represent them in the API.
 
 use super::Name;
-use crate::plan::is_terminal;
-use crate::static_pods::MIRROR_ANNOTATION;
+use crate::pod::{MIRROR_ANNOTATION, is_terminal};
 use k8s_openapi::api::core::v1::Pod;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

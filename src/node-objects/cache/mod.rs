@@ -15,7 +15,8 @@ mod updates;
 pub use change::{Change, Name};
 pub use freshness::Freshness;
 use mirror_pods::MirrorPods;
-pub use network_policies::{NetworkPolicies, PolicyChanges};
+pub use network_policies::NetworkPolicies;
+use network_policies::PolicyChanges;
 pub use policy_tracker::PolicyTracker;
 pub use references::{api_references, claim_name, is_affected_by};
 
@@ -36,7 +37,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The label that ties an endpoint slice to its service.
-pub const SERVICE_LABEL: &str = "kubernetes.io/service-name";
+const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 
 /// Decoded objects, by name.
 #[derive(Debug, Default)]
@@ -95,6 +96,11 @@ pub fn ready_agent_address(node: &Node) -> Option<SocketAddr> {
     status.conditions.iter().flatten().find(|entry| entry.type_ == "Ready" && entry.status == "True")?;
     let port = status.daemon_endpoints.as_ref()?.kubelet_endpoint.as_ref()?.port;
     Some(SocketAddr::new(internal_ips(node).next()?, u16::try_from(port).ok()?))
+}
+
+/// Whether the pod is in a tenant's namespace.
+pub fn is_tenant_pod(pod: &Pod, cache: &ObjectCache) -> bool {
+    cache.network_policies().is_tenant(pod.metadata.namespace.as_deref().unwrap_or_default())
 }
 
 /// Returns the volume's `claimRef`.
@@ -169,7 +175,7 @@ impl ObjectCache {
     }
 
     /// Returns what may have changed for network policies since the last call.
-    pub fn take_policy_changes(&mut self) -> PolicyChanges {
+    fn take_policy_changes(&mut self) -> PolicyChanges {
         self.network_policies.take_changes()
     }
 

@@ -50,7 +50,7 @@ impl NetworkPolicies {
     }
 
     /// For a tenant, the pods that may connect to its pods without an ingress policy.
-    pub fn default_ingress(&self, namespace: &str) -> Option<&[AllowRule]> {
+    pub(super) fn default_ingress(&self, namespace: &str) -> Option<&[AllowRule]> {
         self.policies.get(&(namespace.to_owned(), TENANT_POLICY.to_owned()))?.default_ingress()
     }
 

@@ -1,7 +1,7 @@
 //! Applies the masters' puts and deletes to the cache, and reports what they changed.
 
 use super::{Change, Name, ObjectCache, SERVICE_LABEL, bound_claim};
-use crate::plan::normalize_pod;
+use crate::pod::normalize_pod;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use k8s_openapi::api::networking::v1::ServiceCIDR;

@@ -1,5 +1,6 @@
 //! Classifies a pod's containers as init, sidecar, main or ephemeral.
 
+use super::SOURCE_ANNOTATION;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +32,7 @@ pub fn main_containers(spec: &PodSpec) -> impl Iterator<Item = &Container> {
 /// have remain in `spec.ephemeralContainers`.
 pub fn normalize_pod(pod: &mut Pod) {
     // Static pods are exempt from eviction, and any author can claim to be one.
-    if let Some(source) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut("kubernetes.io/config.source")) {
+    if let Some(source) = pod.metadata.annotations.as_mut().and_then(|all| all.get_mut(SOURCE_ANNOTATION)) {
         "api".clone_into(source);
     }
 

@@ -54,7 +54,7 @@ fn limits_of(resources: Option<&ResourceRequirements>) -> HugePages {
 }
 
 /// The limits of the pod's cgroup. If there are any, the runtime denies the other sizes.
-pub(super) fn pod_limits(pod: &Pod) -> BTreeMap<String, u64> {
+pub fn pod_limits(pod: &Pod) -> BTreeMap<String, u64> {
     pod_totals(pod).into_iter().map(|(size, bytes)| (cgroup_name(size), bytes)).collect()
 }
 

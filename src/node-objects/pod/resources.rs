@@ -1,7 +1,6 @@
 //! Requests and limits: quality of service, cgroup limits, `oom_score_adj`.
 
-use super::huge_pages;
-use crate::plan::main_containers;
+use super::{huge_pages, main_containers};
 use k8s_openapi::api::core::v1::{Container, Pod, ResourceRequirements};
 use raftsman_apimachinery::quantity::Quantity;
 use raftsman_runtime::interface::{Limits, QosClass};
@@ -105,7 +104,7 @@ pub fn shares(milli: i64) -> u64 {
 }
 
 /// Converts millicores to a CFS quota in microseconds per 100 ms.
-pub fn quota(milli: i64) -> i64 {
+fn quota(milli: i64) -> i64 {
     (milli.saturating_mul(CFS_PERIOD_MICROS) / 1000).clamp(MIN_QUOTA, MAX_QUOTA)
 }
 

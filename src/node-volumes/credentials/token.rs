@@ -1,10 +1,10 @@
 //! A service account token and its refresh time.
 
-use crate::time::{saturating_add, until};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ServiceAccountTokenProjection;
+use raftsman_node_objects::time::{saturating_add, until};
 use serde::Deserialize;
 use std::fmt;
 use std::time::Duration;

@@ -1,7 +1,7 @@
 //! Client for one CSI driver's Node service.
 
 use super::volume::{CsiVolume, Expansion, StringMap};
-use crate::volumes::VolumeError;
+use crate::VolumeError;
 use raftsman_proto::csi::node_client::NodeClient;
 use raftsman_proto::csi::node_service_capability::{Type, rpc};
 use raftsman_proto::csi::{

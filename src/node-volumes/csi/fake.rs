@@ -2,8 +2,8 @@
 //! like a real one.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use crate::volumes::KubeletDir;
 use parking_lot::Mutex;
+use raftsman_node_host::KubeletDir;
 use raftsman_proto::csi::node_server::{Node, NodeServer};
 use raftsman_proto::csi::node_service_capability::{Rpc, Type, rpc};
 use raftsman_proto::csi::volume_capability::AccessType;

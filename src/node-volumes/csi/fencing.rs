@@ -20,10 +20,11 @@
 
 use super::drivers::CsiDrivers;
 use super::fencing_state::{Epoch, FencingState, MountPlan, NodeLease, POD_NOT_FENCED, plan_mount};
-use super::file_system::{self, FileSystem};
+use super::file_system;
+use super::file_system::FileSystem;
 use super::record::Record;
 use super::volume::CsiVolume;
-use crate::volumes::VolumeError;
+use crate::VolumeError;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::VolumeFencingReport;
 use raftsman_runtime::interface::{Pods, RuntimeError};

@@ -2,7 +2,7 @@
 
 use super::record::Record;
 use super::volume::sha256_hex;
-use crate::volumes::mount_table::{Mount, read_table};
+use crate::mount_table::{Mount, read_table};
 use raftsman_runtime::interface::FencedVolume;
 use std::fs;
 use std::io;

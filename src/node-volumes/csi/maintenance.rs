@@ -3,11 +3,11 @@
 use super::drivers::CsiDrivers;
 use super::mounting::CsiPaths;
 use super::volume::CsiVolume;
-use crate::object_cache::ObjectCache;
-use crate::tokens::IssuedCredentials;
-use crate::volumes::{VolumeError, claim};
+use crate::credentials::IssuedCredentials;
+use crate::{VolumeError, claim};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_runtime::interface::Pods;
 

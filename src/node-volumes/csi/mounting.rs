@@ -5,9 +5,10 @@ use super::drivers::CsiDrivers;
 use super::fencing::PodFencing;
 use super::record::Record;
 use super::volume::{CsiVolume, StringMap, sha256_hex};
-use crate::volumes::blocking::block_on;
-use crate::volumes::kubelet::DEFAULT_KUBELET_DIR;
-use crate::volumes::{Content, Volume, VolumeContext, VolumeError};
+use crate::blocking::block_on;
+use crate::{Content, Volume, VolumeContext, VolumeError};
+use raftsman_node_host::DEFAULT_KUBELET_DIR;
+use raftsman_node_objects::time::retry_delay;
 use raftsman_util::task;
 use std::fs;
 use std::io::ErrorKind;
@@ -175,7 +176,7 @@ impl CsiDrivers {
                 while let Err(error) = drivers.tear_down_pod(&uid).await {
                     failures = failures.saturating_add(1);
                     tracing::warn!(uid, %error, "failed to tear down a CSI volume of a deleted pod; will retry");
-                    tokio::time::sleep(crate::plan::retry_delay(failures)).await;
+                    tokio::time::sleep(retry_delay(failures)).await;
                 }
                 drivers.cleanups.lock().remove(&uid);
             });

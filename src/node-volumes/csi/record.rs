@@ -2,8 +2,8 @@
 //! pod, as in the kubelet.
 
 use super::fencing_state::FencingState;
-use crate::volumes::VolumeError;
-use crate::volumes::kubelet::{DEFAULT_KUBELET_DIR, KubeletDir};
+use crate::VolumeError;
+use raftsman_node_host::{DEFAULT_KUBELET_DIR, KubeletDir};
 use raftsman_util::atomic_file::{self, DEFAULT_MODE, Durability};
 use serde::{Deserialize, Serialize};
 use std::fs;

@@ -3,8 +3,8 @@
 
 use super::driver::{Driver, channel};
 use super::drivers::CsiDrivers;
-use crate::plan::retry_delay;
-use crate::volumes::VolumeError;
+use crate::VolumeError;
+use raftsman_node_objects::time::retry_delay;
 use raftsman_proto::registration::registration_client::RegistrationClient;
 use raftsman_proto::registration::{InfoRequest, PluginInfo, RegistrationStatus};
 use raftsman_runtime::DirectoryWatch;

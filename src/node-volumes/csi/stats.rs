@@ -1,7 +1,7 @@
 //! Asks a CSI driver for the usage of a published volume.
 
 use super::drivers::CsiDrivers;
-use crate::volumes::VolumeError;
+use crate::VolumeError;
 use raftsman_proto::csi::VolumeUsage;
 use std::path::Path;
 

@@ -1,13 +1,13 @@
 //! Pure resolution of API objects into the parameters of the CSI calls for a volume.
 
 use super::driver::NodeCapabilities;
-use crate::object_cache::ObjectCache;
-use crate::tokens::{IssuedCredentials, TokenRequest};
-use crate::volumes::VolumeError;
+use crate::VolumeError;
+use crate::credentials::{IssuedCredentials, TokenRequest};
 use k8s_openapi::api::core::v1::{CSIVolumeSource, PersistentVolume, PersistentVolumeClaim, Pod};
 use k8s_openapi::api::storage::v1::CSIDriverSpec;
 use raftsman_api::fencing::fences_volumes;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::csi::VolumeCapability;
 use raftsman_proto::csi::volume_capability::access_mode::Mode;
 use raftsman_proto::csi::volume_capability::{AccessMode, AccessType, BlockVolume, MountVolume};

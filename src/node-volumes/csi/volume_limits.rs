@@ -3,8 +3,8 @@
 
 use super::driver::Driver;
 use super::drivers::CsiDrivers;
-use crate::object_cache::ObjectCache;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
 use std::sync::Arc;
 use std::time::Duration;
 

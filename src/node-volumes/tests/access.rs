@@ -1,13 +1,13 @@
 //! Tests for volume access checks. The node performs them itself, because a pod may bypass the scheduler.
 
 use super::volumes::{Mounted, downward_info, host, pod, unfenced};
-use crate::object_cache::ObjectCache;
-use crate::tokens::IssuedCredentials;
-use crate::volumes::{resolve_mounts, set_up};
+use crate::credentials::IssuedCredentials;
+use crate::{resolve_mounts, set_up};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use parking_lot::RwLock;
 use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::value::set;
+use raftsman_node_objects::cache::ObjectCache;
 use serde_json::{Value, json};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
@@ -188,7 +188,7 @@ fn a_lost_directory_is_created_again_only_after_the_loss_is_accepted() {
 fn a_directory_that_disappears_under_its_pod_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let volume_dir = dir.path().join("pv");
-    let directories = crate::volumes::Directories::default();
+    let directories = crate::Directories::default();
     directories.mounted.lock().insert(("a".to_owned(), volume_dir.clone()));
 
     std::fs::create_dir(&volume_dir).unwrap();

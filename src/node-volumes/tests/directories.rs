@@ -2,12 +2,12 @@
 
 use super::access::{binding, named_claim, put};
 use super::volumes::{Mounted, host, pod};
-use crate::object_cache::ObjectCache;
-use crate::volumes::{Deletion, VolumeHost};
+use crate::{Deletion, VolumeHost};
 use nix::mount::MsFlags;
 use parking_lot::RwLock;
 use raftsman_api::volumes::{DELETE_ORDER, DIRECTORY_CREATED};
 use raftsman_apimachinery::value::set;
+use raftsman_node_objects::cache::ObjectCache;
 use serde_json::{Value, json};
 use std::fs;
 use std::io::{BufRead, BufReader};

@@ -1,11 +1,11 @@
 //! Tests of the limit on what a tenant's pod projects.
 
 use super::volumes::{downward_info, host, pod};
-use crate::object_cache::ObjectCache;
-use crate::tokens::IssuedCredentials;
-use crate::volumes::refresh;
+use crate::credentials::IssuedCredentials;
+use crate::refresh;
 use parking_lot::RwLock;
 use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
+use raftsman_node_objects::cache::ObjectCache;
 use serde_json::{Value, json};
 
 #[test]

@@ -1,15 +1,16 @@
 //! Tests for volumes, using temporary directories.
 
-use crate::object_cache::ObjectCache;
-use crate::spec::DownwardInfo;
+use crate::credentials::{IssuedCredentials, Token, TokenRequest};
 use crate::testing::FakePods;
-use crate::tokens::{IssuedCredentials, Token, TokenRequest};
-use crate::volumes::{
-    Content, File, KubeletDir, PodFencing, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits, refresh,
+use crate::{
+    Content, File, PodFencing, Usage, VolumeContext, VolumeHost, atomic_writer, empty_dir_limits, refresh,
     resolve_mounts, set_up, usage,
 };
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_node_host::{KubeletDir, pod_volume_dir};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::DownwardInfo;
 use serde_json::{Value, json};
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
@@ -31,7 +32,7 @@ pub(crate) fn unfenced() -> PodFencing {
 
 /// Returns the context of volume `name` for the pod directory `dir`.
 pub(crate) fn context(dir: &Path, name: &str) -> VolumeContext {
-    let dir = crate::volumes::pod_volume_dir(dir, name);
+    let dir = pod_volume_dir(dir, name);
     let host = host(&dir);
     let tokens = IssuedCredentials::default();
     VolumeContext { pod: Arc::default(), downward: downward_info(), dir, host, fs_group: None, tokens, fencing: None }
@@ -494,7 +495,7 @@ fn applies_fs_group_to_claimed_volume() {
         mutable.metadata.uid = Some(uid.to_owned());
         let context = json!({"fsGroup": 2000, "fsGroupChangePolicy": policy});
         mutable.spec.as_mut().unwrap().security_context = Some(serde_json::from_value(context).unwrap());
-        crate::volumes::set_up(
+        crate::set_up(
             &pod,
             &downward_info(),
             &dir.path().join(uid),
@@ -587,7 +588,7 @@ fn files_mounted_in_etc_count_as_pod_storage() {
         fs::write(dir.path().join(name), vec![1; 64 << 10]).unwrap();
     }
 
-    let paths = crate::volumes::shared_writable_paths(dir.path());
+    let paths = crate::shared_writable_paths(dir.path());
     let bytes: u64 = paths.iter().filter_map(|path| Some(usage(path, u64::MAX, 10).ok()?.bytes)).sum();
 
     assert!(bytes >= 192 << 10, "{bytes}");

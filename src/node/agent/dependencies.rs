@@ -1,13 +1,13 @@
 //! The container runtime and network that the agent drives.
 
-use super::{create_dir, state_dir};
+use super::create_dir;
 use crate::error::AgentError;
 use crate::eviction::is_system_stopping;
 use crate::images::registries;
-use crate::volumes::KubeletDir;
 use raftsman_config::{HostConfig, lease_page_path};
 use raftsman_network::interface::{Network, SharedAddresses};
 use raftsman_network::{LinuxConfig, LinuxNetwork, LoadBalancerVips, ResolverLauncher};
+use raftsman_node_host::{KubeletDir, image_dir, log_dir, state_dir};
 use raftsman_runtime::interface::{Images, Pods};
 use raftsman_runtime::{ImageStore, ImageStoreConfig, LocalPods, PodsConfig};
 use std::sync::Arc;
@@ -34,7 +34,7 @@ impl Dependencies {
             return Err(AgentError::Preflight(problems.join("; ")));
         }
 
-        let root = config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"));
+        let root = image_dir(config);
         let registries = registries(config)?;
         let parallel_pulls = config.kubelet.parallel_pulls();
         let images = ImageStore::open(ImageStoreConfig { root, registries, parallel_pulls })?;
@@ -52,12 +52,11 @@ impl Dependencies {
         create_dir(kubelet.root())?;
         raftsman_runtime::share_mounts(kubelet.root()).map_err(|error| AgentError::file(kubelet.root(), error))?;
 
-        let log_dir = crate::logs::log_dir(config);
         let seccomp_dir = kubelet.root().join("seccomp");
-        let pods = PodsConfig { lease_page, log_dir, seccomp_dir, ..PodsConfig::new(state, group) };
+        let pods = PodsConfig { lease_page, log_dir: log_dir(config), seccomp_dir, ..PodsConfig::new(state, group) };
         let pods = LocalPods::new(pods, images.clone()).await?;
 
-        let key_file = Some(config.data_dir.join("node/network-key"));
+        let key_file = Some(state_dir(config).join("network-key"));
         let network = LinuxNetwork::new(LinuxConfig { resolver, key_file, ..LinuxConfig::default() }).await?;
         let host_ips = config.addresses().iter().copied().collect();
         let addresses = LoadBalancerVips::new(host_ips).await?;

@@ -11,16 +11,17 @@ use crate::eviction::GracefulShutdown;
 use crate::fencing::{FencingMonitor, FencingService, LeaseState};
 use crate::main_loop::MainLoop;
 use crate::network::{HostPortTable, existing_host_ports};
-use crate::object_cache::ObjectCache;
 use crate::service::{UsageHistory, serve};
 use crate::stream::{Cache, Client, DesiredState, Identity};
 use futures::future::LocalBoxFuture;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::host::HostLogs;
+use raftsman_node_host::state_dir;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_util::panic_guard::catch_async;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use tasks::Tasks;
@@ -147,10 +148,6 @@ async fn stop_after(
     catch_async("node", "graceful node shutdown", graceful_shutdown.run(on_begin)).await;
 
     stop.cancel();
-}
-
-fn state_dir(config: &HostConfig) -> PathBuf {
-    config.data_dir.join("node")
 }
 
 fn create_dir(dir: &Path) -> Result<(), AgentError> {

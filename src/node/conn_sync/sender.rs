@@ -1,7 +1,6 @@
 //! The announcer's side: replicates its connections to a peer, and resets those to pods on unresponsive nodes.
 
 use crate::network::pod_cidrs;
-use crate::object_cache::{Announcers, ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
 use crate::stream::{Identity, connect_channel};
 use futures::StreamExt as _;
 use ipnet::IpNet;
@@ -9,6 +8,7 @@ use parking_lot::RwLock;
 use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::nat::private_network;
 use raftsman_network::interface::{ConnectionEvent, SharedAddresses, TcpConnection};
+use raftsman_node_objects::cache::{Announcers, ObjectCache, UnresponsiveNodes, internal_ips, ready_agent_address};
 use raftsman_proto::v1::witness_client::WitnessClient;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges};
 use raftsman_util::task::SpawnBoxed;

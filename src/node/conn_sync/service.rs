@@ -1,8 +1,8 @@
 //! The receiving side: tracks another node's connections, and tickles them when that node becomes unresponsive.
 
-use crate::object_cache::UnresponsiveNodes;
 use futures::{FutureExt as _, Stream, StreamExt as _};
 use raftsman_network::interface::{SharedAddresses, TcpConnection};
+use raftsman_node_objects::cache::UnresponsiveNodes;
 use raftsman_proto::v1::witness_server::Witness;
 use raftsman_proto::v1::{ConnectionChange, ConnectionChanges, FollowResponse};
 use raftsman_util::task;

@@ -2,13 +2,13 @@
 
 use super::sender::{choose_peer, messages};
 use super::{ConnSyncSender, ConnSyncService};
-use crate::object_cache::{ObjectCache, UnresponsiveNodes};
 use crate::stream::Identity;
 use crate::testing::{FakeNetwork, TestPki};
 use futures::{StreamExt as _, stream};
 use parking_lot::RwLock;
 use raftsman_api::load_balancer::{ANNOUNCER_ANNOTATION, UNRESPONSIVE_NODES};
 use raftsman_network::interface::{ConnectionEvent, TcpConnection};
+use raftsman_node_objects::cache::{ObjectCache, UnresponsiveNodes};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;

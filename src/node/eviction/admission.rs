@@ -1,10 +1,9 @@
 //! Pod admission under node pressure, with the kubelet's rules and messages.
 
-use super::signal::Condition;
 use crate::plan::{EVICTED, Rejection};
-use crate::spec::resources;
-use crate::static_pods::is_static;
 use k8s_openapi::api::core::v1::{Pod, Toleration};
+use raftsman_node_host::pressure::Condition;
+use raftsman_node_objects::pod::{is_static, resources};
 use raftsman_runtime::interface::QosClass;
 
 const SYSTEM_CRITICAL_PRIORITY: i32 = 2_000_000_000;

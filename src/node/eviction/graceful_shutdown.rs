@@ -5,15 +5,15 @@
 
 use super::is_critical;
 use super::manager::wait_for_exit;
-use crate::object_cache::{Name, ObjectCache};
-use crate::plan::{Termination, is_terminal};
-use crate::static_pods::is_static;
+use crate::plan::Termination;
 use crate::stream::{Outbox, SyncEvent};
-use crate::time::duration_from_secs;
-use crate::volumes::CsiDrivers;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::{HostConfig, KubeletConfig};
+use raftsman_node_objects::cache::{Name, ObjectCache};
+use raftsman_node_objects::pod::{is_static, is_terminal};
+use raftsman_node_objects::time::duration_from_secs;
+use raftsman_node_volumes::CsiDrivers;
 use raftsman_runtime::interface::Pods;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::fs::File;
@@ -149,7 +149,8 @@ impl GracefulShutdown {
         self.outbox.wait_for_pod_acks().await;
     }
 
-    /// A stopping supervisor shuts down its volumes, so their unmount flushes nothing. Flush them while the network is up.
+    /// A stopping supervisor shuts down its volumes, so their unmount flushes nothing. Flush them while the network
+    /// is up.
     async fn flush_fenced_volumes(&self) {
         let flush = |path: PathBuf| {
             try_catch_blocking(move || {

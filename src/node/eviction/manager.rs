@@ -1,22 +1,22 @@
 //! Eviction manager: polls the eviction signals, publishes the node conditions and evicts pods.
 
 use super::is_critical;
-use super::observe::observe;
 use super::rank::{Candidate, eviction_message, select_victim};
-use super::signal::{Condition, PressureConditions, Signal};
 use super::thresholds::{Shortage, ThresholdTracker};
 use crate::events::EventRecorder;
-use crate::fencing::has_started;
-use crate::metrics::OperationMetrics;
-use crate::object_cache::ObjectCache;
-use crate::plan::{EVICTED, Termination, is_terminal};
+use crate::plan::{EVICTED, Termination};
 use crate::stream::SyncEvent;
-use crate::volumes::usage;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::store::Store as LogStore;
+use raftsman_node_host::pressure::{Condition, PressureConditions, Signal, observe};
+use raftsman_node_host::{image_dir, state_dir};
+use raftsman_node_monitoring::metrics::OperationMetrics;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{has_started, is_terminal};
+use raftsman_node_volumes::{shared_writable_paths, usage};
 use raftsman_runtime::interface::{ContainerPhase, Images, PodUsage, Pods};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeSet, HashMap};
@@ -49,10 +49,6 @@ pub struct EvictionManager {
     pub pressure: watch::Sender<PressureConditions>,
     /// Channel to the agent's main loop.
     pub sender: mpsc::UnboundedSender<SyncEvent>,
-}
-
-pub fn image_dir(config: &HostConfig) -> PathBuf {
-    config.image_dir.clone().unwrap_or_else(|| config.data_dir.join("images"))
 }
 
 /// Whether removing retained logs frees what a disk signal measures. Blocks.
@@ -88,7 +84,7 @@ impl EvictionManager {
 
     async fn poll(&self, tracker: &mut ThresholdTracker, start: Instant) -> super::thresholds::Evaluation {
         let config = &self.config;
-        let pods = config.data_dir.join("node");
+        let pods = state_dir(config);
         let images = image_dir(config);
         // Signals that cannot be observed are not evaluated.
         let observations = try_catch_blocking(move || observe(&pods, &images)).await.unwrap_or_default();
@@ -198,7 +194,7 @@ impl EvictionManager {
     /// A pod's disk usage in bytes or inodes: the total, and by container.
     async fn disk_usage(&self, uid: &str, signal: Signal) -> (Option<u64>, Vec<(String, u64)>) {
         let written = self.pods.writable_paths(uid).await.unwrap_or_default();
-        let volumes = crate::volumes::shared_writable_paths(&self.pods.pod_dir(uid));
+        let volumes = shared_writable_paths(&self.pods.pod_dir(uid));
         let work = move || {
             let count = |dirs: &[PathBuf]| -> u64 {
                 let usages = dirs.iter().filter_map(|dir| usage(dir, u64::MAX, MAX_ENTRIES).ok());

@@ -7,15 +7,11 @@
 mod admission;
 mod graceful_shutdown;
 mod manager;
-mod observe;
 mod rank;
-mod signal;
 #[cfg(test)]
 mod tests;
 mod thresholds;
 
 pub use admission::{is_critical, pressure_rejection};
 pub use graceful_shutdown::{GracefulShutdown, is_system_stopping};
-pub use manager::{EvictionManager, image_dir};
-pub use observe::{observe, pid_capacity};
-pub use signal::{Condition, PressureConditions, Signal};
+pub use manager::EvictionManager;

@@ -1,10 +1,10 @@
 //! Ranks pods for eviction.
 
-use super::signal::Signal;
 use super::thresholds::Shortage;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::pod::{Resources, requests};
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_host::pressure::Signal;
 use std::cmp::Reverse;
 use std::sync::Arc;
 

@@ -1,11 +1,11 @@
 //! Tests for eviction thresholds, pod ranking and admission under pressure.
 
 use super::rank::{Candidate, eviction_message, select_victim};
-use super::signal::{Condition, Observation, Observations, Signal};
 use super::thresholds::{Shortage, ThresholdTracker};
 use super::{is_critical, pressure_rejection};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
+use raftsman_node_host::pressure::{Condition, Observation, Observations, Signal};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,8 +1,8 @@
 //! Evaluates eviction signals against hard and soft thresholds over time. No I/O.
 
-use super::signal::{Condition, Observations, Signal};
 use raftsman_apimachinery::duration;
 use raftsman_config::{KubeletConfig, Threshold};
+use raftsman_node_host::pressure::{Condition, Observations, Signal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

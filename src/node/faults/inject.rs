@@ -1,10 +1,10 @@
 //! Resolves a fault to a pod's interface, cgroups and disks, and applies it.
 
 use super::{FaultError, rules};
-use crate::volumes::fault_disk;
 use raftsman_api::faults::{DISK_ANNOTATION, PodFault};
 use raftsman_network::faults::{DropFilter, DropRule, Shape, Shaper};
 use raftsman_network::{LinuxConfig, host_veth_name};
+use raftsman_node_volumes::fault_disk;
 use raftsman_runtime::faults::disk::{self, Disk};
 use raftsman_runtime::faults::{ActiveEffect, Effect, container_cgroup, kill};
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, PodStatus, Pods};

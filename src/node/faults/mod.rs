@@ -14,6 +14,7 @@ use lease::Lease;
 use raftsman_api::faults::{FaultRequest, FaultResponse, LOCAL_HOST_VARIABLE, PodFault};
 use raftsman_config::HostConfig;
 use raftsman_network::interface::NetworkError;
+use raftsman_node_host::state_dir;
 use raftsman_runtime::interface::{Pods, RuntimeError};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -91,7 +92,7 @@ pub(crate) struct Faults {
 impl Faults {
     /// Ends the faults that an earlier agent left behind, even if faults are no longer allowed.
     pub(crate) fn new(config: &HostConfig) -> Self {
-        let journal_dir = config.data_dir.join("node").join("faults");
+        let journal_dir = state_dir(config).join("faults");
         raftsman_runtime::faults::end_stranded(&journal_dir);
 
         Self {

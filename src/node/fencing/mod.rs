@@ -16,7 +16,7 @@ mod vouches;
 pub use epochs::LeaseEpochs;
 pub use ledger::VouchLedger;
 pub use monitor::FencingMonitor;
-pub use policy::{NodeFencing, has_started};
+pub use policy::NodeFencing;
 pub use renewer::LeaseRenewer;
 pub use service::FencingService;
 pub use state::{LeaseEpoch, LeaseState};

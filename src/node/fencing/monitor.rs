@@ -4,10 +4,10 @@
 use super::state::replace_file;
 use super::{LeaseEpochs, LeaseState, NodeFencing};
 use crate::node_status::StatusTrigger;
-use crate::object_cache::{ObjectCache, internal_ips};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{FrozenReport, has_grant, thaw_request_path, witness_sets};
 use raftsman_config::HostConfig;
+use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use raftsman_runtime::interface::{PodStatus, Pods};
 use std::sync::Arc;
 use std::time::Duration;

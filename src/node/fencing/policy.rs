@@ -5,14 +5,15 @@
 //! for its grant. While such a pod exists, the Node therefore must not begin to declare fencing, because the pod may be
 //! running unfenced; and the agent must not stop fencing, because a grant for the pod may be in flight.
 
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use parking_lot::RwLock;
 use raftsman_api::fencing::{
     ANNOTATION, FREEZE, FencingPolicy, Mobility, WITNESSES_ANNOTATION, WITNESSES_IN_USE_ANNOTATION,
-    fences_while_running, has_grant, is_tied_to_node,
+    fences_while_running, is_tied_to_node,
 };
 use raftsman_config::{HostConfig, Timing};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::has_started;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use tokio::sync::watch;
@@ -132,11 +133,4 @@ impl NodeFencing {
         let freeze = policy.freeze && (declared || all_started);
         (FencingPolicy { freeze, ..policy }, freeze == self.active.load(Ordering::SeqCst))
     }
-}
-
-/// Whether the pod has started, as far as the masters know.
-pub fn has_started(pod: &Pod) -> bool {
-    let status = pod.status.as_ref();
-    let past_pending = status.and_then(|status| status.phase.as_deref()).is_some_and(|phase| phase != "Pending");
-    past_pending || has_grant(pod) || status.is_some_and(|status| status.start_time.is_some())
 }

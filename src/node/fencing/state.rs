@@ -6,6 +6,7 @@ use parking_lot::Mutex;
 use raftsman_api::fencing::WitnessSet;
 use raftsman_api::heartbeat;
 use raftsman_config::HostConfig;
+use raftsman_node_host::state_dir;
 use raftsman_proto::v1::HeartbeatAck;
 use raftsman_runtime::interface::Pods;
 use raftsman_sys::boottime;
@@ -52,7 +53,7 @@ pub struct LeaseState {
 impl LeaseState {
     /// Continues where an earlier agent of this boot left off.
     pub fn open(config: &HostConfig, pods: Arc<dyn Pods>, ledger: Arc<Mutex<VouchLedger>>) -> Self {
-        let path = config.data_dir.join("node/fencing.json");
+        let path = state_dir(config).join("fencing.json");
         let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default().trim().to_owned();
         let persisted = std::fs::read(&path).ok().and_then(|json| serde_json::from_slice::<PersistedState>(&json).ok());
         let persisted = persisted.filter(|record| !boot_id.is_empty() && record.boot_id == boot_id);

@@ -1,12 +1,12 @@
 //! Peer-to-peer image distribution: fetches blobs from other nodes before falling back to a registry.
 
 use super::rendezvous::{Rendezvous, rank_nodes};
-use crate::object_cache::{ObjectCache, ready_agent_address};
 use crate::stream::{Identity, connect_channel};
 use futures::StreamExt as _;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::{Mutex, RwLock};
 use raftsman_api::nat::{can_dial, private_network};
+use raftsman_node_objects::cache::{ObjectCache, ready_agent_address};
 use raftsman_proto::v1::layers_client::LayersClient;
 use raftsman_proto::v1::{ContentRequest, MeetRequest};
 use raftsman_runtime::interface::{BlobStream, ImagePeers, RuntimeError};

@@ -1,7 +1,7 @@
 //! Resolves a pod's `imagePullSecrets`.
 
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::{Pod, Secret};
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_runtime::interface::PullSecret;
 use serde_json::{Value, json};
 

@@ -1,10 +1,9 @@
 //! Confines the pulls for a tenant's pods.
 
 use crate::network::ClusterAddresses;
-use crate::object_cache::ObjectCache;
-use crate::tenant::is_tenant_pod;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
 use raftsman_runtime::interface::{Images, Tenant};
 use std::sync::Arc;
 

@@ -3,20 +3,15 @@
 mod source;
 mod targets;
 
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_logs::collect::{ContainerCollector, ContainerInstance};
 use raftsman_logs::host::HostLogs;
-use std::path::PathBuf;
+use raftsman_node_host::log_dir;
+use raftsman_node_objects::cache::ObjectCache;
 use std::sync::Arc;
 pub use targets::MasterTargets;
-
-/// The parent of the `pods` and `containers` log directories.
-pub fn log_dir(config: &HostConfig) -> PathBuf {
-    config.log_dir.clone().unwrap_or_else(|| PathBuf::from("/var/log"))
-}
 
 /// `None` if logs are disabled.
 pub fn collector(config: &HostConfig, logs: &HostLogs, cache: Arc<RwLock<ObjectCache>>) -> Option<ContainerCollector> {

@@ -1,9 +1,9 @@
 //! The metadata that is stored with a container's log.
 
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_logs::collect::ContainerInstance;
 use raftsman_logs::model::{ContainerSource, NamespaceRef, WorkloadRef};
+use raftsman_node_objects::cache::ObjectCache;
 
 const DEFAULT_CONTAINER_ANNOTATION: &str = "kubectl.kubernetes.io/default-container";
 /// Keeps a description below the size that masters accept.

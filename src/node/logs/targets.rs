@@ -1,10 +1,10 @@
 //! The masters that a node may copy its logs to.
 
-use crate::object_cache::{ObjectCache, internal_ips};
 use crate::stream::{Identity, connect_channel};
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::RwLock;
 use raftsman_logs::replicate::{CopyTargets, Target, ZONE_LABEL};
+use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tonic::transport::Channel;

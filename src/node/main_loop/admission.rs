@@ -1,14 +1,14 @@
 //! Admits new pods and in-place resizes against the node's conditions and the resources of its other pods.
 
 use super::{MainLoop, WorkerHandle};
-use crate::object_cache::ObjectCache;
 use crate::plan::{
-    Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, is_terminal, resize_rank,
-    resize_summary,
+    Allocation, PendingResize, PodFootprint, Rejection, ResizeReason, admit, admit_resize, resize_rank, resize_summary,
 };
 use crate::pod_worker::DesiredPod;
 use crate::tenant;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
+use raftsman_node_objects::pod::is_terminal;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
@@ -19,7 +19,7 @@ impl MainLoop {
         self.context.admission.check(pod)?;
 
         let cache = self.context.cache.read();
-        if tenant::is_tenant_pod(pod, &cache) && !is_finished(pod) {
+        if is_tenant_pod(pod, &cache) && !is_finished(pod) {
             self.admit_for_tenant(pod)?;
         }
 

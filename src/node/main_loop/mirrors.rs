@@ -1,9 +1,9 @@
 //! Static pods and their mirror pods in the main loop.
 
 use super::MainLoop;
-use crate::object_cache::Name;
-use crate::plan::is_terminal;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::cache::Name;
+use raftsman_node_objects::pod::is_terminal;
 use raftsman_proto::v1::{PodGone, PodMirror, PodReport};
 use serde_json::json;
 

@@ -10,16 +10,16 @@ mod workers;
 
 pub use node_admission::NodeAdmission;
 
-use crate::devices::DeviceManager;
 use crate::fencing::LeaseEpochs;
 use crate::node_status::StatusTrigger;
-use crate::object_cache::{Change, Name, ObjectCache};
 use crate::plan::{Allocation, PodFootprint};
 use crate::pod_worker::{DesiredPod, WorkerContext, WorkerEvent};
 use crate::stream::{Outbox, SyncEvent};
-use crate::volumes::VolumeHost;
 use parking_lot::RwLock;
 use raftsman_network::interface::Network;
+use raftsman_node_devices::DeviceManager;
+use raftsman_node_objects::cache::{Change, Name, ObjectCache};
+use raftsman_node_volumes::VolumeHost;
 use raftsman_runtime::interface::{Pods, RuntimeEvent};
 use raftsman_util::panic_guard::{catch, catch_async};
 use raftsman_util::task;

@@ -1,12 +1,13 @@
 //! The admission checks that depend only on the node, not on its other pods.
 
 use super::admission::is_finished;
-use crate::eviction::{PressureConditions, pid_capacity, pressure_rejection};
+use crate::eviction::pressure_rejection;
 use crate::plan::Rejection;
 use crate::spec::{needs_app_armor, unlisted_sysctl};
 use crate::tenant;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::HostConfig;
+use raftsman_node_host::pressure::{PressureConditions, pid_capacity};
 use std::sync::Arc;
 use tokio::sync::watch;
 

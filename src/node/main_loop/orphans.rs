@@ -54,9 +54,9 @@ impl MainLoop {
             Err(error) => tracing::warn!(%error, "failed to list pod interfaces"),
         }
 
-        let kubelet = &self.context.volumes.kubelet;
-        for uid in kubelet.exposed_pods().into_iter().filter(|uid| !self.workers.contains_key(uid)) {
-            kubelet.unexpose_in_background(uid);
+        let kubelet_paths = &self.context.volumes.kubelet_paths;
+        for uid in kubelet_paths.exposed_pods().into_iter().filter(|uid| !self.workers.contains_key(uid)) {
+            kubelet_paths.unexpose_in_background(uid);
         }
         self.context.volumes.drivers.clean_up_orphans(|uid| self.workers.contains_key(uid));
         self.context.devices.release_orphans(|uid| self.workers.contains_key(uid));

@@ -1,8 +1,9 @@
 //! Scrubs released volumes whose reclaim policy is `Recycle`.
 
 use super::MainLoop;
-use crate::object_cache::recycler_node;
 use raftsman_api::volumes::RECYCLE_PREDATES_RESTORE;
+use raftsman_node_objects::cache::recycler_node;
+use raftsman_node_volumes::scrub;
 use raftsman_proto::v1::VolumeReport;
 use raftsman_util::panic_guard::try_catch_blocking;
 use raftsman_util::task;
@@ -37,7 +38,7 @@ impl MainLoop {
         let outbox = Arc::clone(&self.context.outbox);
         let name = name.to_owned();
         task::spawn(async move {
-            let result = try_catch_blocking(move || crate::volumes::scrub(&volume, &host)).await;
+            let result = try_catch_blocking(move || scrub(&volume, &host)).await;
             let error = match result {
                 Ok(Ok(())) => String::new(),
                 Ok(Err(error)) => error.to_string(),

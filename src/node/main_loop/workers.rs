@@ -1,13 +1,12 @@
 //! Starts, wakes and retires the pod workers.
 
 use super::{MainLoop, WorkerHandle};
-use crate::fencing::has_started;
-use crate::object_cache::{Change, Name, is_affected_by};
 use crate::plan::{Allocation, PodFootprint, Rejection, ResizeState};
 use crate::pod_worker::{DesiredPod, Worker, WorkerEvent};
 use crate::span::pod_span;
-use crate::static_pods::is_static;
 use jiff::Timestamp;
+use raftsman_node_objects::cache::{Change, Name, is_affected_by};
+use raftsman_node_objects::pod::{has_started, is_static};
 use std::collections::HashSet;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};

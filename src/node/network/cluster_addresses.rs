@@ -1,10 +1,10 @@
 //! Tells the cluster's own addresses from external ones.
 
 use crate::host_addresses;
-use crate::object_cache::ObjectCache;
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use raftsman_config::{NetworkConfig, PerFamily};
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;

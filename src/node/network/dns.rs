@@ -1,11 +1,11 @@
 //! Upstream DNS configuration for names outside the cluster: from the cluster's ConfigMap, or else from this host.
 
-use crate::object_cache::{Change, ObjectCache};
 use crate::resolv_conf::host_resolv_conf;
 use crate::spec::nameservers;
 use k8s_openapi::api::core::v1::ConfigMap;
 use raftsman_config::{DNS_CONFIG_KEY, DNS_CONFIG_MAP, DnsConfig, NameServer, NetworkConfig};
 use raftsman_network::interface::{CacheLimits, ExternalDnsConfig};
+use raftsman_node_objects::cache::{Change, ObjectCache};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,12 +1,12 @@
 //! The other clusters of a federation, and which of their endpoints this node's Services use. No I/O.
 
-use crate::object_cache::ObjectCache;
 use ipnet::IpNet;
 use raftsman_api::clusterset::is_derived_name;
 use raftsman_config::{HostConfig, PerFamily};
 use raftsman_network::interface::{
     Endpoint, ExternalDnsConfig, RemoteCluster, RemoteClusters, RemoteHealth, ServiceEntry,
 };
+use raftsman_node_objects::cache::ObjectCache;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -1,7 +1,6 @@
 //! Serves `healthCheckNodePort`: external load balancers ask each node over HTTP whether it has local endpoints of a
 //! Service.
 
-use crate::object_cache::Name;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
@@ -10,6 +9,7 @@ use hyper::{Request, Response, StatusCode};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use k8s_openapi::api::core::v1::Service;
 use raftsman_network::interface::ServiceEntry;
+use raftsman_node_objects::cache::Name;
 use raftsman_util::task::SpawnBoxed;
 use serde_json::json;
 use std::collections::{BTreeMap, HashSet};

@@ -1,10 +1,10 @@
 //! Computes the `hostPort` mappings of this node's pods for the network crate.
 
-use crate::object_cache::ObjectCache;
-use crate::plan::{ContainerKind, Containers};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::pod::is_terminal_phase;
 use raftsman_network::interface::{HostPort, Protocol};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{ContainerKind, Containers};
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Pods};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

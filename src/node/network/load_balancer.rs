@@ -4,9 +4,9 @@
 //! been reassigned, so the link is probed before each renewal: the node keeps an address that no other host answers
 //! for, even when all masters are down, and releases one that another node answers for.
 
-use crate::object_cache::Announcers;
 use raftsman_network::announcer::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, RENEW_INTERVAL, VipAction};
 use raftsman_network::interface::{NetworkError, SharedAddresses};
+use raftsman_node_objects::cache::Announcers;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;

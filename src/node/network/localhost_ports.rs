@@ -3,8 +3,8 @@
 //! NAT would need `route_localnet`, which opens the host's loopback services to its neighbours whenever the rules that guard them are
 //! flushed (CVE-2020-8558). It would also take ports from the host's own processes.
 
-use crate::object_cache::Name;
 use raftsman_network::interface::{HostPort, Protocol, ServiceEntry};
+use raftsman_node_objects::cache::Name;
 use raftsman_util::task::SpawnBoxed;
 use std::collections::{BTreeMap, HashMap};
 use std::io;

@@ -1,12 +1,12 @@
 //! Derives this node's networks and its peers from Node objects.
 
-use crate::object_cache::ObjectCache;
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::backend::{REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::nat::private_network;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::{FamilyNetwork, PeerNode};
+use raftsman_node_objects::cache::ObjectCache;
 use std::net::IpAddr;
 
 fn internal_ips(node: &Node) -> Vec<IpAddr> {

@@ -4,12 +4,12 @@
 
 use super::NetworkStatus;
 use super::nodes::{pod_cidrs, reachability};
-use crate::object_cache::{ObjectCache, internal_ips};
 use futures::future::join_all;
 use parking_lot::RwLock;
 use raftsman_api::nat::private_network;
 use raftsman_config::BackendName;
 use raftsman_network::interface::{Network, PathTest};
+use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! Programs NetworkPolicies for this node's pods: before a pod is attached, and on every change.
 
 use crate::events::EventRecorder;
-use crate::object_cache::{ObjectCache, PolicyTracker};
 use ipnet::IpNet;
 use parking_lot::RwLock;
 use raftsman_config::PerFamily;
 use raftsman_network::interface::{Network, NetworkError};
+use raftsman_node_objects::cache::{ObjectCache, PolicyTracker};
 use std::sync::Arc;
 use tokio::sync::Mutex;
 

@@ -1,6 +1,6 @@
 //! Reconciles the node's network: its own configuration, routes to peers, host ports, network policies and Services.
 
-use super::dns::{self, UpstreamDns};
+use super::dns::UpstreamDns;
 use super::federation::{remote_clusters, remove_unreachable_endpoints};
 use super::health_check::{HealthCheck, HealthCheckServers};
 use super::host_ports::HostPorts;
@@ -13,10 +13,8 @@ use super::service_cidrs::ServiceCidrs;
 use super::service_filter::ServiceFilter;
 use super::services::{service_entry, zone};
 use super::trigger_times::TriggerTimes;
-use super::{ClusterAddresses, HostPortTable, NetworkStatus, PolicyEnforcer};
+use super::{ClusterAddresses, HostPortTable, NetworkStatus, PolicyEnforcer, dns};
 use crate::events::EventRecorder;
-use crate::kubelet_api::ServiceSyncs;
-use crate::object_cache::{Change, Name, ObjectCache};
 use parking_lot::RwLock;
 use raftsman_api::backend::Backend;
 use raftsman_api::nat::private_network;
@@ -24,6 +22,8 @@ use raftsman_config::HostConfig;
 use raftsman_network::interface::{
     HostPort, Network, NodeNetwork, PeerNode, RemoteClusters, RemoteHealth, ServiceEntry, ServiceUpdate,
 };
+use raftsman_node_monitoring::ServiceSyncs;
+use raftsman_node_objects::cache::{Change, Name, ObjectCache};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;

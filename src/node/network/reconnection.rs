@@ -2,8 +2,8 @@
 //!
 //! Masters that were cut off have marked all pods as not ready. A node receives that state just before the nodes' reports correct it.
 
-use crate::object_cache::{Name, ObjectCache};
 use raftsman_network::interface::{Endpoint, ServiceEntry};
+use raftsman_node_objects::cache::{Name, ObjectCache};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::Instant;

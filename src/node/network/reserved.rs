@@ -4,11 +4,11 @@
 
 use super::nodes::reachability;
 use super::used_ports::port_name;
-use crate::object_cache::{ObjectCache, internal_ips};
 use ipnet::IpNet;
 use raftsman_config::{HostConfig, OverlayConfig, Role};
 use raftsman_network::FEDERATION_TUNNEL_PORT;
 use raftsman_network::interface::{ClusterHosts, Protocol, ServiceEntry};
+use raftsman_node_objects::cache::{ObjectCache, internal_ips};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 

@@ -5,10 +5,10 @@
 
 use super::ReconcilerContext;
 use super::reserved::Reserved;
-use crate::object_cache::ObjectCache;
 use ipnet::IpNet;
 use raftsman_api::federation::overlaps;
 use raftsman_config::NetworkConfig;
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 
 /// Keeps the network's additional ServiceCIDRs in sync with the cache.

@@ -3,9 +3,9 @@
 use super::ReconcilerContext;
 use super::reserved::Reserved;
 use super::services::service_entry;
-use crate::object_cache::{Name, ObjectCache};
 use raftsman_config::NetworkConfig;
 use raftsman_network::interface::{Affinity, ServiceEntry};
+use raftsman_node_objects::cache::{Name, ObjectCache};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 

@@ -1,12 +1,12 @@
 //! Converts Services and EndpointSlices to the network crate's entries, as kube-proxy does. No I/O.
 
-use crate::object_cache::{Name, ObjectCache};
 use ipnet::IpNet;
 use k8s_openapi::api::core::v1::{Service, ServicePort as DeclaredPort};
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use raftsman_api::clusterset::{SOURCE_CLUSTER_LABEL, is_derived_name};
 use raftsman_api::nat::private_network;
 use raftsman_network::interface::{Affinity, Endpoint, Protocol, ServiceEntry, ServicePort};
+use raftsman_node_objects::cache::{Name, ObjectCache};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::sync::Arc;
 

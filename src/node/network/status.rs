@@ -3,7 +3,7 @@
 use raftsman_api::backend::Reachability;
 use tokio::sync::watch;
 
-/// The state of the node's network. Each value has one task that sets it; the Node's status reports them all.
+/// The state of the node's network. Only the network's tasks set it, and the Node's status reports all of it.
 #[derive(Default)]
 pub struct NetworkStatus {
     ready: watch::Sender<bool>,

@@ -4,8 +4,8 @@ use super::dns::host_resolvers;
 use super::nodes::peers;
 use super::reconnection::ReconnectionGrace;
 use super::services::service_entry;
-use crate::object_cache::{Change, Name, ObjectCache};
 use raftsman_network::interface::{Affinity, Protocol, ServiceEntry};
+use raftsman_node_objects::cache::{Change, Name, ObjectCache};
 use serde_json::{Value, json};
 
 fn name(name: &str) -> Name {

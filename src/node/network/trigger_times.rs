@@ -1,8 +1,8 @@
 //! Finds when the changes happened that the next update of the Service rules applies.
 
-use crate::object_cache::{Name, ObjectCache};
 use jiff::Timestamp;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
+use raftsman_node_objects::cache::{Name, ObjectCache};
 use std::collections::{BTreeMap, BTreeSet};
 
 const TRIGGER_TIME_ANNOTATION: &str = "endpoints.kubernetes.io/last-change-trigger-time";

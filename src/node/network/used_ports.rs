@@ -1,9 +1,9 @@
 //! Finds the ports that this host uses, so that no LoadBalancer Service takes them on its address.
 
 use super::{HostPortTable, NetworkStatus};
-use crate::object_cache::ObjectCache;
 use parking_lot::RwLock;
 use raftsman_network::interface::Protocol;
+use raftsman_node_objects::cache::ObjectCache;
 use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr};

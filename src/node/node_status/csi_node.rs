@@ -1,9 +1,9 @@
 //! The task that reports the node's CSINode object to the masters.
 
-use crate::object_cache::ObjectCache;
 use crate::stream::Outbox;
-use crate::volumes::CsiDrivers;
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_volumes::CsiDrivers;
 use std::sync::Arc;
 
 /// Reports the node's CSI drivers to the masters; initially none.

@@ -1,8 +1,7 @@
-//! Machine information and the Node object built from it, like the kubelet's node status setters.
+//! Builds the Node object and reports it, like the kubelet's node status setters.
 
 mod csi_node;
 mod log_sinks;
-mod machine;
 mod network;
 mod node;
 mod pressure;
@@ -11,7 +10,6 @@ mod storage;
 mod trigger;
 
 pub use csi_node::report_csi_drivers;
-pub use machine::MachineInfo;
 pub use node::allocatable;
 pub use reporter::StatusReporter;
 pub use trigger::StatusTrigger;

@@ -2,11 +2,11 @@
 
 use super::node::condition;
 use crate::network::{NetworkStatus, NetworkStatusReceiver};
-use crate::time::to_meta_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
 use raftsman_api::backend::{PEERS_UNREACHABLE, REACHABILITY_ANNOTATION, Reachability};
 use raftsman_api::load_balancer::HOST_PORTS_ANNOTATION;
+use raftsman_node_objects::time::to_meta_time;
 
 /// Follows the network's status, and remembers when each of its conditions last changed.
 pub struct NetworkReport {

@@ -1,8 +1,5 @@
 //! Builds the Node object that the agent reports at startup and on changes. No I/O.
 
-use super::MachineInfo;
-use crate::spec::huge_pages::resource_name;
-use crate::time::to_meta_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{
     ContainerImage, DaemonEndpoint, Node, NodeAddress, NodeCondition, NodeDaemonEndpoints, NodeFeatures,
@@ -15,6 +12,9 @@ use raftsman_api::load_balancer::ANNOUNCER_ANNOTATION;
 use raftsman_api::version::GIT_VERSION as VERSION;
 use raftsman_apimachinery::quantity::Quantity as Amount;
 use raftsman_config::{CERTIFICATE_EXPIRY_ANNOTATION, HostConfig, KubeletConfig, Threshold};
+use raftsman_node_host::MachineInfo;
+use raftsman_node_objects::pod::huge_pages::resource_name;
+use raftsman_node_objects::time::to_meta_time;
 use raftsman_runtime::interface::ImageInfo;
 use std::collections::BTreeMap;
 

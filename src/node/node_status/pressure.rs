@@ -1,9 +1,9 @@
 //! Node conditions for resource pressure and shutdown.
 
-use crate::eviction::{Condition, PressureConditions};
-use crate::time::to_meta_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Node, NodeCondition};
+use raftsman_node_host::pressure::{Condition, PressureConditions};
+use raftsman_node_objects::time::to_meta_time;
 
 fn set_condition(node: &mut Node, kind: &str, status: &str, (reason, message): (&str, &str), since: Timestamp) {
     let conditions = node.status.get_or_insert_default().conditions.get_or_insert_default();

@@ -1,24 +1,25 @@
 //! The task that reports the Node object to the masters.
 
+use super::StatusTrigger;
 use super::log_sinks::LogSinkReport;
 use super::network::NetworkReport;
 use super::node::{build_node, is_up_to_date};
 use super::pressure::{set_pressure_conditions, set_shutting_down};
 use super::storage::{set_csi_drivers, set_directory_annotations, set_fenced_volumes};
-use super::{MachineInfo, StatusTrigger};
-use crate::devices::DeviceManager;
-use crate::eviction::PressureConditions;
 use crate::fencing::NodeFencing;
 use crate::network::{NetworkStatus, pod_cidr};
-use crate::object_cache::ObjectCache;
 use crate::stream::{Identity, Outbox};
-use crate::volumes::VolumeHost;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Node;
 use parking_lot::RwLock;
 use raftsman_api::fencing::FencingPolicy;
 use raftsman_config::HostConfig;
 use raftsman_logs::ship::Shipper;
+use raftsman_node_devices::DeviceManager;
+use raftsman_node_host::MachineInfo;
+use raftsman_node_host::pressure::PressureConditions;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_volumes::VolumeHost;
 use raftsman_pki::{HOST_TRUST_ANNOTATION, HostTrust};
 use raftsman_runtime::interface::{ImageInfo, Images};
 use raftsman_util::panic_guard::try_catch_blocking;

@@ -1,10 +1,10 @@
 //! Storage labels, annotations and status of the Node.
 
-use crate::volumes::CsiDrivers;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
 use raftsman_api::orphans::{Orphans, REPORT_ANNOTATION};
 use raftsman_api::volumes::DELETES_ON_ORDER;
+use raftsman_node_volumes::CsiDrivers;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeMap;
 use std::sync::Arc;

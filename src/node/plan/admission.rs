@@ -2,12 +2,12 @@
 //! directly has not. Reasons and messages are the kubelet's.
 
 use super::ResizeReason;
-use crate::static_pods::is_static;
 use k8s_openapi::api::core::v1::{Container, Node, Pod, PodSpec, Taint};
 use raftsman_api::node_affinity;
 use raftsman_api::pod::{Resources, requests};
 use raftsman_api::taints::tolerates;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_objects::pod::is_static;
 use serde_json::Value;
 use std::collections::BTreeMap;
 

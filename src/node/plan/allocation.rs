@@ -1,9 +1,9 @@
 //! Resources allocated to a pod's containers. They can differ from the spec during an in-place resize.
 
-use crate::spec::resources::{pod_amounts, qos};
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity as ApiQuantity;
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_objects::pod::resources::{pod_amounts, qos};
 use raftsman_runtime::interface::QosClass;
 use serde_json::json;
 use std::cmp::Reverse;

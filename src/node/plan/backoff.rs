@@ -1,6 +1,7 @@
-//! Backoff delays for crashing containers, image pulls and other retries.
+//! Backoff delays for crashing containers and image pulls.
 
 use k8s_openapi::api::core::v1::{Container, ResourceRequirements};
+use raftsman_node_objects::time::exponential_delay;
 use std::time::Duration;
 
 /// Upper bound of the CrashLoopBackOff delay.
@@ -9,7 +10,6 @@ pub const MAX_CRASH_DELAY: Duration = Duration::from_secs(300);
 pub const CRASH_RESET_PERIOD: Duration = Duration::from_secs(600);
 const INITIAL_PULL_DELAY: Duration = Duration::from_secs(10);
 const MAX_PULL_DELAY: Duration = Duration::from_secs(300);
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// The fields of a container whose change resets its crash backoff, as in the kubelet.
 #[derive(Debug, Clone, PartialEq)]
@@ -24,32 +24,23 @@ impl BackoffKey {
     }
 }
 
-fn exponential(initial: Duration, exponent: u32, max: Duration) -> Duration {
-    initial.saturating_mul(2_u32.saturating_pow(exponent)).min(max)
-}
-
 /// Delay after the `streak`-th consecutive short run: the first restart is immediate, then 1, 2, 4 … 300 s.
 pub fn crash_delay(streak: u32) -> Duration {
     match streak {
         0 | 1 => Duration::ZERO,
-        more => exponential(Duration::from_secs(1), more - 2, MAX_CRASH_DELAY),
+        more => exponential_delay(Duration::from_secs(1), more - 2, MAX_CRASH_DELAY),
     }
 }
 
 /// Delay after the n-th (from 1) failed image pull: 10, 20 … 300 s.
 pub fn pull_delay(failures: u32) -> Duration {
-    exponential(INITIAL_PULL_DELAY, failures.saturating_sub(1), MAX_PULL_DELAY)
+    exponential_delay(INITIAL_PULL_DELAY, failures.saturating_sub(1), MAX_PULL_DELAY)
 }
 
 /// How long a failed pull is reported as `ErrImagePull` before it becomes `ImagePullBackOff`. The kubelet switches on
 /// its next sync: almost at once the first time, because the pod is new, and after its usual 10 s later.
 pub fn pull_error_period(failures: u32) -> Duration {
     Duration::from_secs(if failures <= 1 { 1 } else { 10 })
-}
-
-/// Delay after the n-th (from 1) failure of any other action: 0.5, 1, 2 … 30 s.
-pub(crate) fn retry_delay(failures: u32) -> Duration {
-    exponential(Duration::from_millis(500), failures.saturating_sub(1), MAX_RETRY_DELAY)
 }
 
 #[cfg(test)]

@@ -1,11 +1,11 @@
 //! `status.conditions` of a pod.
 
-use super::container::ContainerKind;
 use super::container_status::ContainerSummary;
 use super::restart::{RestartAll, has_restart_all_rule};
 use super::{PlanInput, resize};
-use crate::time::to_meta_time;
 use k8s_openapi::api::core::v1::{PodCondition, PodStatus};
+use raftsman_node_objects::pod::ContainerKind;
+use raftsman_node_objects::time::to_meta_time;
 
 struct ConditionState {
     kind: &'static str,

@@ -1,17 +1,17 @@
 //! Computes a container's entry in `status.containerStatuses`.
 
-use super::container::{ContainerKind, Containers};
 use super::next_step::{NextStep, next_step};
 use super::planner::{full_name, is_in_post_start, is_started};
 use super::replacement::keeps_readiness;
 use super::restart::RestartAll;
 use super::{ImageState, Instance, InstanceState, PlanInput, VolumeState, instances, pull_error_period, resize};
-use crate::time::{saturating_add, to_meta_time};
-use crate::volumes::is_recursive_read_only;
 use k8s_openapi::api::core::v1::{
     Container, ContainerState, ContainerStateRunning, ContainerStateTerminated, ContainerStateWaiting, ContainerStatus,
     ContainerUser, LinuxContainerUser, Pod, ResourceRequirements, VolumeMount, VolumeMountStatus,
 };
+use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::time::{saturating_add, to_meta_time};
+use raftsman_node_volumes::is_recursive_read_only;
 
 /// Size limit of all termination messages of a pod. Its containers get equal shares.
 const MAX_POD_MESSAGE_BYTES: usize = 12 * 1024;

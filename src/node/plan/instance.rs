@@ -1,8 +1,8 @@
 //! The instances (attempts) of a container: the runtime's records, plus failed starts that left no record.
 
 use super::PodWorkerState;
-use crate::time::from_system_time;
 use jiff::Timestamp;
+use raftsman_node_objects::time::from_system_time;
 use raftsman_runtime::interface::{ContainerPhase, ContainerUser, PodStatus as ObservedPod};
 
 #[derive(Debug, Clone, PartialEq, Eq)]

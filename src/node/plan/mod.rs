@@ -9,7 +9,6 @@ mod admission;
 mod allocation;
 mod backoff;
 mod conditions;
-mod container;
 mod container_status;
 mod events;
 mod fencing;
@@ -25,12 +24,10 @@ mod status;
 mod stop;
 mod worker_state;
 
-pub use action::{EventKey, Plan, PodAction, PodEvent, StopCause};
+pub use action::{Plan, PodAction, PodEvent, StopCause};
 pub use admission::{PodFootprint, Rejection, admit, admit_resize};
 pub use allocation::{Allocation, PendingResize, ResizeReason, ResizeState, resize_rank, resize_summary};
-pub(crate) use backoff::retry_delay;
-pub use backoff::{BackoffKey, MAX_CRASH_DELAY, crash_delay, pull_delay, pull_error_period};
-pub use container::{ContainerKind, Containers, main_containers, normalize_pod};
+pub use backoff::{BackoffKey, pull_delay, pull_error_period};
 pub use events::EventMessage;
 pub use fencing::FenceState;
 pub use instance::{Instance, InstanceState, instances};
@@ -39,17 +36,14 @@ pub use planner::{CONTAINER_REMOVED_KEY, SYSCTL_FORBIDDEN, plan};
 pub(crate) use planner::{is_in_post_start, sandbox_removed_key};
 pub use replacement::status_deferred_until;
 pub use resize::is_resize_condition;
-pub(crate) use status::is_terminal;
 pub use status::status;
 pub use stop::EVICTED;
-pub use worker_state::{
-    ContainerWorkerState, FailedStart, ImageState, PendingStop, PodWorkerState, Retry, Termination, VolumeState,
-};
+pub use worker_state::{FailedStart, ImageState, PendingStop, PodWorkerState, Retry, Termination, VolumeState};
 
-use crate::time::from_system_time;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::PerFamily;
+use raftsman_node_objects::time::from_system_time;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::net::IpAddr;
 

@@ -1,12 +1,12 @@
 //! Decides the next step for one container: start, back off, keep running or stay exited.
 
 use super::backoff::{BackoffKey, CRASH_RESET_PERIOD, MAX_CRASH_DELAY, crash_delay};
-use super::container::{ContainerKind, Containers};
 use super::restart::{RestartAll, restarts_after_failed_probe, should_restart};
 use super::{Instance, InstanceState, PlanInput, PodWorkerState, instances};
-use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::time::saturating_add;
 use std::time::Duration;
 
 #[derive(Debug, Clone, PartialEq, Eq)]

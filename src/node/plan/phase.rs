@@ -1,9 +1,9 @@
 //! Computes `status.phase`.
 
-use super::container::ContainerKind;
 use super::container_status::ContainerSummary;
 use super::next_step::NextStep;
 use super::{PlanInput, VolumeState};
+use raftsman_node_objects::pod::ContainerKind;
 
 /// Derives the phase from the container states.
 pub(super) fn phase(input: &PlanInput<'_>, summary: &[ContainerSummary], stopped: bool) -> &'static str {

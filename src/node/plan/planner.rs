@@ -1,18 +1,17 @@
 //! Computes the actions that are due for one pod, like the kubelet's `computePodActions`.
 
-use super::container::{ContainerKind, Containers};
 use super::first_sync::waits_for_sync;
 use super::next_step::{NextStep, next_step};
 use super::restart::{RestartAll, restart_all_time};
-use super::status::is_terminal;
 use super::stop::{grace_period, plan_stop, stop_all};
 use super::{
     EventMessage, ImageState, Instance, Plan, PlanInput, PodAction, PodEvent, PodWorkerState, Rejection, StopCause,
     VolumeState, instances, pull_error_period, resize,
 };
 use crate::spec::forbidden_sysctl;
-use crate::time::{duration_from_secs, saturating_add};
 use k8s_openapi::api::core::v1::Container;
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal};
+use raftsman_node_objects::time::{duration_from_secs, saturating_add};
 use std::time::Duration;
 
 /// How long the network may be unready before an Event is emitted.

@@ -1,10 +1,10 @@
 //! Keeps a pod ready while a container is replaced after an image change or resize.
 
-use super::container::Containers;
 use super::restart::RestartAll;
 use super::{InstanceState, PlanInput, instances};
-use crate::time::saturating_add;
 use jiff::Timestamp;
+use raftsman_node_objects::pod::Containers;
+use raftsman_node_objects::time::saturating_add;
 use std::time::Duration;
 
 /// A longer gap is reported, so that Services do not route to a container that is waiting for its image.

@@ -1,10 +1,9 @@
 //! In-place pod resize: brings the limits of running containers in line with the pod's allocation.
 
-use super::container::{ContainerKind, Containers};
 use super::planner::emit_event;
 use super::{EventMessage, PendingResize, Plan, PlanInput, PodAction};
-use crate::spec::resources;
 use k8s_openapi::api::core::v1::{Container, PodCondition, ResourceRequirements};
+use raftsman_node_objects::pod::{ContainerKind, Containers, resources};
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, Limits, PodSize, Resize};
 use std::collections::BTreeMap;
 

@@ -1,11 +1,11 @@
 //! Decides whether an exited container restarts: by its `restartPolicyRules`, its own or the pod's restart policy, or
 //! `RestartAllContainers`.
 
-use super::container::{ContainerKind, Containers};
 use super::planner::has_terminal_phase;
-use super::{Instance, InstanceState, PlanInput, instances, is_terminal};
+use super::{Instance, InstanceState, PlanInput, instances};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, ContainerRestartRule, Pod, PodStatus};
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal};
 
 /// The rule action that restarts all containers in the existing sandbox.
 const RESTART_ALL: &str = "RestartAllContainers";

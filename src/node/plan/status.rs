@@ -2,14 +2,13 @@
 
 use super::allocation::pod_resources;
 use super::conditions::conditions;
-use super::container::{ContainerKind, Containers};
 use super::container_status::{ContainerSummary, container_status};
 use super::phase::phase;
 use super::planner::has_terminal_phase;
 use super::{PlanInput, instances, resize};
-use crate::spec::resources;
-use crate::time::to_meta_time;
 use k8s_openapi::api::core::v1::{ContainerState, ContainerStateTerminated, HostIP, PodIP, PodStatus};
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal, resources};
+use raftsman_node_objects::time::to_meta_time;
 
 pub fn status(input: &PlanInput<'_>) -> PodStatus {
     // After an agent restart, the stored status stands in for the last computed one.
@@ -145,9 +144,4 @@ fn unknown_termination() -> ContainerState {
     };
 
     ContainerState { terminated: Some(terminated), ..ContainerState::default() }
-}
-
-/// Whether the phase is `Succeeded` or `Failed`.
-pub(crate) fn is_terminal(status: &PodStatus) -> bool {
-    status.phase.as_deref().is_some_and(raftsman_api::pod::is_terminal_phase)
 }

@@ -1,8 +1,8 @@
 //! Plans how a pod's containers stop: their order, hooks and grace periods.
 
-use super::container::{ContainerKind, Containers};
 use super::{Instance, Plan, PlanInput, PodAction, StopCause, instances};
-use crate::time::{duration_from_secs, saturating_add, until};
+use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::time::{duration_from_secs, saturating_add, until};
 use std::time::Duration;
 
 /// `status.reason` of an evicted pod.

@@ -1,10 +1,10 @@
 //! In-memory state of a pod worker between plans. It is lost when the agent restarts; anything that must survive is
 //! kept by the runtime.
 
-use super::{BackoffKey, Rejection, ResizeState, backoff};
-use crate::time::saturating_add;
+use super::{BackoffKey, Rejection, ResizeState};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PodStatus;
+use raftsman_node_objects::time::{retry_delay, saturating_add};
 use raftsman_runtime::interface::ResolvedImage;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub struct Retry {
 impl Retry {
     /// Records another failure, with the default backoff.
     pub fn next(last: Option<&Self>, now: Timestamp, reason: &str, message: String) -> Self {
-        Self::next_with_delay(last, now, reason, message, backoff::retry_delay)
+        Self::next_with_delay(last, now, reason, message, retry_delay)
     }
 
     /// Records another failure, with the given backoff.

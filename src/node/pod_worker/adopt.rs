@@ -1,9 +1,10 @@
 //! Adopts a running pod after an agent restart.
 
 use super::worker::Worker;
-use crate::plan::{Containers, Retry, VolumeState, instances};
+use crate::plan::{Retry, VolumeState, instances};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{ContainerStatus, Pod};
+use raftsman_node_objects::pod::Containers;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 
 impl Worker {

@@ -1,21 +1,23 @@
 //! The parts of the node that the pod workers use.
 
-use crate::devices::DeviceManager;
 use crate::fencing::{LeaseEpochs, NodeFencing};
 use crate::images::PodImages;
 use crate::logs::LogDrain;
-use crate::metrics::{OperationMetrics, PodInventory};
 use crate::network::{HostPortTable, PolicyEnforcer};
-use crate::node_status::{MachineInfo, allocatable};
-use crate::object_cache::ObjectCache;
+use crate::node_status::allocatable;
 use crate::resolv_conf::host_resolv_conf;
-use crate::spec::{DnsSettings, DownwardInfo};
+use crate::spec::DnsSettings;
 use crate::stream::Outbox;
 use crate::tokens::TokenClient;
-use crate::volumes::VolumeHost;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
 use raftsman_network::interface::Network;
+use raftsman_node_devices::DeviceManager;
+use raftsman_node_host::MachineInfo;
+use raftsman_node_monitoring::metrics::{OperationMetrics, PodInventory};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::DownwardInfo;
+use raftsman_node_volumes::VolumeHost;
 use raftsman_runtime::interface::Pods;
 use std::net::IpAddr;
 use std::sync::Arc;

@@ -4,9 +4,9 @@ use super::WorkerContext;
 use super::worker::{DesiredPod, Worker};
 use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
-use crate::volumes::{self, VolumeContext};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_volumes as volumes;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use raftsman_util::panic_guard::restart_on_panic;
 use std::sync::Arc;
@@ -42,7 +42,7 @@ impl Worker {
 async fn maintain_volumes(context: Arc<WorkerContext>, pod: Arc<Pod>, tokens: Arc<PodTokens>, changed: Arc<Notify>) {
     let uid = pod.metadata.uid.clone().unwrap_or_default();
     let dir = context.pods.pod_dir(&uid);
-    let group = VolumeContext::fs_group_of(&pod);
+    let group = volumes::fs_group(&pod);
 
     loop {
         tokens.add_requests(volumes::token_requests(&pod, &context.cache.read()));

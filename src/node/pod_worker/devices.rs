@@ -2,9 +2,10 @@
 //! released when the pod ends.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::devices::DeviceError;
-use crate::plan::{EventMessage, is_terminal, status};
+use crate::plan::{EventMessage, status};
 use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_node_devices::DeviceError;
+use raftsman_node_objects::pod::is_terminal;
 use raftsman_runtime::interface::{ContainerPhase, ContainerSpec, PodStatus as ObservedPod};
 use raftsman_util::task;
 use std::sync::Arc;

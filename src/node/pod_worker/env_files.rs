@@ -1,9 +1,10 @@
 //! Reads the files that a container's environment variables refer to (`fileKeyRef`).
 
 use super::worker::Worker;
-use crate::spec::{EnvFiles, SpecError};
-use crate::volumes;
+use crate::spec::EnvFiles;
 use k8s_openapi::api::core::v1::Container;
+use raftsman_node_objects::pod::SpecError;
+use raftsman_node_volumes as volumes;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::BTreeSet;
 use std::io::ErrorKind;

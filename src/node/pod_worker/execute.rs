@@ -1,17 +1,18 @@
 //! Executes planned actions and records their results in the worker state.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::eviction::pid_capacity;
 use crate::plan::{
-    BackoffKey, CONTAINER_REMOVED_KEY, Containers, EventMessage, FailedStart, ImageState, PodAction, Retry,
-    crash_streak, instances,
+    BackoffKey, CONTAINER_REMOVED_KEY, EventMessage, FailedStart, ImageState, PodAction, Retry, crash_streak, instances,
 };
 use crate::span::spawn_in_span;
-use crate::spec::{SpecError, check_handler, container_spec, environment, pod_spec};
-use crate::tenant::{default_pod_pids, is_tenant_pod};
+use crate::spec::{check_handler, container_spec, environment, pod_spec};
+use crate::tenant::default_pod_pids;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use raftsman_network::interface::PodInterface;
+use raftsman_node_host::pressure::pid_capacity;
+use raftsman_node_objects::cache::is_tenant_pod;
+use raftsman_node_objects::pod::{Containers, SpecError};
 use raftsman_runtime::interface::{AppArmor, PodStatus as ObservedPod, ResolvedImage, RuntimeError};
 use raftsman_util::panic_guard::try_catch_async;
 use std::sync::Arc;

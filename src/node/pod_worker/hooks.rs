@@ -1,9 +1,9 @@
 //! Container lifecycle hooks: `preStop` and `postStart`.
 
-use crate::plan::Containers;
 use crate::probe::{ProbeTarget, resolve_target, run_hook};
-use crate::time::duration_from_secs;
 use k8s_openapi::api::core::v1::{Container, LifecycleHandler, Pod, Probe};
+use raftsman_node_objects::pod::Containers;
+use raftsman_node_objects::time::duration_from_secs;
 use raftsman_runtime::interface::Pods;
 use std::net::IpAddr;
 use std::time::Duration;

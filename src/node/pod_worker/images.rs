@@ -2,12 +2,14 @@
 
 use super::worker::{PulledImage, Worker, WorkerEvent};
 use crate::images::{PullSecrets, pull_secrets};
-use crate::plan::{Containers, EventMessage, ImageState, Retry, pull_delay};
+use crate::plan::{EventMessage, ImageState, Retry, pull_delay};
 use crate::span::spawn_in_span;
 use crate::spec::{image_reference, with_default_tag};
-use crate::volumes::{self, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_objects::pod::Containers;
+use raftsman_node_volumes::{self as volumes, VolumeError};
 use raftsman_runtime::interface::{Images, PullSecret, RuntimeError};
 use raftsman_util::panic_guard::try_catch_async;
 use std::path::Path;
@@ -107,7 +109,7 @@ impl Worker {
                 emit(EventMessage::pulled(&image_name, elapsed));
             }
 
-            images.mount(&image.id, &volumes::pod_volume_dir(dir, volume)).await.map_err(failed)?;
+            images.mount(&image.id, &pod_volume_dir(dir, volume)).await.map_err(failed)?;
         }
 
         Ok(())

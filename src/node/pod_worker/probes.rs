@@ -1,13 +1,14 @@
 //! Pod worker: manages probes and refreshes mounted files.
 
 use super::worker::{DesiredPod, DownwardSnapshot, Worker};
-use crate::metrics::ProbeOutcome;
-use crate::plan::{ContainerKind, Containers, EventMessage, InstanceState, VolumeState, instances, is_in_post_start};
+use crate::plan::{EventMessage, InstanceState, VolumeState, instances, is_in_post_start};
 use crate::probe::{Health, ProbeEvent, ProbeKind, ProbeResult, ProbeSettings, ProbeTasks, Prober, resolve_target};
-use crate::time::{duration_from_secs, until};
-use crate::volumes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Probe};
+use raftsman_node_monitoring::metrics::ProbeOutcome;
+use raftsman_node_objects::pod::{ContainerKind, Containers};
+use raftsman_node_objects::time::{duration_from_secs, until};
+use raftsman_node_volumes as volumes;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::sync::Arc;

@@ -2,9 +2,10 @@
 
 use super::status_sender::is_preliminary;
 use super::worker::{DesiredPod, Worker};
-use crate::plan::{ContainerKind, Containers, EventMessage, PodEvent, is_resize_condition, is_terminal};
+use crate::plan::{EventMessage, PodEvent, is_resize_condition};
 use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{ContainerStatus, ObjectReference, Pod, PodStatus};
+use raftsman_node_objects::pod::{ContainerKind, Containers, is_terminal};
 use raftsman_proto::v1::{EventReport, PodGone, PodMirror, PodReport};
 use std::sync::Arc;
 

@@ -8,6 +8,7 @@ use crate::stream::Outbox;
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use parking_lot::Mutex;
 use raftsman_api::fencing::{ANNOTATION, has_identity};
+use raftsman_node_objects::pod::has_started;
 use raftsman_proto::v1::PodReport;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +27,7 @@ pub(super) fn is_preliminary(pod: &Pod, status: &PodStatus) -> bool {
         && status.pod_ip.is_none()
         && status.reason.is_none()
         && pod.metadata.deletion_timestamp.is_none()
-        && !crate::fencing::has_started(pod)
+        && !has_started(pod)
         && !has_identity(pod)
         && !chooses_fencing
 }

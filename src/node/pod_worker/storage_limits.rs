@@ -3,12 +3,13 @@
 
 use super::WorkerContext;
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::plan::{Containers, EVICTED, EventMessage, Termination, VolumeState, main_containers};
+use crate::plan::{EVICTED, EventMessage, Termination, VolumeState};
 use crate::span::spawn_in_span;
-use crate::tenant::is_tenant_pod;
-use crate::volumes::{self, Usage};
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use raftsman_apimachinery::quantity::Quantity;
+use raftsman_node_objects::cache::is_tenant_pod;
+use raftsman_node_objects::pod::{Containers, main_containers};
+use raftsman_node_volumes::{self as volumes, Usage};
 use raftsman_runtime::interface::{DeletedFile, DeletedFiles, PodStatus as ObservedPod};
 use raftsman_util::panic_guard::{restart_on_panic, try_catch_blocking};
 use std::collections::BTreeMap;

@@ -3,9 +3,9 @@
 use super::worker::{Worker, WorkerEvent};
 use crate::plan::{EventMessage, PendingStop, Retry, StopCause, sandbox_removed_key};
 use crate::span::spawn_in_span;
-use crate::time::saturating_add;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::time::saturating_add;
 use raftsman_runtime::interface::RuntimeError;
 use raftsman_util::panic_guard::{try_catch_async, try_catch_blocking};
 use std::sync::Arc;
@@ -139,9 +139,9 @@ impl Worker {
             errors.extend(self.context.devices.release(&self.uid).await.err().map(|error| error.0));
         }
 
-        let kubelet = self.context.volumes.kubelet.clone();
+        let kubelet_paths = self.context.volumes.kubelet_paths.clone();
         let uid = self.uid.clone();
-        match try_catch_blocking(move || kubelet.unexpose(&uid)).await {
+        match try_catch_blocking(move || kubelet_paths.unexpose(&uid)).await {
             Ok(result) => errors.extend(result.err().map(|error| format!("failed to unmount a volume: {error}"))),
             Err(panic) => errors.push(panic.record("pod-worker", "unmounting volumes").to_string()),
         }

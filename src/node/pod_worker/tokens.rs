@@ -1,11 +1,11 @@
 //! Refreshes the service account tokens in a running pod's volumes.
 
 use super::worker::{DesiredPod, Worker, WorkerEvent};
-use crate::plan::retry_delay;
 use crate::span::spawn_in_span;
 use crate::tokens::PodTokens;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::time::retry_delay;
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use raftsman_util::panic_guard::restart_on_panic;
 use std::path::PathBuf;

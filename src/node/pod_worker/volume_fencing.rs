@@ -2,9 +2,10 @@
 //! have been shut down.
 
 use super::worker::{DesiredPod, Worker};
-use crate::plan::{EventMessage, Termination, is_terminal};
-use crate::volumes::{self, FencingOutcome, PodFencing, VolumeError};
+use crate::plan::{EventMessage, Termination};
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::pod::is_terminal;
+use raftsman_node_volumes::{self as volumes, FencingOutcome, PodFencing, VolumeError};
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use std::sync::Arc;
 use std::time::Duration;

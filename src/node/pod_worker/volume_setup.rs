@@ -5,9 +5,9 @@ use crate::images::pull_secrets;
 use crate::plan::{EventMessage, Retry, VolumeState};
 use crate::span::spawn_in_span;
 use crate::spec::{BoundVolumes, Environment};
-use crate::volumes::{self, VolumeError};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_node_volumes::{self as volumes, VolumeError};
 use raftsman_runtime::interface::PodStatus as ObservedPod;
 use raftsman_util::panic_guard::{Panicked, try_catch_async, try_catch_blocking};
 use std::collections::BTreeMap;
@@ -60,7 +60,7 @@ impl Worker {
 
         let secrets = pull_secrets(&pod, &cache.read());
         tokens.add_requests(volumes::token_requests(&pod, &cache.read()));
-        let kubelet = host.kubelet.clone();
+        let kubelet_paths = host.kubelet_paths.clone();
         let drivers = Arc::clone(&host.drivers);
         let fencing = self.pod_fencing(&pod, observed);
 
@@ -80,7 +80,7 @@ impl Worker {
                     let set_up = move || {
                         let paths = volumes::set_up(&pod, &facts, &dir, &host, &cache, &tokens, &fencing)?;
                         let exposed = volumes::exposed_volumes(&pod, &paths, &cache.read());
-                        if let Err(error) = host.kubelet.expose(&uid, &exposed) {
+                        if let Err(error) = host.kubelet_paths.expose(&uid, &exposed) {
                             tracing::warn!(%error, "failed to expose the pod's volumes in the kubelet directory");
                         }
                         Ok(paths)
@@ -101,7 +101,7 @@ impl Worker {
                 if let Err(error) = pods.remove_pod(&uid).await {
                     tracing::warn!(%error, "failed to clean up a volume that became ready after its pod was removed");
                 }
-                kubelet.unexpose_in_background(uid.clone());
+                kubelet_paths.unexpose_in_background(uid.clone());
                 drivers.clean_up_orphans(|other| other != uid);
             }
         });

@@ -4,19 +4,19 @@ use super::WorkerContext;
 use super::status_sender::StatusSender;
 use super::storage_limits::StorageFinding;
 use super::volume_setup::{SubPathTask, VolumePaths};
-use crate::metrics::PodMetrics;
 use crate::plan::{
     Allocation, EventMessage, FenceState, ImageState, Plan, PlanInput, PodWorkerState, Rejection, ResizeState,
     Termination, plan, sandbox_removed_key, status, status_deferred_until,
 };
 use crate::probe::{ProbeEvent, ProbeTasks};
-use crate::time::until;
 use crate::tokens::PodTokens;
-use crate::volumes::VolumeError;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::fencing::Mobility;
 use raftsman_api::lineage::boot::ran_elsewhere;
+use raftsman_node_monitoring::metrics::PodMetrics;
+use raftsman_node_objects::time::until;
+use raftsman_node_volumes::VolumeError;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, ResolvedImage, RuntimeError};
 use raftsman_util::panic_guard::{Backoff, try_catch_async};
 use std::borrow::Cow;

@@ -1,15 +1,15 @@
 //! The `Agent` gRPC service, which corresponds to the kubelet API.
 
-use super::streams::{self, Outputs};
-use super::{UsageHistory, port_forward, stats};
+use super::streams::Outputs;
+use super::{UsageHistory, port_forward, stats, streams};
 use crate::faults::Faults;
-use crate::object_cache::ObjectCache;
 use crate::span::pod_span;
 use futures::{Stream, StreamExt};
 use parking_lot::RwLock;
 use raftsman_api::faults::FaultRequest;
 use raftsman_logs::host::HostLogs;
 use raftsman_network::interface::Network;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::v1::agent_server::Agent;
 use raftsman_proto::v1::{
     Chunk, ForwardInput, Image, ListImagesRequest, ListImagesResponse, LogsRequest, MetricsRequest, MetricsResponse,

@@ -4,13 +4,13 @@ use super::{AgentService, ImageStoreService, LayersService};
 use crate::conn_sync::ConnSyncService;
 use crate::error::AgentError;
 use crate::fencing::FencingService;
-use crate::kubelet_api::KubeletApi;
-use crate::object_cache::ObjectCache;
 use crate::stream::{Identity, Transport};
 use futures::TryStreamExt as _;
 use futures::stream::BoxStream;
 use parking_lot::RwLock;
 use raftsman_config::Role;
+use raftsman_node_monitoring::kubelet_api::KubeletApi;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{Derived, HostIdentity, Pems, RetirementGuard};
 use raftsman_proto::v1::agent_server::AgentServer;
 use raftsman_proto::v1::fencing_server::FencingServer;
@@ -143,11 +143,11 @@ pub async fn serve(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kubelet_api::fakes::{self, Login};
     use crate::stream::connect_channel;
     use crate::testing::{FakeImages, FakeNetwork, FakePods, TestPki};
     use raftsman_logs::host::HostLogs;
     use raftsman_logs::store::{Limits, Store};
+    use raftsman_node_monitoring::kubelet_api::fakes::{self, Login};
     use raftsman_proto::v1::agent_client::AgentClient;
     use raftsman_proto::v1::layers_client::LayersClient;
     use raftsman_proto::v1::support_client::SupportClient;

@@ -2,10 +2,10 @@
 //!
 //! The port serves gRPC, which requires a client certificate, and the kubelet API. ALPN tells their clients apart.
 
-use crate::kubelet_api::KubeletApi;
 use crate::stream::Transport;
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
+use raftsman_node_monitoring::kubelet_api::KubeletApi;
 use raftsman_pki::{Derived, Pems};
 use raftsman_util::task;
 use rustls::ServerConfig;

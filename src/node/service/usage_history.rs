@@ -4,8 +4,8 @@
 //! per pod through the files that the metrics keep open, and does not list the runtime's records.
 
 use super::stats::millis;
-use crate::metrics::PodInventory;
 use parking_lot::Mutex;
+use raftsman_node_monitoring::metrics::PodInventory;
 use raftsman_proto::v1::PastUsage;
 use raftsman_runtime::interface::{CounterScope, Pods, ResourceCounters};
 use raftsman_util::panic_guard::try_catch_blocking;

@@ -1,7 +1,8 @@
 //! Selects a container's AppArmor profile.
 
-use crate::plan::{Containers, Rejection};
+use crate::plan::Rejection;
 use k8s_openapi::api::core::v1::{AppArmorProfile, Container, Pod};
+use raftsman_node_objects::pod::Containers;
 use raftsman_runtime::interface::AppArmor;
 
 /// The legacy annotation, followed by the container name.

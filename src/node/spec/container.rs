@@ -1,34 +1,11 @@
 //! Builds the runtime spec for one attempt of a container.
 
+use super::Environment;
 use super::security::security;
-use super::{DownwardInfo, Environment, SpecError, expand, resources};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_runtime::interface::{BlockDevice, ContainerSpec, Mount, MountPropagation, MountSource, ResolvedImage};
-use std::path::PathBuf;
-
-/// A `volumeMount` resolved to a host path.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BoundMount {
-    /// The path on the host.
-    pub source: PathBuf,
-    /// The path in the container.
-    pub target: PathBuf,
-    pub read_only: bool,
-    /// Submounts are read-only too (`recursiveReadOnly`).
-    pub recursive_read_only: bool,
-    pub propagation: MountPropagation,
-}
-
-/// A `volumeDevice` resolved to a host path.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BoundDevice {
-    /// The path on the host.
-    pub source: PathBuf,
-    /// The path in the container.
-    pub target: PathBuf,
-    /// The device numbers.
-    pub numbers: BlockDevice,
-}
+use raftsman_node_objects::pod::{DownwardInfo, SpecError, expand, resources};
+use raftsman_node_volumes::{BoundDevice, BoundMount};
+use raftsman_runtime::interface::{ContainerSpec, Mount, MountPropagation, MountSource, ResolvedImage};
 
 /// A container's resolved volume mounts and devices.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

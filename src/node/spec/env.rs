@@ -1,11 +1,10 @@
 //! A container's environment: `envFrom`, `env`, service variables, in the kubelet's order.
 
-use super::{DownwardInfo, EnvFiles, MAX_ARG_BYTES, SpecError, expand, field, resource_field, service_links};
-use crate::object_cache::ObjectCache;
-use crate::plan::Containers;
-use crate::tenant::is_tenant_pod;
+use super::{EnvFiles, service_links};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::{Container, EnvVarSource, Pod};
+use raftsman_node_objects::cache::{ObjectCache, is_tenant_pod};
+use raftsman_node_objects::pod::{Containers, DownwardInfo, MAX_ARG_BYTES, SpecError, expand, field, resource_field};
 use std::collections::{BTreeMap, HashMap};
 
 /// The containers of a tenant's pod divide this, because the node keeps the variables and arguments of each.

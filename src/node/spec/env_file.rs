@@ -1,7 +1,7 @@
 //! `fileKeyRef`: variables that an earlier container wrote to a file in an emptyDir, as `NAME='value'`.
 
-use super::SpecError;
 use k8s_openapi::api::core::v1::{Container, FileKeySelector};
+use raftsman_node_objects::pod::SpecError;
 use std::collections::BTreeMap;
 
 /// The existing files that a container's `fileKeyRef`s refer to.

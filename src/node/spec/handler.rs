@@ -1,9 +1,9 @@
 //! `runtimeClassName`: a pod runs only on a node that has the handler of its class.
 
-use super::SpecError;
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_config::KubeletConfig;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::SpecError;
 
 /// Checks that this node has the runtime handler of the pod's RuntimeClass.
 ///

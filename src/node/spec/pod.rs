@@ -1,9 +1,10 @@
 //! Builds the runtime spec for a pod's sandbox.
 
-use super::{DnsSettings, SpecError, huge_pages, resolv_conf, resources};
-use crate::time::duration_from_secs;
+use super::{DnsSettings, resolv_conf};
 use k8s_openapi::api::core::v1::{Pod, PodSpec as ApiPodSpec};
 use raftsman_apimachinery::sysctl::sysctl_host_namespace;
+use raftsman_node_objects::pod::{SpecError, huge_pages, resources};
+use raftsman_node_objects::time::duration_from_secs;
 use raftsman_runtime::interface::PodSpec;
 
 const MAX_HOSTNAME_LEN: usize = 63;

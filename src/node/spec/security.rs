@@ -1,8 +1,8 @@
 //! Merges `securityContext`s: the container's overrides the pod's.
 
-use super::SpecError;
 use super::app_armor::app_armor;
 use k8s_openapi::api::core::v1::{Container, Pod};
+use raftsman_node_objects::pod::SpecError;
 use raftsman_runtime::interface::Security;
 use std::path::PathBuf;
 

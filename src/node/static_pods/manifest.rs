@@ -1,9 +1,10 @@
 //! Pure conversion of a static pod manifest into the pod that the node runs.
 
-use crate::object_cache::api_references;
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apimachinery::yaml;
+use raftsman_node_objects::cache::api_references;
+use raftsman_node_objects::pod::SOURCE_ANNOTATION;
 use raftsman_registry::kinds::pod::{add_earlier_defaults, new_rules};
 use raftsman_registry::registry;
 use serde_json::{Value, json};
@@ -11,14 +12,6 @@ use sha2::{Digest, Sha256};
 
 /// Identifies the manifest of a static pod.
 pub const HASH_ANNOTATION: &str = "kubernetes.io/config.hash";
-/// Identifies the manifest of a mirror pod.
-pub const MIRROR_ANNOTATION: &str = "kubernetes.io/config.mirror";
-const SOURCE_ANNOTATION: &str = "kubernetes.io/config.source";
-
-/// Whether a pod comes from a manifest of this node. [`crate::plan::normalize_pod`] overwrites the annotation in pods from the API.
-pub fn is_static(pod: &Pod) -> bool {
-    pod.metadata.annotations.as_ref().and_then(|all| all.get(SOURCE_ANNOTATION)).is_some_and(|source| source != "api")
-}
 
 /// The source of a manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,5 +6,4 @@ mod sources;
 #[cfg(test)]
 mod tests;
 
-pub use manifest::{MIRROR_ANNOTATION, is_static};
 pub use sources::Sources;

@@ -1,7 +1,7 @@
 //! Tests for parsing static pod manifests and reading their sources.
 
-use super::MIRROR_ANNOTATION;
 use super::manifest::{HASH_ANNOTATION, Origin, parse_manifest};
+use raftsman_node_objects::pod::MIRROR_ANNOTATION;
 
 const WEB: &str =
     "apiVersion: v1\nkind: Pod\nmetadata: {name: web}\nspec:\n  containers:\n  - {name: c, image: 'a:1'}\n";

@@ -4,8 +4,8 @@
 //! restores it.
 
 use crate::error::AgentError;
-use crate::object_cache::Name;
 use bytes::Bytes;
+use raftsman_node_objects::cache::Name;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use raftsman_util::panic_guard::catch;
 use std::collections::BTreeSet;

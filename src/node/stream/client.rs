@@ -7,11 +7,12 @@ use super::outbox::Outbox;
 use super::session::{SessionContext, SessionEnd, run_session};
 use super::tunnel::TunnelRequests;
 use crate::fencing::{LeaseEpoch, LeaseState};
-use crate::metrics::OperationMetrics;
 use hyper_util::rt::TokioIo;
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
 use raftsman_config::HostConfig;
+use raftsman_node_host::state_dir;
+use raftsman_node_monitoring::metrics::OperationMetrics;
 use raftsman_util::error::error_chain;
 use raftsman_util::panic_guard::try_catch_async;
 use rand::Rng;
@@ -69,7 +70,7 @@ impl Client {
             identity,
             cluster_id: config.cluster_id.clone(),
             node: config.name.clone(),
-            lineage: Arc::new(LineageFile::load(&config.data_dir.join("node"))),
+            lineage: Arc::new(LineageFile::load(&state_dir(config))),
             address: config.address,
             masters: masters.collect(),
             outbox: Arc::default(),

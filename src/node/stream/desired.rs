@@ -1,13 +1,13 @@
 //! Applies the masters' messages: updates the object cache, persists it, and notifies the agent's main loop.
 
 use super::cache::{Cache, Position};
-use crate::object_cache::{Announcers, Change, Name, ObjectCache, UnresponsiveNodes, recycler_node};
 use crate::plan::Termination;
 use k8s_openapi::api::core::v1::{PersistentVolume, Pod};
 use parking_lot::RwLock;
 use raftsman_api::isolation::{ADDRESSES, POLICIES};
 use raftsman_api::orphans::ordered_removals;
 use raftsman_api::volumes::DeleteOrder;
+use raftsman_node_objects::cache::{Announcers, Change, Name, ObjectCache, UnresponsiveNodes, recycler_node};
 use raftsman_proto::batch::{BucketDigests, InvalidBatch, bucket_of, decode};
 use raftsman_proto::held::HeldObjects;
 use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};

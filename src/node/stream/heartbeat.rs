@@ -1,7 +1,7 @@
 //! Heartbeats on one stream, and their acknowledgement by the leader.
 
-use crate::object_cache::Announcers;
 use raftsman_api::heartbeat::{self, MIN_INTERVAL};
+use raftsman_node_objects::cache::Announcers;
 use raftsman_sys::boottime;
 use std::collections::VecDeque;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

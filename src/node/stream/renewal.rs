@@ -3,13 +3,13 @@
 //! The request goes to a master's API port, because the peer port rejects an expired certificate in the handshake.
 
 use super::{Client, Identity};
-use crate::metrics::OperationMetrics;
-use crate::object_cache::ObjectCache;
 use bytes::Bytes;
 use http::{Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use parking_lot::RwLock;
 use raftsman_config::{HostConfig, Role};
+use raftsman_node_monitoring::metrics::OperationMetrics;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_pki::{
     CaBundle, CaRecord, CertificateInfo, HostKey, NODE_RENEWAL_PATH, Pems, PkiError, RenewalOrder, RenewalRequest,
     RenewalResponse, host_client_config,

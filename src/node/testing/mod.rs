@@ -2,15 +2,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 #![allow(clippy::new_without_default, reason = "no test needs a default")]
 
-mod counters;
 mod images;
 mod masters;
 mod network;
-mod pki;
-mod pods;
 
 pub use images::FakeImages;
 pub use masters::{Cluster, FakeMaster, Received};
 pub use network::FakeNetwork;
-pub use pki::TestPki;
-pub use pods::FakePods;
+pub use raftsman_node_monitoring::testing::TestPki;
+pub use raftsman_node_volumes::testing::FakePods;

@@ -1,10 +1,11 @@
 //! Requests tokens and certificates from the masters, over a dedicated connection.
 
-use crate::metrics::OperationMetrics;
 use crate::stream::{Identity, connect_channel};
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_node_monitoring::metrics::OperationMetrics;
+use raftsman_node_volumes::credentials::TokenRequest;
 use raftsman_pki::Pems;
 use raftsman_proto::v1::masters_client::MastersClient;
 use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse, PodTokenRequest};
@@ -14,8 +15,6 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
-
-use super::TokenRequest;
 
 /// After this, the next master is tried.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);

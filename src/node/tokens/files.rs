@@ -1,7 +1,7 @@
 //! The files from which an agent recovers a pod's token without a master.
 
-use super::Token;
-use crate::volumes;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_volumes::credentials::Token;
 use raftsman_util::atomic_file::{self, Durability, PRIVATE_MODE};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::fs;
@@ -18,9 +18,9 @@ impl TokenFiles {
     /// The files of the source at `index` of a projected volume.
     pub(super) fn new(pod_dir: &Path, volume: &str, index: u32, path: &str) -> Self {
         Self {
-            projected: volumes::pod_volume_dir(pod_dir, volume).join(path),
+            projected: pod_volume_dir(pod_dir, volume).join(path),
             // Volume names cannot contain a dot, so this cannot collide.
-            saved: volumes::pod_volume_dir(pod_dir, &format!(".token-{volume}-{index}")),
+            saved: pod_volume_dir(pod_dir, &format!(".token-{volume}-{index}")),
         }
     }
 

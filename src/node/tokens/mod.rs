@@ -2,15 +2,11 @@
 //! before they expire, and kept while no master is reachable.
 
 mod client;
-mod credential;
 mod files;
 mod key;
 mod pod;
 #[cfg(test)]
 mod tests;
-mod token;
 
 pub use client::TokenClient;
-pub use credential::{Credential, CredentialPaths};
-pub use pod::{IssuedCredentials, PodTokens};
-pub use token::{Token, TokenRequest};
+pub use pod::PodTokens;

@@ -1,26 +1,19 @@
 //! The tokens and certificates of one pod.
 
+use super::TokenClient;
 use super::files::TokenFiles;
 use super::key::PodKey;
-use super::{Credential, CredentialPaths, Token, TokenClient, TokenRequest};
-use crate::time::until;
-use crate::volumes;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Pod, PodCertificateProjection, VolumeProjection};
 use parking_lot::Mutex;
+use raftsman_node_host::pod_volume_dir;
+use raftsman_node_objects::time::until;
+use raftsman_node_volumes::credentials::{Credential, CredentialPaths, IssuedCredentials, Token, TokenRequest};
 use raftsman_util::panic_guard::try_catch_blocking;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
-
-/// A pod's tokens and certificates, or for each the error that prevented issuing it.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct IssuedCredentials {
-    pub tokens: BTreeMap<TokenRequest, Result<Token, String>>,
-    /// Keyed by the primary file of each source.
-    pub certificates: BTreeMap<PathBuf, Result<Credential, String>>,
-}
 
 /// Keeps pods that started together from refreshing together.
 const MAX_JITTER: Duration = Duration::from_secs(10);
@@ -107,7 +100,7 @@ impl PodTokens {
 
         for (position, source) in sources(pod) {
             if let Some(source) = &source.pod_certificate {
-                self.refresh_certificate(pod, position, source, &volumes::pod_volume_dir(dir, position.0), now).await;
+                self.refresh_certificate(pod, position, source, &pod_volume_dir(dir, position.0), now).await;
             }
         }
         self.issued()

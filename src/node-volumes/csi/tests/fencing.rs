@@ -1,10 +1,10 @@
 //! Tests for volume fencing in the agent, on a real ext4 file system. Require root.
 
 use super::{Fixture, claimed, pod};
+use crate::credentials::IssuedCredentials;
+use crate::csi::fake::{FakeDriver, NAME};
+use crate::csi::{CsiDrivers, FencingOutcome, PodFencing};
 use crate::testing::FakePods;
-use crate::tokens::IssuedCredentials;
-use crate::volumes::csi::fake::{FakeDriver, NAME};
-use crate::volumes::csi::{CsiDrivers, FencingOutcome, PodFencing};
 use raftsman_api::fencing::{FENCED_VOLUMES_ANNOTATION, VOLUME_FENCING_ANNOTATION, VolumeFencingReport};
 use raftsman_runtime::interface::{FencingLease, Pods as _};
 use serde_json::json;

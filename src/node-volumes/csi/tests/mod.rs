@@ -4,13 +4,14 @@ mod fencing;
 
 use super::fake::{FakeDriver, NAME};
 use super::{CsiDrivers, PluginHandler, maintain_volumes};
-use crate::object_cache::ObjectCache;
+use crate::credentials::{IssuedCredentials, Token, TokenRequest};
 use crate::testing::FakePods;
-use crate::tokens::{IssuedCredentials, Token, TokenRequest};
-use crate::volumes::tests::volumes as volumes_tests;
-use crate::volumes::{KubeletDir, PodFencing, VolumeHost, refresh, set_up, waiting_for};
+use crate::tests::volumes as volumes_tests;
+use crate::{PodFencing, VolumeHost, refresh, set_up, waiting_for};
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
+use raftsman_node_host::KubeletDir;
+use raftsman_node_objects::cache::ObjectCache;
 use raftsman_proto::registration::PluginInfo;
 use serde_json::{Value, json};
 use std::error::Error;
@@ -113,7 +114,7 @@ impl Fixture {
             let downward = volumes_tests::downward_info();
             let paths = set_up(&pod, &downward, &dir, &host, &cache, &tokens, &fencing)?;
             refresh(&pod, &downward, &dir, &host, &cache, &tokens)?;
-            Ok::<_, crate::volumes::VolumeError>(paths["d"].clone())
+            Ok::<_, crate::VolumeError>(paths["d"].clone())
         });
         task.await.unwrap().map_err(|error| error.0)
     }
@@ -219,7 +220,7 @@ async fn inline_volume_gets_pod_info_secrets_and_tokens() {
     fixture.put("storage.k8s.io/csidrivers", &json!({"metadata": {"name": NAME}, "spec": spec}));
     fixture.put("secrets", &json!({"metadata": {"name": "s", "namespace": "ns"}, "data": {"key": "aGlkZGVu"}}));
 
-    let requests = crate::volumes::token_requests(&inline, &fixture.cache.read());
+    let requests = crate::token_requests(&inline, &fixture.cache.read());
     assert_eq!(requests, [TokenRequest { audience: "vault".to_owned(), expiration_seconds: 3600 }]);
     let token = Token { text: "secret".to_owned(), issued_at: Default::default(), expires_at: Default::default() };
     let tokens =

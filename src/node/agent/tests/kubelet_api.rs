@@ -1,8 +1,8 @@
 //! The kubelet API and the Service proxy's ports of a running agent.
 
 use super::{Fixture, free_port, pod, put_nodes};
-use crate::kubelet_api::fakes::{Login, request};
 use crate::testing::Received;
+use raftsman_node_monitoring::kubelet_api::fakes::{Login, request};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

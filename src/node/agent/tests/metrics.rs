@@ -1,7 +1,7 @@
 //! Tests for the pod metrics of a running agent.
 
 use super::{Fixture, RunningAgent, TEST_TIMEOUT, pod, put_nodes};
-use crate::kubelet_api::fakes::{Login, request};
+use raftsman_node_monitoring::kubelet_api::fakes::{Login, request};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 

@@ -1,6 +1,7 @@
 //! Agent tests for pods that the node evicts.
 
 use crate::agent::tests::{Fixture, pod, put_nodes};
+use raftsman_node_objects::cache::ObjectCache;
 use serde_json::{Value, json};
 
 pub(super) fn condition<'a>(status: &'a Value, kind: &str) -> Option<&'a Value> {
@@ -31,7 +32,7 @@ async fn evicts_container_over_ephemeral_storage_limit() {
 fn an_annotation_does_not_exempt_a_pod_from_eviction() {
     let mut annotated = pod("p1", json!({}));
     annotated["metadata"]["annotations"] = json!({"kubernetes.io/config.source": "file"});
-    let mut cache = crate::object_cache::ObjectCache::default();
+    let mut cache = ObjectCache::default();
     let name = ("default".to_owned(), "p1".to_owned());
     cache.put("pods", &name, annotated.to_string().as_bytes()).unwrap();
     assert!(!crate::eviction::is_critical(cache.pod(&name).unwrap()));

@@ -3,7 +3,6 @@
 use super::Wiring;
 use crate::agent::tasks::Tasks;
 use crate::conn_sync::ConnSyncSender;
-use crate::devices::PodResourcesService;
 use crate::eviction::{EvictionManager, GracefulShutdown};
 use crate::fencing::FencingMonitor;
 use crate::images::{ImageGc, gc_policy};
@@ -13,13 +12,14 @@ use crate::network::{
     LoadBalancerAnnouncer, NetworkReconciler, PathMonitor, ReconcilerContext, UsedPortsMonitor, keep_network_intact,
 };
 use crate::node_status::{StatusReporter, report_csi_drivers};
-use crate::object_cache::Change;
 use crate::plugins::{register_plugins, serve_device_plugins, serve_pod_resources};
 use crate::service::UsageHistory;
 use crate::stream::{CertificateRenewer, Client, SyncEvent};
 use raftsman_config::Role;
 use raftsman_logs::collect::ContainerCollector;
 use raftsman_logs::replicate::{self, CopyTargets};
+use raftsman_node_devices::PodResourcesService;
+use raftsman_node_objects::cache::Change;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender};

@@ -6,10 +6,11 @@ use crate::conn_sync::ConnSyncService;
 use crate::faults::Faults;
 use crate::fencing::FencingService;
 use crate::images::NodePeers;
-use crate::kubelet_api::{KubeletApi, NodeEndpoints, ProxyStatus};
-use crate::metrics::{MetricSources, NodeMetrics};
 use crate::service::{AgentService, ImageStoreService, LayersService, Services, UsageHistory};
 use crate::stream::Client;
+use raftsman_node_monitoring::ProxyStatus;
+use raftsman_node_monitoring::kubelet_api::{KubeletApi, NodeEndpoints};
+use raftsman_node_monitoring::metrics::{MetricSources, NodeMetrics};
 use std::sync::Arc;
 
 impl Wiring {

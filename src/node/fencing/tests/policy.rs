@@ -1,10 +1,10 @@
 //! Tests for the fencing policy as masters are added and removed.
 
 use crate::fencing::NodeFencing;
-use crate::object_cache::ObjectCache;
 use k8s_openapi::api::core::v1::Pod;
 use parking_lot::RwLock;
 use raftsman_config::HostConfig;
+use raftsman_node_objects::cache::ObjectCache;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use tokio::sync::watch;

@@ -2,16 +2,18 @@
 //! short, and variable expansion is bounded.
 
 use crate::network::host_ports;
-use crate::object_cache::ObjectCache;
 use crate::plan::fixture::{at, exited, prepared, running, sandbox};
 use crate::plan::{
-    Containers, FenceState, ImageState, PendingStop, PlanInput, PodFootprint, PodWorkerState, Retry, VolumeState,
-    admit, plan, status,
+    FenceState, ImageState, PendingStop, PlanInput, PodFootprint, PodWorkerState, Retry, VolumeState, admit, plan,
+    status,
 };
 use crate::probe::{ProbeResult, ProbeSettings, ResultCounter, resolve_target};
-use crate::spec::{DnsSettings, DownwardInfo, container_spec, environment, pod_spec, resource_field, resources};
-use crate::volumes;
+use crate::spec::{DnsSettings, container_spec, environment, pod_spec};
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{Containers, DownwardInfo, resource_field, resources};
+use raftsman_node_objects::time::duration_from_secs;
+use raftsman_node_volumes as volumes;
 use raftsman_runtime::interface::ResolvedImage;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
@@ -128,8 +130,7 @@ impl Generator {
         for name in ["i", "c", "d"] {
             let container_state = state.container_mut(name);
             container_state.crash_streak = self.pick(&[0, 1, u32::MAX]);
-            container_state.unhealthy =
-                self.pick(&[None, Some((0, String::new(), Some(crate::time::duration_from_secs(grace))))]);
+            container_state.unhealthy = self.pick(&[None, Some((0, String::new(), Some(duration_from_secs(grace))))]);
             container_state.stop = self.pick(&[None, Some(PendingStop { attempt: 0, kill_at: jiff::Timestamp::MAX })]);
             container_state.pending_post_start = self.pick(&[None, Some(0)]);
             if self.0.random() {

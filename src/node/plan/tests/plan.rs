@@ -6,6 +6,7 @@ use crate::plan::{
     VolumeState, crash_streak, instances, plan,
 };
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::pod::normalize_pod;
 use raftsman_runtime::interface::{ContainerStatus, FenceStatus, PodStatus};
 use serde_json::json;
 use std::time::Duration;
@@ -262,7 +263,7 @@ fn ephemeral_container_runs_once_without_affecting_pod() {
 
     let ephemeral = json!([{"name": "look", "image": "a", "targetContainerName": "c"}]);
     pod.spec.as_mut().unwrap().ephemeral_containers = Some(serde_json::from_value(ephemeral).unwrap());
-    crate::plan::normalize_pod(&mut pod);
+    normalize_pod(&mut pod);
 
     let state = prepared(&["c", "look"]);
     assert_eq!(plan_with(vec![running("c", 0, 0)], &state, &pod, 1), ["start look 0"]);

@@ -1,13 +1,12 @@
 //! Tests for in-place pod resize.
 
-use crate::plan::PodFootprint;
 use crate::plan::fixture::{at, input, pod, prepared, running, sandbox};
 use crate::plan::{
-    Allocation, PendingResize, PodAction, ResizeReason, ResizeState, Retry, StopCause, admit_resize, plan, resize_rank,
-    status,
+    Allocation, PendingResize, PodAction, PodFootprint, ResizeReason, ResizeState, Retry, StopCause, admit_resize,
+    plan, resize_rank, status,
 };
-use crate::spec::resources;
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::pod::resources;
 use raftsman_runtime::interface::{PodStatus as ObservedPod, Resize};
 use serde_json::{Value, json};
 use std::sync::Arc;

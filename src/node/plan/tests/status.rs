@@ -3,6 +3,8 @@
 use crate::plan::fixture::{at, exited, input, pod, prepared, running, sandbox, simple_pod};
 use crate::plan::{FenceState, ImageState, PlanInput, PodWorkerState, Retry, status};
 use k8s_openapi::api::core::v1::Pod;
+use raftsman_node_objects::pod::normalize_pod;
+use raftsman_node_objects::time::to_meta_time;
 use raftsman_runtime::interface::{ContainerPhase, ContainerStatus, FenceStatus};
 use serde_json::{Value, json};
 
@@ -290,7 +292,7 @@ fn transition_times_stay_while_nothing_changes() {
 #[test]
 fn a_deleted_pod_ends_with_its_last_container() {
     let mut pod = simple_pod("Always");
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(5)));
+    pod.metadata.deletion_timestamp = Some(to_meta_time(at(5)));
     assert_eq!(status_json(&pod, vec![running("c", 0, 0)], &prepared(&[]), 6)["phase"], "Running");
     assert_eq!(status_json(&pod, vec![exited("c", 0, 0, 6, 0)], &prepared(&[]), 6)["phase"], "Succeeded");
     assert_eq!(status_json(&pod, vec![exited("c", 0, 0, 6, 143)], &prepared(&[]), 6)["phase"], "Failed");
@@ -437,7 +439,7 @@ fn containers_that_were_due_to_start_fail_with_their_pod() {
 #[test]
 fn ephemeral_container_is_neither_ready_nor_started() {
     let mut pod = pod(json!({"containers": [{"name": "c"}], "ephemeralContainers": [{"name": "debug"}]}));
-    crate::plan::normalize_pod(&mut pod);
+    normalize_pod(&mut pod);
 
     let reported = status_json(&pod, vec![running("c", 0, 0), running("debug", 0, 0)], &prepared(&[]), 1);
 

@@ -3,13 +3,14 @@
 use super::plan::{plan_summary, plan_with, summarize};
 use crate::plan::fixture::{at, exited, input, pod, prepared, running, sandbox, simple_pod};
 use crate::plan::{FenceState, PendingStop, PlanInput, PodWorkerState, Retry, VolumeState, plan, sandbox_removed_key};
+use raftsman_node_objects::time::to_meta_time;
 use raftsman_runtime::interface::PodStatus;
 use serde_json::json;
 
 #[test]
 fn deletion_stops_removes_and_reports() {
     let mut pod = simple_pod("Always");
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(10)));
+    pod.metadata.deletion_timestamp = Some(to_meta_time(at(10)));
     pod.metadata.deletion_grace_period_seconds = Some(7);
     let mut state = prepared(&["c"]);
 
@@ -44,7 +45,7 @@ fn deletion_waits_limited_time_for_volume_setup() {
     let mut state =
         PodWorkerState { volumes: VolumeState::InProgress { since: at(5), last: None }, ..PodWorkerState::new(at(0)) };
     assert_eq!(plan_summary(&pod, None, &state, 9), [""; 0], "volume setup is in progress");
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(10)));
+    pod.metadata.deletion_timestamp = Some(to_meta_time(at(10)));
     assert_eq!(plan_summary(&pod, None, &state, 10), ["wake 35"], "removing now would leak what the setup creates");
     assert_eq!(plan_summary(&pod, None, &state, 35), ["remove"]);
     state.volumes = VolumeState::Ready;
@@ -112,7 +113,7 @@ fn sidecars_get_remaining_grace_period() {
     let mut pod = pod(json!({"terminationGracePeriodSeconds": 20, "initContainers": [
         {"name": "s1", "image": "a", "restartPolicy": "Always"}, {"name": "s2", "image": "a", "restartPolicy": "Always"}],
         "containers": [{"name": "c", "image": "a"}]}));
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(20)));
+    pod.metadata.deletion_timestamp = Some(to_meta_time(at(20)));
     let mut state = prepared(&[]);
     let side = || vec![running("s1", 0, 0), running("s2", 0, 0)];
     let all = || [side(), vec![running("c", 0, 0)]].concat();
@@ -149,7 +150,7 @@ fn sidecar_hook_starts_when_termination_begins() {
         ],
         "containers": [{"name": "c", "image": "a"}],
     }));
-    pod.metadata.deletion_timestamp = Some(crate::time::to_meta_time(at(30)));
+    pod.metadata.deletion_timestamp = Some(to_meta_time(at(30)));
     let mut state = prepared(&[]);
     let all = || vec![running("s", 0, 0), running("c", 0, 0)];
 

@@ -1,9 +1,10 @@
-//! Tests for container environments, service links and the downward API.
+//! Tests for container environments and service links.
 
-use crate::object_cache::ObjectCache;
-use crate::spec::{DownwardInfo, EnvFiles, Environment, SpecError, environment, field, resource_field};
+use crate::spec::{EnvFiles, Environment, environment};
 use k8s_openapi::api::core::v1::Pod;
 use raftsman_api::isolation::{POLICIES, TENANT_POLICY};
+use raftsman_node_objects::cache::ObjectCache;
+use raftsman_node_objects::pod::{DownwardInfo, SpecError};
 use serde_json::{Value, json};
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -148,50 +149,6 @@ fn errors_name_the_missing_source() {
         container["name"] = json!("c");
         assert_eq!(build_env(container, json!({})).unwrap_err().0, expected);
     }
-}
-
-#[test]
-fn formats_downward_fields_and_resources() {
-    let container =
-        json!({"name": "c", "resources": {"limits": {"cpu": "1500m", "memory": "100Mi"}, "requests": {"cpu": "250m"}}});
-    let pod = pod(container, json!({}));
-
-    for (path, expected) in [
-        ("metadata.name", "p"),
-        ("metadata.namespace", "ns"),
-        ("metadata.labels['b']", "2"),
-        ("metadata.labels['none']", ""),
-        ("metadata.labels", "a=\"x\\\"y\"\nb=\"2\""),
-        ("spec.nodeName", "n1"),
-        ("spec.serviceAccountName", "sa"),
-        ("status.hostIP", "10.89.0.11"),
-        ("status.hostIPs", "10.89.0.11"),
-        ("status.podIP", "10.244.1.2"),
-        ("status.podIPs", "10.244.1.2,fd00::2"),
-    ] {
-        assert_eq!(field(&pod, path, &downward_info()).unwrap(), expected, "{path}");
-    }
-
-    for (resource, divisor, expected) in [
-        ("limits.cpu", "0", "2"),
-        ("limits.cpu", "1m", "1500"),
-        ("requests.cpu", "1m", "250"),
-        ("limits.memory", "1Mi", "100"),
-        ("requests.memory", "0", "104857600"),
-        ("limits.ephemeral-storage", "1Gi", "100"),
-    ] {
-        let selector =
-            serde_json::from_value(json!({"containerName": "c", "resource": resource, "divisor": divisor})).unwrap();
-        assert_eq!(resource_field(&pod, None, &selector, &downward_info()).unwrap(), expected, "{resource} {divisor}");
-    }
-
-    let unlimited = serde_json::from_value(json!({"name": "free"})).unwrap();
-    let selector = serde_json::from_value(json!({"resource": "limits.memory", "divisor": "1Gi"})).unwrap();
-    assert_eq!(
-        resource_field(&pod, Some(&unlimited), &selector, &downward_info()).unwrap(),
-        "8",
-        "allocatable, not capacity"
-    );
 }
 
 #[test]

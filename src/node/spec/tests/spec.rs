@@ -1,9 +1,9 @@
-//! Tests for limits, DNS settings, hostnames and image references.
+//! Tests for DNS settings, security contexts, hostnames and image references.
 
+use crate::spec::pod::hostname;
 use crate::spec::security::security;
-use crate::spec::{DnsSettings, hostname, image_reference, pod_spec, resolv_conf, resources};
+use crate::spec::{DnsSettings, image_reference, pod_spec, resolv_conf};
 use k8s_openapi::api::core::v1::{Container, Pod};
-use raftsman_runtime::interface::QosClass;
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Pod {
@@ -49,98 +49,6 @@ fn host_loopback_servers_are_dropped_for_pod_network() {
     assert_eq!(conf(both, own.clone()), "nameserver 9.9.9.9\n");
     assert_eq!(conf(both, hosts), both);
     assert_eq!(conf("nameserver 127.0.0.53\n", own), "nameserver 10.96.0.10\n");
-}
-
-#[test]
-fn qos_class_follows_requests_and_limits() {
-    let class = |resources: Value| resources::qos(&pod(json!({"containers": [{"name": "c", "resources": resources}]})));
-    assert_eq!(class(json!({})), QosClass::BestEffort);
-    assert_eq!(class(json!({"limits": {"cpu": "1", "memory": "1Gi"}})), QosClass::Guaranteed);
-    assert_eq!(
-        class(json!({"limits": {"cpu": "1", "memory": "1Gi"}, "requests": {"cpu": "1", "memory": "1Gi"}})),
-        QosClass::Guaranteed
-    );
-    assert_eq!(class(json!({"limits": {"cpu": "1"}})), QosClass::Burstable);
-    assert_eq!(class(json!({"requests": {"memory": "1"}})), QosClass::Burstable);
-}
-
-#[test]
-fn limits_are_in_the_kernels_units() {
-    let resources =
-        json!({"limits": {"cpu": "500m", "memory": "128Mi"}, "requests": {"cpu": "250m", "memory": "64Mi"}});
-    let pod = pod(json!({"containers": [{"name": "c", "resources": resources}, {"name": "d"}]}));
-    let containers = &pod.spec.as_ref().unwrap().containers;
-
-    let limits = resources::limits(&pod, &containers[0], 1 << 30);
-    assert_eq!((limits.cpu_shares, limits.cpu_quota, limits.memory), (Some(256), Some(50_000), Some(128 << 20)));
-    assert_eq!(limits.oom_score_adj, Some(938));
-
-    let none = resources::limits(&pod, &containers[1], 1 << 30);
-    assert_eq!((none.cpu_shares, none.cpu_quota, none.memory, none.oom_score_adj), (Some(2), None, None, Some(999)));
-    assert_eq!(resources::pod_limits(&pod), (Some(256), None, None));
-
-    for (class, request, expected) in [
-        (QosClass::Guaranteed, 1, -997),
-        (QosClass::BestEffort, 0, 1000),
-        (QosClass::Burstable, 1 << 40, 3),
-        (QosClass::Burstable, 0, 999),
-    ] {
-        assert_eq!(resources::oom_score_adj(class, request, 1 << 30), expected);
-    }
-}
-
-#[test]
-fn applies_pod_level_resources() {
-    let shared = pod(json!({
-        "resources": {"limits": {"cpu": "2", "memory": "512Mi"}, "requests": {"cpu": "1", "memory": "256Mi"}},
-        "containers": [
-            {"name": "c", "resources": {"limits": {"memory": "128Mi"}, "requests": {"cpu": "250m", "memory": "64Mi"}}},
-            {"name": "d"},
-        ],
-    }));
-
-    assert_eq!(resources::pod_limits(&shared), (Some(1024), Some(200_000), Some(512 << 20)));
-
-    let containers = &shared.spec.as_ref().unwrap().containers;
-    let [own, none] = [0, 1].map(|at| resources::limits(&shared, &containers[at], 1 << 30));
-    assert_eq!((own.cpu_shares, own.cpu_quota, own.memory), (Some(256), Some(200_000), Some(128 << 20)));
-    assert_eq!((none.cpu_shares, none.cpu_quota, none.memory), (Some(2048), Some(200_000), Some(512 << 20)));
-    // One container requests 64 of the 256 MiB; the rest is split between both.
-    assert_eq!((own.oom_score_adj, none.oom_score_adj), (Some(844), Some(907)));
-    assert_eq!(resources::qos(&shared), QosClass::Burstable);
-
-    let whole = json!({"cpu": "1", "memory": "1Gi"});
-    let whole = json!({"resources": {"limits": whole, "requests": whole}, "containers": [{"name": "c"}]});
-    assert_eq!(resources::qos(&pod(whole)), QosClass::Guaranteed);
-}
-
-#[test]
-fn pod_cgroup_fits_init_containers_beside_sidecars_and_the_overhead() {
-    let limits = |memory: &str| json!({"limits": {"cpu": "100m", "memory": memory}});
-    let pod = pod(json!({
-        "overhead": {"cpu": "50m", "memory": "1Mi"},
-        "initContainers": [
-            {"name": "sidecar", "restartPolicy": "Always", "resources": limits("10Mi")},
-            {"name": "init", "resources": limits("100Mi")},
-        ],
-        "containers": [{"name": "c", "resources": limits("20Mi")}],
-    }));
-    assert_eq!(resources::pod_limits(&pod), (Some(256), Some(25_000), Some(111 << 20)));
-}
-
-#[test]
-fn sidecars_and_node_critical_pods_are_protected_from_the_oom_killer() {
-    let scores = |priority_class: &str| {
-        let pod = pod(json!({
-            "priorityClassName": priority_class,
-            "initContainers": [{"name": "sidecar", "restartPolicy": "Always"}, {"name": "init"}],
-            "containers": [{"name": "c", "resources": {"requests": {"memory": "256Mi"}}}],
-        }));
-        let init = pod.spec.as_ref().unwrap().init_containers.as_ref().unwrap();
-        [0, 1].map(|at| resources::limits(&pod, &init[at], 1 << 30).oom_score_adj.unwrap())
-    };
-    assert_eq!(scores("system-cluster-critical"), [750, 999]);
-    assert_eq!(scores("system-node-critical"), [-997, -997]);
 }
 
 #[test]

@@ -1,8 +1,8 @@
 //! Tests for applying and persisting the desired state.
 
-use crate::object_cache::{Change, Name, ObjectCache};
 use crate::stream::{Cache, DesiredState, SyncEvent};
 use parking_lot::RwLock;
+use raftsman_node_objects::cache::{Change, Name, ObjectCache};
 use raftsman_proto::batch::{BatchWriter, Update, bucket_of};
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{Batch, Delete, MasterList, Put, Synced, UnchangedBuckets, Welcome};
