@@ -3,6 +3,7 @@
 
 mod attributes_class;
 mod cel_authorizer;
+mod chain;
 mod claim_resize;
 mod claim_status;
 mod crd_lifecycle;
@@ -40,13 +41,14 @@ mod tolerations;
 mod topology_labels;
 mod webhook;
 
+pub(crate) use chain::{AdmissionChain, Requester};
 pub use node_restriction::node_may_set_label;
-pub(crate) use shortcuts::{CreateInputs, DynamicRules};
+pub(crate) use shortcuts::CreateInputs;
 
 use crate::auth::{Access, UserInfo};
 use crate::config::ApiConfig;
 use crate::webhook_client::PlanError;
-use crate::write::{Api, Caller, DeleteOptions, Effects, Target, Warnings, WriteContext};
+use crate::write::{DeleteOptions, Effects, Target, Warnings, WriteContext};
 use serde_json::Value;
 
 /// The operation being admitted.
@@ -79,7 +81,7 @@ pub struct AdmissionContext<'a> {
     pub context: &'a WriteContext<'a>,
     pub config: &'a ApiConfig,
     pub user: &'a UserInfo,
-    /// See [`Caller::is_client`].
+    /// See [`crate::write::Caller::is_client`].
     pub is_client: bool,
     pub access: &'a Access,
     pub operation: Operation,
@@ -179,134 +181,4 @@ pub fn built_in(access: &Access) -> Vec<Box<dyn AdmissionPlugin>> {
         // Last, so that quota is charged only for writes that no other plugin rejects.
         Box::new(quota::ResourceQuota),
     ]
-}
-
-/// The parts of a request that admission needs.
-#[derive(Clone, Copy)]
-pub(crate) struct Requester<'a> {
-    pub caller: &'a Caller,
-    pub dry_run: bool,
-    pub warnings: &'a Warnings,
-}
-
-impl Api {
-    fn review<'a>(
-        &'a self,
-        context: &'a WriteContext<'a>,
-        requester: Requester<'a>,
-        operation: Operation,
-        target: &'a Target,
-        object: &'a mut Value,
-        old: Option<&'a Value>,
-    ) -> AdmissionContext<'a> {
-        let Requester { caller, dry_run, warnings } = requester;
-        let config = &self.config;
-        let access = &self.access;
-
-        AdmissionContext {
-            context,
-            config,
-            user: &caller.user,
-            is_client: caller.is_client,
-            access,
-            operation,
-            target,
-            object,
-            old,
-            dry_run,
-            warnings,
-            delete_options: None,
-            reinvocable_policies: Vec::new(),
-        }
-    }
-
-    /// Runs the mutating phase.
-    ///
-    /// # Errors
-    /// See [`AdmissionPlugin::mutate`].
-    pub(crate) fn mutate(
-        &self,
-        context: &WriteContext<'_>,
-        requester: Requester<'_>,
-        operation: Operation,
-        target: &Target,
-        object: &mut Value,
-        old: Option<&Value>,
-    ) -> Result<(), PlanError> {
-        if requester.caller.skips_admission {
-            return Ok(());
-        }
-        let mut review = self.review(context, requester, operation, target, object, old);
-        self.admission.iter().try_for_each(|plugin| plugin.mutate(&mut review))
-    }
-
-    /// Runs the validating phase and returns the effects to add to the write's transaction.
-    ///
-    /// # Errors
-    /// See [`AdmissionPlugin::validate`].
-    pub(crate) fn validate(
-        &self,
-        context: &WriteContext<'_>,
-        requester: Requester<'_>,
-        operation: Operation,
-        target: &Target,
-        object: &mut Value,
-        old: Option<&Value>,
-    ) -> Result<Effects, PlanError> {
-        let mut effects = Effects::default();
-        if requester.caller.skips_admission {
-            return Ok(effects);
-        }
-
-        let review = self.review(context, requester, operation, target, object, old);
-        self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
-        Ok(effects)
-    }
-
-    /// Runs both phases for a delete, and returns the effects to add to its transaction.
-    ///
-    /// # Errors
-    /// See [`AdmissionPlugin::validate`].
-    pub(crate) fn admit_delete(
-        &self,
-        context: &WriteContext<'_>,
-        caller: &Caller,
-        target: &Target,
-        old: &Value,
-        options: &DeleteOptions,
-    ) -> Result<Effects, PlanError> {
-        let mut effects = Effects::default();
-        if caller.skips_admission {
-            return Ok(effects);
-        }
-
-        let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
-        let mut object = old.clone();
-        let mut review = self.review(context, requester, Operation::Delete, target, &mut object, Some(old));
-        review.delete_options = Some(options);
-        self.admission.iter().try_for_each(|plugin| plugin.mutate(&mut review))?;
-
-        // A delete cannot change its object.
-        review.object.clone_from(old);
-        self.admission.iter().try_for_each(|plugin| plugin.validate(&review, &mut effects))?;
-
-        Ok(effects)
-    }
-
-    /// Runs the validating phase for a create whose object already exists. Policies reject it as they would a new
-    /// object; quota is skipped because nothing would be consumed.
-    ///
-    /// # Errors
-    /// See [`AdmissionPlugin::validate`].
-    pub(crate) fn validate_existing(
-        &self,
-        context: &WriteContext<'_>,
-        requester: Requester<'_>,
-        target: &Target,
-        object: &mut Value,
-    ) -> Result<(), PlanError> {
-        let review = self.review(context, requester, Operation::Create, target, object, None);
-        let mut plugins = self.admission.iter().filter(|plugin| plugin.name() != quota::ResourceQuota.name());
-        plugins.try_for_each(|plugin| plugin.validate(&review, &mut Effects::default()))
-    }
 }

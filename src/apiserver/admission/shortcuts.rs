@@ -74,7 +74,7 @@ impl Rule {
 }
 
 /// The rules of all webhooks and admission policies. These can read any field of an object.
-pub(crate) struct DynamicRules([RevisionCache<Rule>; 4]);
+pub(super) struct DynamicRules([RevisionCache<Rule>; 4]);
 
 impl Default for DynamicRules {
     fn default() -> Self {

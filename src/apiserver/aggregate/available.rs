@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 /// Fetches the discovery document of each APIService. An error says why the service is unavailable.
 pub async fn check_api_services(api: &Api, nodes: &NodeClients) -> Vec<(Arc<Object>, Result<(), Status>)> {
-    let view = api.store.view();
+    let view = api.store().view();
     let objects = view.list(&Resource::from(super::RESOURCE), None).cloned();
     let checks = objects.filter_map(|object| {
         let json = serde_json::from_slice(&object.json()).ok()?;

@@ -32,7 +32,7 @@ impl Aggregator {
 
     /// Adds the aggregated groups to an `APIGroupList`, and sorts it by priority.
     pub(crate) fn add_groups(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store.view());
+        let services = self.all(&handler.api.store().view());
         let Some(groups) = list.get_mut("groups").and_then(Value::as_array_mut) else { return };
         for service in services.iter() {
             let version = json!({
@@ -63,7 +63,7 @@ impl Aggregator {
     /// Adds the aggregated groups to an `APIGroupDiscoveryList`, and sorts it by priority. Versions whose server does
     /// not respond are marked stale.
     pub(crate) async fn add_discovery(&self, handler: &Handler, list: &mut Value) {
-        let services = self.all(&handler.api.store.view());
+        let services = self.all(&handler.api.store().view());
         let requests = services.iter().map(|service| async move { (service, self.resources(handler, service).await) });
         let responses = futures::future::join_all(requests).await;
         let Some(groups) = list.get_mut("items").and_then(Value::as_array_mut) else { return };

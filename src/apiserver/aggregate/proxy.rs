@@ -70,7 +70,7 @@ impl ApiService {
         let address = format!("https:{}:{}", self.service, self.port);
         let proxy_target = TargetRef { plural: "services", namespace: &self.namespace, name: &address };
         // A 404 would tell the client that the object which it asked for is gone.
-        let backend = DialTarget::resolve(&api.store.view(), api.config.node_port, &proxy_target)
+        let backend = DialTarget::resolve(&api.store().view(), api.config().node_port, &proxy_target)
             .map_err(|error| if error.code == 404 { Status::unavailable(error.message) } else { error })?;
 
         let host = format!("{}.{}.svc", self.service, self.namespace);

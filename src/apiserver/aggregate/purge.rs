@@ -26,7 +26,7 @@ const METRICS_GROUPS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "e
 /// Objects remain, or a server could not be queried. The message names each such APIService.
 pub async fn purge_namespace(api: &Api, nodes: &NodeClients, namespace: &str, uid: &str) -> Result<(), Status> {
     // These deletions are not fenced by the leader's term: a deposed leader must not empty a new namespace of this name.
-    let view = api.store.read().await.map_err(|error| crate::write::store_error(&error))?;
+    let view = api.store().read().await.map_err(|error| crate::write::store_error(&error))?;
     let current = view.get(&Key::new(&Resource::from("namespaces"), "", namespace));
     if !current.is_some_and(|current| current.meta.deleting && *current.meta.uid == *uid) {
         return Err(Status::not_found("", "namespaces", namespace));

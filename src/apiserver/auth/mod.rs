@@ -15,7 +15,7 @@ pub(crate) mod policy;
 mod privileged;
 mod rbac;
 mod reviews;
-mod tokens;
+pub(crate) mod tokens;
 mod user;
 
 pub use authenticate::AuthnError;
@@ -104,6 +104,10 @@ impl Access {
     /// The keys for service account tokens, if configured.
     pub(crate) fn tokens(&self) -> Option<Arc<TokenKeys>> {
         self.tokens.keys()
+    }
+
+    pub(crate) fn token_key_file(&self) -> &KeyFile {
+        &self.tokens
     }
 
     pub(crate) fn bearers(&self) -> &BearerAuthenticator {

@@ -41,8 +41,8 @@ pub(crate) async fn handle(
         return Err(Status::new(404, "NotFound", "backups are not enabled on this server"));
     };
 
-    let view = handler.api.store.read().await.map_err(|error| store_error(&error))?;
-    let manifest = source.manifest(&*handler.api.store);
+    let view = handler.api.store().read().await.map_err(|error| store_error(&error))?;
+    let manifest = source.manifest(handler.api.store().as_ref());
     let keys = if with_keys {
         let result = tokio::task::spawn_blocking(move || source.keys()).await;
         result.map_err(|error| error.to_string()).and_then(|keys| keys).map_err(Status::internal)?

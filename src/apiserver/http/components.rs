@@ -30,10 +30,10 @@ type Component = (&'static str, Result<(), String>);
 /// # Errors
 /// 404, 406.
 pub(super) fn components(handler: &Handler, name: &str, request: &RequestContext) -> Result<HttpResponse, Status> {
-    let health = handler.api.store.health().borrow().clone();
+    let health = handler.api.store().health().borrow().clone();
     let store = if health.ready { Ok(()) } else { Err(health.reason) };
     // The scheduler and the controllers run on the leader.
-    let leader_health = match handler.api.store.status().leader {
+    let leader_health = match handler.api.store().status().leader {
         Some(_) => store.clone(),
         None => Err("no leader is elected".to_owned()),
     };

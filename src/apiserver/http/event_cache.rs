@@ -68,7 +68,7 @@ mod tests {
         let c = client().await;
         c.create_config_map("a", "x").await;
         let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
-        let object = c.handler.api.store.view().get(&target.key()).unwrap().clone();
+        let object = c.handler.api.store().view().get(&target.key()).unwrap().clone();
 
         let cache = EventCache::default();
         let line = |kind, revision| {

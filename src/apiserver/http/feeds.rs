@@ -151,7 +151,7 @@ mod tests {
     #[tokio::test]
     async fn wakes_only_watches_of_the_changed_resource() {
         let c = client().await;
-        let store = c.handler.api.store.clone();
+        let store = c.handler.api.store().clone();
         let feeds = Arc::new(Feeds::default());
         let [mut maps, mut secrets] =
             ["configmaps", "secrets"].map(|resource| feeds.subscribe(&store, &resource.into(), everything()));
@@ -166,7 +166,7 @@ mod tests {
     async fn only_repeated_wake_ups_of_many_watches_are_delayed() {
         for (count, expected) in [(MIN_PACED_WATCHES - 1, [true, true]), (MIN_PACED_WATCHES, [true, false])] {
             let c = client().await;
-            let store = c.handler.api.store.clone();
+            let store = c.handler.api.store().clone();
             let feeds = Arc::new(Feeds::default());
             let target = Target::named("", "v1", "configmaps", "default", "a").unwrap();
             let mut cursor = Cursor::new(&target, Filter::default(), 0);

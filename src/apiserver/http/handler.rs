@@ -15,6 +15,7 @@ use crate::auth::{Attributes, AuthnError, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
 use crate::bootstrap::check_system_namespaces;
 use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
+use crate::shares::{Permit, RequestKind};
 use crate::stream::NodeClients;
 use crate::write::{Api, is_printable};
 use bytes::Bytes;
@@ -127,15 +128,18 @@ impl Handler {
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
         let reason = || "a cross-site request may not use the client certificate".to_owned();
         let authn = if is_cross_site { Err(AuthnError::Rejected(reason())) } else { authn };
-        let authn =
-            self.api.access.authenticate_request(self.api.store.view(), &authn, &parts.headers, parts.uri.path()).await;
+        let authn = self
+            .api
+            .access()
+            .authenticate_request(self.api.store().view(), &authn, &parts.headers, parts.uri.path())
+            .await;
 
         let span = Span::current();
         if let Ok(user) = &authn {
             span.record("user", &*user.name);
         }
 
-        let record = self.api.config.audit.as_ref().and_then(|audit| audit.begin(&parts, &authn));
+        let record = self.api.config().audit.as_ref().and_then(|audit| audit.begin(&parts, &authn));
         let is_authenticated = authn.as_ref().is_ok_and(|user| !user.is_anonymous());
         let binary = preferred_binary(&parts.headers);
         let (request_body, drainer) = drain_on_drop(&parts.headers, body);
@@ -160,7 +164,7 @@ impl Handler {
         let permit = if is_authenticated {
             None
         } else {
-            self.metrics.admit_unauthenticated(self.api.config.max_unauthenticated)
+            self.metrics.admit_unauthenticated(self.api.config().max_unauthenticated)
         };
         if is_authenticated || permit.is_some() {
             drainer.drain().await;
@@ -249,7 +253,7 @@ impl Handler {
     pub(super) async fn acquire_seat(&self, user: &UserInfo, head: &Parts) -> (Arc<FlowClass>, Result<Seat, Status>) {
         let verb = head.method.as_str().to_lowercase();
         let digest = RequestDigest { user, verb: &verb, target: RequestTarget::Path(head.uri.path()) };
-        let class = self.fairness.classify(&self.api.store.view(), &digest);
+        let class = self.fairness.classify(&self.api.store().view(), &digest);
         let pending = class.request_seat(&digest, || WorkEstimate::ONE);
         let seat = pending.wait().await;
         (class, seat)
@@ -258,7 +262,20 @@ impl Handler {
     /// # Errors
     /// 403 if the user is not authorized.
     pub(super) fn authorize(&self, user: &UserInfo, attributes: &Attributes) -> Result<(), Status> {
-        self.api.access.authorize(&self.api.store.view(), user, attributes)
+        self.api.access().authorize(&self.api.store().view(), user, attributes)
+    }
+
+    /// Counts an authorized request against its tenant, if it has one.
+    ///
+    /// # Errors
+    /// 429 if the tenant is at its limit.
+    pub(super) fn admit_tenant_request(
+        &self,
+        user: &UserInfo,
+        attributes: &Attributes,
+        kind: RequestKind,
+    ) -> Result<Option<Arc<Permit>>, Status> {
+        self.api.shares().admit_request(self.api.access(), &self.api.store().view(), user, attributes, kind)
     }
 
     /// The authenticated user or, with authorized impersonation, the impersonated one.
@@ -276,10 +293,10 @@ impl Handler {
     fn health_checks(&self, path: &str) -> Vec<health::Check> {
         let mut checks: Vec<health::Check> = vec![("ping", Ok(()))];
         if path.starts_with("readyz") {
-            let health = self.api.store.health().borrow().clone();
+            let health = self.api.store().health().borrow().clone();
             let raft = if health.ready { Ok(()) } else { Err(health.reason) };
             checks.push(("raft", raft));
-            checks.push(("namespaces", check_system_namespaces(&self.api.store.view())));
+            checks.push(("namespaces", check_system_namespaces(&self.api.store().view())));
             let is_shutting_down = self.shutdown.is_cancelled();
             checks.push((
                 "shutdown",
@@ -318,9 +335,9 @@ impl Handler {
             ));
         }
 
-        let kinds = self.api.kinds(&self.api.store.view());
+        let kinds = self.api.kinds(&self.api.store().view());
         if let Path::GroupVersion(group, version) = path
-            && let Some(service) = self.aggregator.find(&self.api.store.view(), group, version)
+            && let Some(service) = self.aggregator.find(&self.api.store().view(), group, version)
         {
             return service.proxy(self, &user, (&method, &uri, &headers), Full::new(Bytes::new()), None).await;
         }
@@ -360,16 +377,16 @@ impl Handler {
                 &discovery::resource_list(&kinds, group, version).ok_or_else(not_found)?,
             )?,
             Path::StoreStatus => {
-                let status = store_status::status(&*self.api.store, &params).await?;
-                response::json(200, &master_status(&status, self.api.store.view(), self.started))
+                let status = store_status::status(self.api.store().as_ref(), &params).await?;
+                response::json(200, &master_status(&status, self.api.store().view(), self.started))
             }
             Path::Fairness(name) => {
-                let table = self.fairness.debug_table(&self.api.store.view(), name).ok_or_else(not_found)?;
+                let table = self.fairness.debug_table(&self.api.store().view(), name).ok_or_else(not_found)?;
                 response::bytes(200, "text/plain; charset=utf-8", table)
             }
-            Path::TokenKeys => response::json(200, &self.api.access.tokens().ok_or_else(not_found)?.jwks()),
+            Path::TokenKeys => response::json(200, &self.api.access().tokens().ok_or_else(not_found)?.jwks()),
             Path::TokenIssuer => {
-                response::json(200, &self.api.access.tokens().ok_or_else(not_found)?.discovery(&self.address))
+                response::json(200, &self.api.access().tokens().ok_or_else(not_found)?.discovery(&self.address))
             }
             Path::OpenApiV2 => self.openapi.v2(&self.api, &headers)?,
             Path::OpenApiV3 => self.openapi.v3_index(&self.api, &headers),

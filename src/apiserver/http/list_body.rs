@@ -300,7 +300,7 @@ mod tests {
             c.create_config_map(&format!("m{number}"), "x").await;
         }
         let target = Target::named("", "v1", "configmaps", "default", "").unwrap();
-        let objects: Vec<_> = c.handler.api.store.view().list(&target.resource(), None).cloned().collect();
+        let objects: Vec<_> = c.handler.api.store().view().list(&target.resource(), None).cloned().collect();
 
         let mut bodies = Vec::new();
         for max_retained in [usize::MAX, 1000, 0] {

@@ -46,15 +46,15 @@ impl LogAccess {
     /// # Errors
     /// 403.
     pub(super) fn authorize(&self) -> Result<(), Status> {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
         let mut granted = self.granted.lock();
         *granted = granted.take().filter(|right| self.allows(&view, right)).or_else(|| self.find_right(&view));
-        self.api.access.authorize(&view, &self.user, granted.as_ref().unwrap_or(&self.whole))
+        self.api.access().authorize(&view, &self.user, granted.as_ref().unwrap_or(&self.whole))
     }
 
     /// The namespaces to search for a user who asks for all and may read only some. Otherwise empty.
     pub(super) fn readable_namespaces(&self) -> BTreeSet<String> {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
         if self.right_in(&view, &self.whole.namespace).is_some() {
             return BTreeSet::new();
         }
@@ -84,13 +84,13 @@ impl LogAccess {
             return None;
         }
         // All names of a rule have the same rights, so the first stands for them.
-        let rules = self.api.access.rbac().rules(view, &self.user, namespace);
+        let rules = self.api.access().rbac().rules(view, &self.user, namespace);
         let names = rules.into_iter().filter_map(|rule| rule.resource_names.into_iter().next());
         names.map(|name| Attributes { name, ..right.clone() }).find(|named| self.allows(view, named))
     }
 
     fn allows(&self, view: &View, attributes: &Attributes) -> bool {
-        matches!(self.api.access.decide(view, &self.user, attributes), Decision::Allowed(_))
+        matches!(self.api.access().decide(view, &self.user, attributes), Decision::Allowed(_))
     }
 }
 
@@ -116,7 +116,7 @@ impl Access for LogAccess {
     }
 
     fn may_read(&self, stream: &StreamInfo) -> bool {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
         let right = match &stream.source {
             Source::Container(source) => {
                 let Some(namespace) = pod_scope(&view, &stream.id.host, source) else { return false };

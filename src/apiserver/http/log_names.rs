@@ -27,15 +27,15 @@ pub(super) struct NameCheck<'a> {
 
 impl NameCheck<'_> {
     pub(super) async fn run(self, query: &Query) -> Result<(), Status> {
-        for name in self.absent_names(self.api.store.view(), query).await? {
+        for name in self.absent_names(self.api.store().view(), query).await? {
             if self.may_have_lines(name.any_line.clone()).await? {
                 continue;
             }
 
             // The view may lag behind the object's creation.
-            let is_ready = self.api.store.health().borrow().ready;
+            let is_ready = self.api.store().health().borrow().ready;
             if is_ready
-                && let Ok(current) = self.api.store.read().await
+                && let Ok(current) = self.api.store().read().await
                 && !self.absent_names(current, query).await?.contains(&name)
             {
                 continue;
@@ -155,7 +155,7 @@ impl Lookup {
             ..Attributes::default()
         };
 
-        matches!(self.api.access.decide(&self.view, &self.user, &right), Decision::Allowed(_))
+        matches!(self.api.access().decide(&self.view, &self.user, &right), Decision::Allowed(_))
     }
 
     /// `namespace` is `None` for any, and empty for a cluster-scoped resource.

@@ -53,22 +53,22 @@ pub(super) async fn handle(front: &Handler, route: Route, user: UserInfo, head: 
     let mut query = Query::parse(head.uri.query().unwrap_or_default()).map_err(|error| to_status(&error.into()))?;
     // A master that is cut off misses revocations. Administrators' rights are fixed, and they need logs most in an outage.
     let needs_quorum = query.follow || !user.is_in_group(MASTERS);
-    let mut health = front.api.store.health();
+    let mut health = front.api.store().health();
     if needs_quorum {
         let Health { ready, reason } = health.borrow().clone();
         if !ready {
             return Err(Status::unavailable(format!("this master is not ready: {reason}")));
         }
-        front.api.store.read().await.map_err(|error| store_error(&error))?;
+        front.api.store().read().await.map_err(|error| store_error(&error))?;
     }
 
     let access = Arc::new(LogAccess::new(front.api.clone(), user.clone(), &query));
     access.authorize()?;
 
     let readable = access.readable_namespaces();
-    let right = counted_right(&front.api.store.view(), &query, &readable);
-    let owner = front.api.search_owner(&user, &right);
-    let permit = front.api.admit_tenant_request(&user, &right, RequestKind::LogSearch)?;
+    let right = counted_right(&front.api.store().view(), &query, &readable);
+    let owner = shares::search_owner(front.api.access(), &front.api.store().view(), &user, &right);
+    let permit = front.admit_tenant_request(&user, &right, RequestKind::LogSearch)?;
 
     if query.namespaces.is_empty() {
         query.namespaces = readable;

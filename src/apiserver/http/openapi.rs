@@ -67,7 +67,7 @@ fn built_in() -> &'static (BTreeMap<String, EncodedDocument>, Value) {
 
 impl OpenApi {
     fn documents(&self, api: &Api) -> Arc<Documents> {
-        let view = api.store.view();
+        let view = api.store().view();
         let crds = view.table(&Resource::from(CRDS));
         let crd_revision = crds.map_or(0, Table::newest_revision);
         let mut cache = self.0.lock();

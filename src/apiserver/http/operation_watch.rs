@@ -27,8 +27,8 @@ pub(super) struct OperationWatch {
 impl OperationWatch {
     /// Must be created before the first execution, so that no change is missed. `None` unless the method is GET.
     pub(super) fn new(handler: &Handler, operation: &Operation) -> Option<Self> {
-        let leadership = handler.api.store.leadership();
-        let health = handler.api.store.health();
+        let leadership = handler.api.store().leadership();
+        let health = handler.api.store().health();
         (operation.method == Method::GET).then(|| Self { operation: operation.clone(), leadership, health })
     }
 

@@ -166,7 +166,7 @@ where
 
     let reading = request_body::read(body, bounds);
     let body = match &user {
-        Some(user) => slow_body::read_for_user(reading, &mut seat, &front.api, user).await?,
+        Some(user) => slow_body::read_for_user(reading, &mut seat, front.api.shares(), user).await?,
         None => reading.await?,
     };
 

@@ -5,7 +5,7 @@ use super::negotiate::{Encoding, Format, Shape};
 use super::response::{self, HttpResponse};
 use super::table::{self, Include};
 use crate::read::Event;
-use crate::write::Api;
+use crate::write::request_time;
 use bytes::{Bytes, BytesMut};
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::Strategy;
@@ -29,7 +29,7 @@ pub(crate) struct RenderOptions {
 impl RenderOptions {
     /// The current time, for the ages in a table; empty for other shapes, which do not need it.
     pub(super) fn now(self) -> String {
-        if self.format.shape == Shape::Table { Api::request_time().now } else { String::new() }
+        if self.format.shape == Shape::Table { request_time().now } else { String::new() }
     }
 }
 

@@ -132,7 +132,7 @@ where
         Err(status) => return response::error_response(&status),
     };
 
-    let view = front.api.store.view();
+    let view = front.api.store().view();
     let kinds = front.api.kinds(&view);
     front.metrics.remove_unserved_series(&kinds);
     let labels = RequestLabels::for_resource(verb.as_str(), &kinds, &path, request.headers());
@@ -272,9 +272,14 @@ where
         name: name.unwrap_or_else(|| path.name.clone()),
         path: String::new(),
     };
-    front.api.access.authorize_selection(&front.api.store.view(), &user, &attributes, params.text("fieldSelector"))?;
+    front.api.access().authorize_selection(
+        &front.api.store().view(),
+        &user,
+        &attributes,
+        params.text("fieldSelector"),
+    )?;
 
-    let permit = front.api.admit_tenant_request(&user, &attributes, request_kind(verb, &path))?;
+    let permit = front.admit_tenant_request(&user, &attributes, request_kind(verb, &path))?;
     let handling = pin!(dispatch_authorized(front, verb, path, params, user, request, seat));
     shares::serve(permit, handling).await
 }
@@ -307,7 +312,8 @@ where
 
     // Only the built-in metrics API has the history that the dashboard shows.
     let needs_built_in = path.group == usage::GROUP && ctx.params.flag("past")? == Some(true);
-    if !needs_built_in && let Some(service) = front.aggregator.find(&front.api.store.view(), &path.group, &path.version)
+    if !needs_built_in
+        && let Some(service) = front.aggregator.find(&front.api.store().view(), &path.group, &path.version)
     {
         return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
     }
@@ -398,11 +404,12 @@ where
 {
     if reviews::GROUPS.contains(&path.group.as_str()) && path.version == "v1" {
         let bounds = if path.plural.starts_with("selfsubject") { BodyLimits::SELF_REVIEW } else { BodyLimits::USER };
-        let body = slow_body::read_for_user(request_body::read(body, bounds), seat, &front.api, &ctx.user).await?;
+        let body =
+            slow_body::read_for_user(request_body::read(body, bounds), seat, front.api.shares(), &ctx.user).await?;
         let json = request_body::object(&ctx.headers, &body, &mut WriteOptions::default())?;
 
         let now = time::from_system(SystemTime::now()).as_second();
-        let reviewer = ReviewContext { access: &front.api.access, view: &front.api.store.view(), now };
+        let reviewer = ReviewContext { access: front.api.access(), view: &front.api.store().view(), now };
         return match review(&reviewer, &path.group, &path.plural, &path.namespace, &ctx.user, &json) {
             Some(response) => {
                 let format = negotiate::without_tables(&ctx.headers)?;
@@ -430,10 +437,10 @@ where
 /// Resolves a path to a kind, name and subresource.
 async fn resolve_target(front: &Handler, path: &ResourcePath) -> Result<Target, Status> {
     let lookup = |view: &View| front.api.kinds(view).by_resource(&path.group, &path.version, &path.plural).cloned();
-    let kind = match lookup(&front.api.store.view()) {
+    let kind = match lookup(&front.api.store().view()) {
         Some(kind) => kind,
         // The CRD may be so new that this master has not applied it yet.
-        None => lookup(&front.api.store.read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?,
+        None => lookup(&front.api.store().read().await.map_err(|error| store_error(&error))?).ok_or_else(not_found)?,
     };
 
     let info = kind.info();

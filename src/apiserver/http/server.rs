@@ -105,7 +105,7 @@ impl Server {
         let slots = Slots::new(api.config().max_connections);
         let anonymous_limiter = ConnectionLimiter::new(api.config().max_connections.div_ceil(2));
         let fairness = FlowController::new(api.config().max_in_flight);
-        let metrics = api.metrics.for_listener();
+        let metrics = api.metrics().for_listener();
 
         let front = Handler {
             api,

@@ -2,8 +2,7 @@
 
 use crate::auth::UserInfo;
 use crate::fairness::Seat;
-use crate::shares::{self, Permit};
-use crate::write::Api;
+use crate::shares::{self, Permit, Shares};
 use bytes::Bytes;
 use raftsman_apimachinery::status::Status;
 use std::pin::pin;
@@ -27,10 +26,10 @@ pub(super) async fn read_for_write(
 pub(super) async fn read_for_user(
     reading: impl Future<Output = Result<Bytes, Status>>,
     seat: &mut Option<Seat>,
-    api: &Api,
+    shares: &Shares,
     user: &UserInfo,
 ) -> Result<Bytes, Status> {
-    read(reading, seat, || api.admit_slow_body(user).map(Some)).await
+    read(reading, seat, || shares.admit_slow_body(user).map(Some)).await
 }
 
 async fn read(

@@ -9,7 +9,7 @@ use super::render::RenderOptions;
 use super::response::{self, HttpResponse};
 use super::table;
 use crate::read::ListPage;
-use crate::write::{Api, Target};
+use crate::write::{Target, request_time};
 use http::HeaderMap;
 use memchr::memmem;
 use raftsman_state::Object;
@@ -130,7 +130,7 @@ async fn pods(target: &Target, listing: &ListPage, limit: usize) -> Vec<u8> {
 
     keep_most_notable(&mut unhealthy, limit.min(MAX_ROWS));
 
-    let now = Api::request_time().now;
+    let now = request_time().now;
     let mut rows = Vec::new();
     for batch in unhealthy.chunks(DECODE_BATCH_SIZE) {
         throttle.ready().await;

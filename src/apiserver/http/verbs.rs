@@ -11,7 +11,7 @@ use crate::fairness::Seat;
 use crate::read::{self, Filter, ListQuery, wait_for_revision};
 use crate::stream::EventSocket;
 use crate::usage;
-use crate::write::{Api, Target, store_error};
+use crate::write::{Target, request_time, store_error};
 use hyper::upgrade::OnUpgrade;
 use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::{Schema, Subresource};
@@ -58,7 +58,7 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
     }
 
     let _priority = prioritize_read();
-    let store = &front.api.store;
+    let store = front.api.store();
     let view = match ctx.params.text("resourceVersion") {
         "" => store.read().await.map_err(|error| store_error(&error))?,
         "0" => store.recent().await.map_err(|error| store_error(&error))?,
@@ -72,13 +72,13 @@ pub(super) async fn get(front: &Arc<Handler>, target: &Target, ctx: &RequestCont
 
     let info = target.info();
     let stored = view.get(&target.key()).ok_or_else(|| Status::not_found(info.group, info.plural, &target.name))?;
-    let converted = front.api.convert_to_version(target, vec![stored.clone()]).await?;
+    let converted = front.api.converter().convert(target, vec![stored.clone()]).await?;
     let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     match target.subresource {
         None
         | Some(Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval) => {
-            Ok(render::object(200, &*target.kind, object, rendering, &Api::request_time().now))
+            Ok(render::object(200, &*target.kind, object, rendering, &request_time().now))
         }
         Some(Subresource::Scale) => scale::respond(200, target, object, rendering),
         Some(_) => {
@@ -114,7 +114,7 @@ pub(super) fn list_query(ctx: &RequestContext) -> Result<ListQuery, Status> {
         token: ctx.params.text("continue").to_owned(),
         resource_version: ctx.params.text("resourceVersion").to_owned(),
         resource_version_match: ctx.params.text("resourceVersionMatch").to_owned(),
-        now: Api::request_time().now,
+        now: request_time().now,
     })
 }
 
@@ -135,11 +135,11 @@ pub(super) async fn list(front: &Arc<Handler>, target: &Target, ctx: &RequestCon
         query.limit = 0;
     }
 
-    match read::list(&*front.api.store, target, &filter, &query).await {
+    match read::list(front.api.store().as_ref(), target, &filter, &query).await {
         Ok(listing) if is_summary => Ok(summary::respond(target, listing, limit).await),
         Ok(mut listing) => {
-            listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
-            Ok(list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await)
+            listing.items = front.api.converter().convert_and_filter(target, &filter, listing.items).await?;
+            Ok(list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
         }
         Err(error) => Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     }

@@ -96,7 +96,7 @@ pub(super) async fn watch(
 ) -> Result<HttpResponse, Status> {
     let api = front.api.clone();
     let params = &ctx.params;
-    let store = api.store.clone();
+    let store = api.store().clone();
     let subscription = front.feeds.subscribe(&store, &target.resource(), filter.scope(&target.namespace));
 
     let initial_events = params.flag("sendInitialEvents")?;
@@ -176,8 +176,8 @@ fn streaming(stream: impl Stream<Item = Bytes> + Send + 'static, encoding: Encod
 }
 
 async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Result<Start, Status> {
-    let read = async || api.store.read().await.map_err(|error| store_error(&error));
-    let recent = async || api.store.recent().await.map_err(|error| store_error(&error));
+    let read = async || api.store().read().await.map_err(|error| store_error(&error));
+    let recent = async || api.store().recent().await.map_err(|error| store_error(&error));
     let resource_version = params.text("resourceVersion");
 
     match (resource_version, initial_events) {
@@ -189,7 +189,7 @@ async fn start(api: &Api, params: &Params, initial_events: Option<bool>) -> Resu
             let revision = text
                 .parse()
                 .map_err(|_| Status::bad_request(format!("invalid resource version {text:?}: it must be a number")))?;
-            let view = wait_for_revision(&*api.store, revision).await?;
+            let view = wait_for_revision(api.store().as_ref(), revision).await?;
             Ok(if initial == Some(true) { Start::Initial(view) } else { Start::After(revision) })
         }
     }
@@ -240,7 +240,7 @@ impl Watch {
         if self.caught_up && self.options.bookmarks {
             self.subscription.skip_unrelated(&mut self.cursor);
             let sent = self.cursor.revision();
-            let missed = self.cursor.advance(&self.api.store.view());
+            let missed = self.cursor.advance(&self.api.store().view());
             let up_to_date = missed.is_ok_and(|events| events.is_empty());
             let revision = if up_to_date { self.cursor.revision() } else { sent };
             let line = render::bookmark(&*self.target.kind, revision, false, self.form);
@@ -273,12 +273,12 @@ impl Watch {
     async fn restore_sent_objects(&mut self, revision: u64) -> Option<()> {
         let Some(sent_objects) = &mut self.sent_objects else { return Some(()) };
         // A compacted revision is reported by the first `catch_up`.
-        let Ok(table) = self.api.store.view().table_at(&self.target.resource(), revision) else { return Some(()) };
+        let Ok(table) = self.api.store().view().table_at(&self.target.resource(), revision) else { return Some(()) };
 
         let namespace = (!self.target.namespace.is_empty()).then_some(self.target.namespace.as_str());
         let stored =
             table.list(namespace, None).filter(|object| sent_objects.filter().matches(object)).cloned().collect();
-        let selected = self.api.convert_and_filter(&self.target, sent_objects.filter(), stored).await;
+        let selected = self.api.converter().convert_and_filter(&self.target, sent_objects.filter(), stored).await;
 
         match selected {
             Ok(selected) => {
@@ -317,7 +317,7 @@ impl Watch {
     /// Returns the next events, and whether they reach the current revision. It keeps no view, which a slow client
     /// would pin in memory.
     fn next_batch(&mut self) -> Result<(Vec<Event>, bool), Status> {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
         if self.member.as_ref().is_some_and(|member| member.is_revoked(&view)) {
             return Err(Status::new(401, "Unauthorized", "the member's credentials were revoked"));
         }
@@ -333,7 +333,7 @@ impl Watch {
 
         if self.target.kind.conversion_webhook().is_some() {
             let objects = events.iter().map(|event| event.object.clone()).collect();
-            match self.api.convert_to_version(&self.target, objects).await {
+            match self.api.converter().convert(&self.target, objects).await {
                 Ok(objects) => events.iter_mut().zip(objects).for_each(|(event, object)| event.object = object),
                 Err(status) => return self.fail(&status).await,
             }

@@ -10,7 +10,9 @@ use super::response::{self, HttpResponse, with_warnings};
 use super::verbs::{filter, list_query, render_options, render_options_for};
 use crate::auth::Attributes;
 use crate::read;
-use crate::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Target, Warnings, WriteOptions};
+use crate::write::{
+    Binding, Caller, DeleteOptions, PatchKind, Target, Warnings, WriteOptions, delete_all, request_time,
+};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
@@ -142,13 +144,13 @@ async fn object_response(
     object: Arc<Object>,
     rendering: RenderOptions,
 ) -> Result<HttpResponse, Status> {
-    let converted = front.api.convert_to_version(target, vec![object]).await?;
+    let converted = front.api.converter().convert(target, vec![object]).await?;
     let object = converted.first().ok_or_else(|| Status::internal("conversion returned no object"))?;
 
     if target.subresource == Some(Subresource::Scale) {
         return super::scale::respond(code, target, object, rendering);
     }
-    Ok(render::object(code, &*target.kind, object, rendering, &Api::request_time().now))
+    Ok(render::object(code, &*target.kind, object, rendering, &request_time().now))
 }
 
 async fn delete(
@@ -215,21 +217,21 @@ async fn delete_collection(
     let options = DeleteOptions { warnings: warnings.clone(), ..delete_options(ctx, body)? };
     warn_of_orphans(target, &options);
 
-    let mut listing = match read::list(&*front.api.store, target, &filter, &query).await {
+    let mut listing = match read::list(front.api.store().as_ref(), target, &filter, &query).await {
         Ok(listing) => listing,
         Err(error) => return Ok(response::error_response_with_metadata(&error.status, &error.metadata)),
     };
-    listing.items = front.api.convert_and_filter(target, &filter, listing.items).await?;
-    front.api.delete_all(&caller(ctx), target, &listing.items, &options).await?;
+    listing.items = front.api.converter().convert_and_filter(target, &filter, listing.items).await?;
+    delete_all(&front.api, &caller(ctx), target, &listing.items, &options).await?;
 
-    Ok(super::list_body::list(target, listing, rendering, &ctx.headers, Api::request_time().now).await)
+    Ok(super::list_body::list(target, listing, rendering, &ctx.headers, request_time().now).await)
 }
 
 /// Binds a pod to a node. If `name` is empty, it is taken from the body.
 ///
 /// # Errors
 ///
-/// Errors of [`Api::bind`], and 400 or 422 for an invalid body.
+/// Errors of [`crate::write::Api::bind`], and 400 or 422 for an invalid body.
 pub(super) async fn bind(
     front: &Arc<Handler>,
     namespace: &str,

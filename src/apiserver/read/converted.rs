@@ -1,31 +1,10 @@
 //! Field selectors on fields that exist only in the requested version: objects are converted first and then matched.
 
 use super::{Event, EventKind, Filter};
-use crate::write::{Api, Target};
-use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::Strategy;
 use raftsman_state::{Object, ObjectName};
 use std::collections::HashSet;
 use std::sync::Arc;
-
-impl Api {
-    /// Converts stored objects that pass [`Filter::matches`] to the requested version, and keeps those that still
-    /// match.
-    ///
-    /// # Errors
-    ///
-    /// The conversion webhook failed.
-    pub(crate) async fn convert_and_filter(
-        &self,
-        target: &Target,
-        filter: &Filter,
-        objects: Vec<Arc<Object>>,
-    ) -> Result<Vec<Arc<Object>>, Status> {
-        let mut objects = self.convert_to_version(target, objects).await?;
-        objects.retain(|object| filter.matches_converted(&*target.kind, object));
-        Ok(objects)
-    }
-}
 
 /// The objects that a watch has sent. History records only their stored form, not whether they matched after
 /// conversion.

@@ -13,10 +13,9 @@ pub(crate) use input::{admit_body, admit_decoded, admit_json, admit_yaml, count_
 pub(crate) use planning::PlanningSlots;
 pub(crate) use response::STALL_TIMEOUT;
 
-use crate::auth::{Attributes, Decision, UserInfo};
+use crate::auth::{Access, Attributes, Decision, UserInfo};
 use crate::fairness::too_many_requests;
 use crate::http::HttpResponse;
-use crate::write::Api;
 use raftsman_api::tenant;
 use raftsman_apimachinery::status::Status;
 use raftsman_state::{Resource, View};
@@ -37,27 +36,28 @@ fn home_namespace(user: &UserInfo) -> Option<&str> {
     Some(user.name.strip_prefix("system:serviceaccount:")?.split_once(':')?.0)
 }
 
-impl Api {
+impl Shares {
     /// Counts a request against its tenant, if it has one. It must be authorized, or anybody could use up a tenant's share.
     ///
     /// # Errors
     /// 429 if the tenant is at its limit.
-    pub(crate) fn admit_tenant_request(
+    pub(crate) fn admit_request(
         &self,
+        access: &Access,
+        view: &View,
         user: &UserInfo,
         attributes: &Attributes,
         kind: RequestKind,
     ) -> Result<Option<Arc<Permit>>, Status> {
-        let view = self.store.view();
         let tenant = match home_namespace(user) {
-            Some(home) if is_tenant(&view, home) => home,
-            _ if !is_tenant(&view, &attributes.namespace) || self.serves_cluster(&view, user, attributes) => {
+            Some(home) if is_tenant(view, home) => home,
+            _ if !is_tenant(view, &attributes.namespace) || serves_cluster(access, view, user, attributes) => {
                 return Ok(None);
             }
             _ => &attributes.namespace,
         };
 
-        self.shares.admit(tenant, kind).map(Some)
+        self.admit(tenant, kind).map(Some)
     }
 
     /// Counts a slow request body against its user. The service accounts of a namespace count together.
@@ -69,29 +69,29 @@ impl Api {
         let sender =
             home_namespace(user).map_or_else(|| format!("user {}", user.name), |home| format!("namespace {home}"));
 
-        self.shares.admit(&sender, RequestKind::Write).map_err(|_| Status {
+        self.admit(&sender, RequestKind::Write).map_err(|_| Status {
             message: format!("{sender} is sending too many slow request bodies; send fewer at a time"),
             ..too_many_requests(1)
         })
     }
+}
 
-    /// The name under which a log search is counted. Whoever can edit a namespace can create any number of accounts, so
-    /// these count together, also outside tenants.
-    pub(crate) fn search_owner(&self, user: &UserInfo, attributes: &Attributes) -> String {
-        let namespace = home_namespace(user).unwrap_or(&attributes.namespace);
+/// The name under which a log search is counted. Whoever can edit a namespace can create any number of accounts, so these
+/// count together, also outside tenants.
+pub(crate) fn search_owner(access: &Access, view: &View, user: &UserInfo, attributes: &Attributes) -> String {
+    let namespace = home_namespace(user).unwrap_or(&attributes.namespace);
 
-        if namespace.is_empty() || self.serves_cluster(&self.store.view(), user, attributes) {
-            format!("user {}", user.name)
-        } else {
-            format!("namespace {namespace}")
-        }
+    if namespace.is_empty() || serves_cluster(access, view, user, attributes) {
+        format!("user {}", user.name)
+    } else {
+        format!("namespace {namespace}")
     }
+}
 
-    /// Nodes, administrators and operators must still get through to a namespace that is at its limit.
-    fn serves_cluster(&self, view: &View, user: &UserInfo, attributes: &Attributes) -> bool {
-        let everywhere = Attributes { namespace: String::new(), ..attributes.clone() };
-        user.is_in_group("system:nodes") || matches!(self.access.decide(view, user, &everywhere), Decision::Allowed(_))
-    }
+/// Nodes, administrators and operators must still get through to a namespace that is at its limit.
+fn serves_cluster(access: &Access, view: &View, user: &UserInfo, attributes: &Attributes) -> bool {
+    let everywhere = Attributes { namespace: String::new(), ..attributes.clone() };
+    user.is_in_group("system:nodes") || matches!(access.decide(view, user, &everywhere), Decision::Allowed(_))
 }
 
 /// Handles a request under its permit, which then passes to the response.

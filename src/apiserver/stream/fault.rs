@@ -60,7 +60,7 @@ async fn locate(front: &Handler, target: &Target) -> Result<ContainerLocation, S
             name: target.name.clone(),
             uid: object.meta.uid.to_string(),
         },
-        address: location::address(&view, node, front.api.config.node_port)?,
+        address: location::address(&view, node, front.api.config().node_port)?,
         container: String::new(),
         waiting_reason: String::new(),
     })

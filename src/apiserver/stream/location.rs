@@ -66,7 +66,7 @@ pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<
     if node.is_empty() {
         return Ok(None);
     }
-    let address = address(&view, &node, api.config.node_port)?;
+    let address = address(&view, &node, api.config().node_port)?;
     let reference =
         PodRef { namespace: target.namespace.clone(), name: target.name.clone(), uid: object.meta.uid.to_string() };
     let waiting_reason = waiting_reason(&pod, &container).to_owned();
@@ -79,7 +79,7 @@ pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<
 ///
 /// 404, and store errors.
 pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<(View, Arc<Object>, Value), Status> {
-    let view = api.store.read().await.map_err(|error| store_error(&error))?;
+    let view = api.store().read().await.map_err(|error| store_error(&error))?;
     let key = Target { subresource: None, ..target.clone() }.key();
     let object = view.get(&key).cloned().ok_or_else(|| Status::not_found("", "pods", &target.name))?;
     let pod = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;

@@ -158,10 +158,10 @@ impl Forwarder {
         output: &impl ClientSink,
         port: &str,
     ) -> Result<(), Status> {
-        let view = self.front.api.store.read().await.map_err(|error| store_error(&error))?;
+        let view = self.front.api.store().read().await.map_err(|error| store_error(&error))?;
         let pod_port = format!("{}:{port}", self.pod);
         let reference = dialer::TargetRef { plural: "pods", namespace: &self.namespace, name: &pod_port };
-        let target = dialer::DialTarget::resolve(&view, self.front.api.config.node_port, &reference)?;
+        let target = dialer::DialTarget::resolve(&view, self.front.api.config().node_port, &reference)?;
         let target = dialer::DialTarget { pod_ip_only: false, ..target };
         let (mut from_pod, mut to_pod) = tokio::io::split(dialer::dial(&self.front.nodes, &target).await?);
 

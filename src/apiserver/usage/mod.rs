@@ -29,7 +29,7 @@ pub(crate) const VERSION: &str = "v1beta1";
 ///
 /// 404 if the object or its metrics do not exist, and store errors.
 pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, past: bool) -> Result<Value, Status> {
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
+    let view = front.api.store().read().await.map_err(|error| store_error(&error))?;
     let info = target.info();
     if !target.name.is_empty() && view.get(&target.key()).is_none() {
         return Err(Status::not_found(info.group, info.plural, &target.name));
@@ -40,7 +40,7 @@ pub(crate) async fn usage(front: &Handler, target: &Target, filter: &Filter, pas
     let selected: Vec<Arc<Object>> = selected.cloned().collect();
 
     let node_names: BTreeSet<&str> = selected.iter().filter_map(|object| node_name(object)).collect();
-    let port = front.api.config.node_port;
+    let port = front.api.config().node_port;
     // A node without an address has not reported its status yet.
     let addresses = node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, port).ok()?)));
     // A node keeps its own history under the empty key, since only the masters track its UID.
@@ -90,10 +90,10 @@ pub struct PodMeasurement {
 
 /// Returns the usage of pods, omitting those whose nodes do not respond.
 pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> Vec<PodMeasurement> {
-    let view = api.store.view();
+    let view = api.store().view();
     let node_names: BTreeSet<&str> = pods.iter().filter_map(|pod| node_name(pod)).collect();
     let addresses =
-        node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config.node_port).ok()?)));
+        node_names.into_iter().filter_map(|host| Some((host, node_address(&view, host, api.config().node_port).ok()?)));
     let stats = scrape::scrape_stats(nodes, addresses.collect(), None).await;
 
     let measure = |pod: &Arc<Object>| {

@@ -1,6 +1,7 @@
 //! The webhook responses received during one API request.
 
-use super::{PlanError, WebhookRequest};
+use super::{PlanError, WebhookClient, WebhookRequest};
+use futures::future::join_all;
 use serde_json::Value;
 
 /// Webhook requests and their results.
@@ -20,6 +21,13 @@ impl WebhookResponses {
         }
     }
 
+    /// Sends the requests concurrently, and records their results.
+    pub(crate) async fn fetch(&mut self, client: &dyn WebhookClient, requests: Vec<WebhookRequest>) {
+        let results = join_all(requests.iter().map(|request| client.call(request))).await;
+        self.0.extend(requests.into_iter().zip(results));
+    }
+
+    #[cfg(test)]
     pub(crate) fn add(&mut self, request: WebhookRequest, response: Result<Value, String>) {
         self.0.push((request, response));
     }

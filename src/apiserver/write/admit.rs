@@ -2,46 +2,38 @@
 
 use super::context::WriteContext;
 use super::plan::Plan;
-use super::{Api, Caller, Target, WriteOptions};
-use crate::admission::{Operation, Requester};
-use raftsman_apimachinery::status::Status;
+use super::request::WriteRequest;
+use crate::admission::Operation;
+use crate::webhook_client::PlanError;
 use serde_json::Value;
 
-impl Api {
-    /// Runs admission for opening a stream. `options` is the request's options object, such as `v1 PodExecOptions`.
-    ///
-    /// # Errors
-    ///
-    /// Admission errors, and 404.
-    pub(crate) async fn admit_connect(&self, caller: &Caller, target: &Target, options: &Value) -> Result<(), Status> {
-        self.admit(caller, Operation::Connect, target, options, &WriteOptions::default()).await.map(drop)
+/// Runs both phases of admission on the body of a request to a subresource. Its plan changes nothing.
+pub(super) struct Admit<'a> {
+    request: WriteRequest<'a>,
+    operation: Operation,
+    body: &'a Value,
+    admitted: Value,
+}
+
+impl<'a> Admit<'a> {
+    pub(super) fn new(request: WriteRequest<'a>, operation: Operation, body: &'a Value) -> Self {
+        Self { request, operation, body, admitted: Value::Null }
     }
 
-    /// Runs admission for a subresource request that stores nothing, and returns its body as admitted.
-    ///
-    /// # Errors
-    ///
-    /// Admission errors, and 404.
-    pub(crate) async fn admit(
-        &self,
-        caller: &Caller,
-        operation: Operation,
-        target: &Target,
-        body: &Value,
-        options: &WriteOptions,
-    ) -> Result<Value, Status> {
-        let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
-        let mut admitted = Value::Null;
+    pub(super) fn plan(&mut self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
+        let target = self.request.target;
+        let requester = self.request.requester();
+        let current = target.find_in(ctx.view)?;
 
-        let plan = |ctx: &WriteContext<'_>| {
-            let current = self.current(ctx.view, target)?;
-            admitted.clone_from(body);
-            self.mutate(ctx, requester, operation, target, &mut admitted, None)?;
-            self.validate(ctx, requester, operation, target, &mut admitted, None)?;
-            Ok(Plan::Unchanged(current))
-        };
+        self.admitted.clone_from(self.body);
+        ctx.admission.mutate(ctx, requester, self.operation, target, &mut self.admitted, None)?;
+        ctx.admission.validate(ctx, requester, self.operation, target, &mut self.admitted, None)?;
 
-        self.execute(caller, &target.namespace, false, plan).await?;
-        Ok(admitted)
+        Ok(Plan::Unchanged(current))
+    }
+
+    /// The body as the last plan admitted it.
+    pub(super) fn into_admitted(self) -> Value {
+        self.admitted
     }
 }

@@ -2,33 +2,38 @@
 
 use super::context::WriteContext;
 use super::convert::to_request_version;
-use super::create::with_path_identity;
+use super::create::{plan_create, with_path_identity};
 use super::decode::{decode, decode_applied, require_name};
 use super::integers::convert_whole_floats;
 use super::managers::{self, Ownership};
-use super::{Api, Caller, Target, WriteOptions, scale};
+use super::plan::Plan;
+use super::request::WriteRequest;
+use super::update::plan_update;
+use super::{Target, scale};
+use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::crd::normalize_numbers;
 use raftsman_registry::kind::{Schema, Subresource};
-use raftsman_state::Object;
 use serde_json::Value;
-use std::sync::Arc;
 
-impl Api {
-    /// Applies a manager's configuration. Returns the object and whether it was created.
-    ///
+pub(super) struct Apply<'a> {
+    request: WriteRequest<'a>,
+    /// The manager's configuration, as an object of the target's kind.
+    config: Value,
+    manager: &'a str,
+    /// The object's UID if it is created.
+    new_uid: String,
+    creates: bool,
+}
+
+impl<'a> Apply<'a> {
     /// # Errors
     ///
-    /// 400, 403, 404 (for the namespace, or a subresource of a missing object), 409 with the conflicting fields, 422,
-    /// 500 as upstream for a configuration that does not match the schema, and store errors.
-    pub async fn apply(
-        &self,
-        caller: &Caller,
-        target: &Target,
-        config: &Value,
-        options: &WriteOptions,
-    ) -> Result<(Arc<Object>, bool), Status> {
+    /// The configuration is invalid whatever the state of the object.
+    pub(super) fn new(request: WriteRequest<'a>, config: &Value) -> Result<Self, Status> {
+        let WriteRequest { target, options, .. } = request;
+
         let is_scale = target.subresource == Some(Subresource::Scale);
         let mut config = if is_scale { scale::apply_configuration(target, config, options)? } else { config.clone() };
         match target.kind.schema() {
@@ -37,41 +42,38 @@ impl Api {
         }
 
         let manager = managers::validate_apply(target, &config, options)?;
-        let uid = uuid::Uuid::new_v4().to_string();
-        let mut created = false;
+        Ok(Self { request, config, manager, new_uid: uuid::Uuid::new_v4().to_string(), creates: false })
+    }
 
-        let plan = |ctx: &WriteContext<'_>| {
-            let current = ctx.view.get(&target.key()).cloned();
-            let live = current.as_ref().map(|current| to_request_version(ctx, target, current)).transpose()?;
-            let object = managers::apply(target, live.as_ref(), &config, manager, options, &ctx.request_time.now)?;
+    /// Whether the last plan creates the object.
+    pub(super) fn creates(&self) -> bool {
+        self.creates
+    }
 
-            // Add-ons and federated objects that earlier releases applied may have nulls.
-            let decode_result = if caller.is_client { decode_applied } else { decode };
-            let object = decode_result(target, object, options)?;
+    pub(super) fn plan(&mut self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
+        let WriteRequest { caller, target, options } = self.request;
 
-            created = current.is_none();
-            if created && target.subresource.is_none() {
-                options.check_create_allowed()?;
-                reject_uid_on_create(target, &object)?;
-            }
+        let current = ctx.view.get(&target.key());
+        let live = current.map(|current| to_request_version(ctx, target, current)).transpose()?;
+        let now = &ctx.request_time.now;
+        let merged = managers::apply(target, live.as_ref(), &self.config, self.manager, options, now)?;
 
-            let object = with_path_identity(target, require_name(target, object)?)?;
-            let ownership = Ownership::Applied;
-            match (current, live) {
-                (Some(current), Some(old)) => {
-                    self.plan_update(ctx, caller, target, &current, &old, object, options, ownership)
-                }
-                _ if target.subresource.is_some() => Err(self
-                    .current(ctx.view, target)
-                    .err()
-                    .unwrap_or_else(|| Status::internal("the object unexpectedly exists"))
-                    .into()),
-                _ => self.plan_create(ctx, caller, target, &object, &uid, options, ownership),
-            }
-        };
+        // Add-ons and federated objects that earlier releases applied may have nulls.
+        let decode_merged = if caller.is_client { decode_applied } else { decode };
+        let object = decode_merged(target, merged, options)?;
 
-        let done = self.execute(caller, &target.namespace, options.dry_run, plan).await?;
-        Ok((done.object, created))
+        self.creates = current.is_none();
+        if self.creates && target.subresource.is_none() {
+            options.check_create_allowed()?;
+            reject_uid_on_create(target, &object)?;
+        }
+
+        let object = with_path_identity(target, require_name(target, object)?)?;
+        match current.zip(live) {
+            Some((current, old)) => plan_update(ctx, self.request, current, &old, object, Ownership::Applied),
+            None if target.subresource.is_some() => Err(target.not_found().into()),
+            None => plan_create(ctx, self.request, &object, &self.new_uid, Ownership::Applied),
+        }
     }
 }
 

@@ -4,15 +4,15 @@ use super::context::WriteContext;
 use super::decode::stored_json;
 use super::plan::{Change, Plan};
 use super::update::check_preconditions;
-use super::{Api, Caller, Preconditions, Target, WriteOptions, placement};
+use super::{Caller, Preconditions, Target, WriteOptions, placement};
 use crate::admission::{Operation, Requester};
+use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
 use raftsman_registry::meta_validation;
 use raftsman_state::{Compare, Object};
 use serde_json::{Value, json};
-use std::sync::Arc;
 
 /// The assignment of a pod to a node (`v1 Binding`).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -88,51 +88,53 @@ impl Binding {
     }
 }
 
-impl Api {
-    /// Binds a pod to a node: sets `spec.nodeName` and the condition `PodScheduled` in one write.
-    ///
-    /// # Errors
-    ///
-    /// 404, 409 (already bound, terminating, gated, or UID mismatch), and store errors.
-    pub async fn bind(
-        &self,
-        caller: &Caller,
+pub(super) struct Bind<'a> {
+    requester: Requester<'a>,
+    binding: &'a Binding,
+    pod: Target,
+    /// The pod's `binding` subresource, which is what admission sees.
+    subresource: Target,
+    preconditions: Preconditions,
+}
+
+impl<'a> Bind<'a> {
+    pub(super) fn new(
+        caller: &'a Caller,
         namespace: &str,
         name: &str,
-        binding: &Binding,
-        options: &WriteOptions,
-    ) -> Result<Arc<Object>, Status> {
-        let pods =
+        binding: &'a Binding,
+        options: &'a WriteOptions,
+    ) -> Result<Self, Status> {
+        let pod =
             Target::named("", "v1", "pods", namespace, name).ok_or_else(|| Status::internal("pods are not served"))?;
-        let preconditions = Preconditions { uid: binding.uid.clone(), resource_version: None };
-        let subresource = pods.with_subresource(Subresource::Binding);
-        let requester = Requester { caller, dry_run: options.dry_run, warnings: &options.warnings };
 
-        let plan = |ctx: &WriteContext<'_>| {
-            let current = self.current(ctx.view, &pods)?;
-            check_preconditions(&preconditions, &current, &pods)?;
+        Ok(Self {
+            requester: Requester { caller, dry_run: options.dry_run, warnings: &options.warnings },
+            binding,
+            subresource: pod.with_subresource(Subresource::Binding),
+            pod,
+            preconditions: Preconditions { uid: binding.uid.clone(), resource_version: None },
+        })
+    }
 
-            let mut body = binding.to_json(namespace, name);
-            self.mutate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
-            let admitted = Binding::from_json(&body)?;
-            check_metadata(&pods, &current, &admitted)?;
+    pub(super) fn plan(&self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
+        let current = self.pod.find_in(ctx.view)?;
+        check_preconditions(&self.preconditions, &current, &self.pod)?;
 
-            let draft = placement::draft(&current, &admitted, &ctx.request_time.now)?;
-            let effects = self.validate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
+        let mut body = self.binding.to_json(&self.pod.namespace, &self.pod.name);
+        ctx.admission.mutate(ctx, self.requester, Operation::Create, &self.subresource, &mut body, None)?;
+        let admitted = Binding::from_json(&body)?;
+        check_metadata(&self.pod, &current, &admitted)?;
 
-            let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
-            compares.extend(effects.compares);
-            let ops = std::iter::once(draft.put()).chain(effects.ops).collect();
-            Ok(Plan::Write(Box::new(Change {
-                compares,
-                ops,
-                draft,
-                removes: false,
-                previous_revision: current.revision,
-            })))
-        };
+        let draft = placement::draft(&current, &admitted, &ctx.request_time.now)?;
+        let effects =
+            ctx.admission.validate(ctx, self.requester, Operation::Create, &self.subresource, &mut body, None)?;
 
-        Ok(self.execute(caller, namespace, options.dry_run, plan).await?.object)
+        let mut compares = vec![Compare::Revision(draft.key.clone(), current.revision)];
+        compares.extend(effects.compares);
+        let ops = std::iter::once(draft.put()).chain(effects.ops).collect();
+
+        Ok(Plan::Write(Box::new(Change { compares, ops, draft, removes: false, previous_revision: current.revision })))
     }
 }
 
@@ -157,9 +159,11 @@ mod tests {
     use super::*;
     use crate::admission::{AdmissionContext, AdmissionPlugin};
     use crate::config::ApiConfig;
-    use crate::webhook_client::{NoopWebhookClient, PlanError};
+    use crate::webhook_client::NoopWebhookClient;
+    use crate::write::Api;
     use raftsman_apimachinery::value::set;
     use raftsman_state::memory::MemoryStore;
+    use std::sync::Arc;
 
     /// Adds a label to bindings, as a webhook might.
     struct Labels;

@@ -1,10 +1,20 @@
 //! The inputs of planning a write.
 
+use crate::admission::AdmissionChain;
+use crate::auth::Access;
+use crate::config::ApiConfig;
+use crate::kinds::ServedKinds;
 use crate::webhook_client::{PlanError, WebhookRequest, WebhookResponses};
+use raftsman_apimachinery::time;
 use raftsman_registry::kind::RequestTime;
 use raftsman_registry::registry::Kinds;
 use raftsman_state::View;
+use raftsman_util::splitmix::SplitMix64;
 use serde_json::Value;
+use std::time::SystemTime;
+
+const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+const FNV_PRIME: u64 = 0x0100_0000_01b3;
 
 /// All inputs of a plan: the same context yields the same plan.
 pub struct WriteContext<'a> {
@@ -15,7 +25,10 @@ pub struct WriteContext<'a> {
     pub request_time: &'a RequestTime,
     /// The request's UID, which is also sent to webhooks.
     pub request_uid: &'a str,
-    pub(super) webhook_responses: &'a WebhookResponses,
+    pub(crate) config: &'a ApiConfig,
+    pub(crate) access: &'a Access,
+    pub(super) admission: &'a AdmissionChain,
+    webhook_responses: &'a WebhookResponses,
 }
 
 impl<'a> WriteContext<'a> {
@@ -31,16 +44,65 @@ impl<'a> WriteContext<'a> {
     /// Returns a random number generator seeded by the request's UID. Every planning attempt gets the same sequence, so
     /// that webhook calls are not repeated.
     pub fn random(&self) -> impl FnMut() -> u32 + use<> {
-        let mut state = self
-            .request_uid
-            .bytes()
-            .fold(0xcbf2_9ce4_8422_2325_u64, |state, byte| (state ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3));
-        move || {
-            // splitmix64.
-            state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-            let mixed = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-            let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-            ((mixed ^ (mixed >> 31)) >> 16) as u32
-        }
+        let bytes = self.request_uid.bytes();
+        let seed = bytes.fold(FNV_OFFSET_BASIS, |hash, byte| (hash ^ u64::from(byte)).wrapping_mul(FNV_PRIME));
+        let mut generator = SplitMix64::new(seed);
+
+        move || (generator.next_u64() >> 16) as u32
     }
+}
+
+/// The inputs that are the same for all writes of a master.
+#[derive(Clone, Copy)]
+pub(super) struct PlanInputs<'a> {
+    pub config: &'a ApiConfig,
+    pub access: &'a Access,
+    pub admission: &'a AdmissionChain,
+    pub served: &'a ServedKinds,
+}
+
+impl PlanInputs<'_> {
+    /// Runs `planner` in the context of one attempt.
+    pub(super) fn with_context<T>(
+        self,
+        view: &View,
+        request: &RequestInputs,
+        planner: impl FnOnce(&WriteContext<'_>) -> T,
+    ) -> T {
+        let kinds = self.served.at(view);
+
+        planner(&WriteContext {
+            view,
+            kinds: &kinds,
+            request_time: &request.time,
+            request_uid: &request.uid,
+            config: self.config,
+            access: self.access,
+            admission: self.admission,
+            webhook_responses: &request.webhook_responses,
+        })
+    }
+}
+
+/// The inputs that all attempts of one write share.
+pub(super) struct RequestInputs {
+    time: RequestTime,
+    uid: String,
+    pub webhook_responses: WebhookResponses,
+}
+
+impl RequestInputs {
+    pub(super) fn new(time: RequestTime, uid: String) -> Self {
+        Self { time, uid, webhook_responses: WebhookResponses::default() }
+    }
+
+    /// The current time and a random UID.
+    pub(super) fn generate() -> Self {
+        Self::new(request_time(), uuid::Uuid::new_v4().to_string())
+    }
+}
+
+/// The current time, as a request's timestamp.
+pub(crate) fn request_time() -> RequestTime {
+    RequestTime { now: time::format_seconds(time::from_system(SystemTime::now())) }
 }

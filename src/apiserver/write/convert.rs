@@ -1,8 +1,8 @@
 //! Conversion webhooks, which convert custom resources between versions with different schemas.
 
+use super::Target;
 use super::context::WriteContext;
 use super::decode::{canonical, stored_json};
-use super::{Api, Target};
 use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -10,9 +10,8 @@ use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, copy, set};
 use raftsman_registry::kind::Strategy;
 use raftsman_registry::meta_validation;
-use raftsman_state::{Body, Object};
+use raftsman_state::Object;
 use serde_json::{Value, json};
-use std::sync::Arc;
 use std::time::Duration;
 
 /// The same as upstream's.
@@ -25,14 +24,14 @@ fn review_version(webhook: &Value) -> &str {
 }
 
 /// Builds the `ConversionReview` for the objects that are not in `version`; `None` if all are.
-fn conversion_request(
+pub(crate) fn conversion_request(
     kind: &dyn Strategy,
-    objects: &[&Value],
+    objects: &[Value],
     version: &str,
     request_uid: &str,
 ) -> Option<WebhookRequest> {
     let config = kind.conversion_webhook()?;
-    let others: Vec<&&Value> = objects.iter().filter(|object| object.text("apiVersion") != version).collect();
+    let others: Vec<&Value> = objects.iter().filter(|object| object.text("apiVersion") != version).collect();
     if others.is_empty() {
         return None;
     }
@@ -54,7 +53,7 @@ fn conversion_request(
 
 /// Validates the webhook's response and replaces each converted object in place. `request_uid` is the UID that the
 /// webhook was sent.
-fn merge_converted(
+pub(crate) fn merge_converted(
     kind: &dyn Strategy,
     objects: Vec<Value>,
     version: &str,
@@ -142,7 +141,10 @@ pub(crate) fn convert(
     object: Value,
     version: &str,
 ) -> Result<Value, PlanError> {
-    let Some(review) = conversion_request(kind, &[&object], version, ctx.request_uid) else { return Ok(object) };
+    let Some(review) = conversion_request(kind, std::slice::from_ref(&object), version, ctx.request_uid) else {
+        return Ok(object);
+    };
+
     let result = ctx.webhook_response(review)?;
     let mut all = merge_converted(kind, vec![object], version, ctx.request_uid, result)?;
     Ok(all.pop().unwrap_or_default())
@@ -172,47 +174,6 @@ pub(super) fn to_storage_version(ctx: &WriteContext<'_>, target: &Target, object
     match target.kind.stored_as() {
         Some(stored) => convert(ctx, &*target.kind, object, &stored.info().api_version()),
         None => Ok(object),
-    }
-}
-
-impl Api {
-    /// Converts stored objects to the requested version. Without a conversion webhook they are returned unchanged, and
-    /// rendering adapts them.
-    ///
-    /// # Errors
-    ///
-    /// The webhook failed.
-    pub(crate) async fn convert_to_version(
-        &self,
-        target: &Target,
-        objects: Vec<Arc<Object>>,
-    ) -> Result<Vec<Arc<Object>>, Status> {
-        let kind = &*target.kind;
-        if kind.conversion_webhook().is_none() || objects.is_empty() {
-            return Ok(objects);
-        }
-
-        let read = |object: &Arc<Object>| serde_json::from_slice::<Value>(&object.json()).unwrap_or_default();
-        let values = objects.iter().map(read).collect::<Vec<Value>>();
-        let version = kind.info().api_version();
-        let all: Vec<&Value> = values.iter().collect();
-        let request_uid = uuid::Uuid::new_v4().to_string();
-        let Some(review) = conversion_request(kind, &all, &version, &request_uid) else {
-            return Ok(objects);
-        };
-
-        let result = self.webhook_client.call(&review).await;
-        let converted = merge_converted(kind, values, &version, &request_uid, &result)?;
-
-        let rebuild = |(object, json): (&Arc<Object>, Value)| {
-            Arc::new(Object::new(
-                object.key.clone(),
-                object.meta.clone(),
-                &Body::plain(json.to_string()),
-                object.revision,
-            ))
-        };
-        Ok(objects.iter().zip(converted).map(rebuild).collect())
     }
 }
 

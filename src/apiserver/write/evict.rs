@@ -2,10 +2,11 @@
 
 use super::context::WriteContext;
 use super::decode::stored_json;
+use super::delete::plan_admitted_delete;
 use super::plan::{Effects, Plan};
 use super::reserve::status_update;
 use super::update::check_preconditions;
-use super::{Api, Caller, DeleteOptions, Target, Warnings};
+use super::{Caller, DeleteOptions, Target, Warnings};
 use crate::admission::{Operation, Requester};
 use crate::webhook_client::PlanError;
 use k8s_openapi::api::core::v1::Pod;
@@ -25,41 +26,42 @@ const CONDITION: &str = "DisruptionTarget";
 /// The field manager of the budget's status update.
 const MANAGER: &str = "kube-apiserver";
 
-impl Api {
-    /// Evicts a pod. One transaction charges the budget, adds the `DisruptionTarget` condition (used by a Job's pod
-    /// failure policy) and deletes the pod. `body` is the `policy/v1 Eviction`.
-    ///
-    /// # Errors
-    ///
-    /// 404, 409 (preconditions), 429 while a budget forbids it, and store errors.
-    pub(crate) async fn evict(
-        &self,
-        caller: &Caller,
-        target: &Target,
-        body: &Value,
-        options: &DeleteOptions,
-    ) -> Result<Arc<Object>, Status> {
-        let pods = Target { subresource: None, ..target.clone() };
-        let subresource = pods.with_subresource(Subresource::Eviction);
-        let warnings = Warnings::default();
-        let requester = Requester { caller, dry_run: options.dry_run, warnings: &warnings };
+/// One transaction charges the budget, adds the `DisruptionTarget` condition (used by a Job's pod failure policy) and
+/// deletes the pod.
+pub(super) struct Evict<'a> {
+    caller: &'a Caller,
+    /// The `policy/v1 Eviction`.
+    body: &'a Value,
+    options: &'a DeleteOptions,
+    pod: Target,
+    /// The pod's `eviction` subresource, which is what admission sees.
+    subresource: Target,
+    /// Admission's warnings, which the response does not carry.
+    warnings: Warnings,
+}
 
-        let plan = |ctx: &WriteContext<'_>| {
-            let current = self.current(ctx.view, &pods)?;
-            check_preconditions(&options.preconditions, &current, &pods)?;
-            let old = stored_json(&current)?;
+impl<'a> Evict<'a> {
+    pub(super) fn new(caller: &'a Caller, target: &Target, body: &'a Value, options: &'a DeleteOptions) -> Self {
+        let pod = Target { subresource: None, ..target.clone() };
+        let subresource = pod.with_subresource(Subresource::Eviction);
 
-            let mut body = body.clone();
-            self.mutate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
-            let mut effects = self.validate(ctx, requester, Operation::Create, &subresource, &mut body, None)?;
-            effects.extend(charge_budget(ctx, &pods, &current)?);
+        Self { caller, body, options, pod, subresource, warnings: Warnings::default() }
+    }
 
-            let marked = with_disruption_condition(&old, &ctx.request_time.now);
-            let plan = self.plan_delete(ctx, &pods, &current, &old, &marked, options, effects)?;
-            Ok::<Plan, PlanError>(plan)
-        };
+    pub(super) fn plan(&self, ctx: &WriteContext<'_>) -> Result<Plan, PlanError> {
+        let current = self.pod.find_in(ctx.view)?;
+        check_preconditions(&self.options.preconditions, &current, &self.pod)?;
+        let old = stored_json(&current)?;
 
-        Ok(self.execute(caller, &target.namespace, options.dry_run, plan).await?.object)
+        let requester = Requester { caller: self.caller, dry_run: self.options.dry_run, warnings: &self.warnings };
+        let mut body = self.body.clone();
+        ctx.admission.mutate(ctx, requester, Operation::Create, &self.subresource, &mut body, None)?;
+        let mut effects =
+            ctx.admission.validate(ctx, requester, Operation::Create, &self.subresource, &mut body, None)?;
+        effects.extend(charge_budget(ctx, &self.pod, &current)?);
+
+        let marked = with_disruption_condition(&old, &ctx.request_time.now);
+        Ok(plan_admitted_delete(ctx, &self.pod, &current, &old, &marked, self.options, effects)?)
     }
 }
 

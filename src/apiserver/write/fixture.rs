@@ -1,9 +1,9 @@
 //! Test fixture: a write path over an in-memory store.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
+use super::context::RequestInputs;
 use super::{Api, Caller, Target, WriteContext, WriteOptions};
 use crate::config::ApiConfig;
-use crate::webhook_client::WebhookResponses;
 use raftsman_registry::kind::RequestTime;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::Store;
@@ -94,13 +94,9 @@ impl Fixture {
     pub fn with_context<T>(&self, request: u32, plan: impl FnOnce(&WriteContext<'_>) -> T) -> T {
         let view = self.store.view();
         let now = raftsman_apimachinery::time::add_seconds("2030-01-02T03:04:05Z", request.into()).unwrap();
-        plan(&WriteContext {
-            view: &view,
-            kinds: &self.api.kinds(&view),
-            request_time: &RequestTime { now },
-            request_uid: &request.to_string(),
-            webhook_responses: &WebhookResponses::default(),
-        })
+        let request = RequestInputs::new(RequestTime { now }, request.to_string());
+
+        self.api.plan_inputs().with_context(&view, &request, plan)
     }
 
     /// Adds a validating webhook for a core resource. The fixture has no webhook client, so each call fails.

@@ -1,21 +1,19 @@
 //! The write path: every change to an object goes through [`Api`], whatever its origin.
 //!
-//! A write is planned by a pure function of a [`WriteContext`] (decode, default, mutate, prepare, validate, stamp, and
-//! build the transaction). It is then proposed, and planned again on a fresh view after a conflict. The first attempt
-//! uses this master's local view; a result that a stale view could have caused (a rejection or a no-op) is checked
-//! again on a linearizable one.
+//! Each verb has a planner in a file of its own: a pure function of a [`WriteContext`] that decodes, defaults, mutates,
+//! prepares, validates and stamps the object, and builds the transaction. The executor proposes that transaction, and
+//! runs the planner again on a fresh view after a conflict.
 //!
 //! The entry points are [`Api::create`], [`Api::modify`], [`Api::bind`], [`Api::delete`] and their siblings. Each takes
 //! a [`Caller`], and most take a [`Target`].
 
+mod admit;
 mod api;
 mod apply;
-mod authorized;
 mod batcher;
 mod bind;
 mod caller;
 mod collection;
-mod connect;
 mod context;
 mod convert;
 mod create;
@@ -25,14 +23,17 @@ mod deletion;
 mod encode;
 mod errors;
 mod evict;
+mod executor;
 mod integers;
-mod key_locks;
 mod managers;
+mod modify;
 mod options;
 mod patch;
 mod placement;
 mod plan;
 mod pod_compatibility;
+mod replace;
+mod request;
 mod reserve;
 mod scale;
 mod splice;
@@ -45,8 +46,10 @@ mod update;
 pub use api::Api;
 pub use bind::Binding;
 pub use caller::Caller;
+pub(crate) use collection::delete_all;
 pub use context::WriteContext;
-pub(crate) use convert::convert;
+pub(crate) use context::request_time;
+pub(crate) use convert::{conversion_request, convert, merge_converted};
 pub(crate) use decode::served_json;
 pub use delete::Deleted;
 pub(crate) use errors::store_error;

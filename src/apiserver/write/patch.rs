@@ -6,15 +6,18 @@ use super::create::with_path_identity;
 use super::decode::{decode_patched, require_name, with_unset_fields};
 use super::integers::convert_whole_floats;
 use super::managers::Ownership;
-use super::{Api, Caller, Target, WriteOptions, scale};
+use super::plan::Plan;
+use super::request::WriteRequest;
+use super::status::plan_status;
+use super::update::plan_update;
+use super::{Target, scale};
+use crate::webhook_client::PlanError;
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{MAX_DEPTH, depth_within};
 use raftsman_registry::kind::{Schema, Subresource};
 use raftsman_registry::registry;
-use raftsman_state::Object;
 use serde_json::Value;
-use std::sync::Arc;
 
 /// The type of a patch, given by its content type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,45 +54,33 @@ fn unsupported(content_type: &str, more: &str) -> Status {
     Status::new(415, "UnsupportedMediaType", message)
 }
 
-impl Api {
-    /// Patches an object or a subresource.
-    ///
-    /// # Errors
-    ///
-    /// 400, 403, 404, 409 (the patch sets a stale `resourceVersion` or another UID), 415, 422, and store errors.
-    pub async fn patch(
-        &self,
-        caller: &Caller,
-        target: &Target,
-        kind: PatchKind,
-        body: &Value,
-        options: &WriteOptions,
-    ) -> Result<Arc<Object>, Status> {
-        let plan = |ctx: &WriteContext<'_>| {
-            // Merging cannot fail for such a patch.
-            if kind == PatchKind::Merge
-                && body.is_object()
-                && depth_within(body, MAX_DEPTH).is_some()
-                && let Some(plan) =
-                    self.plan_status(ctx, caller, target, options, &mut |old| patch::merge(old, body).ok())
-            {
-                return Ok(plan);
-            }
+pub(super) fn plan_patch(
+    ctx: &WriteContext<'_>,
+    request: WriteRequest<'_>,
+    kind: PatchKind,
+    body: &Value,
+) -> Result<Plan, PlanError> {
+    let WriteRequest { target, options, .. } = request;
 
-            let current = self.current(ctx.view, target)?;
-            let old = to_request_version(ctx, target, &current)?;
-            let new = if target.subresource == Some(Subresource::Scale) {
-                scale::patched(target, &old, options, |scale| apply_patch(target, kind, scale, body))?
-            } else {
-                let new = apply_patch(target, kind, &old, body)?;
-                with_path_identity(target, require_name(target, decode_patched(target, new, body, options)?)?)?
-            };
-
-            self.plan_update(ctx, caller, target, &current, &old, new, options, Ownership::Changes)
-        };
-
-        Ok(self.execute(caller, &target.namespace, options.dry_run, plan).await?.object)
+    // Merging cannot fail for such a patch.
+    if kind == PatchKind::Merge
+        && body.is_object()
+        && depth_within(body, MAX_DEPTH).is_some()
+        && let Some(plan) = plan_status(ctx, request, &mut |old| patch::merge(old, body).ok())
+    {
+        return Ok(plan);
     }
+
+    let current = target.find_in(ctx.view)?;
+    let old = to_request_version(ctx, target, &current)?;
+    let new = if target.subresource == Some(Subresource::Scale) {
+        scale::patched(target, &old, options, |scale| apply_patch(target, kind, scale, body))?
+    } else {
+        let new = apply_patch(target, kind, &old, body)?;
+        with_path_identity(target, require_name(target, decode_patched(target, new, body, options)?)?)?
+    };
+
+    plan_update(ctx, request, &current, &old, new, Ownership::Changes)
 }
 
 fn apply_patch(target: &Target, kind: PatchKind, old: &Value, body: &Value) -> Result<Value, Status> {

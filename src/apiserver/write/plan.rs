@@ -78,6 +78,16 @@ impl Change {
     }
 }
 
+/// The key that a compare reads, if any.
+pub(super) fn key_of(compare: &Compare) -> Option<&Key> {
+    match compare {
+        Compare::Absent(key) | Compare::Revision(key, _) | Compare::Uid(key, _) | Compare::NotDeleting(key) => {
+            Some(key)
+        }
+        Compare::Term(_) => None,
+    }
+}
+
 /// Returns the JSON without the `resourceVersion` placeholder.
 fn without_revision(body: &Body) -> Bytes {
     const FIELD: &str = "\"resourceVersion\":\"";

@@ -1,41 +1,38 @@
 //! The target through which controllers write an object that they found in the store.
 
+use super::Target;
 use super::decode::stored_json;
-use super::{Api, Target};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::crd::served_kinds;
 use raftsman_registry::kind::Strategy;
-use raftsman_state::{Key, Object};
+use raftsman_registry::registry::Kinds;
+use raftsman_state::{Key, Object, View};
 use serde_json::json;
 use std::sync::Arc;
 
-impl Api {
-    /// The target at a key of the store: the storage version if it is served, else the first served version. An object of
-    /// which no version is served, or whose CRD was removed by force, is written without a schema so that it can be deleted.
-    ///
-    /// # Errors
-    /// 404 if the kind is not served and there is no such object; 400 for keys that hold no API object.
-    pub fn stored_target(&self, key: &Key) -> Result<Target, Status> {
-        let view = self.store.view();
-        let kinds = self.kinds(&view);
-        if let Some(target) = Target::from_key(&kinds, key) {
-            return Ok(target);
-        }
-
-        let group = key.resource.group();
-        let plural = key.resource.plural();
-        let served = kinds.all().iter().find(|kind| kind.info().group == group && kind.info().plural == plural);
-        let kind = match served {
-            Some(kind) => kind.clone(),
-            None => {
-                let object = view.get(key).ok_or_else(|| Status::not_found(group, plural, key.name()))?;
-                schemaless(object).ok_or_else(|| Status::bad_request(format!("{} are not served", key.resource)))?
-            }
-        };
-
-        Ok(Target::new(kind, key.namespace(), key.name()))
+/// The target at a key of the store: the storage version if it is served, else the first served version. An object of
+/// which no version is served, or whose CRD was removed by force, is written without a schema so that it can be deleted.
+///
+/// # Errors
+/// 404 if the kind is not served and there is no such object; 400 for keys that hold no API object.
+pub(super) fn stored_target(view: &View, kinds: &Kinds, key: &Key) -> Result<Target, Status> {
+    if let Some(target) = Target::from_key(kinds, key) {
+        return Ok(target);
     }
+
+    let group = key.resource.group();
+    let plural = key.resource.plural();
+    let served = kinds.all().iter().find(|kind| kind.info().group == group && kind.info().plural == plural);
+    let kind = match served {
+        Some(kind) => kind.clone(),
+        None => {
+            let object = view.get(key).ok_or_else(|| Status::not_found(group, plural, key.name()))?;
+            schemaless(object).ok_or_else(|| Status::bad_request(format!("{} are not served", key.resource)))?
+        }
+    };
+
+    Ok(Target::new(kind, key.namespace(), key.name()))
 }
 
 /// A custom kind that accepts `object` as it is stored.

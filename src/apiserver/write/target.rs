@@ -1,8 +1,9 @@
 //! The target of a request: kind, namespace, name and subresource.
 
+use raftsman_apimachinery::status::Status;
 use raftsman_registry::kind::{KindInfo, Strategy, Subresource};
 use raftsman_registry::registry::{self, Kinds};
-use raftsman_state::{Key, Resource};
+use raftsman_state::{Key, Object, Resource, View};
 use std::fmt;
 use std::sync::Arc;
 
@@ -58,6 +59,16 @@ impl Target {
     /// The store's key of the object.
     pub fn key(&self) -> Key {
         Key::new(&self.resource(), &self.namespace, &self.name)
+    }
+
+    /// Returns the object from a view, or a 404.
+    pub(super) fn find_in(&self, view: &View) -> Result<Arc<Object>, Status> {
+        view.get(&self.key()).cloned().ok_or_else(|| self.not_found())
+    }
+
+    pub(super) fn not_found(&self) -> Status {
+        let info = self.info();
+        Status::not_found(info.group, info.plural, &self.name)
     }
 
     /// Whether the kind is in the core group and has this plural.

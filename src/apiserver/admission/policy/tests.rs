@@ -114,7 +114,7 @@ async fn match_condition_that_does_not_compile_follows_failure_policy() {
         // The API rejects such a policy, so write it to the store directly.
         let key = Key::new(&Resource::new(GROUP, "validatingadmissionpolicies"), "", "stale");
         let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(policy.to_string()) };
-        f.0.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+        f.0.store().propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
         let spec = json!({ "policyName": "stale", "validationActions": ["Deny"] });
         let binding = json!({ "metadata": { "name": "stale" }, "spec": spec });
         f.create(GROUP, "validatingadmissionpolicybindings", binding).await.0.unwrap();

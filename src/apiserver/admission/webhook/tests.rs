@@ -111,7 +111,7 @@ async fn match_condition_that_does_not_compile_follows_failure_policy() {
         // The API rejects such a configuration, so replace it in the store directly.
         let key = Key::new(&Resource::new("admissionregistration.k8s.io", plural), "", "hooks");
         let op = Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(config.to_string()) };
-        f.0.store.propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
+        f.0.store().propose(Txn { ops: vec![op], ..Txn::default() }).await.unwrap();
 
         let error = f.create(name).await.0.err();
         assert_eq!(error.is_some(), denied, "{failure_policy}");

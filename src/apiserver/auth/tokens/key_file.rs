@@ -2,7 +2,6 @@
 //! rotation.
 
 use super::keys::{TokenKey, TokenKeys};
-use crate::write::Api;
 use parking_lot::RwLock;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -59,7 +58,7 @@ impl KeyFile {
     }
 
     /// Keeps the loaded keys if the file is unusable.
-    pub(super) fn reload(&self) {
+    pub(crate) fn reload(&self) {
         let Some(path) = &self.path else { return };
 
         // Locked while reading, so that older contents cannot replace newer ones.
@@ -77,28 +76,17 @@ impl KeyFile {
         }
     }
 
-    pub(super) fn set_retired(&self, ids: BTreeSet<String>) {
-        let mut state = self.state.write();
-        state.retired = ids;
-        state.update_usable(&self.issuer);
-    }
-}
-
-impl Api {
-    /// Reads the file of service account keys again.
-    pub fn reload_token_keys(&self) {
-        self.access.tokens.reload();
+    /// The IDs of the loaded keys in the file's order, including retired ones.
+    pub(crate) fn loaded_ids(&self) -> Vec<String> {
+        // The first use loads the file.
+        drop(self.keys());
+        self.state.read().loaded.iter().map(|key| key.id.clone()).collect()
     }
 
     /// Stops signing and verifying with these keys, also if the file still holds them.
-    pub fn set_retired_token_keys(&self, ids: BTreeSet<String>) {
-        self.access.tokens.set_retired(ids);
-    }
-
-    /// The IDs of the loaded service account keys in the file's order, including retired ones.
-    pub fn token_key_ids(&self) -> Vec<String> {
-        // The first use loads the file.
-        drop(self.access.tokens());
-        self.access.tokens.state.read().loaded.iter().map(|key| key.id.clone()).collect()
+    pub(crate) fn set_retired(&self, ids: BTreeSet<String>) {
+        let mut state = self.state.write();
+        state.retired = ids;
+        state.update_usable(&self.issuer);
     }
 }

@@ -4,7 +4,6 @@
 use super::claims::{LEGACY_ISSUER, SecretClaims};
 use super::keys::TokenKeys;
 use crate::auth::UserInfo;
-use crate::write::Api;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::value::At;
@@ -15,15 +14,8 @@ use sha2::{Digest as _, Sha256};
 /// Marks a Secret whose token has been invalidated.
 const INVALID_SINCE_LABEL: &str = "kubernetes.io/legacy-token-invalid-since";
 
-impl Api {
-    /// Signs a service account token for the named Secret in the account's namespace; `None` while this master has no
-    /// signing key.
-    pub fn secret_token(&self, account: &Object, secret: &str) -> Option<String> {
-        sign(&*self.access.tokens()?, account, secret)
-    }
-}
-
-pub(super) fn sign(keys: &TokenKeys, account: &Object, secret: &str) -> Option<String> {
+/// Signs a token for the named Secret in the account's namespace.
+pub(crate) fn sign_legacy(keys: &TokenKeys, account: &Object, secret: &str) -> Option<String> {
     let namespace = account.key.namespace();
     let name = account.key.name();
     let claims = SecretClaims {

@@ -12,8 +12,10 @@ mod request;
 mod tests;
 
 pub(super) use authenticator::ServiceAccountTokens;
-pub(super) use key_file::KeyFile;
+pub(crate) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
 pub use keys::{TokenKey, token_key_id};
+pub(crate) use legacy::sign_legacy;
 pub use projected::PodTokenParams;
-pub(crate) use request::POD_TOKEN_EXPIRATION_SECS;
+pub(crate) use projected::ProjectedRequest;
+pub(crate) use request::{POD_TOKEN_EXPIRATION_SECS, complete_request, issue_admitted};

@@ -1,10 +1,11 @@
 //! Tokens that nodes fetch for the volumes of their pods.
 
 use super::request::pod_spec;
-use crate::write::{Api, Caller, Target, WriteOptions, store_error};
+use crate::write::{Caller, Target, store_error};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
+use raftsman_state::store::Store;
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
 
@@ -22,34 +23,37 @@ pub struct PodTokenParams<'a> {
     pub expiration_seconds: i64,
 }
 
-impl Api {
-    /// Issues a token for the pod's service account, bound to the pod.
-    ///
+/// The `TokenRequest` that a master creates on behalf of a node.
+pub(crate) struct ProjectedRequest {
+    /// The node.
+    pub caller: Caller,
+    /// The `token` subresource of the pod's service account.
+    pub target: Target,
+    pub body: Value,
+}
+
+impl ProjectedRequest {
     /// # Errors
-    /// 403 if the pod is not on the node or none of its volumes requests such a token; 503 while this master has no
-    /// signing key; any error of a `TokenRequest`.
-    pub async fn pod_token(&self, params: &PodTokenParams<'_>) -> Result<String, Status> {
-        // A bound pod's node, account and volumes never change, so any view with this pod will do. `create_token` checks
-        // against a linearizable one that the pod still exists.
-        let mut view = self.store.view();
+    /// 403 if the pod is not on the node or none of its volumes requests such a token; 404; store errors.
+    pub(crate) async fn new(store: &dyn Store, params: &PodTokenParams<'_>) -> Result<Self, Status> {
+        // A bound pod's node, account and volumes never change, so any view with this pod will do. When the token is
+        // issued, a linearizable one shows whether the pod still exists.
+        let mut view = store.view();
         let key = Key::new(&Resource::from("pods"), params.namespace, params.name);
         let has_pod = view.get(&key).is_some_and(|pod| *pod.meta.uid == *params.uid);
+
         let mut request = token_request(&view, params);
         if !has_pod || request.is_err() {
-            view = self.store.read().await.map_err(|error| store_error(&error))?;
+            view = store.read().await.map_err(|error| store_error(&error))?;
             request = token_request(&view, params);
         }
-        let (account, request) = request?;
-        drop(view);
+        let (account, body) = request?;
 
-        let target = Target::named("", "v1", "serviceaccounts", params.namespace, &account)
+        let account = Target::named("", "v1", "serviceaccounts", params.namespace, &account)
             .ok_or_else(|| Status::internal("serviceaccounts are not served"))?;
         let caller = Caller::system(format!("system:node:{}", params.node), "kubelet");
-        let options = WriteOptions::default();
-        let response =
-            self.create_token(&caller, &target.with_subresource(Subresource::Token), request, &options).await?;
 
-        Ok(response.text("status.token").to_owned())
+        Ok(Self { caller, target: account.with_subresource(Subresource::Token), body })
     }
 }
 

@@ -119,7 +119,7 @@ fn legacy_token_requires_its_secret_and_account() {
     let mut state = state();
     let account = state.view().get(&Key::new(&"serviceaccounts".into(), "a", "web")).unwrap().clone();
 
-    let sign = |keys: &KeyFile| legacy::sign(&keys.keys().unwrap(), &account, "t").unwrap();
+    let sign = |keys: &KeyFile| legacy::sign_legacy(&keys.keys().unwrap(), &account, "t").unwrap();
     let store_token = |state: &mut State, token: &str| {
         put(state, "secrets", "t", "u4", json!({ "data": { "token": STANDARD.encode(token) } }));
     };

@@ -11,10 +11,10 @@ use serde_json::Value;
 impl Handler {
     /// The metrics of the whole master, in the Prometheus text format.
     pub(crate) fn render_metrics(&self) -> String {
-        let view = self.api.store.view();
+        let view = self.api.store().view();
 
         let mut registry = Registry::default();
-        let has_quorum = self.api.store.health().borrow().ready;
+        let has_quorum = self.api.store().health().borrow().ready;
         let help = "1 while this master reaches a quorum and has caught up with it, as in /readyz.";
         registry.const_gauge("raftsman_raft_has_quorum", help, u64::from(has_quorum));
         declare_build_info(&mut registry);
@@ -23,9 +23,9 @@ impl Handler {
         [
             self.metrics.render(LabelScheme::of_cluster(&view)),
             self.fairness.metrics(&view),
-            self.api.config.audit.as_ref().map(|audit| audit.metrics()).unwrap_or_default(),
-            self.api.access.metrics(),
-            self.api.store.metrics(),
+            self.api.config().audit.as_ref().map(|audit| audit.metrics()).unwrap_or_default(),
+            self.api.access().metrics(),
+            self.api.store().metrics(),
             self.operations.metrics(),
             registry.encode(),
             process_metrics(),

@@ -33,7 +33,7 @@ async fn uids(c: &Client, user: &str, path: &str) -> (u16, [String; 2]) {
 async fn seat(c: &Client, user: &str) -> Result<Seat, u16> {
     let user = UserInfo::new(user, []);
     let digest = RequestDigest { user: &user, verb: "get", target: RequestTarget::Path("/x") };
-    let class = c.handler.fairness.classify(&c.handler.api.store.view(), &digest);
+    let class = c.handler.fairness.classify(&c.handler.api.store().view(), &digest);
     let pending = class.request_seat(&digest, || WorkEstimate::ONE);
     pending.wait().await.map_err(|status| status.code)
 }

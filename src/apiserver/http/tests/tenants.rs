@@ -369,7 +369,7 @@ async fn a_search_across_namespaces_counts_against_the_tenant() {
     let client = two_tenants().await;
     let right = Attributes { namespace: "a".to_owned(), resource: "pods/log".to_owned(), ..Attributes::default() };
     let _open = [RequestKind::LogSearch; 4]
-        .map(|kind| client.handler.api.admit_tenant_request(&UserInfo::named("a"), &right, kind).unwrap());
+        .map(|kind| client.handler.admit_tenant_request(&UserInfo::named("a"), &right, kind).unwrap());
 
     for (user, is_refused) in [("a", true), ("b", false)] {
         let search = request("GET", "/raftsman/v1/logs", &[], "");

@@ -92,7 +92,7 @@ where
 
     admit_proxy(front, proxied, ctx).await?;
 
-    let target = DialTarget::resolve_pod(&front.api.store.view(), front.api.config.node_port, &proxied.reference)?;
+    let target = DialTarget::resolve_pod(&front.api.store().view(), front.api.config().node_port, &proxied.reference)?;
     let io = dial(&front.nodes, &target).await?;
     let unreachable =
         |error: &dyn Error| Status::unavailable(format!("error trying to reach {}: {error}", target.describe()));

@@ -89,7 +89,7 @@ pub(crate) async fn node_proxy(
 fn authorize_logs(front: &Handler, ctx: &RequestContext, node: &str) -> Result<(), Status> {
     let [verb, resource, name] = ["get", "nodes/log", node].map(str::to_owned);
     let attributes = Attributes { verb, resource, name, ..Attributes::default() };
-    front.api.access.authorize(&front.api.store.view(), &ctx.user, &attributes)
+    front.api.access().authorize(&front.api.store().view(), &ctx.user, &attributes)
 }
 
 /// Nodes are not trusted, so their headers are dropped. A client would follow a redirect with its credentials.
@@ -118,11 +118,11 @@ fn relay(response: Response<Incoming>, node: &str, uri: &Uri) -> Result<HttpResp
 }
 
 async fn find_node(front: &Handler, name: &str) -> Result<NodeAddress, Status> {
-    let view = front.api.store.read().await.map_err(|error| store_error(&error))?;
+    let view = front.api.store().read().await.map_err(|error| store_error(&error))?;
     if view.get(&Key::new(&Resource::from("nodes"), "", name)).is_none() {
         return Err(Status::not_found("", "nodes", name));
     }
-    node_address(&view, name, front.api.config.node_port)
+    node_address(&view, name, front.api.config().node_port)
 }
 
 /// `reference` is `[SCHEME:]NAME[:PORT]`, where a scheme requires the second colon.

@@ -1,51 +1,59 @@
-//! The executor of the write path: plans a write, calls the webhooks that the plan needs, proposes it, and retries on
-//! conflict.
+//! [`Api`], the entry to the write path.
 
-use super::Caller;
-use super::batcher::WriteBatcher;
-use super::context::WriteContext;
-use super::errors::{leadership_lost, store_error};
-use super::key_locks::{KeyLocks, key_of};
+mod auth;
+mod verbs;
+
+use super::context::{PlanInputs, WriteContext};
+use super::executor::Executor;
 use super::plan::{Plan, WriteResult};
+use super::stored_target::stored_target;
 use super::template::TemplateCache;
-use crate::admission::{AdmissionPlugin, DynamicRules, built_in};
+use super::{Caller, Target};
+use crate::admission::{AdmissionChain, AdmissionPlugin, built_in};
 use crate::auth::Access;
 use crate::config::ApiConfig;
 use crate::http::Metrics;
 use crate::kinds::ServedKinds;
-use crate::shares::{PlanningSlots, Shares};
-use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient, WebhookResponses};
+use crate::read::VersionConverter;
+use crate::shares::Shares;
+use crate::webhook_client::{NoopWebhookClient, PlanError, WebhookClient};
 use raftsman_apimachinery::status::Status;
-use raftsman_apimachinery::time;
-use raftsman_registry::kind::RequestTime;
 use raftsman_registry::registry::Kinds;
 use raftsman_state::store::Store;
-use raftsman_state::{Outcome, View};
+use raftsman_state::{Key, View};
 use std::sync::Arc;
-use std::time::SystemTime;
 
-/// How often a write is planned before the conflict is returned to its caller.
-const MAX_ATTEMPTS: usize = 32;
-/// Maximum webhook calls for one request.
-const MAX_WEBHOOK_CALLS: usize = 1000;
-
-/// The write path, shared by API requests, controllers, the scheduler and node streams.
+/// The entry to the write path. A master has one, which its listeners, controllers, scheduler and node streams share.
+///
+/// `Api` owns what outlives a request: the configuration, the authenticators and authorizers, the admission plugins, the
+/// caches of kinds and templates, and the executor with its queues. It also holds the metrics and the tenants' shares,
+/// because they must count the requests of all listeners together. It keeps no objects; those are in the store, and
+/// readers take a view from there.
+///
+/// A verb such as [`Api::create`] decodes its request once, and passes a *planner* to the executor. The planner is a
+/// synchronous function of a [`WriteContext`]: it applies defaults, admission, validation and allocation, and returns a
+/// transaction whose compares cover what it relied on. The executor calls the webhooks that the planner asks for, and
+/// proposes the transaction. Verbs do not authorize: the HTTP handler does that, and an in-process writer that acts for
+/// a restricted user calls [`Api::authorize_write`].
+///
+/// If a concurrent write invalidates the plan, the executor runs the planner again on a newer view, so the function that
+/// is passed to [`Api::modify`] may run several times. The caller learns of the conflict only if the new plan is
+/// rejected, as for a stale `resourceVersion`, or through a 409 after many conflicts in a row.
+///
+/// A verb has no deadline of its own. A 504 means that the store could not learn the outcome in time, so the write may
+/// have taken effect. The same holds if the caller drops the future, as the HTTP handler does when a request times out.
+/// A write is never applied in part: its reservations and quota charges are in the object's transaction.
 pub struct Api {
-    pub(crate) store: Arc<dyn Store>,
-    pub(crate) config: ApiConfig,
-    pub(crate) access: Access,
-    pub(crate) admission: Vec<Box<dyn AdmissionPlugin>>,
-    pub(super) webhook_client: Arc<dyn WebhookClient>,
-    /// Shared by all of the master's listeners.
-    pub(crate) metrics: Metrics,
-    pub(crate) shares: Shares,
-    pub(super) planning_slots: PlanningSlots,
-    pub(super) dynamic_rules: DynamicRules,
-    pub(super) templates: TemplateCache,
+    store: Arc<dyn Store>,
+    config: ApiConfig,
+    access: Access,
+    admission: AdmissionChain,
     served: ServedKinds,
-    key_locks: KeyLocks,
-    client_batcher: Arc<WriteBatcher>,
-    internal_batcher: Arc<WriteBatcher>,
+    templates: TemplateCache,
+    executor: Executor,
+    converter: VersionConverter,
+    metrics: Metrics,
+    shares: Shares,
 }
 
 impl Api {
@@ -63,48 +71,29 @@ impl Api {
         Arc::new(Self::with_admission(store, config, webhook_client, built_in))
     }
 
-    /// Like [`Api::new`], with a webhook client and a custom admission chain.
+    /// Like [`Api::new`], with a webhook client and custom admission plugins.
     pub(crate) fn with_admission(
         store: Arc<dyn Store>,
         config: ApiConfig,
         webhook_client: Arc<dyn WebhookClient>,
-        admission: impl FnOnce(&Access) -> Vec<Box<dyn AdmissionPlugin>>,
+        plugins: impl FnOnce(&Access) -> Vec<Box<dyn AdmissionPlugin>>,
     ) -> Self {
         let access = Access::new(&config);
-        let mut admission = admission(&access);
-
-        for name in config.enabled_admission_plugins.iter().filter(|name| !name.is_empty()) {
-            if admission.iter().all(|plugin| plugin.name() != name.as_str()) {
-                tracing::warn!(plugin = %name, "cannot enable an unknown admission plugin");
-            }
-        }
-        for name in config.disabled_admission_plugins.iter().filter(|name| !name.is_empty()) {
-            if admission.extract_if(.., |plugin| plugin.name() == name.as_str()).count() == 0 {
-                tracing::warn!(plugin = %name, "cannot disable an unknown admission plugin");
-            }
-        }
+        let admission = AdmissionChain::new(plugins(&access), &config);
+        let executor = Executor::new(store.clone(), webhook_client.clone());
 
         Self {
             store,
             config,
             access,
             admission,
-            webhook_client,
+            served: ServedKinds::default(),
+            templates: TemplateCache::default(),
+            executor,
+            converter: VersionConverter::new(webhook_client),
             metrics: Metrics::default(),
             shares: Shares::default(),
-            planning_slots: PlanningSlots::default(),
-            dynamic_rules: DynamicRules::default(),
-            templates: TemplateCache::default(),
-            served: ServedKinds::default(),
-            key_locks: KeyLocks::default(),
-            client_batcher: Arc::new(WriteBatcher::for_clients()),
-            internal_batcher: Arc::default(),
         }
-    }
-
-    /// The kinds served in a view, including custom resources.
-    pub fn kinds(&self, view: &View) -> Arc<Kinds> {
-        self.served.at(view)
     }
 
     pub fn store(&self) -> &Arc<dyn Store> {
@@ -115,105 +104,53 @@ impl Api {
         &self.config
     }
 
-    /// The current time, as a request's timestamp.
-    pub(crate) fn request_time() -> RequestTime {
-        RequestTime { now: time::format_seconds(time::from_system(SystemTime::now())) }
+    /// The kinds served in a view, including custom resources.
+    pub fn kinds(&self, view: &View) -> Arc<Kinds> {
+        self.served.at(view)
     }
 
-    /// Plans on the local view, then on linearizable ones, until the write is a no-op, rejected or committed.
-    pub(super) async fn execute(
+    /// The target through which to write the object at a key of the store.
+    ///
+    /// # Errors
+    ///
+    /// 404 if the kind is not served and there is no such object; 400 for keys that hold no API object.
+    pub fn stored_target(&self, key: &Key) -> Result<Target, Status> {
+        let view = self.store.view();
+        stored_target(&view, &self.kinds(&view), key)
+    }
+
+    pub(crate) fn access(&self) -> &Access {
+        &self.access
+    }
+
+    pub(crate) fn converter(&self) -> &VersionConverter {
+        &self.converter
+    }
+
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    pub(crate) fn shares(&self) -> &Shares {
+        &self.shares
+    }
+
+    #[cfg(test)]
+    pub(super) fn templates(&self) -> &TemplateCache {
+        &self.templates
+    }
+
+    pub(super) fn plan_inputs(&self) -> PlanInputs<'_> {
+        PlanInputs { config: &self.config, access: &self.access, admission: &self.admission, served: &self.served }
+    }
+
+    fn execute(
         &self,
         caller: &Caller,
         namespace: &str,
         dry_run: bool,
-        mut plan: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
-    ) -> Result<WriteResult, Status> {
-        let request_time = Self::request_time();
-        let request_uid = uuid::Uuid::new_v4().to_string();
-
-        let mut responses = WebhookResponses::default();
-        let mut view = self.store.view();
-        let mut is_linearizable = false;
-        let mut attempts = 0;
-        // The lock on a contended key, held while this write retries.
-        let mut key_lock = None;
-
-        while attempts < MAX_ATTEMPTS {
-            let slot = self.planning_slots.acquire(&view, namespace).await;
-            let kinds = self.kinds(&view);
-            let ctx = WriteContext {
-                view: &view,
-                kinds: &kinds,
-                request_time: &request_time,
-                request_uid: &request_uid,
-                webhook_responses: &responses,
-            };
-
-            let result = match slot.run(|| plan(&ctx)) {
-                Ok(Plan::Write(change)) if !dry_run => {
-                    let txn = change.txn(caller.term);
-                    let batcher = if caller.is_client { &self.client_batcher } else { &self.internal_batcher };
-                    let outcome = batcher.propose(&self.store, txn).await.map_err(|e| store_error(&e))?;
-                    match outcome {
-                        Outcome::Committed(revisions) => {
-                            let revision = revisions.first().copied().unwrap_or_default();
-                            return Ok(WriteResult { object: change.draft.at(revision), removed: change.removes });
-                        }
-                        Outcome::Failed { compare: 0, .. } if caller.term.is_some() => {
-                            return Err(leadership_lost(caller.term.unwrap_or_default()));
-                        }
-                        Outcome::Failed { compare, .. } => {
-                            // Conflict with a concurrent write.
-                            let index = compare.checked_sub(usize::from(caller.term.is_some()));
-                            let conflicting_key = index.and_then(|index| change.compares.get(index)).and_then(key_of);
-                            // Hold at most one lock at a time, to avoid deadlock.
-                            drop(key_lock.take());
-                            if let Some(key) = conflicting_key {
-                                key_lock = Some(self.key_locks.lock(key).await);
-                            }
-
-                            view = self.store.read().await.map_err(|e| store_error(&e))?;
-                            is_linearizable = true;
-                            attempts += 1;
-                            continue;
-                        }
-                        Outcome::Expired => {
-                            return Err(Status::internal(
-                                "this write was already processed and its result has expired",
-                            ));
-                        }
-                    }
-                }
-                Ok(Plan::Write(change)) => Ok(WriteResult { object: change.dry_run_object(), removed: change.removes }),
-                Ok(Plan::Unchanged(object)) => Ok(WriteResult { object, removed: false }),
-                Err(PlanError::NeedsWebhooks(requests)) if responses.len() < MAX_WEBHOOK_CALLS => {
-                    let calls = requests.iter().map(|request| self.webhook_client.call(request));
-                    let response = futures::future::join_all(calls).await;
-                    requests.into_iter().zip(response).for_each(|(request, response)| responses.add(request, response));
-                    continue;
-                }
-                Err(PlanError::NeedsWebhooks(_)) => Err(Status::internal("too many webhook calls for one request")),
-                Err(PlanError::Rejected(status)) => Err(status),
-            };
-
-            if is_linearizable {
-                return result;
-            }
-
-            // The local view may have been stale. If the revision is unchanged, so is the result.
-            let newer = self.store.read().await.map_err(|e| store_error(&e))?;
-            if newer.revision() == view.revision() {
-                return result;
-            }
-
-            view = newer;
-            is_linearizable = true;
-        }
-
-        Err(Status::new(
-            409,
-            "Conflict",
-            "the write kept conflicting with concurrent changes to the object; try again later",
-        ))
+        planner: impl FnMut(&WriteContext<'_>) -> Result<Plan, PlanError>,
+    ) -> impl Future<Output = Result<WriteResult, Status>> {
+        self.executor.execute(self.plan_inputs(), caller, namespace, dry_run, planner)
     }
 }

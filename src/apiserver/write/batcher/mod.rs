@@ -1,7 +1,7 @@
 //! Group commit: merges concurrent writes into one Raft entry, because an entry costs the masters more than its content
 //! does. A conflict fails only its own write. Namespaces take turns, so a burst in one does not delay the others.
 
-use super::key_locks::key_of;
+use super::plan::key_of;
 use parking_lot::Mutex;
 use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Compare, Key, Op, Outcome, Txn, View};

@@ -2,12 +2,14 @@
 //! of its spec, which such an update cannot change. So the update is planned as usual on an abridged object, and the text
 //! that was left out is put back into the result.
 
+use super::Target;
 use super::context::WriteContext;
 use super::decode::decode;
 use super::managers::Ownership;
 use super::plan::Plan;
+use super::request::WriteRequest;
 use super::splice::{range_of, splice};
-use super::{Api, Caller, Target, WriteOptions};
+use super::update::plan_update;
 use raftsman_apimachinery::bounds::MAX_OBJECT_BYTES;
 use raftsman_apimachinery::value::At;
 use raftsman_registry::kind::Subresource;
@@ -104,45 +106,42 @@ impl Omitted<'_> {
     }
 }
 
-impl Api {
-    /// Plans an update of the status alone. `change` is as for [`Api::modify_status`]. Returns `None` if the update must be
-    /// planned on the whole object, which includes every update that is rejected.
-    pub(super) fn plan_status(
-        &self,
-        ctx: &WriteContext<'_>,
-        caller: &Caller,
-        target: &Target,
-        options: &WriteOptions,
-        change: &mut dyn FnMut(&Value) -> Option<Value>,
-    ) -> Option<Plan> {
-        let info = target.info();
-        let is_eligible = !caller.is_client
-            && target.subresource == Some(Subresource::Status)
-            && matches!((info.group, info.plural), ("", "pods") | ("apps", "replicasets" | "deployments"))
-            && !self.dynamic_rules.may_match(ctx.view, target);
-        if !is_eligible {
-            return None;
-        }
+/// Plans an update of the status alone. `change` is as for [`super::Api::modify_status`]. Returns `None` if the update must
+/// be planned on the whole object, which includes every update that is rejected.
+pub(super) fn plan_status(
+    ctx: &WriteContext<'_>,
+    request: WriteRequest<'_>,
+    change: &mut dyn FnMut(&Value) -> Option<Value>,
+) -> Option<Plan> {
+    let WriteRequest { caller, target, options } = request;
+    let info = target.info();
 
-        let current = ctx.view.get(&target.key())?;
-        let stored = Body::plain(current.json());
-        let (old, omitted) = abridge(target, &stored)?;
+    let is_eligible = !caller.is_client
+        && target.subresource == Some(Subresource::Status)
+        && matches!((info.group, info.plural), ("", "pods") | ("apps", "replicasets" | "deployments"))
+        && !ctx.admission.may_read_any_field(ctx.view, target);
+    if !is_eligible {
+        return None;
+    }
 
-        let Some(new) = change(&old) else { return Some(Plan::Unchanged(current.clone())) };
-        if ["metadata", "spec"].iter().any(|path| new.at(path) != old.at(path)) {
-            return None;
-        }
+    let current = ctx.view.get(&target.key())?;
+    let stored = Body::plain(current.json());
+    let (old, omitted) = abridge(target, &stored)?;
 
-        let new = decode(target, new, options).ok()?;
-        match self.plan_update(ctx, caller, target, current, &old, new, options, Ownership::Changes).ok()? {
-            Plan::Write(mut planned) if !planned.removes && planned.ops.len() == 1 => {
-                planned.draft.body = omitted.restore(&planned.draft.body)?;
-                planned.ops = vec![planned.draft.put()];
-                Some(Plan::Write(planned))
-            }
-            Plan::Write(_) => None,
-            unchanged @ Plan::Unchanged(_) => Some(unchanged),
+    let Some(new) = change(&old) else { return Some(Plan::Unchanged(current.clone())) };
+    if ["metadata", "spec"].iter().any(|path| new.at(path) != old.at(path)) {
+        return None;
+    }
+
+    let new = decode(target, new, options).ok()?;
+    match plan_update(ctx, request, current, &old, new, Ownership::Changes).ok()? {
+        Plan::Write(mut planned) if !planned.removes && planned.ops.len() == 1 => {
+            planned.draft.body = omitted.restore(&planned.draft.body)?;
+            planned.ops = vec![planned.draft.put()];
+            Some(Plan::Write(planned))
         }
+        Plan::Write(_) => None,
+        unchanged @ Plan::Unchanged(_) => Some(unchanged),
     }
 }
 

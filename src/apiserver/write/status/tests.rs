@@ -1,6 +1,7 @@
 //! `write::tests::shortcuts` compares abridged updates with full plans.
 
 use super::*;
+use crate::write::WriteOptions;
 use crate::write::fixture::{fixture, pod, target, value};
 use raftsman_apimachinery::patch;
 use serde_json::json;
@@ -20,7 +21,8 @@ async fn changes_of_metadata_and_invalid_statuses_take_the_full_path() {
     ] {
         let mut change = |old: &Value| patch::merge(old, &body).ok();
         let options = WriteOptions::default();
-        let plan = f.with_context(0, |ctx| f.api.plan_status(ctx, &f.caller, &target, &options, &mut change));
+        let request = WriteRequest { caller: &f.caller, target: &target, options: &options };
+        let plan = f.with_context(0, |ctx| plan_status(ctx, request, &mut change));
 
         assert!(plan.is_none(), "{body}");
     }

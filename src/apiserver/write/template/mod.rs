@@ -3,12 +3,13 @@
 //! of its stored JSON with those strings replaced, for as long as the inputs of admission are unchanged.
 
 use super::context::WriteContext;
-use super::create::{generate_name, with_path_identity};
+use super::create::{generate_name, plan_create, with_path_identity};
 use super::decode::decode;
 use super::managers::Ownership;
 use super::plan::{Change, Draft, Plan};
+use super::request::WriteRequest;
 use super::splice::{range_of, splice};
-use super::{Api, Caller, FieldValidation, Target, WriteOptions};
+use super::{Caller, FieldValidation, Target};
 use crate::admission::CreateInputs;
 use crate::webhook_client::PlanError;
 use parking_lot::Mutex;
@@ -49,7 +50,9 @@ pub(super) const EVENT_VARIABLES: &[(&str, Check)] = &[
 ];
 
 /// Whether a create may use a template. Clients' creates are audited, and admission checks nodes' against other objects.
-pub(super) fn is_eligible(caller: &Caller, target: &Target, json: &Value, options: &WriteOptions) -> bool {
+pub(super) fn is_eligible(request: WriteRequest<'_>, json: &Value) -> bool {
+    let WriteRequest { caller, target, options } = request;
+
     let has_default_options = !options.dry_run
         && options.validation == FieldValidation::default()
         && options.manager.is_none()
@@ -69,8 +72,8 @@ pub(super) fn is_eligible(caller: &Caller, target: &Target, json: &Value, option
         && !json.has("metadata.resourceVersion")
 }
 
-/// A create, split into what it shares with similar ones and what is its own.
-pub(super) struct Request {
+/// The body of a create, split into what it shares with similar ones and what is its own.
+struct SplitBody {
     /// Equal for the requests that can share a template.
     key: Option<Vec<u8>>,
     /// The object with empty strings in place of the variables.
@@ -78,8 +81,8 @@ pub(super) struct Request {
     variables: Vec<(&'static str, String)>,
 }
 
-impl Request {
-    pub(super) fn new(caller: &Caller, target: &Target, mut shared: Value) -> Self {
+impl SplitBody {
+    fn new(caller: &Caller, target: &Target, mut shared: Value) -> Self {
         let mut variables = Vec::new();
         let candidates: &[(&'static str, Check)] = if target.is_core("events") { EVENT_VARIABLES } else { &[] };
         for (path, is_valid) in candidates {
@@ -135,7 +138,7 @@ fn locate<'a>(object: &RawFields<'a>, path: &str) -> Option<&'a RawValue> {
 
 impl Template {
     /// `None` if copies of this change would be wrong.
-    fn new(inputs: CreateInputs, target: &Target, request: &Request, change: &Change) -> Option<Self> {
+    fn new(inputs: CreateInputs, target: &Target, sent: &SplitBody, change: &Change) -> Option<Self> {
         let draft = &change.draft;
         let json = &change.draft.body.json;
         let [Compare::Absent(_), compares @ ..] = change.compares.as_slice() else { return None };
@@ -143,13 +146,13 @@ impl Template {
         // The claim of an ephemeral volume is named after its pod.
         let indexes_name = draft.meta.index.iter().any(|(_, value)| value.contains(draft.key.name()));
         // The condition of a gated pod has the time of its creation.
-        let is_gated = request.shared.has("spec.schedulingGates");
-        if change.ops.len() != 1 || indexes_name || is_gated || !request.shared.text(NAME).is_empty() {
+        let is_gated = sent.shared.has("spec.schedulingGates");
+        if change.ops.len() != 1 || indexes_name || is_gated || !sent.shared.text(NAME).is_empty() {
             return None;
         }
 
         let fields: RawFields<'_> = serde_json::from_slice(json).ok()?;
-        let variables = request.variables.iter().map(|(path, _)| *path).filter(|path| *path != NAME);
+        let variables = sent.variables.iter().map(|(path, _)| *path).filter(|path| *path != NAME);
         let manager_time = target.is_core("pods").then_some(MANAGER_TIME);
         let paths = [NAME, UID, CREATION_TIME].into_iter().chain(manager_time).chain(variables);
         let slots = paths.map(|path| Some((path, range_of(json, locate(&fields, path)?)))).collect::<Option<_>>()?;
@@ -157,10 +160,10 @@ impl Template {
     }
 
     /// `None` if the name is taken.
-    fn copy(&self, ctx: &WriteContext<'_>, target: &Target, request: &Request, uid: &str) -> Option<Change> {
-        let name = match request.variable(NAME) {
+    fn copy(&self, ctx: &WriteContext<'_>, target: &Target, sent: &SplitBody, uid: &str) -> Option<Change> {
+        let name = match sent.variable(NAME) {
             Some(name) => name.to_owned(),
-            None => generate_name(ctx, target, request.shared.text("metadata.generateName")),
+            None => generate_name(ctx, target, sent.shared.text("metadata.generateName")),
         };
         let key = Key::new(&self.draft.key.resource, &target.namespace, &name);
         if name.is_empty() || ctx.view.get(&key).is_some() {
@@ -173,7 +176,7 @@ impl Template {
                 NAME => name.as_str(),
                 UID => uid,
                 CREATION_TIME | MANAGER_TIME => ctx.request_time.now.as_str(),
-                path => request.variable(path)?,
+                path => sent.variable(path)?,
             };
             texts.push(serde_json::to_string(text).ok()?);
         }
@@ -182,7 +185,7 @@ impl Template {
         let body = splice(&self.draft.body, parts.collect())?;
 
         let meta = &*self.draft.meta;
-        let fields = meta.fields.iter().map(|(path, value)| (path, request.variable(path).unwrap_or(value))).collect();
+        let fields = meta.fields.iter().map(|(path, value)| (path, sent.variable(path).unwrap_or(value))).collect();
         let mut compares = vec![Compare::Absent(key.clone())];
         compares.extend_from_slice(&self.compares);
         let draft = Draft { key, meta: Arc::new(Meta { uid: uid.into(), fields, ..meta.clone() }), body };
@@ -224,32 +227,42 @@ impl TemplateCache {
     }
 }
 
-impl Api {
-    /// Plans an [eligible](is_eligible) create as a copy of a template, or else in full.
-    pub(super) fn plan_from_template(
-        &self,
-        ctx: &WriteContext<'_>,
-        caller: &Caller,
-        target: &Target,
-        request: &Request,
-        uid: &str,
-        options: &WriteOptions,
-    ) -> Result<Plan, PlanError> {
+/// The planner of an [eligible](is_eligible) create.
+pub(super) struct TemplateCreate<'a> {
+    request: WriteRequest<'a>,
+    body: SplitBody,
+    uid: String,
+}
+
+impl<'a> TemplateCreate<'a> {
+    pub(super) fn new(request: WriteRequest<'a>, json: Value) -> Self {
+        Self::with_uid(request, json, uuid::Uuid::new_v4().to_string())
+    }
+
+    pub(super) fn with_uid(request: WriteRequest<'a>, json: Value, uid: String) -> Self {
+        Self { request, body: SplitBody::new(request.caller, request.target, json), uid }
+    }
+
+    /// Copies a template, or else plans in full and offers the result as a template.
+    pub(super) fn plan(&self, ctx: &WriteContext<'_>, templates: &TemplateCache) -> Result<Plan, PlanError> {
+        let WriteRequest { target, options, .. } = self.request;
+
         let inputs = CreateInputs::of(ctx.view, &target.namespace);
-        let lookup = request.key.as_deref().zip(inputs).filter(|_| !self.dynamic_rules.may_match(ctx.view, target));
-        let template = lookup.and_then(|(key, inputs)| self.templates.get(key, inputs));
-        if let Some(change) = template.and_then(|template| template.copy(ctx, target, request, uid)) {
+        let lookup = self.body.key.as_deref().zip(inputs);
+        let lookup = lookup.filter(|_| !ctx.admission.may_read_any_field(ctx.view, target));
+        let template = lookup.and_then(|(key, inputs)| templates.get(key, inputs));
+        if let Some(change) = template.and_then(|template| template.copy(ctx, target, &self.body, &self.uid)) {
             return Ok(Plan::Write(Box::new(change)));
         }
 
-        let object = with_path_identity(target, decode(target, request.object(), options)?)?;
-        let plan = self.plan_create(ctx, caller, target, &object, uid, options, Ownership::Changes)?;
+        let object = with_path_identity(target, decode(target, self.body.object(), options)?)?;
+        let plan = plan_create(ctx, self.request, &object, &self.uid, Ownership::Changes)?;
 
         if let (Some((key, inputs)), Plan::Write(change)) = (lookup, &plan)
             && options.warnings.is_empty()
-            && let Some(template) = Template::new(inputs, target, request, change)
+            && let Some(template) = Template::new(inputs, target, &self.body, change)
         {
-            self.templates.insert(key, template, &ctx.request_time.now);
+            templates.insert(key, template, &ctx.request_time.now);
         }
 
         Ok(plan)

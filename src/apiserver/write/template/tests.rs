@@ -1,6 +1,7 @@
 //! `write::tests::shortcuts` compares copies with full plans.
 
 use super::*;
+use crate::write::WriteOptions;
 use crate::write::fixture::{fixture, target};
 use serde_json::json;
 
@@ -15,17 +16,17 @@ fn pod() -> Value {
 async fn new_template_evicts_those_of_an_earlier_minute() {
     let f = fixture().await;
     let pods = target("pods", "");
+    let options = WriteOptions::default();
+    let templates = TemplateCache::default();
 
     // The fixture's clock advances by a second with each request number.
     let cached = [(0, "a-"), (50, "b-"), (60, "c-")].map(|(seconds, prefix)| {
         let mut pod = pod();
         pod["metadata"]["generateName"] = prefix.into();
-        let request = Request::new(&f.caller, &pods, pod);
+        let create = TemplateCreate::new(WriteRequest { caller: &f.caller, target: &pods, options: &options }, pod);
 
-        f.with_context(seconds, |ctx| {
-            f.api.plan_from_template(ctx, &f.caller, &pods, &request, "uid", &WriteOptions::default()).unwrap();
-        });
-        f.api.templates.0.lock().by_key.len()
+        f.with_context(seconds, |ctx| create.plan(ctx, &templates).unwrap());
+        templates.0.lock().by_key.len()
     });
 
     assert_eq!(cached, [1, 2, 1]);

@@ -1,10 +1,12 @@
 //! Tests that ResourceQuotas are enforced exactly, for all writers.
 
 use crate::config::ApiConfig;
-use crate::webhook_client::WebhookResponses;
+use crate::write::context::RequestInputs;
+use crate::write::create::plan_create;
 use crate::write::fixture::{Fixture, fixture, pod, service, target, value};
 use crate::write::managers::Ownership;
 use crate::write::plan::Plan;
+use crate::write::request::WriteRequest;
 use crate::write::*;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At, set};
@@ -72,21 +74,12 @@ async fn write_planned_before_a_quota_existed_conflicts() {
     let before = f.store.view();
     f.create("resourcequotas", quota("q", json!({ "hard": { "configmaps": "0" } }))).await.unwrap();
 
-    let kinds = f.api.kinds(&before);
-    let request_time = Api::request_time();
-    let responses = WebhookResponses::default();
-    let ctx = WriteContext {
-        view: &before,
-        kinds: &kinds,
-        request_time: &request_time,
-        request_uid: "r",
-        webhook_responses: &responses,
-    };
-
     let options = WriteOptions::default();
+    let request = WriteRequest { caller: &f.caller, target: &target("configmaps", ""), options: &options };
     let map = json!({ "metadata": { "name": "c", "namespace": "default" } });
-    let ownership = Ownership::Changes;
-    let plan = f.api.plan_create(&ctx, &f.caller, &target("configmaps", ""), &map, "u", &options, ownership).unwrap();
+    let plan = f.api.plan_inputs().with_context(&before, &RequestInputs::generate(), |ctx| {
+        plan_create(ctx, request, &map, "u", Ownership::Changes).unwrap()
+    });
     let Plan::Write(change) = plan else { unreachable!("nothing to write") };
 
     let outcome = f.store.propose(change.txn(None)).await.unwrap();

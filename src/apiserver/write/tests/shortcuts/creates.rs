@@ -2,11 +2,12 @@
 
 use super::seeds;
 use super::server::{NAMESPACE, Server};
-use crate::write::create::with_path_identity;
+use crate::write::create::{plan_create, with_path_identity};
 use crate::write::decode::decode;
 use crate::write::fixture::{pick, random_pod, random_text};
 use crate::write::managers::Ownership;
-use crate::write::template::{EVENT_VARIABLES, Request, is_eligible};
+use crate::write::request::WriteRequest;
+use crate::write::template::{EVENT_VARIABLES, TemplateCreate, is_eligible};
 use crate::write::{Caller, Target, WriteOptions};
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::set;
@@ -17,19 +18,23 @@ use serde_json::{Value, json};
 pub(super) fn compare(server: &mut Server, plural: &str, object: &Value) {
     let caller = Caller::system("system:test", "test");
     let target = Target::named("", "v1", plural, NAMESPACE, "").unwrap();
-    if !is_eligible(&caller, &target, object, &WriteOptions::default()) {
+    let request = WriteRequest { caller: &caller, target: &target, options: &WriteOptions::default() };
+    if !is_eligible(request, object) {
         return;
     }
 
-    let request = Request::new(&caller, &target, object.clone());
     let earlier_calls = server.admission_calls();
 
     let is_accepted = server.compare(
         object,
-        &|api, ctx, options| api.plan_from_template(ctx, &caller, &target, &request, ctx.request_uid, options),
         &|api, ctx, options| {
+            let uid = ctx.request_uid.to_owned();
+            TemplateCreate::with_uid(WriteRequest { options, ..request }, object.clone(), uid)
+                .plan(ctx, api.templates())
+        },
+        &|_, ctx, options| {
             let object = with_path_identity(&target, decode(&target, object.clone(), options)?)?;
-            api.plan_create(ctx, &caller, &target, &object, ctx.request_uid, options, Ownership::Changes)
+            plan_create(ctx, WriteRequest { options, ..request }, &object, ctx.request_uid, Ownership::Changes)
         },
     );
 

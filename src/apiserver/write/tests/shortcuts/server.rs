@@ -4,7 +4,8 @@ use super::Input;
 use super::observer::{Observations, Observed};
 use crate::admission::{AdmissionPlugin, built_in};
 use crate::config::ApiConfig;
-use crate::webhook_client::{PlanError, WebhookClient, WebhookRequest, WebhookResponses};
+use crate::webhook_client::{PlanError, WebhookClient, WebhookRequest};
+use crate::write::context::RequestInputs;
 use crate::write::plan::Plan;
 use crate::write::{Api, Caller, DeleteOptions, Target, WriteContext, WriteOptions};
 use base64::Engine as _;
@@ -73,7 +74,7 @@ impl Server {
     }
 
     pub fn plugin_names(&self) -> BTreeSet<&'static str> {
-        self.api.admission.iter().map(|plugin| plugin.name()).collect()
+        self.api.plan_inputs().admission.plugin_names().collect()
     }
 
     /// Whether a plugin has acted on a compared write.
@@ -125,25 +126,17 @@ impl Server {
     fn plan(&self, api: &Api, planner: Planner<'_>) -> Planned {
         let view = api.store().view();
         let now = time::add_seconds("2030-01-02T03:04:05Z", self.requests.into()).unwrap();
-        let request_time = RequestTime { now };
+        let mut inputs = RequestInputs::new(RequestTime { now }, format!("uid-{}", self.requests));
         let options = WriteOptions::default();
-        let mut responses = WebhookResponses::default();
 
         let result = loop {
-            let context = WriteContext {
-                view: &view,
-                kinds: &api.kinds(&view),
-                request_time: &request_time,
-                request_uid: &format!("uid-{}", self.requests),
-                webhook_responses: &responses,
-            };
-            match planner(api, &context, &options) {
+            match api.plan_inputs().with_context(&view, &inputs, |ctx| planner(api, ctx, &options)) {
                 Ok(plan) => break Ok(comparable(plan)),
                 Err(PlanError::Rejected(status)) => break Err(status),
                 Err(PlanError::NeedsWebhooks(requests)) => {
                     for request in requests {
                         let response = respond(&request);
-                        responses.add(request, Ok(response));
+                        inputs.webhook_responses.add(request, Ok(response));
                     }
                 }
             }

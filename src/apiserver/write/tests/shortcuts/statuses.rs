@@ -9,6 +9,9 @@ use crate::write::decode::{decode, decode_patched};
 use crate::write::fixture::{pick, random_pod, random_text, target};
 use crate::write::managers::Ownership;
 use crate::write::plan::Plan;
+use crate::write::request::WriteRequest;
+use crate::write::status::plan_status;
+use crate::write::update::plan_update;
 use crate::write::{Api, Caller, DeleteOptions, PatchKind, Target, WriteContext, WriteOptions};
 use raftsman_apimachinery::patch;
 use raftsman_apimachinery::value::set;
@@ -44,18 +47,20 @@ pub(super) async fn compare_and_apply(server: &mut Server, plural: &str, manager
     let caller = Caller { user: random_user(random), ..Caller::system("", manager) };
     let body = random_patch(random, plural);
 
-    let full = |api: &Api, ctx: &WriteContext<'_>, options: &WriteOptions| -> Result<Plan, PlanError> {
-        let current = api.current(ctx.view, &target)?;
+    let full = |_: &Api, ctx: &WriteContext<'_>, options: &WriteOptions| -> Result<Plan, PlanError> {
+        let current = target.find_in(ctx.view)?;
         let old = to_request_version(ctx, &target, &current)?;
         let new = decode_patched(&target, patch::merge(&old, &body).unwrap(), &body, options)?;
 
         compare_validation(&target, &old, &body);
-        api.plan_update(ctx, &caller, &target, &current, &old, new, options, Ownership::Changes)
+        let request = WriteRequest { caller: &caller, target: &target, options };
+        plan_update(ctx, request, &current, &old, new, Ownership::Changes)
     };
 
     let is_abridged = Cell::new(false);
     let shortcut = |api: &Api, ctx: &WriteContext<'_>, options: &WriteOptions| -> Result<Plan, PlanError> {
-        let plan = api.plan_status(ctx, &caller, &target, options, &mut |old| patch::merge(old, &body).ok());
+        let request = WriteRequest { caller: &caller, target: &target, options };
+        let plan = plan_status(ctx, request, &mut |old| patch::merge(old, &body).ok());
         is_abridged.set(plan.is_some());
         plan.map_or_else(|| full(api, ctx, options), Ok)
     };
