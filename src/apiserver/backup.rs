@@ -19,6 +19,14 @@ const MAX_QUEUED_CHUNKS: usize = 8;
 /// A client that reads nothing for this long is disconnected, because its backup keeps old objects in memory.
 const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A key or certificate of the cluster cannot be read.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
+pub struct ReadKeyError {
+    pub path: PathBuf,
+    pub source: io::Error,
+}
+
 /// The cluster metadata for a master's backups, and the location of its keys.
 #[derive(Debug, Clone, Default)]
 pub struct BackupSource {
@@ -57,11 +65,11 @@ impl BackupSource {
     ///
     /// # Errors
     ///
-    /// A file cannot be read; the error names it.
-    pub fn keys(&self) -> Result<Vec<KeyFile>, String> {
+    /// A file cannot be read.
+    pub fn keys(&self) -> Result<Vec<KeyFile>, ReadKeyError> {
         let read = |name: &str| {
             let path = self.pki.join(name);
-            let content = std::fs::read_to_string(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+            let content = std::fs::read_to_string(&path).map_err(|source| ReadKeyError { path, source })?;
             Ok(KeyFile { name: name.to_owned(), content })
         };
         KEY_FILES.into_iter().map(read).collect()

@@ -29,14 +29,15 @@ pub mod webhook_client;
 pub mod write;
 
 pub use aggregate::{check_api_services, local_group_priority, purge_namespace, read_group};
-pub use audit::Auditor;
+pub use audit::{AuditError, Auditor};
 pub use auth::policy::create_default_roles;
-pub use backup::BackupSource;
+pub use backup::{BackupSource, ReadKeyError};
 pub use bootstrap::{bootstrap, bootstrap_objects};
 pub use config::ApiConfig;
-pub use dialer::{Destination, HttpWebhookClient, Io, Trust};
+pub use dialer::{Destination, HttpWebhookClient, Io, RequestError, Trust};
 pub use http::{
-    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, local_group_versions,
+    ClientGuard, ConnectedClients, Operation, Operations, Server, ServerError, ServerTls, ServerTlsError,
+    local_group_versions,
 };
 pub use stream::{NodeAddress, NodeChannel, NodeClients, NodeTls, NodeTunnels, node_address};
 pub use usage::{PodMeasurement, pod_usage};

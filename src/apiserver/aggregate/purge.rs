@@ -13,12 +13,54 @@ use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Resource, View};
 use serde_json::Value;
 use std::time::Duration;
+use tower::BoxError;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 const MAX_RESPONSE_BYTES: usize = 64 << 20;
 const MAX_MESSAGE_CHARS: usize = 300;
 /// These APIs store nothing, so an adapter that is down need not keep namespaces from being deleted.
 const METRICS_GROUPS: [&str; 3] = ["metrics.k8s.io", "custom.metrics.k8s.io", "external.metrics.k8s.io"];
+
+/// Why a request to an extension API server failed.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error(transparent)]
+    InvalidRequest(#[from] http::Error),
+    #[error(transparent)]
+    Unreachable(Status),
+    #[error(transparent)]
+    Body(BoxError),
+    #[error("the request timed out")]
+    TimedOut,
+    #[error("{method} {path} returned {code}: {message}")]
+    Unsuccessful { method: Method, path: String, code: u16, message: String },
+}
+
+/// Why the objects of one resource are not all gone.
+#[derive(Debug, thiserror::Error)]
+enum ResourceError {
+    #[error(transparent)]
+    Call(#[from] CallError),
+    #[error("objects remain, such as {example:?}")]
+    ObjectsRemain { example: String },
+}
+
+/// Why a server may still hold objects in the namespace.
+#[derive(Debug, thiserror::Error)]
+enum PurgeError {
+    #[error("discovery failed ({0}); repair its server or delete the APIService")]
+    Discovery(#[source] CallError),
+    #[error("discovery failed (no APIResourceList); repair its server or delete the APIService")]
+    NoResourceList,
+    /// By the name of the resource.
+    #[error("{}", describe_failures(.0))]
+    Resources(Vec<(String, ResourceError)>),
+}
+
+fn describe_failures(failures: &[(String, ResourceError)]) -> String {
+    let described: Vec<String> = failures.iter().map(|(resource, error)| format!("{resource}: {error}")).collect();
+    described.join(", ")
+}
 
 /// Deletes what extension API servers hold in the namespace, provided that it has this uid and is terminating.
 ///
@@ -53,7 +95,7 @@ fn services(view: &View, namespace: &str) -> Vec<ApiService> {
 /// An extension API server.
 trait Server {
     /// Sends a request without a body; returns the status code and the response.
-    async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), String>;
+    async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), CallError>;
 }
 
 struct Remote<'a> {
@@ -63,55 +105,51 @@ struct Remote<'a> {
 }
 
 impl Server for Remote<'_> {
-    async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), String> {
+    async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), CallError> {
         let user = UserInfo::new("system:serviceaccount:kube-system:namespace-controller", [MASTERS.to_owned()]);
-        let request = Request::builder().method(method).uri(path).body(Full::new(Bytes::new()));
-        let request = request.map_err(|error| error.to_string())?;
+        let request = Request::builder().method(method).uri(path).body(Full::new(Bytes::new()))?;
 
         let exchange = async {
             let response = self.service.send((self.api, self.nodes), &user, request).await;
-            let (head, body) = response.map_err(|status| status.message)?.into_parts();
-            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(|error| error.to_string())?;
+            let (head, body) = response.map_err(CallError::Unreachable)?.into_parts();
+            let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(CallError::Body)?;
             Ok((head.status.as_u16(), serde_json::from_slice(&body.to_bytes()).unwrap_or_default()))
         };
 
-        tokio::time::timeout(REQUEST_TIMEOUT, exchange)
-            .await
-            .unwrap_or_else(|_| Err("the request timed out".to_owned()))
+        tokio::time::timeout(REQUEST_TIMEOUT, exchange).await.unwrap_or(Err(CallError::TimedOut))
     }
 }
 
 /// The response to a successful request; `None` if the server has no such path or does not support the method there.
-async fn call(server: &impl Server, method: Method, path: &str) -> Result<Option<Value>, String> {
+async fn call(server: &impl Server, method: Method, path: &str) -> Result<Option<Value>, CallError> {
     match server.request(method.clone(), path).await? {
         (200..=299, body) => Ok(Some(body)),
         (404 | 405, _) => Ok(None),
         (code, body) => {
             let message: String = body.text("message").chars().take(MAX_MESSAGE_CHARS).collect();
-            Err(format!("{method} {path} returned {code}: {message}"))
+            Err(CallError::Unsuccessful { method, path: path.to_owned(), code, message })
         }
     }
 }
 
 /// Empties the namespace in every deletable resource of the API version at `root`.
-async fn purge(server: &impl Server, root: &str, namespace: &str) -> Result<(), String> {
-    let undiscovered = |why: &str| format!("discovery failed ({why}); repair its server or delete the APIService");
-    let discovery = call(server, Method::GET, root).await.map_err(|why| undiscovered(&why))?;
-    let discovery = discovery.filter(Value::is_object).ok_or_else(|| undiscovered("no APIResourceList"))?;
+async fn purge(server: &impl Server, root: &str, namespace: &str) -> Result<(), PurgeError> {
+    let discovery = call(server, Method::GET, root).await.map_err(PurgeError::Discovery)?;
+    let discovery = discovery.filter(Value::is_object).ok_or(PurgeError::NoResourceList)?;
 
     let mut failures = Vec::new();
     for resource in discovery.list("resources") {
         let name = resource.text("name");
         if resource.flag("namespaced") && supports(resource, "delete") && !name.is_empty() && !name.contains('/') {
             let path = format!("{root}/namespaces/{namespace}/{}", segment(name));
-            failures.extend(purge_resource(server, resource, &path).await.err().map(|why| format!("{name}: {why}")));
+            failures.extend(purge_resource(server, resource, &path).await.err().map(|error| (name.to_owned(), error)));
         }
     }
 
-    if failures.is_empty() { Ok(()) } else { Err(failures.join(", ")) }
+    if failures.is_empty() { Ok(()) } else { Err(PurgeError::Resources(failures)) }
 }
 
-async fn purge_resource(server: &impl Server, resource: &Value, path: &str) -> Result<(), String> {
+async fn purge_resource(server: &impl Server, resource: &Value, path: &str) -> Result<(), ResourceError> {
     let deleted = supports(resource, "deletecollection") && delete(server, path).await?;
     if !supports(resource, "list") {
         return Ok(());
@@ -123,18 +161,18 @@ async fn purge_resource(server: &impl Server, resource: &Value, path: &str) -> R
         }
     }
 
-    match names(server, path).await?.first() {
-        Some(name) => Err(format!("objects remain, such as {name:?}")),
+    match names(server, path).await?.into_iter().next() {
+        Some(example) => Err(ResourceError::ObjectsRemain { example }),
         None => Ok(()),
     }
 }
 
-async fn delete(server: &impl Server, path: &str) -> Result<bool, String> {
+async fn delete(server: &impl Server, path: &str) -> Result<bool, CallError> {
     Ok(call(server, Method::DELETE, &format!("{path}?propagationPolicy=Background")).await?.is_some())
 }
 
 /// The names on the first page of a list.
-async fn names(server: &impl Server, path: &str) -> Result<Vec<String>, String> {
+async fn names(server: &impl Server, path: &str) -> Result<Vec<String>, CallError> {
     let list = call(server, Method::GET, &format!("{path}?limit=500")).await?.unwrap_or_default();
     Ok(list.list("items").iter().map(|item| item.text("metadata.name").to_owned()).collect())
 }
@@ -158,7 +196,7 @@ mod tests {
     struct FakeServer(Mutex<Vec<&'static str>>);
 
     impl Server for FakeServer {
-        async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), String> {
+        async fn request(&self, method: Method, path: &str) -> Result<(u16, Value), CallError> {
             let path = path.split('?').next().unwrap();
             let resource = |name: &str, namespaced: bool, verbs: &[&str]| json!({"name": name, "namespaced": namespaced, "verbs": verbs});
             if path == "/v1" {
@@ -188,10 +226,10 @@ mod tests {
         let kept = ["/v1/namespaces/y/bulk/a", "/v1/namespaces/x/readonly/a", "/v1/global/a"];
         let deleted = ["/v1/namespaces/x/bulk/a", "/v1/namespaces/x/single/a", "/v1/namespaces/x/single/b"];
         let server = FakeServer(Mutex::new([kept, deleted].concat()));
-        assert_eq!(purge(&server, "/v1", "x").await, Ok(()));
+        purge(&server, "/v1", "x").await.unwrap();
         assert_eq!(*server.0.lock(), kept);
         server.0.lock().push("/v1/namespaces/x/bulk/held");
-        assert_eq!(purge(&server, "/v1", "x").await.unwrap_err(), "bulk: objects remain, such as \"held\"");
+        assert_eq!(purge(&server, "/v1", "x").await.unwrap_err().to_string(), "bulk: objects remain, such as \"held\"");
     }
 
     #[tokio::test]

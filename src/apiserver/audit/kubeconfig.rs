@@ -6,7 +6,26 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::value::At;
 use serde_json::Value;
+use std::io;
 use std::path::Path;
+
+/// Why a kubeconfig is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum KubeconfigError {
+    #[error(transparent)]
+    Read(io::Error),
+    #[error(transparent)]
+    Syntax(serde_yaml::Error),
+    #[error("current context {context:?} names no server")]
+    NoServer { context: String },
+    /// The file that a field names cannot be read.
+    #[error("{field} {file}: {source}")]
+    ReferencedFile { field: &'static str, file: String, source: io::Error },
+    #[error("{field}-data: {source}")]
+    InlineData { field: &'static str, source: base64::DecodeError },
+    #[error("client-certificate and client-key must be set together")]
+    IncompleteIdentity,
+}
 
 /// The current context of a kubeconfig.
 pub(super) struct Kubeconfig {
@@ -26,22 +45,27 @@ fn find_named<'a>(config: &'a Value, list: &str, name: &str, field: &str) -> &'a
 }
 
 /// Reads `FIELD-data`, or else the file that `FIELD` names, relative to the kubeconfig.
-fn inline_or_file(section: &Value, field: &str, base_dir: &Path) -> Result<Option<Vec<u8>>, String> {
+fn inline_or_file(section: &Value, field: &'static str, base_dir: &Path) -> Result<Option<Vec<u8>>, KubeconfigError> {
     let inline = section.text(&format!("{field}-data"));
     let file = section.text(field);
+
     match (inline, file) {
         ("", "") => Ok(None),
-        ("", file) => std::fs::read(base_dir.join(file)).map(Some).map_err(|error| format!("{field} {file}: {error}")),
-        (text, _) => STANDARD.decode(text).map(Some).map_err(|error| format!("{field}-data: {error}")),
+        ("", file) => std::fs::read(base_dir.join(file)).map(Some).map_err(|source| KubeconfigError::ReferencedFile {
+            field,
+            file: file.to_owned(),
+            source,
+        }),
+        (text, _) => STANDARD.decode(text).map(Some).map_err(|source| KubeconfigError::InlineData { field, source }),
     }
 }
 
 impl Kubeconfig {
     /// # Errors
     /// The file cannot be read or is incomplete.
-    pub(super) fn read(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-        let config: Value = serde_yaml::from_str(&text).map_err(|error| error.to_string())?;
+    pub(super) fn read(path: &Path) -> Result<Self, KubeconfigError> {
+        let text = std::fs::read_to_string(path).map_err(KubeconfigError::Read)?;
+        let config: Value = serde_yaml::from_str(&text).map_err(KubeconfigError::Syntax)?;
         let base_dir = path.parent().unwrap_or(Path::new("/"));
 
         let current = config.text("current-context");
@@ -49,7 +73,7 @@ impl Kubeconfig {
         let cluster = find_named(&config, "clusters", context.text("cluster"), "cluster");
         let url = cluster.text("server").to_owned();
         if url.is_empty() {
-            return Err(format!("current context {current:?} names no server"));
+            return Err(KubeconfigError::NoServer { context: current.to_owned() });
         }
 
         let user = find_named(&config, "users", context.text("user"), "user");
@@ -60,15 +84,17 @@ impl Kubeconfig {
         ) {
             (Some(certificate), Some(key)) => Some(NodeTls { ca: ca_bundle.clone(), certificate, key }),
             (None, None) => None,
-            _ => return Err("client-certificate and client-key must be set together".to_owned()),
+            _ => return Err(KubeconfigError::IncompleteIdentity),
         };
 
         let non_empty = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let token = match user.text("tokenFile") {
             "" => non_empty(user.text("token")),
             file => {
-                let text = std::fs::read_to_string(base_dir.join(file));
-                Some(text.map_err(|error| format!("tokenFile {file}: {error}"))?.trim().to_owned())
+                let text = std::fs::read_to_string(base_dir.join(file)).map_err(|source| {
+                    KubeconfigError::ReferencedFile { field: "tokenFile", file: file.to_owned(), source }
+                })?;
+                Some(text.trim().to_owned())
             }
         };
 

@@ -24,17 +24,18 @@ pub(crate) use record::{
 use crate::auth::{AuthnError, UserInfo};
 use event::Entry;
 use http::request::Parts;
-use kubeconfig::Kubeconfig;
+use kubeconfig::{Kubeconfig, KubeconfigError};
 use log_file::LogFile;
 use metrics::AuditMetrics;
-use policy::Policy;
+use policy::{Policy, PolicyError};
 use queue::{Message, Queue, QueueReceiver, queue};
 use raftsman_config::AuditConfig;
 use raftsman_util::task::SpawnBoxed;
 use record::Record;
-use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fmt, io};
 use tokio::task::JoinSet;
 
 /// How long a master that shuts down waits for remaining events to be written.
@@ -43,6 +44,21 @@ const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 /// A panic message, stored in the extensions of the request's response.
 #[derive(Clone)]
 pub(crate) struct Panicked(pub(crate) String);
+
+/// Why auditing cannot start. The message names the configuration field.
+#[derive(Debug, thiserror::Error)]
+pub enum AuditError {
+    #[error("audit.policyFile {}: {source}", path.display())]
+    ReadPolicy { path: PathBuf, source: io::Error },
+    #[error("audit.policyFile {}: {source}", path.display())]
+    InvalidPolicy { path: PathBuf, source: PolicyError },
+    #[error("audit.log.path {}: {source}", path.display())]
+    OpenLog { path: PathBuf, source: io::Error },
+    #[error("audit.webhook.configFile {}: {source}", path.display())]
+    WebhookConfig { path: PathBuf, source: KubeconfigError },
+    #[error("failed to start the audit log thread: {0}")]
+    SpawnThread(#[source] io::Error),
+}
 
 /// The audit log of a master.
 pub struct Auditor {
@@ -63,31 +79,32 @@ impl fmt::Debug for Auditor {
 impl Auditor {
     /// Why [`Self::open`] would reject a policy file with this text.
     pub fn policy_defect(text: &str) -> Option<String> {
-        Policy::parse(text).err()
+        Policy::parse(text).err().map(|error| error.to_string())
     }
 
     /// Reads the policy and opens the log and webhook backends.
     ///
     /// # Errors
-    /// A file cannot be read or written. The message names the configuration field.
-    pub fn open(config: &AuditConfig) -> Result<Arc<Self>, String> {
-        let text = std::fs::read_to_string(&config.policy_file).map_err(|error| error.to_string());
-        let policy = text.and_then(|text| Policy::parse(&text));
-        let policy = policy.map_err(|reason| format!("audit.policyFile {}: {reason}", config.policy_file.display()))?;
+    /// A file cannot be read or written, or is invalid.
+    pub fn open(config: &AuditConfig) -> Result<Arc<Self>, AuditError> {
+        let path = &config.policy_file;
+        let text =
+            std::fs::read_to_string(path).map_err(|source| AuditError::ReadPolicy { path: path.clone(), source })?;
+        let policy = Policy::parse(&text).map_err(|source| AuditError::InvalidPolicy { path: path.clone(), source })?;
 
         let log = config
             .log
             .as_ref()
-            .map(|log| LogFile::open(log).map_err(|error| format!("audit.log.path {}: {error}", log.path.display())));
+            .map(|log| LogFile::open(log).map_err(|source| AuditError::OpenLog { path: log.path.clone(), source }));
 
         let metrics = Arc::<AuditMetrics>::default();
         let mut webhook_task = JoinSet::new();
         let webhook = match &config.webhook {
             None => None,
             Some(webhook) => {
-                let server = Kubeconfig::read(&webhook.config_file).map_err(|reason| {
-                    format!("audit.webhook.configFile {}: {reason}", webhook.config_file.display())
-                })?;
+                let path = &webhook.config_file;
+                let server = Kubeconfig::read(path)
+                    .map_err(|source| AuditError::WebhookConfig { path: path.clone(), source })?;
                 let (queue, receiver) = queue();
                 webhook_task.spawn_boxed(webhook::send(webhook.clone(), server, receiver, metrics.clone()));
                 Some(Arc::new(queue))
@@ -101,7 +118,7 @@ impl Auditor {
         std::thread::Builder::new()
             .name("audit".to_owned())
             .spawn(move || write_events(receiver, log, webhook_queue.as_deref(), &thread_metrics))
-            .map_err(|error| format!("failed to start the audit log thread: {error}"))?;
+            .map_err(AuditError::SpawnThread)?;
 
         Ok(Arc::new(Self { policy, entries, webhook, metrics, _webhook_task: webhook_task }))
     }

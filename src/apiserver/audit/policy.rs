@@ -4,6 +4,19 @@ use super::request_info::RequestInfo;
 use raftsman_apimachinery::format::dns_subdomain;
 use serde::{Deserialize, Serialize};
 
+/// Why a policy is invalid.
+#[derive(Debug, thiserror::Error)]
+pub enum PolicyError {
+    #[error(transparent)]
+    Syntax(#[from] serde_yaml::Error),
+    #[error("the file must be an audit.k8s.io/v1 Policy, not {api_version:?} {kind:?}")]
+    OtherKind { api_version: String, kind: String },
+    #[error("rules: a policy without rules records nothing")]
+    NoRules,
+    #[error("{}", problems.join("; "))]
+    InvalidRules { problems: Vec<String> },
+}
+
 /// How much is recorded of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Level {
@@ -99,21 +112,21 @@ impl Policy {
     ///
     /// # Errors
     /// The policy is invalid. The message names the field.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
-        let policy: Self = serde_yaml::from_str(text).map_err(|error| error.to_string())?;
-        if (policy.api_version.as_str(), policy.kind.as_str()) != ("audit.k8s.io/v1", "Policy") {
-            let Self { api_version, kind, .. } = &policy;
-            return Err(format!("the file must be an audit.k8s.io/v1 Policy, not {api_version:?} {kind:?}"));
+    pub(super) fn parse(text: &str) -> Result<Self, PolicyError> {
+        let policy: Self = serde_yaml::from_str(text)?;
+        if policy.api_version != "audit.k8s.io/v1" || policy.kind != "Policy" {
+            return Err(PolicyError::OtherKind { api_version: policy.api_version, kind: policy.kind });
         }
         if policy.rules.is_empty() {
-            return Err("rules: a policy without rules records nothing".to_owned());
+            return Err(PolicyError::NoRules);
         }
 
         let problems = policy.rules.iter().enumerate().flat_map(|(index, rule)| {
-            rule.problems().into_iter().map(move |(field, message)| format!("rules[{index}].{field}: {message}"))
+            rule.problems().into_iter().map(move |problem| format!("rules[{index}].{problem}"))
         });
         let problems: Vec<String> = problems.collect();
-        if problems.is_empty() { Ok(policy) } else { Err(problems.join("; ")) }
+
+        if problems.is_empty() { Ok(policy) } else { Err(PolicyError::InvalidRules { problems }) }
     }
 
     pub(super) fn evaluate(&self, request: &RequestInfo) -> AuditSettings {
@@ -131,9 +144,10 @@ impl Policy {
 }
 
 impl Rule {
-    fn problems(&self) -> Vec<(String, String)> {
+    /// The validation messages, each as `FIELD: MESSAGE`.
+    fn problems(&self) -> Vec<String> {
         let mut problems = Vec::new();
-        let mut add = |field: String, message: &str| problems.push((field, message.to_owned()));
+        let mut add = |field: String, message: &str| problems.push(format!("{field}: {message}"));
 
         for (index, url) in self.urls.iter().enumerate().filter(|(_, url)| *url != "*") {
             let field = format!("nonResourceURLs[{index}]");
@@ -332,7 +346,7 @@ rules:
             ),
             (with("{level: None, resources: [{resourceNames: [a]}]}"), "requires at least one resource"),
         ] {
-            let error = Policy::parse(&text).unwrap_err();
+            let error = Policy::parse(&text).unwrap_err().to_string();
             assert!(error.contains(expected), "{text}: {error}");
         }
     }

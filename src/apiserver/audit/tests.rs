@@ -96,7 +96,7 @@ async fn open_errors_name_the_config_field() {
     let webhook =
         AuditWebhookConfig { config_file: server.clone(), batch_max_size: 1, batch_max_wait: Interval(Duration::ZERO) };
     let config = AuditConfig { policy_file: policy.clone(), log: None, webhook: Some(webhook) };
-    let open_error = || Auditor::open(&config).unwrap_err();
+    let open_error = || Auditor::open(&config).unwrap_err().to_string();
 
     assert!(open_error().starts_with("audit.policyFile "), "{}", open_error());
 

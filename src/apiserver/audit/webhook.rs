@@ -3,7 +3,7 @@
 use super::kubeconfig::Kubeconfig;
 use super::metrics::AuditMetrics;
 use super::queue::{Message, QueueReceiver};
-use crate::dialer::Destination;
+use crate::dialer::{Destination, RequestError};
 use bytes::Bytes;
 use raftsman_config::AuditWebhookConfig;
 use std::sync::Arc;
@@ -15,6 +15,14 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// A failed batch is retried after each of these delays, then dropped.
 const RETRY_DELAYS: [Duration; 4] =
     [Duration::from_secs(10), Duration::from_secs(15), Duration::from_secs(22), Duration::from_secs(34)];
+
+#[derive(Debug, thiserror::Error)]
+enum DeliveryError {
+    #[error(transparent)]
+    Request(RequestError),
+    #[error("the request timed out")]
+    TimedOut,
+}
 
 /// Events that are sent together, and the flushes waiting for them.
 #[derive(Default)]
@@ -41,7 +49,7 @@ pub(super) async fn send(
                 tracing::error!(
                     server = server.url,
                     events = batch.events.len(),
-                    error,
+                    error = error.to_string(),
                     "failed to send audit events; dropping them"
                 );
             }
@@ -87,7 +95,7 @@ async fn next_batch(config: &AuditWebhookConfig, events: &mut QueueReceiver<Stri
     batch
 }
 
-async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) -> Result<(), String> {
+async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) -> Result<(), DeliveryError> {
     let list = format!(
         r#"{{"kind":"EventList","apiVersion":"audit.k8s.io/v1","metadata":{{}},"items":[{}]}}"#,
         events.join(",")
@@ -104,13 +112,14 @@ async fn deliver(server: &Kubeconfig, events: &[String], delays: &[Duration]) ->
             token: server.token.as_deref(),
         };
         let sent = timeout(REQUEST_TIMEOUT, destination.post(list.clone())).await;
-        let error = match sent.unwrap_or_else(|_| Err("the request timed out".to_owned())) {
-            Ok(_) => return Ok(()),
-            Err(error) => error,
+        let error = match sent {
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(error)) => DeliveryError::Request(error),
+            Err(_) => DeliveryError::TimedOut,
         };
 
         let Some(delay) = delays.next() else { return Err(error) };
-        tracing::warn!(server = server.url, error, "failed to send audit events; retrying");
+        tracing::warn!(server = server.url, error = error.to_string(), "failed to send audit events; retrying");
         sleep(*delay).await;
     }
 }

@@ -1,10 +1,10 @@
 //! Fetches public documents over HTTPS, such as an OIDC issuer's: follows redirects and honors `HTTPS_PROXY` and `NO_PROXY`.
 
-use super::https::{connect, error_string, send, success};
-use super::{Io, Trust, tls_connect};
+use super::https::{connect, host_of, send, success};
+use super::{Io, RequestError, Trust, tls_connect};
 use bytes::Bytes;
-use http::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION};
-use http::{Request, Response, Uri};
+use http::header::{ACCEPT, HOST, LOCATION, PROXY_AUTHORIZATION, ToStrError};
+use http::{Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::TokioIo;
@@ -14,77 +14,110 @@ use url::Url;
 
 const MAX_REDIRECTS: usize = 10;
 
+/// Why a document could not be fetched.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FetchError {
+    /// The URL, or that of a redirect, is invalid.
+    #[error(transparent)]
+    InvalidUrl(#[from] url::ParseError),
+    #[error(transparent)]
+    InvalidLocation(#[from] ToStrError),
+    #[error("{url} does not begin with https://")]
+    NotHttps { url: String },
+    #[error("more than {MAX_REDIRECTS} redirects")]
+    TooManyRedirects,
+    #[error("proxy {proxy}: {source}")]
+    Proxy { proxy: String, source: ProxyError },
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
+/// Why a proxy opened no tunnel.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ProxyError {
+    #[error("only http and https proxies are supported")]
+    UnsupportedScheme,
+    #[error("CONNECT was answered with {0}")]
+    Refused(StatusCode),
+    #[error(transparent)]
+    Request(#[from] RequestError),
+}
+
 /// Fetches the document at an `https` URL.
-///
-/// # Errors
-///
-/// A description of the step that failed.
-pub(crate) async fn get(url: &str, trust: Trust<'_>) -> Result<Bytes, String> {
+pub(crate) async fn get(url: &str, trust: Trust<'_>) -> Result<Bytes, FetchError> {
     get_through(&Matcher::from_env(), url, trust).await
 }
 
-async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<Bytes, String> {
-    let mut url = Url::parse(url).map_err(error_string)?;
+async fn get_through(proxies: &Matcher, url: &str, trust: Trust<'_>) -> Result<Bytes, FetchError> {
+    let mut url = Url::parse(url)?;
+
     for _ in 0..=MAX_REDIRECTS {
         if url.scheme() != "https" {
-            return Err(format!("{url} does not begin with https://"));
+            return Err(FetchError::NotHttps { url: url.into() });
         }
 
-        let response = get_once(proxies, &url.as_str().parse().map_err(error_string)?, trust).await?;
+        let uri: Uri = url.as_str().parse().map_err(RequestError::InvalidUrl)?;
+        let io = open_connection(proxies, &uri).await?;
+        let response = get_over(io, &uri, trust).await?;
+
         let location = response.headers().get(LOCATION).filter(|_| response.status().is_redirection());
         match location {
-            Some(location) => url = url.join(location.to_str().map_err(error_string)?).map_err(error_string)?,
-            None => return success(response),
+            Some(location) => url = url.join(location.to_str()?)?,
+            None => return Ok(success(response)?),
         }
     }
 
-    Err(format!("more than {MAX_REDIRECTS} redirects"))
+    Err(FetchError::TooManyRedirects)
 }
 
-async fn get_once(proxies: &Matcher, uri: &Uri, trust: Trust<'_>) -> Result<Response<Bytes>, String> {
-    let host = uri.host().ok_or("the URL has no host")?;
-    let name = host.trim_matches(['[', ']']);
+/// Connects to the host of a URL, through the proxy that applies to it.
+async fn open_connection(proxies: &Matcher, uri: &Uri) -> Result<Box<dyn Io>, FetchError> {
+    let name = host_of(uri)?;
     let is_local = name == "localhost" || name.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback());
-    let io: Box<dyn Io> = match proxies.intercept(uri).filter(|_| !is_local) {
-        Some(proxy) => tunnel(&proxy, &format!("{host}:{}", uri.port_u16().unwrap_or(443)))
-            .await
-            .map_err(|error| format!("proxy {}: {error}", proxy.uri()))?,
-        None => Box::new(connect(uri).await?.0),
+    let Some(proxy) = proxies.intercept(uri).filter(|_| !is_local) else {
+        return Ok(connect(uri).await?);
     };
 
+    let destination = format!("{}:{}", uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443));
+    tunnel(&proxy, &destination).await.map_err(|source| FetchError::Proxy { proxy: proxy.uri().to_string(), source })
+}
+
+async fn get_over(io: Box<dyn Io>, uri: &Uri, trust: Trust<'_>) -> Result<Response<Bytes>, RequestError> {
     let request = Request::get(uri.path_and_query().map_or("/", |path| path.as_str()))
         .header(HOST, uri.authority().map_or("", |authority| authority.as_str()))
         .header(ACCEPT, "application/json");
 
-    let io = tls_connect(io, name, &trust, None).await.map_err(error_string)?;
-    send(io, request.body(Full::default()).map_err(error_string)?).await
+    let io = tls_connect(io, host_of(uri)?, &trust, None).await.map_err(RequestError::Tls)?;
+    send(io, request.body(Full::default())?).await
 }
 
 /// Opens a `CONNECT` tunnel to `host:port`.
-async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, String> {
-    let io: Box<dyn Io> = match proxy.uri().scheme_str() {
-        Some("http") => Box::new(connect(proxy.uri()).await?.0),
+async fn tunnel(proxy: &Intercept, destination: &str) -> Result<Box<dyn Io>, ProxyError> {
+    let io = match proxy.uri().scheme_str() {
+        Some("http") => connect(proxy.uri()).await?,
         Some("https") => {
-            let (io, host) = connect(proxy.uri()).await?;
-            tls_connect(io, &host, &Trust::System, None).await.map_err(error_string)?
+            let io = connect(proxy.uri()).await?;
+            tls_connect(io, host_of(proxy.uri())?, &Trust::System, None).await.map_err(RequestError::Tls)?
         }
-        _ => return Err("only http and https proxies are supported".to_owned()),
+        _ => return Err(ProxyError::UnsupportedScheme),
     };
 
-    let (mut sender, connection) = http1::handshake(io).await.map_err(error_string)?;
+    let (mut sender, connection) = http1::handshake(io).await.map_err(RequestError::Http)?;
     task::spawn(connection);
 
     let mut request = Request::connect(destination).header(HOST, destination);
     if let Some(credentials) = proxy.basic_auth() {
         request = request.header(PROXY_AUTHORIZATION, credentials);
     }
-    let response =
-        sender.send_request(request.body(Full::default()).map_err(error_string)?).await.map_err(error_string)?;
+    let request = request.body(Full::default()).map_err(RequestError::InvalidRequest)?;
+
+    let response = sender.send_request(request).await.map_err(RequestError::Http)?;
     if !response.status().is_success() {
-        return Err(format!("CONNECT was answered with {}", response.status()));
+        return Err(ProxyError::Refused(response.status()));
     }
 
-    Ok(Box::new(TokioIo::new(hyper::upgrade::on(response).await.map_err(error_string)?)))
+    let upgraded = hyper::upgrade::on(response).await.map_err(RequestError::Http)?;
+    Ok(Box::new(TokioIo::new(upgraded)))
 }
 
 #[cfg(test)]
@@ -145,8 +178,8 @@ mod tests {
         };
 
         assert_eq!(get("/old").await.unwrap(), "{}");
-        assert!(get("/loop").await.unwrap_err().contains("redirects"));
-        assert!(get("/plain").await.unwrap_err().contains("does not begin with https://"));
-        assert!(get("/other").await.unwrap_err().contains("404"));
+        assert!(get("/loop").await.unwrap_err().to_string().contains("redirects"));
+        assert!(get("/plain").await.unwrap_err().to_string().contains("does not begin with https://"));
+        assert!(get("/other").await.unwrap_err().to_string().contains("404"));
     }
 }

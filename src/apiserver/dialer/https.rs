@@ -1,52 +1,53 @@
 //! A minimal HTTP/1.1 client for servers given by URL.
 
-use super::{Io, Trust, tls_connect};
+use super::{Io, RequestError, Trust, tls_connect};
 use crate::stream::NodeTls;
 use bytes::Bytes;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST};
 use http::{Method, Request, Response, Uri};
 use http_body_util::{BodyExt as _, Full, Limited};
 use raftsman_util::{http1, task};
-use std::fmt::Display;
 use tokio::net::TcpStream;
 
 const MAX_RESPONSE_BYTES: usize = 16 << 20;
 
-pub(super) fn error_string(error: impl Display) -> String {
-    error.to_string()
+/// The host of a URL, without the brackets of an IPv6 address. It is also the name to verify in the server's certificate.
+pub(super) fn host_of(uri: &Uri) -> Result<&str, RequestError> {
+    Ok(uri.host().ok_or(RequestError::NoHost)?.trim_matches(['[', ']']))
 }
 
-/// Connects to the host of a URL. Returns the connection and the server name to verify.
-pub(super) async fn connect(uri: &Uri) -> Result<(TcpStream, String), String> {
-    let host = uri.host().ok_or("the URL has no host")?.trim_matches(['[', ']']).to_owned();
+/// Connects to the host of a URL.
+pub(super) async fn connect(uri: &Uri) -> Result<Box<dyn Io>, RequestError> {
     let default_port = if uri.scheme_str() == Some("http") { 80 } else { 443 };
-    let io = TcpStream::connect((host.as_str(), uri.port_u16().unwrap_or(default_port))).await.map_err(error_string)?;
-    Ok((io, host))
+    let address = (host_of(uri)?, uri.port_u16().unwrap_or(default_port));
+
+    Ok(Box::new(TcpStream::connect(address).await.map_err(RequestError::Connect)?))
 }
 
 /// Sends one request and returns the complete body of a successful response.
-pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Bytes, String> {
+pub(super) async fn exchange(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Bytes, RequestError> {
     success(send(io, request).await?)
 }
 
 /// Sends one request over a connection, and reads the response whatever its status.
-pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, String> {
-    let (mut sender, connection) = http1::handshake(io).await.map_err(error_string)?;
+pub(super) async fn send(io: Box<dyn Io>, request: Request<Full<Bytes>>) -> Result<Response<Bytes>, RequestError> {
+    let (mut sender, connection) = http1::handshake(io).await?;
     task::spawn(connection);
-    let (head, body) = sender.send_request(request).await.map_err(error_string)?.into_parts();
-    Ok(Response::from_parts(
-        head,
-        Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(error_string)?.to_bytes(),
-    ))
+
+    let (head, body) = sender.send_request(request).await?.into_parts();
+    let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await.map_err(RequestError::Body)?;
+
+    Ok(Response::from_parts(head, body.to_bytes()))
 }
 
 /// The body of a successful response.
-pub(super) fn success(response: Response<Bytes>) -> Result<Bytes, String> {
+pub(super) fn success(response: Response<Bytes>) -> Result<Bytes, RequestError> {
     let code = response.status();
     let body = response.into_body();
     if !code.is_success() {
-        return Err(format!("the server answered {code}: {}", String::from_utf8_lossy(&body).trim()));
+        return Err(RequestError::Unsuccessful { code, body: String::from_utf8_lossy(&body).trim().to_owned() });
     }
+
     Ok(body)
 }
 
@@ -66,14 +67,11 @@ pub struct Destination<'a> {
 
 impl Destination<'_> {
     /// Posts JSON and returns the complete response body.
-    ///
-    /// # Errors
-    ///
-    /// A description of the failure.
-    pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, String> {
-        let uri: Uri = self.url.parse().map_err(error_string)?;
-        let (io, host) = connect(&uri).await?;
-        self.request_over(Box::new(io), &host, &uri, Method::POST, body).await
+    pub(crate) async fn post(&self, body: Bytes) -> Result<Bytes, RequestError> {
+        let uri: Uri = self.url.parse()?;
+        let io = connect(&uri).await?;
+
+        self.request_over(io, host_of(&uri)?, &uri, Method::POST, body).await
     }
 
     /// Like [`Destination::post`], over an existing connection.
@@ -84,12 +82,12 @@ impl Destination<'_> {
         uri: &Uri,
         method: Method,
         body: Bytes,
-    ) -> Result<Bytes, String> {
+    ) -> Result<Bytes, RequestError> {
         let io: Box<dyn Io> = match uri.scheme_str() {
             Some("http") => io,
             _ => tls_connect(io, self.server_name.unwrap_or(host), &self.trust, self.identity)
                 .await
-                .map_err(error_string)?,
+                .map_err(RequestError::Tls)?,
         };
 
         let path = uri.path_and_query().map_or("/", |path| path.as_str());
@@ -102,6 +100,6 @@ impl Destination<'_> {
             request = request.header(AUTHORIZATION, format!("Bearer {token}"));
         }
 
-        exchange(io, request.body(Full::new(body)).map_err(error_string)?).await
+        exchange(io, request.body(Full::new(body))?).await
     }
 }

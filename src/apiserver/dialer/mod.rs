@@ -3,6 +3,7 @@
 
 mod client;
 mod connection;
+mod error;
 mod fetch;
 mod https;
 mod service_resolver;
@@ -10,7 +11,8 @@ mod tls;
 
 pub use client::HttpWebhookClient;
 pub(crate) use connection::dial;
-pub(crate) use fetch::get;
+pub use error::RequestError;
+pub(crate) use fetch::{FetchError, get};
 pub use https::Destination;
 pub(crate) use service_resolver::{DialTarget, TargetRef};
 pub(crate) use tls::tls_connect;

@@ -45,7 +45,8 @@ pub(crate) async fn handle(
     let manifest = source.manifest(handler.api.store().as_ref());
     let keys = if with_keys {
         let result = tokio::task::spawn_blocking(move || source.keys()).await;
-        result.map_err(|error| error.to_string()).and_then(|keys| keys).map_err(Status::internal)?
+        let keys = result.map_err(|error| Status::internal(error.to_string()))?;
+        keys.map_err(|error| Status::internal(error.to_string()))?
     } else {
         Vec::new()
     };

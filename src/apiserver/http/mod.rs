@@ -56,7 +56,7 @@ pub(crate) use params::Params;
 pub(crate) use path::{Path, parse};
 pub(crate) use response::HttpResponse;
 pub use server::{Server, ServerError};
-pub use tls::ServerTls;
+pub use tls::{ServerTls, ServerTlsError};
 
 #[cfg(test)]
 mod client;

@@ -6,7 +6,7 @@ use super::connection_limit::ConnectionLimiter;
 use super::handler::{AuthnResult, Handler, instance_id, unix_millis};
 use super::operations::{self, Operations};
 use super::response;
-use super::tls::ServerTls;
+use super::tls::{ServerTls, ServerTlsError};
 use crate::auth::{AuthnError, valid_until};
 use crate::backup::BackupSource;
 use crate::fairness::{ADJUSTMENT_INTERVAL, FlowController, too_many_requests};
@@ -68,7 +68,7 @@ const SHUTDOWN_GRACE_PERIOD: Duration = Duration::from_secs(5);
 pub enum ServerError {
     /// A certificate or key cannot be used.
     #[error("TLS: {0}")]
-    Tls(String),
+    Tls(#[source] ServerTlsError),
     /// The listener failed.
     #[error("listener: {0}")]
     Listener(#[from] std::io::Error),
@@ -236,7 +236,9 @@ impl Connection {
 
         let (config, clients) = match self.tls.current() {
             Ok(current) => current,
-            Err(error) => return tracing::error!(error, "this master's TLS credentials are unusable"),
+            Err(error) => {
+                return tracing::error!(error = error.to_string(), "this master's TLS credentials are unusable");
+            }
         };
         let stream = match tokio::time::timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(config).accept(stream)).await {
             Ok(Ok(stream)) => stream,

@@ -5,9 +5,18 @@ use parking_lot::Mutex;
 use raftsman_pki::{
     ConnectionTimes, Derived, HostCredentials, MASTERS_GROUP, NODES_GROUP, Pems, UserConnections, issuer_generation,
 };
-use raftsman_util::tls::{Identity, server_config};
+use raftsman_util::tls::{Identity, TlsError, server_config};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+/// Which of a master's credentials is unusable.
+#[derive(Debug, thiserror::Error)]
+pub enum ServerTlsError {
+    #[error("CA certificate: {0}")]
+    Ca(#[source] TlsError),
+    #[error("the server's certificate or key: {0}")]
+    Identity(#[source] TlsError),
+}
 
 /// The TLS state that all listeners of a master share. It follows the host's credentials.
 #[derive(Clone)]
@@ -34,7 +43,7 @@ impl ServerTls {
         self.user_connections.lock().clone()
     }
 
-    pub(super) fn current(&self) -> Result<Tls, String> {
+    pub(super) fn current(&self) -> Result<Tls, ServerTlsError> {
         self.config.get(configure)
     }
 
@@ -57,17 +66,12 @@ impl ServerTls {
 pub(super) type Tls = (Arc<rustls::ServerConfig>, Arc<ClientCertificates>);
 
 /// Builds the configuration: TLS 1.2 and 1.3, HTTP/2 and HTTP/1.1, with client certificates requested.
-///
-/// # Errors
-///
-/// Names the unusable PEM and the reason.
-fn configure(pems: &Pems) -> Result<Tls, String> {
-    let clients = ClientCertificates::new(pems.ca.as_bytes()).map_err(|error| format!("CA certificate: {error}"))?;
+fn configure(pems: &Pems) -> Result<Tls, ServerTlsError> {
+    let clients = ClientCertificates::new(pems.ca.as_bytes()).map_err(ServerTlsError::Ca)?;
     let clients = Arc::new(clients);
 
     let identity = Identity { certificate: pems.certificate.as_bytes(), key: pems.key.as_bytes() };
-    let config = server_config(identity, clients.clone(), &[b"h2", b"http/1.1"])
-        .map_err(|error| format!("the server's certificate or key: {error}"))?;
+    let config = server_config(identity, clients.clone(), &[b"h2", b"http/1.1"]).map_err(ServerTlsError::Identity)?;
 
     Ok((Arc::new(config), clients))
 }

@@ -9,6 +9,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_proto::v1::PodRef;
 use raftsman_state::{Key, Object, Resource, View};
+use raftsman_util::error::causes;
 use serde_json::Value;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -31,9 +32,9 @@ impl ContainerLocation {
         let node = &self.address.name;
         let address = &self.address;
 
-        let causes = std::iter::successors(std::error::Error::source(status), |cause| cause.source());
-        if let Some(cause) = causes.map(ToString::to_string).find(|cause| cause.to_lowercase().contains("certificate"))
-        {
+        // Matched by text: an alert that arrives after the handshake passes through h2, which keeps only its message.
+        let mut sources = causes(status).skip(1).map(ToString::to_string);
+        if let Some(cause) = sources.find(|cause| cause.to_lowercase().contains("certificate")) {
             tracing::warn!(node, %address, cause, "TLS handshake with a node failed");
             return Status::unavailable(format!(
                 "TLS handshake with node {node} ({address}) failed: {cause}; see `raftsman pki renew --help`"

@@ -10,8 +10,8 @@ use futures::future::BoxFuture;
 use http::header::CONTENT_TYPE;
 use http::{Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use raftsman_util::error::root_cause;
 use raftsman_util::task;
-use std::error::Error;
 use std::io;
 use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
@@ -135,14 +135,9 @@ async fn responds(channel: Channel) -> bool {
 
 /// Keeps the error as the source, by which callers recognize a failed TLS handshake.
 fn unavailable(error: tonic::transport::Error) -> Status {
-    let mut status = Status::unavailable(root_cause(&error));
+    let mut status = Status::unavailable(root_cause(&error).to_string());
     status.set_source(Arc::new(error));
     status
-}
-
-/// "Connection refused" rather than the "transport error" that wraps it.
-fn root_cause(error: &(dyn Error + 'static)) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }
 
 impl Service<Request<Body>> for NodeChannel {
@@ -170,6 +165,7 @@ mod tests {
     use crate::stream::{NodeClients, NodeTunnels};
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use raftsman_proto::v1::MetricsRequest;
+    use std::error::Error as _;
     use std::sync::atomic::{AtomicUsize, Ordering::SeqCst};
     use tokio::net::{TcpListener, TcpSocket};
     use tokio_util::sync::CancellationToken;
@@ -213,7 +209,7 @@ mod tests {
 
     #[async_trait::async_trait]
     impl NodeTunnels for StreamingTunnels {
-        async fn open(&self, _: &str, _: bool) -> Result<Box<dyn Io>, String> {
+        async fn open(&self, _: &str, _: bool) -> Result<Box<dyn Io>, BoxError> {
             let (near, far) = tokio::io::duplex(1 << 16);
             let open = self.0.clone();
             let service = hyper::service::service_fn(|_: Request<hyper::body::Incoming>| async {

@@ -16,6 +16,7 @@ use std::{fmt, io};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
+use tower::BoxError;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Without it, a node that accepts a connection and then hangs would block forever.
@@ -54,7 +55,7 @@ impl fmt::Display for NodeAddress {
 pub trait NodeTunnels: Send + Sync {
     /// Returns a byte stream to the node's agent, or within seconds the reason why there is none. With
     /// `wait_for_stream`, a node that is connected to no master gets some time to reconnect.
-    async fn open(&self, node: &str, wait_for_stream: bool) -> Result<Box<dyn Io>, String>;
+    async fn open(&self, node: &str, wait_for_stream: bool) -> Result<Box<dyn Io>, BoxError>;
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -209,9 +210,9 @@ mod tests {
 
     #[async_trait::async_trait]
     impl NodeTunnels for FakeTunnels {
-        async fn open(&self, _: &str, wait_for_stream: bool) -> Result<Box<dyn Io>, String> {
+        async fn open(&self, _: &str, wait_for_stream: bool) -> Result<Box<dyn Io>, BoxError> {
             if self.remaining.load(Relaxed) == 0 {
-                return Err(format!("not connected (waited: {wait_for_stream})"));
+                return Err(format!("not connected (waited: {wait_for_stream})").into());
             }
             self.remaining.fetch_sub(1, Relaxed);
             let (near, far) = tokio::io::duplex(1 << 16);

@@ -4,11 +4,23 @@ use crate::stream::{NodeAddress, NodeClients};
 use futures::future::join_all;
 use raftsman_proto::v1::{MetricsRequest, StatsRequest, StatsResponse};
 use std::collections::HashMap;
+use std::io;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// Nodes that take longer are omitted. A node that was not scraped recently first measures for one second.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ScrapeError {
+    /// No client for the node could be set up.
+    #[error(transparent)]
+    Client(#[from] io::Error),
+    #[error("{}", .0.message())]
+    Call(#[source] Box<tonic::Status>),
+    #[error("timed out")]
+    TimedOut,
+}
 
 /// Scrapes the nodes concurrently and returns their statistics by node name. `past_of` is the UID whose last hour is
 /// also wanted.
@@ -18,13 +30,10 @@ pub(super) async fn scrape_stats<'a>(
     past_of: Option<&str>,
 ) -> HashMap<&'a str, StatsResponse> {
     let requests = addresses.into_iter().map(|(name, address)| async move {
-        match timeout(SCRAPE_TIMEOUT, scrape_node(nodes, &address, past_of))
-            .await
-            .unwrap_or_else(|_| Err("timed out".to_owned()))
-        {
+        match scrape_node(nodes, &address, past_of).await {
             Ok(response) => Some((name, response)),
             Err(error) => {
-                tracing::debug!(node = name, %address, error, "failed to scrape node usage");
+                tracing::debug!(node = name, %address, error = error.to_string(), "failed to scrape node usage");
                 None
             }
         }
@@ -37,22 +46,22 @@ async fn scrape_node(
     nodes: &NodeClients,
     address: &NodeAddress,
     past_of: Option<&str>,
-) -> Result<StatsResponse, String> {
-    let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
-    let response = agent
-        .stats(StatsRequest { past_of: past_of.map(str::to_owned) })
-        .await
-        .map_err(|status| status.message().to_owned())?;
-    Ok(response.into_inner())
+) -> Result<StatsResponse, ScrapeError> {
+    let mut agent = nodes.agent(address)?;
+    within_timeout(agent.stats(StatsRequest { past_of: past_of.map(str::to_owned) })).await
 }
 
-/// Returns a node's metrics in the Prometheus text format, or a description of the failure.
-pub(crate) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, String> {
-    let mut agent = nodes.agent(address).map_err(|error| error.to_string())?;
-    match timeout(SCRAPE_TIMEOUT, agent.metrics(MetricsRequest {})).await {
-        Ok(Ok(response)) => Ok(response.into_inner().text),
-        Ok(Err(status)) => Err(status.message().to_owned()),
-        Err(_) => Err("timed out".to_owned()),
+/// Returns a node's metrics in the Prometheus text format.
+pub(crate) async fn scrape_metrics(nodes: &NodeClients, address: &NodeAddress) -> Result<String, ScrapeError> {
+    let mut agent = nodes.agent(address)?;
+    Ok(within_timeout(agent.metrics(MetricsRequest {})).await?.text)
+}
+
+async fn within_timeout<T>(call: impl Future<Output = tonic::Result<tonic::Response<T>>>) -> Result<T, ScrapeError> {
+    match timeout(SCRAPE_TIMEOUT, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(ScrapeError::Call(Box::new(status))),
+        Err(_) => Err(ScrapeError::TimedOut),
     }
 }
 

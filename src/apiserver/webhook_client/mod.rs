@@ -7,6 +7,7 @@ mod responses;
 pub use request::{WebhookEndpoint, WebhookRequest};
 pub use responses::WebhookResponses;
 
+use crate::dialer::RequestError;
 use raftsman_apimachinery::status::Status;
 use serde_json::Value;
 
@@ -24,11 +25,26 @@ impl From<Status> for PlanError {
     }
 }
 
+/// A failed call, worded as upstream's HTTP client words it. `url` includes the `timeout` parameter.
+#[derive(Debug, thiserror::Error)]
+pub enum WebhookError {
+    #[error("Post {url:?}: {source}")]
+    Request { url: String, source: RequestError },
+    #[error("Post {url:?}: context deadline exceeded")]
+    TimedOut { url: String },
+    #[error("Post {url:?}: the response is not valid JSON: {source}")]
+    InvalidJson { url: String, source: serde_json::Error },
+    #[error("cannot call {endpoint}: no webhook client is configured")]
+    NoClient { endpoint: WebhookEndpoint },
+}
+
+/// The body of a webhook's response, or why there is none.
+pub type WebhookResult = Result<Value, WebhookError>;
+
 /// Sends webhook requests.
 #[async_trait::async_trait]
 pub trait WebhookClient: Send + Sync + 'static {
-    /// Returns the response body as JSON, or a description of the failure.
-    async fn call(&self, request: &WebhookRequest) -> Result<Value, String>;
+    async fn call(&self, request: &WebhookRequest) -> WebhookResult;
 }
 
 /// A client that fails every call.
@@ -36,7 +52,7 @@ pub(crate) struct NoopWebhookClient;
 
 #[async_trait::async_trait]
 impl WebhookClient for NoopWebhookClient {
-    async fn call(&self, request: &WebhookRequest) -> Result<Value, String> {
-        Err(format!("cannot call {}: no webhook client is configured", request.endpoint))
+    async fn call(&self, request: &WebhookRequest) -> WebhookResult {
+        Err(WebhookError::NoClient { endpoint: request.endpoint.clone() })
     }
 }

@@ -1,12 +1,11 @@
 //! The webhook responses received during one API request.
 
-use super::{PlanError, WebhookClient, WebhookRequest};
+use super::{PlanError, WebhookClient, WebhookRequest, WebhookResult};
 use futures::future::join_all;
-use serde_json::Value;
 
 /// Webhook requests and their results.
 #[derive(Debug, Default)]
-pub struct WebhookResponses(Vec<(WebhookRequest, Result<Value, String>)>);
+pub struct WebhookResponses(Vec<(WebhookRequest, WebhookResult)>);
 
 impl WebhookResponses {
     /// Returns the result of a request.
@@ -14,7 +13,7 @@ impl WebhookResponses {
     /// # Errors
     ///
     /// [`PlanError::NeedsWebhooks`] if it has not been sent yet.
-    pub fn get(&self, request: WebhookRequest) -> Result<&Result<Value, String>, PlanError> {
+    pub fn get(&self, request: WebhookRequest) -> Result<&WebhookResult, PlanError> {
         match self.0.iter().find(|(sent, _)| *sent == request) {
             Some((_, response)) => Ok(response),
             None => Err(PlanError::NeedsWebhooks(vec![request])),
@@ -28,7 +27,7 @@ impl WebhookResponses {
     }
 
     #[cfg(test)]
-    pub(crate) fn add(&mut self, request: WebhookRequest, response: Result<Value, String>) {
+    pub(crate) fn add(&mut self, request: WebhookRequest, response: WebhookResult) {
         self.0.push((request, response));
     }
 

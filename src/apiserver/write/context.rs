@@ -4,13 +4,12 @@ use crate::admission::AdmissionChain;
 use crate::auth::Access;
 use crate::config::ApiConfig;
 use crate::kinds::ServedKinds;
-use crate::webhook_client::{PlanError, WebhookRequest, WebhookResponses};
+use crate::webhook_client::{PlanError, WebhookRequest, WebhookResponses, WebhookResult};
 use raftsman_apimachinery::time;
 use raftsman_registry::kind::RequestTime;
 use raftsman_registry::registry::Kinds;
 use raftsman_state::View;
 use raftsman_util::splitmix::SplitMix64;
-use serde_json::Value;
 use std::time::SystemTime;
 
 const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
@@ -32,12 +31,12 @@ pub struct WriteContext<'a> {
 }
 
 impl<'a> WriteContext<'a> {
-    /// Returns a webhook's response; the inner error describes a failed call.
+    /// Returns a webhook's response, or the error of a failed call.
     ///
     /// # Errors
     ///
     /// The webhook has not been called yet. Planning stops here and restarts with the response.
-    pub fn webhook_response(&self, request: WebhookRequest) -> Result<&'a Result<Value, String>, PlanError> {
+    pub fn webhook_response(&self, request: WebhookRequest) -> Result<&'a WebhookResult, PlanError> {
         self.webhook_responses.get(request)
     }
 

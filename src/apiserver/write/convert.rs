@@ -3,7 +3,7 @@
 use super::Target;
 use super::context::WriteContext;
 use super::decode::{canonical, stored_json};
-use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest};
+use crate::webhook_client::{PlanError, WebhookEndpoint, WebhookRequest, WebhookResult};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_apimachinery::status::{Cause, Status};
@@ -58,7 +58,7 @@ pub(crate) fn merge_converted(
     objects: Vec<Value>,
     version: &str,
     request_uid: &str,
-    result: &Result<Value, String>,
+    result: &WebhookResult,
 ) -> Result<Vec<Value>, Status> {
     let info = kind.info();
     let failed = |reason: &str| {
@@ -67,7 +67,7 @@ pub(crate) fn merge_converted(
         Status::internal(message)
     };
 
-    let response = result.as_ref().map_err(|reason| failed(reason))?.at("response");
+    let response = result.as_ref().map_err(|error| failed(&error.to_string()))?.at("response");
     // Upstream does not require a v1beta1 webhook to return the UID.
     let requires_uid = kind.conversion_webhook().map(review_version) != Some("v1beta1");
     if requires_uid && response.text("uid") != request_uid {

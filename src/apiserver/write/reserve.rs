@@ -12,17 +12,20 @@ use serde_json::Value;
 ///
 /// # Errors
 ///
-/// A description, if the kind is not served or the object is invalid.
-pub(crate) fn reservation(object: &Value, request_time: &RequestTime) -> Result<(Compare, Op), String> {
+/// 500 if the kind is not served, or the object cannot be encoded.
+pub(crate) fn reservation(object: &Value, request_time: &RequestTime) -> Result<(Compare, Op), Status> {
     let (group, version) = object.text("apiVersion").rsplit_once('/').unwrap_or(("", object.text("apiVersion")));
     let kind = registry::by_kind(group, version, object.text("kind"))
-        .ok_or_else(|| format!("{} is not served", object.text("kind")))?;
+        .ok_or_else(|| Status::internal(format!("{} is not served", object.text("kind"))))?;
+
     let mut object = object.clone();
     kind.default(&mut object);
     kind.prepare_create(&mut object, request_time);
     set(&mut object, "metadata.uid", uuid::Uuid::new_v4().to_string());
+
     let target = Target::new(kind.clone(), object.text("metadata.namespace"), object.text("metadata.name"));
-    let draft = encode::draft(&target, object).map_err(|error| error.to_string())?;
+    let draft = encode::draft(&target, object).map_err(|status| Status::internal(status.message))?;
+
     Ok((Compare::Absent(draft.key.clone()), draft.put()))
 }
 

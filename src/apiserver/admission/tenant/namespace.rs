@@ -96,7 +96,7 @@ pub(super) fn provision(review: &AdmissionContext<'_>, effects: &mut Effects) ->
 
         let metadata = json!({ "name": DEFAULTS_NAME, "namespace": namespace });
         let object = json!({ "apiVersion": "v1", "kind": kind, "metadata": metadata, "spec": spec });
-        let (compare, op) = reservation(&object, review.context.request_time).map_err(Status::internal)?;
+        let (compare, op) = reservation(&object, review.context.request_time)?;
         effects.compares.push(compare);
         effects.ops.push(op);
     }

@@ -46,7 +46,7 @@ impl Webhook {
                 Ok(response) => return Ok(Some(response)),
                 Err(error) => error.to_string(),
             },
-            Err(message) => format!("failed to call webhook: {message}"),
+            Err(error) => format!("failed to call webhook: {error}"),
         };
 
         self.apply_failure_policy(&message)?;

@@ -1,7 +1,8 @@
 mod responses;
 
 use crate::config::ApiConfig;
-use crate::webhook_client::{WebhookClient, WebhookRequest};
+use crate::dialer::RequestError;
+use crate::webhook_client::{WebhookClient, WebhookError, WebhookRequest, WebhookResult};
 use crate::write::{Api, Caller, PatchKind, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -18,11 +19,12 @@ struct FakeWebhook;
 
 #[async_trait::async_trait]
 impl WebhookClient for FakeWebhook {
-    async fn call(&self, call: &WebhookRequest) -> Result<Value, String> {
+    async fn call(&self, call: &WebhookRequest) -> WebhookResult {
         let request = call.body.at("request");
         let name = request.text("object.metadata.name");
         if name == "lost" {
-            return Err("connection refused".to_owned());
+            let source = RequestError::Connect(std::io::ErrorKind::ConnectionRefused.into());
+            return Err(WebhookError::Request { url: call.endpoint.to_string(), source });
         }
         if call.body.text("apiVersion") == "admission.k8s.io/v1beta1" {
             return Ok(json!({ "response": { "allowed": true, "warnings": ["v1beta1"] } }));

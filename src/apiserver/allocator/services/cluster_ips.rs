@@ -81,7 +81,7 @@ pub(super) fn allocate(
         assigned.push(ip.to_string());
         let reservation = reservation(&ip_address_object(ip, target), moment);
         let reservation =
-            reservation.map_err(|error| Cause::invalid("spec.clusterIPs", json!([ip.to_string()]), error))?;
+            reservation.map_err(|error| Cause::invalid("spec.clusterIPs", json!([ip.to_string()]), error.message))?;
         reserved.extend(vec![reservation].into());
         reserved.compares.extend(range.precondition());
     }

@@ -70,7 +70,8 @@ pub(crate) async fn node_proxy(
             let message = format!("the version of node {name} serves only /metrics and /pods; upgrade it");
             return Err(Status::new(501, "NotImplemented", message));
         }
-        let metrics = usage::scrape_metrics(&front.nodes, &node).await.map_err(unreachable)?;
+        let metrics =
+            usage::scrape_metrics(&front.nodes, &node).await.map_err(|error| unreachable(error.to_string()))?;
         return Ok(document("text/plain; version=0.0.4; charset=utf-8", metrics.into_bytes()));
     };
 

@@ -2,7 +2,7 @@
 
 use super::configuration;
 use crate::config::ApiConfig;
-use crate::webhook_client::{WebhookClient, WebhookRequest};
+use crate::webhook_client::{WebhookClient, WebhookRequest, WebhookResult};
 use crate::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -22,7 +22,7 @@ struct AlteredWebhook(Value);
 
 #[async_trait::async_trait]
 impl WebhookClient for AlteredWebhook {
-    async fn call(&self, call: &WebhookRequest) -> Result<Value, String> {
+    async fn call(&self, call: &WebhookRequest) -> WebhookResult {
         let response = json!({ "uid": call.body["request"]["uid"], "allowed": true });
         let review = json!({ "kind": "AdmissionReview", "apiVersion": call.body["apiVersion"], "response": response });
 

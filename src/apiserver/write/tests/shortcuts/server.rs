@@ -4,7 +4,7 @@ use super::Input;
 use super::observer::{Observations, Observed};
 use crate::admission::{AdmissionPlugin, built_in};
 use crate::config::ApiConfig;
-use crate::webhook_client::{PlanError, WebhookClient, WebhookRequest};
+use crate::webhook_client::{PlanError, WebhookClient, WebhookRequest, WebhookResult};
 use crate::write::context::RequestInputs;
 use crate::write::plan::Plan;
 use crate::write::{Api, Caller, DeleteOptions, Target, WriteContext, WriteOptions};
@@ -187,7 +187,7 @@ struct FakeWebhooks;
 
 #[async_trait::async_trait]
 impl WebhookClient for FakeWebhooks {
-    async fn call(&self, request: &WebhookRequest) -> Result<Value, String> {
+    async fn call(&self, request: &WebhookRequest) -> WebhookResult {
         Ok(respond(request))
     }
 }
