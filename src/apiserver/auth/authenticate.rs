@@ -1,17 +1,50 @@
 //! Runs the authenticator chain for a request.
 
-use super::{Access, AuthnRequest, UserInfo, hosts};
+use super::bearer::TokenError;
+use super::{Access, AuthnRequest, CertificateError, UserInfo, hosts};
 use http::HeaderMap;
 use raftsman_config::AnonymousConfig;
+use raftsman_pki::Rejection;
 use raftsman_state::View;
+use std::fmt;
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Why a request is not authenticated.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum AuthnError {
+/// Why a request is not authenticated. A connection's result is cloned for each of its requests.
+#[derive(Clone)]
+pub(crate) enum AuthnError {
     NoCredentials,
-    /// The credentials are invalid. The reason is for the log.
-    Rejected(String),
+    Rejected(Arc<CredentialError>),
+}
+
+/// Why credentials are invalid. This is for the log; the client gets only a 401.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialError {
+    #[error(transparent)]
+    Certificate(#[from] CertificateError),
+    /// The certificate is that of a host which has left the cluster.
+    #[error(transparent)]
+    Host(#[from] Rejection),
+    #[error(transparent)]
+    Token(#[from] TokenError),
+    #[error("{proxy} forwarded a request with an empty user name")]
+    EmptyForwardedUser { proxy: String },
+}
+
+impl AuthnError {
+    pub(crate) fn rejected(reason: impl Into<CredentialError>) -> Self {
+        Self::Rejected(Arc::new(reason.into()))
+    }
+}
+
+/// Shows the message of a rejection rather than its structure, because this is what the log has.
+impl fmt::Debug for AuthnError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NoCredentials => f.write_str("NoCredentials"),
+            Self::Rejected(reason) => f.debug_tuple("Rejected").field(&reason.to_string()).finish(),
+        }
+    }
 }
 
 impl Access {
@@ -19,17 +52,17 @@ impl Access {
     ///
     /// # Errors
     /// No authenticator accepts the request.
-    pub fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError> {
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError> {
         let reduced = request.certificate.as_ref().ok().and_then(|user| hosts::without_lost_roles(request.view, user));
-        let reduced = reduced.map(|user| user.map_err(|rejection| AuthnError::Rejected(rejection.to_string())));
+        let reduced = reduced.map(|user| user.map_err(AuthnError::rejected));
         let request = &AuthnRequest { certificate: reduced.as_ref().unwrap_or(request.certificate), ..*request };
 
         let mut error = AuthnError::NoCredentials;
         for authenticator in &self.authenticators {
             match authenticator.authenticate(request) {
-                Some(Ok(user)) => return Ok(user),
-                Some(Err(reason)) => error = AuthnError::Rejected(reason),
-                None => {}
+                Ok(user) => return Ok(user),
+                Err(AuthnError::NoCredentials) => {}
+                Err(rejected) => error = rejected,
             }
         }
 

@@ -7,11 +7,29 @@ use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, SignatureScheme};
-use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate, X509Error};
+
+/// Why a client certificate does not authenticate a request.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CertificateError {
+    #[error("no certificate")]
+    Missing,
+    #[error("the client certificate is not accepted: {0}")]
+    Untrusted(#[source] rustls::Error),
+    #[error("the client certificate is not X.509: {0}")]
+    Malformed(#[source] x509_parser::nom::Err<X509Error>),
+    #[error("the client certificate has no common name")]
+    NoCommonName,
+    /// It was valid when the connection was opened.
+    #[error("the client certificate has expired")]
+    Expired,
+    #[error("a cross-site request may not use the client certificate")]
+    CrossSite,
+}
 
 /// Accepts any certificate whose key the client holds; [`ClientCertificates::verify`] validates it after the handshake.
 #[derive(Debug)]
-pub struct ClientCertificates {
+pub(crate) struct ClientCertificates {
     inner: ClientVerifier,
 }
 
@@ -27,12 +45,11 @@ impl ClientCertificates {
     /// Verifies a certificate chain and returns its user.
     ///
     /// # Errors
-    /// Why the chain is rejected, for the log and the client.
-    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<UserInfo, String> {
-        let (leaf, intermediates) = chain.split_first().ok_or("no certificate")?;
-        self.inner
-            .verify_client_cert(leaf, intermediates, UnixTime::now())
-            .map_err(|error| format!("the client certificate is not accepted: {error}"))?;
+    /// The chain is not trusted, or names no user.
+    pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<UserInfo, CertificateError> {
+        let (leaf, intermediates) = chain.split_first().ok_or(CertificateError::Missing)?;
+        self.inner.verify_client_cert(leaf, intermediates, UnixTime::now()).map_err(CertificateError::Untrusted)?;
+
         user_from_certificate(leaf)
     }
 }
@@ -52,12 +69,8 @@ pub(crate) fn valid_until(chain: &[CertificateDer<'_>]) -> Option<i64> {
 pub(super) struct CertificateAuthenticator;
 
 impl Authenticator for CertificateAuthenticator {
-    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
-        match request.certificate {
-            Ok(user) => Some(Ok(user.clone())),
-            Err(AuthnError::Rejected(reason)) => Some(Err(reason.clone())),
-            Err(AuthnError::NoCredentials) => None,
-        }
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError> {
+        request.certificate.clone()
     }
 }
 
@@ -65,16 +78,11 @@ impl Authenticator for CertificateAuthenticator {
 ///
 /// # Errors
 /// The certificate cannot be parsed or has no common name.
-pub fn user_from_certificate(certificate: &[u8]) -> Result<UserInfo, String> {
-    let der = certificate;
-    let (_, certificate) =
-        X509Certificate::from_der(der).map_err(|error| format!("the client certificate is not X.509: {error}"))?;
+fn user_from_certificate(der: &[u8]) -> Result<UserInfo, CertificateError> {
+    let (_, certificate) = X509Certificate::from_der(der).map_err(CertificateError::Malformed)?;
 
     let subject = certificate.subject();
-    let name = subject
-        .iter_common_name()
-        .find_map(|name| name.as_str().ok())
-        .ok_or("the client certificate has no common name")?;
+    let name = subject.iter_common_name().find_map(|name| name.as_str().ok()).ok_or(CertificateError::NoCommonName)?;
     let groups = subject.iter_organization().filter_map(|group| group.as_str().ok().map(str::to_owned));
 
     let mut user = UserInfo::new(name, groups);

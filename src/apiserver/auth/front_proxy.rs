@@ -1,6 +1,7 @@
 //! Front proxy (request header) authentication: a master that forwards a request names its user in headers.
 
-use super::{Authenticator, AuthnRequest, UserInfo};
+use super::authenticate::CredentialError;
+use super::{Authenticator, AuthnError, AuthnRequest, UserInfo};
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
 
@@ -21,11 +22,13 @@ fn header_values<'a>(headers: &'a HeaderMap, name: &str) -> impl Iterator<Item =
 }
 
 impl Authenticator for FrontProxy {
-    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
-        let proxy = request.certificate.as_ref().ok().filter(|proxy| proxy.is_in_group(PROXY_GROUP))?;
-        let name = header_values(request.headers, USER_HEADER).next()?;
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError> {
+        let proxy = request.certificate.as_ref().ok().filter(|proxy| proxy.is_in_group(PROXY_GROUP));
+        let proxy = proxy.ok_or(AuthnError::NoCredentials)?;
+
+        let name = header_values(request.headers, USER_HEADER).next().ok_or(AuthnError::NoCredentials)?;
         if name.is_empty() {
-            return Some(Err(format!("{} forwarded a request with an empty user name", proxy.name)));
+            return Err(AuthnError::rejected(CredentialError::EmptyForwardedUser { proxy: proxy.name.clone() }));
         }
 
         let mut user = UserInfo::new(name, header_values(request.headers, GROUP_HEADER));
@@ -35,7 +38,7 @@ impl Authenticator for FrontProxy {
             user.extra.insert(key, header_values(request.headers, header.as_str()).collect());
         }
 
-        Some(Ok(user))
+        Ok(user)
     }
 }
 
@@ -54,8 +57,8 @@ mod tests {
             let certificate = Ok(UserInfo::new("someone", [group.to_owned()]));
             FrontProxy.authenticate(&AuthnRequest { certificate: &certificate, headers: &headers, view: &view, now: 0 })
         };
-        let user = authenticate(PROXY_GROUP).and_then(Result::ok).unwrap_or_default();
+        let user = authenticate(PROXY_GROUP).unwrap_or_default();
         assert!(user.name == "alice" && user.is_in_group("dev") && user.is_in_group("system:authenticated"));
-        assert!(authenticate("system:masters").is_none());
+        assert!(matches!(authenticate("system:masters"), Err(AuthnError::NoCredentials)));
     }
 }

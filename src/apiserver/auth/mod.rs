@@ -18,10 +18,9 @@ mod reviews;
 pub(crate) mod tokens;
 mod user;
 
-pub use authenticate::AuthnError;
+pub(crate) use authenticate::AuthnError;
 pub use authorize::{Attributes, Authorizer, Decision};
-pub(crate) use certificate::valid_until;
-pub use certificate::{ClientCertificates, user_from_certificate};
+pub(crate) use certificate::{CertificateError, ClientCertificates, valid_until};
 pub(crate) use front_proxy::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER};
 pub use hosts::check_host;
 pub(crate) use impersonate::impersonated_user;
@@ -33,7 +32,7 @@ pub(crate) use privileged::{canonical_path, equivalent_verb};
 pub(crate) use rbac::{Rbac, Rule, uncovered};
 pub(crate) use reviews::{ReviewContext, review};
 pub(crate) use tokens::{POD_TOKEN_EXPIRATION_SECS, TokenKeys};
-pub use tokens::{PodTokenParams, TokenKey, token_key_id};
+pub use tokens::{PodTokenParams, TokenKey, TokenKeyError, token_key_id};
 pub use user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, UserInfo};
 
 use crate::audit;
@@ -47,7 +46,7 @@ use std::sync::Arc;
 use tokens::KeyFile;
 
 /// The credentials of a request, and the context to verify them in.
-pub struct AuthnRequest<'a> {
+struct AuthnRequest<'a> {
     /// The user of the connection's client certificate, or why there is none.
     pub certificate: &'a Result<UserInfo, AuthnError>,
     pub headers: &'a HeaderMap,
@@ -57,12 +56,10 @@ pub struct AuthnRequest<'a> {
 }
 
 /// One authentication method.
-pub trait Authenticator: Send + Sync {
-    /// The authenticated user; `None` if the request has no credentials of this kind.
-    ///
+trait Authenticator: Send + Sync {
     /// # Errors
-    /// Why the credentials are invalid, for the log.
-    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>>;
+    /// The request has no credentials of this kind, or they are invalid.
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError>;
 }
 
 /// The authenticator and authorizer chains.

@@ -112,7 +112,6 @@ fn rules_review_status(context: &ReviewContext<'_>, user: &UserInfo, namespace: 
 
 /// Authenticates the token of a TokenReview.
 fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
-    let rejected = |reason: String| json!({ "user": {}, "error": reason });
     let audiences = body.list("spec.audiences").iter().filter_map(Value::as_str);
     let mut audiences: Vec<String> = audiences.map(str::to_owned).collect();
     if audiences.is_empty() {
@@ -126,7 +125,7 @@ fn token_review_status(context: &ReviewContext<'_>, body: &Value) -> Value {
         context.now,
     ) {
         Ok((user, matched)) => json!({ "authenticated": true, "user": user.to_json(), "audiences": matched }),
-        Err(reason) => rejected(reason),
+        Err(error) => json!({ "user": {}, "error": error.to_string() }),
     }
 }
 

@@ -11,7 +11,7 @@ use super::response::{self, HttpResponse};
 use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
 use crate::aggregate::Aggregator;
 use crate::audit;
-use crate::auth::{Attributes, AuthnError, UserInfo, impersonated_user};
+use crate::auth::{Attributes, AuthnError, CertificateError, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
 use crate::bootstrap::check_system_namespaces;
 use crate::fairness::{FlowClass, FlowController, RequestDigest, RequestTarget, Seat, WorkEstimate};
@@ -126,8 +126,7 @@ impl Handler {
         browser::extract_websocket_token(&mut parts.headers);
 
         let is_cross_site = authn.is_ok() && browser::is_cross_site(&parts);
-        let reason = || "a cross-site request may not use the client certificate".to_owned();
-        let authn = if is_cross_site { Err(AuthnError::Rejected(reason())) } else { authn };
+        let authn = if is_cross_site { Err(AuthnError::rejected(CertificateError::CrossSite)) } else { authn };
         let authn = self
             .api
             .access()

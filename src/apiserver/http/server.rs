@@ -7,7 +7,7 @@ use super::handler::{AuthnResult, Handler, instance_id, unix_millis};
 use super::operations::{self, Operations};
 use super::response;
 use super::tls::{ServerTls, ServerTlsError};
-use crate::auth::{AuthnError, valid_until};
+use crate::auth::{AuthnError, CertificateError, valid_until};
 use crate::backup::BackupSource;
 use crate::fairness::{ADJUSTMENT_INTERVAL, FlowController, too_many_requests};
 use crate::stream::NodeClients;
@@ -250,7 +250,7 @@ impl Connection {
         };
 
         let authn: AuthnResult = match stream.get_ref().1.peer_certificates() {
-            Some(chain) => clients.verify(chain).map_err(AuthnError::Rejected),
+            Some(chain) => clients.verify(chain).map_err(AuthnError::rejected),
             None => Err(AuthnError::NoCredentials),
         };
         let expiry = stream.get_ref().1.peer_certificates().filter(|_| authn.is_ok()).and_then(valid_until);
@@ -295,7 +295,7 @@ impl Connection {
             }
             let authn = if remaining.is_some_and(|seconds| seconds < 0) {
                 on_expiry.cancel();
-                Err(AuthnError::Rejected("the client certificate has expired".to_owned()))
+                Err(AuthnError::rejected(CertificateError::Expired))
             } else {
                 authn.clone()
             };

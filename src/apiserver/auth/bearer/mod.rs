@@ -6,19 +6,34 @@ mod bootstrap;
 mod tests;
 mod token_file;
 
-use super::oidc::Issuers;
-use super::tokens::{KeyFile, ServiceAccountTokens};
-use super::{Authenticator, AuthnRequest, UserInfo};
+use super::oidc::{IdTokenError, Issuers};
+use super::tokens::{AccountTokenError, KeyFile, ServiceAccountTokens};
+use super::{Authenticator, AuthnError, AuthnRequest, UserInfo};
 use crate::config::ApiConfig;
+use bootstrap::BootstrapTokenError;
 use http::HeaderMap;
 use http::header::AUTHORIZATION;
 use raftsman_state::View;
 use std::sync::Arc;
 
+/// Why a bearer token is rejected. A TokenReview reports it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TokenError {
+    /// No authenticator recognizes it.
+    #[error("invalid bearer token")]
+    Unknown,
+    #[error(transparent)]
+    ServiceAccount(#[from] AccountTokenError),
+    #[error(transparent)]
+    Oidc(#[from] IdTokenError),
+    #[error(transparent)]
+    Bootstrap(#[from] BootstrapTokenError),
+}
+
 /// Authenticates one kind of token that is always valid for this API's audience.
 pub(super) trait TokenAuthenticator: Send + Sync {
     /// The token's user; `None` if the token is not of this kind.
-    fn authenticate_token(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, String>>;
+    fn authenticate_token(&self, token: &str, view: &View, now: i64) -> Option<Result<UserInfo, TokenError>>;
 }
 
 /// The union of all token authenticators.
@@ -65,7 +80,7 @@ impl BearerAuthenticator {
         audiences: &[String],
         view: &View,
         now: i64,
-    ) -> Result<(UserInfo, Vec<String>), String> {
+    ) -> Result<(UserInfo, Vec<String>), TokenError> {
         let is_api_audience = audiences.contains(&self.audience);
         let with_api_audience = |user| (user, vec![self.audience.clone()]);
 
@@ -81,8 +96,8 @@ impl BearerAuthenticator {
 
         let reason = match self.accounts.authenticate(token, audiences, view, now) {
             Some(Ok(authenticated)) => return Ok(authenticated),
-            Some(Err(reason)) => reason,
-            None => "invalid bearer token".to_owned(),
+            Some(Err(error)) => error.into(),
+            None => TokenError::Unknown,
         };
 
         let mut others = self.others.iter().filter(|_| is_api_audience);
@@ -106,10 +121,11 @@ impl BearerAuthenticator {
 }
 
 impl Authenticator for Arc<BearerAuthenticator> {
-    fn authenticate(&self, request: &AuthnRequest<'_>) -> Option<Result<UserInfo, String>> {
-        let audience = std::slice::from_ref(&self.audience);
-        let outcome =
-            self.authenticate_for_audiences(bearer_token(request.headers)?, audience, request.view, request.now);
-        Some(outcome.map(|(user, _)| user))
+    fn authenticate(&self, request: &AuthnRequest<'_>) -> Result<UserInfo, AuthnError> {
+        let token = bearer_token(request.headers).ok_or(AuthnError::NoCredentials)?;
+        let audiences = std::slice::from_ref(&self.audience);
+
+        let outcome = self.authenticate_for_audiences(token, audiences, request.view, request.now);
+        outcome.map(|(user, _)| user).map_err(AuthnError::rejected)
     }
 }

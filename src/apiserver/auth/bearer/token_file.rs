@@ -1,6 +1,6 @@
 //! A static token file, like upstream's `--token-auth-file`. Changes apply from the next request on.
 
-use super::TokenAuthenticator;
+use super::{TokenAuthenticator, TokenError};
 use crate::auth::UserInfo;
 use parking_lot::Mutex;
 use raftsman_apimachinery::yaml;
@@ -113,7 +113,7 @@ impl TokenFile {
 }
 
 impl TokenAuthenticator for TokenFile {
-    fn authenticate_token(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, String>> {
+    fn authenticate_token(&self, token: &str, _: &View, _: i64) -> Option<Result<UserInfo, TokenError>> {
         let hash: [u8; 32] = Sha256::digest(token).into();
         self.users().get(&hash).cloned().map(Ok)
     }

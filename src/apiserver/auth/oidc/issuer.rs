@@ -1,10 +1,11 @@
 //! One OIDC issuer: refreshes its keys in the background and verifies its tokens.
 
+use super::claim_error::ClaimError;
+use super::discovery::{DiscoveryError, fetch_keys};
 use super::keys::{KeySet, SignatureError};
 use super::mapping::ClaimMapper;
 use super::token::Token;
 use crate::auth::UserInfo;
-use crate::dialer::{Trust, get};
 use raftsman_apimachinery::value::At;
 use raftsman_config::{JwtAuthenticator, TokenIssuer};
 use serde_json::Value;
@@ -13,7 +14,6 @@ use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_secs(10);
 /// Keys are refetched after this long, so that a key that the issuer has withdrawn stops being trusted.
 const KEY_TTL: Duration = Duration::from_secs(3600);
@@ -24,13 +24,32 @@ const UNKNOWN_KEY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Allowed clock skew for the `nbf` claim.
 const NOT_BEFORE_LEEWAY_SECS: i64 = 300;
 
+/// Why an ID token is rejected. Times are Unix time in seconds.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum IdTokenError {
+    #[error("oidc: authenticator not initialized")]
+    NoKeys,
+    #[error("oidc: verify token: expected audience in {expected:?} got {actual:?}")]
+    WrongAudience { expected: Vec<String>, actual: Vec<String> },
+    #[error("oidc: verify token: {0}")]
+    Signature(#[from] SignatureError),
+    #[error("oidc: verify token: missing exp claim")]
+    NoExpiry,
+    #[error("oidc: verify token: token is expired since {expires_at}")]
+    Expired { expires_at: i64 },
+    #[error("oidc: verify token: token is not valid before {not_before}")]
+    NotYetValid { not_before: i64 },
+    #[error("oidc: {0}")]
+    Claims(#[from] ClaimError),
+}
+
 /// An issuer's keys and the outcome of fetching them.
 pub(super) struct KeyState {
     pub(super) keys: Arc<KeySet>,
     /// Number of fetch attempts.
     pub(super) fetches: u64,
     pub(super) failures: u64,
-    /// Why the keys are missing or stale.
+    /// Why the keys are missing or stale, as it was logged. The same message is not logged twice in a row.
     pub(super) last_error: Option<String>,
 }
 
@@ -51,12 +70,12 @@ pub(super) struct VerifiedToken {
 
 impl VerifiedToken {
     /// The user, if the token is valid at `now`.
-    pub(super) fn user_at(&self, now: i64) -> Result<UserInfo, String> {
+    pub(super) fn user_at(&self, now: i64) -> Result<UserInfo, IdTokenError> {
         if now >= self.expires_at {
-            return Err(format!("oidc: verify token: token is expired since {}", self.expires_at));
+            return Err(IdTokenError::Expired { expires_at: self.expires_at });
         }
         if now < self.not_before {
-            return Err(format!("oidc: verify token: token is not valid before {}", self.not_before));
+            return Err(IdTokenError::NotYetValid { not_before: self.not_before });
         }
         Ok(self.user.clone())
     }
@@ -91,10 +110,10 @@ impl Issuer {
     ///
     /// # Errors
     /// Why the token is rejected.
-    pub(super) fn verify(&self, token: &Token<'_>) -> Result<VerifiedToken, String> {
+    pub(super) fn verify(&self, token: &Token<'_>) -> Result<VerifiedToken, IdTokenError> {
         let keys = self.key_state.borrow().keys.clone();
         if keys.len() == 0 {
-            return Err("oidc: authenticator not initialized".to_owned());
+            return Err(IdTokenError::NoKeys);
         }
 
         let claims = &token.claims;
@@ -103,20 +122,15 @@ impl Issuer {
             other => other.as_array().into_iter().flatten().filter_map(Value::as_str).collect(),
         };
         if !audiences.iter().any(|audience| self.config.audiences.iter().any(|configured| configured == audience)) {
-            let expected = &self.config.audiences;
-            return Err(format!("oidc: verify token: expected audience in {expected:?} got {audiences:?}"));
+            let actual = audiences.into_iter().map(str::to_owned).collect();
+            return Err(IdTokenError::WrongAudience { expected: self.config.audiences.clone(), actual });
         }
 
-        keys.verify(token).map_err(|error| match error {
-            SignatureError::NoMatchingKey => {
-                "oidc: verify token: failed to verify signature: no key of the issuer matches".to_owned()
-            }
-            SignatureError::Malformed(error) => format!("oidc: verify token: {error}"),
-        })?;
+        keys.verify(token)?;
 
         // Some issuers use fractional seconds.
         let time = |name: &str| claims.get(name).and_then(Value::as_f64).map(|seconds| seconds as i64);
-        let expires_at = time("exp").ok_or("oidc: verify token: missing exp claim")?;
+        let expires_at = time("exp").ok_or(IdTokenError::NoExpiry)?;
         let not_before = time("nbf").map_or(i64::MIN, |not_before| not_before.saturating_sub(NOT_BEFORE_LEEWAY_SECS));
         Ok(VerifiedToken { user: self.mapping.map_user(claims)?, not_before, expires_at })
     }
@@ -128,7 +142,8 @@ impl Issuer {
             let state = key_state.borrow();
             // No request waits for an issuer that is down; it is retried soon anyway. Right after startup, requests
             // wait for the first fetch.
-            let may_help = state.last_error.is_none() && state.keys.verify(token) == Err(SignatureError::NoMatchingKey);
+            let may_help =
+                state.last_error.is_none() && matches!(state.keys.verify(token), Err(SignatureError::NoMatchingKey));
             if state.fetches > 0 && !may_help {
                 return false;
             }
@@ -147,8 +162,7 @@ impl Issuer {
     /// Refreshes the keys forever.
     pub(super) async fn run_key_refresh(self: Arc<Self>) {
         loop {
-            let result =
-                timeout(FETCH_TIMEOUT, self.fetch()).await.unwrap_or_else(|_| Err("the request timed out".to_owned()));
+            let result = fetch_keys(&self.config).await;
             let succeeded = result.is_ok();
             self.record_fetch(result);
 
@@ -161,7 +175,7 @@ impl Issuer {
         }
     }
 
-    fn record_fetch(&self, result: Result<KeySet, String>) {
+    fn record_fetch(&self, result: Result<KeySet, DiscoveryError>) {
         let issuer = self.url();
         self.key_state.send_modify(|key_state| {
             key_state.fetches += 1;
@@ -175,6 +189,8 @@ impl Issuer {
                 }
                 Err(error) => {
                     key_state.failures += 1;
+
+                    let error = error.to_string();
                     if key_state.last_error.as_ref() != Some(&error) {
                         let keys = key_state.keys.len();
                         tracing::warn!(
@@ -188,30 +204,5 @@ impl Issuer {
                 }
             }
         });
-    }
-
-    /// Fetches the keys through OIDC discovery.
-    async fn fetch(&self) -> Result<KeySet, String> {
-        let trust = match self.config.certificate_authority.as_bytes() {
-            [] => Trust::System,
-            pem => Trust::CaBundle(pem),
-        };
-        let discovery_url = match self.config.discovery_url.as_deref() {
-            Some(url) if !url.is_empty() => url.to_owned(),
-            _ => format!("{}/.well-known/openid-configuration", self.url().trim_end_matches('/')),
-        };
-
-        let discovery = get(&discovery_url, trust).await.map_err(|error| format!("{discovery_url}: {error}"))?;
-        let discovery: Value = serde_json::from_slice(&discovery)
-            .map_err(|error| format!("{discovery_url} is not valid JSON: {error}"))?;
-        if discovery.text("issuer") != self.url() {
-            return Err(format!("{discovery_url} names a different issuer, {:?}", discovery.text("issuer")));
-        }
-
-        let jwks_uri = discovery.text("jwks_uri");
-        let keys =
-            get(jwks_uri, trust).await.map_err(|error| format!("failed to fetch keys from {jwks_uri:?}: {error}"))?;
-        let keys = KeySet::parse(&keys)?;
-        if keys.len() == 0 { Err(format!("no usable key at {jwks_uri}")) } else { Ok(keys) }
     }
 }

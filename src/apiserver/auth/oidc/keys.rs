@@ -1,6 +1,6 @@
 //! An issuer's public keys (RFC 7517).
 
-use super::token::Token;
+use super::token::{HeaderError, Token};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, DecodingKey, crypto};
@@ -36,13 +36,25 @@ enum Key {
 #[derive(Default)]
 pub(super) struct KeySet(Vec<(String, Key)>);
 
+/// Why a document is not a key set.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum KeySetError {
+    #[error("the key set is not valid JSON: {0}")]
+    Syntax(#[from] serde_json::Error),
+    #[error("the response is not a JSON Web Key Set")]
+    NoKeyList,
+}
+
 /// Why a signature could not be verified.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum SignatureError {
-    /// The issuer may have newer keys.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum SignatureError {
+    /// The only case in which newer keys of the issuer may help.
+    #[error("failed to verify signature: no key of the issuer matches")]
     NoMatchingKey,
-    /// No key can help.
-    Malformed(String),
+    #[error(transparent)]
+    Header(#[from] HeaderError),
+    #[error("id token signed with unsupported algorithm {algorithm:?}")]
+    UnsupportedAlgorithm { algorithm: String },
 }
 
 impl Jwk {
@@ -71,10 +83,10 @@ impl KeySet {
     ///
     /// # Errors
     /// The document is not a key set.
-    pub(super) fn parse(text: &[u8]) -> Result<Self, String> {
-        let set: Value =
-            serde_json::from_slice(text).map_err(|error| format!("the key set is not valid JSON: {error}"))?;
-        let all = set.get("keys").and_then(Value::as_array).ok_or("the response is not a JSON Web Key Set")?;
+    pub(super) fn parse(text: &[u8]) -> Result<Self, KeySetError> {
+        let set: Value = serde_json::from_slice(text)?;
+        let all = set.get("keys").and_then(Value::as_array).ok_or(KeySetError::NoKeyList)?;
+
         let jwks = all.iter().filter_map(|key| Jwk::deserialize(key).ok());
         Ok(Self(jwks.filter_map(|jwk| jwk.key().map(|key| (jwk.kid, key))).collect()))
     }
@@ -88,12 +100,11 @@ impl KeySet {
     /// # Errors
     /// None of the keys signed the token.
     pub(super) fn verify(&self, token: &Token<'_>) -> Result<(), SignatureError> {
-        let header = token.header().map_err(SignatureError::Malformed)?;
+        let header = token.header()?;
         let algorithm = match header.alg.parse::<Algorithm>() {
             _ if header.alg == ES512 => None,
             Ok(Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512 | Algorithm::EdDSA) | Err(_) => {
-                let reason = format!("id token signed with unsupported algorithm {:?}", header.alg);
-                return Err(SignatureError::Malformed(reason));
+                return Err(SignatureError::UnsupportedAlgorithm { algorithm: header.alg });
             }
             Ok(algorithm) => Some(algorithm),
         };

@@ -1,5 +1,6 @@
 //! Maps a token's claims to a user, applying upstream's rules in upstream's order.
 
+use super::claim_error::{ClaimError, RuleError, StringClaimError};
 use crate::auth::UserInfo;
 use raftsman_cel::{Budget, Environment, Expression, Inputs};
 use raftsman_config::{Claim, JwtAuthenticator, PrefixedClaim};
@@ -11,13 +12,28 @@ const CREDENTIAL_ID_KEY: &str = "authentication.kubernetes.io/credential-id";
 /// Where a user attribute comes from.
 enum Source {
     Unset,
-    /// A claim name, and the prefix for its values.
-    Claim(String, String),
+    /// `prefix` is put before each value of the claim.
+    Claim {
+        claim: String,
+        prefix: String,
+    },
     Expression(Expression),
 }
 
-/// A validation rule: the compiled expression, its source text and its failure message.
-type Rule = (Expression, String, String);
+/// A validation rule.
+struct Rule {
+    expression: Expression,
+    /// The expression's source.
+    text: String,
+    /// Explains a violation.
+    message: String,
+}
+
+/// A claim that must have this string as its value.
+struct RequiredClaim {
+    claim: String,
+    value: String,
+}
 
 /// The compiled claim mappings and validation rules of one issuer.
 pub(super) struct ClaimMapper {
@@ -25,7 +41,7 @@ pub(super) struct ClaimMapper {
     groups: Source,
     uid: Source,
     extra: Vec<(String, Expression)>,
-    required_claims: Vec<(String, String)>,
+    required_claims: Vec<RequiredClaim>,
     claim_rules: Vec<Rule>,
     user_rules: Vec<Rule>,
 }
@@ -36,7 +52,7 @@ fn source(environment: &Environment<'_>, claim: &str, prefix: &str, expression: 
     Ok(match (claim, expression) {
         ("", "") => Source::Unset,
         ("", text) => Source::Expression(environment.compile(text)?),
-        (claim, _) => Source::Claim(claim.to_owned(), prefix.to_owned()),
+        (claim, _) => Source::Claim { claim: claim.to_owned(), prefix: prefix.to_owned() },
     })
 }
 
@@ -52,7 +68,7 @@ impl ClaimMapper {
         };
         let Claim { claim, expression } = &config.claim_mappings.uid;
         let rule = |environment: &Environment<'_>, text: &str, message: &str| -> Result<Rule, String> {
-            Ok((environment.compile(text)?, text.to_owned(), message.to_owned()))
+            Ok(Rule { expression: environment.compile(text)?, text: text.to_owned(), message: message.to_owned() })
         };
 
         let (by_value, by_expression): (Vec<_>, Vec<_>) =
@@ -68,7 +84,7 @@ impl ClaimMapper {
                 .collect::<Result<_, String>>()?,
             required_claims: by_value
                 .into_iter()
-                .map(|rule| (rule.claim.clone(), rule.required_value.clone()))
+                .map(|rule| RequiredClaim { claim: rule.claim.clone(), value: rule.required_value.clone() })
                 .collect(),
             claim_rules: by_expression
                 .into_iter()
@@ -83,137 +99,160 @@ impl ClaimMapper {
     }
 
     /// Maps claims to a user and validates both.
-    ///
-    /// # Errors
-    /// Why the claims are rejected.
-    pub(super) fn map_user(&self, claims: &Value) -> Result<UserInfo, String> {
+    pub(super) fn map_user(&self, claims: &Value) -> Result<UserInfo, ClaimError> {
         let empty = Claims::new();
-        let fields = claims.as_object().unwrap_or(&empty);
-        let mut budget = Budget::for_request();
-        let inputs = Inputs::new().with("claims", claims);
-        let mut evaluate = |expression: &Expression, label: &str| {
-            let evaluated = expression.evaluate(&inputs, &mut budget);
-            evaluated.map_err(|error| format!("oidc: error evaluating {label} expression: {error}"))
+        let mut token = TokenClaims {
+            fields: claims.as_object().unwrap_or(&empty),
+            inputs: Inputs::new().with("claims", claims),
+            budget: Budget::for_request(),
         };
 
-        let name = match &self.username {
-            Source::Unset => return Err("oidc: no username claim mapping is configured".to_owned()),
-            Source::Claim(claim, prefix) => {
-                let name = string_claim(fields, claim)
-                    .map_err(|reason| format!("oidc: parse username claims {claim:?}: {reason}"))?;
-                if claim == "email" {
-                    check_email(fields)?;
-                }
-                format!("{prefix}{name}")
-            }
-            Source::Expression(expression) => match evaluate(expression, "username claim")? {
-                Value::String(name) if name.is_empty() => {
-                    return Err("oidc: empty username via CEL expression is not allowed".to_owned());
-                }
-                Value::String(name) => name,
-                _ => return Err("oidc: username claim expression must return a string".to_owned()),
-            },
-        };
-
-        let groups = match &self.groups {
-            Source::Unset => Vec::new(),
-            Source::Claim(claim, _) if !fields.contains_key(claim) => {
-                check_distributed(fields, claim)?;
-                Vec::new()
-            }
-            Source::Claim(claim, prefix) => {
-                let type_error = || format!("oidc: parse groups claim {claim:?}: not a string or a list of strings");
-                let all: Vec<&str> = match &fields[claim] {
-                    Value::String(item) => vec![item],
-                    Value::Array(all) => all.iter().map(Value::as_str).collect::<Option<_>>().ok_or_else(type_error)?,
-                    Value::Null => Vec::new(),
-                    _ => return Err(type_error()),
-                };
-                all.into_iter().map(|group| format!("{prefix}{group}")).collect()
-            }
-            Source::Expression(expression) => string_list(evaluate(expression, "group claim")?)?,
-        };
-
-        let uid = match &self.uid {
-            Source::Unset => String::new(),
-            Source::Claim(claim, _) => string_claim(fields, claim)
-                .map_err(|reason| format!("oidc: parse uid claim {claim:?}: {reason}"))?
-                .to_owned(),
-            Source::Expression(expression) => match evaluate(expression, "uid claim")? {
-                Value::String(uid) => uid,
-                _ => return Err("oidc: uid claim expression must return a string".to_owned()),
-            },
-        };
-
+        let name = token.username(&self.username)?;
+        let groups = token.groups(&self.groups)?;
+        let uid = token.uid(&self.uid)?;
         let mut user = UserInfo { name, uid, groups, ..UserInfo::default() };
-        if let Some(id) = fields.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
+
+        if let Some(id) = token.fields.get("jti").and_then(Value::as_str).filter(|id| !id.is_empty()) {
             user.extra.insert(CREDENTIAL_ID_KEY.to_owned(), vec![format!("JTI={id}")]);
         }
         for (key, expression) in &self.extra {
-            let values = string_list(evaluate(expression, "extra claim")?)?;
+            let values = string_list(token.evaluate(expression, "extra claim")?)?;
             if !values.is_empty() {
                 user.extra.insert(key.clone(), values);
             }
         }
 
-        for (claim, value) in &self.required_claims {
-            let actual =
-                string_claim(fields, claim).map_err(|reason| format!("oidc: required claim {claim}: {reason}"))?;
-            if actual != value {
-                return Err(format!(
-                    "oidc: required claim {claim} value does not match. Got = {actual}, want = {value}"
-                ));
-            }
-        }
+        self.required_claims.iter().try_for_each(|required| required.check(token.fields))?;
+        check_rules(&self.claim_rules, &token.inputs, &mut token.budget).map_err(ClaimError::ClaimRule)?;
 
-        check_rules(&self.claim_rules, &inputs, &mut budget)
-            .map_err(|reason| format!("oidc: error evaluating claim validation expression: {reason}"))?;
         let user_json = json!({ "username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra });
-        check_rules(&self.user_rules, &Inputs::new().with("user", &user_json), &mut budget)
-            .map_err(|reason| format!("oidc: error evaluating user info validation rule: {reason}"))?;
+        let user_inputs = Inputs::new().with("user", &user_json);
+        check_rules(&self.user_rules, &user_inputs, &mut token.budget).map_err(ClaimError::UserRule)?;
 
         Ok(user.authenticated())
     }
 }
 
-fn check_rules(rules: &[Rule], inputs: &Inputs<'_>, budget: &mut Budget) -> Result<(), String> {
-    for (expression, text, message) in rules {
-        match expression.evaluate(inputs, budget).map_err(|error| error.to_string())? {
-            Value::Bool(true) => {}
-            Value::Bool(false) => return Err(format!("validation expression '{text}' failed: {message}")),
-            _ => return Err("validation expression must return a boolean".to_owned()),
+/// The claims of one token, and the cost budget that all expressions on them share.
+struct TokenClaims<'a> {
+    fields: &'a Claims,
+    inputs: Inputs<'a>,
+    budget: Budget,
+}
+
+impl TokenClaims<'_> {
+    fn evaluate(&mut self, expression: &Expression, label: &'static str) -> Result<Value, ClaimError> {
+        expression.evaluate(&self.inputs, &mut self.budget).map_err(|source| ClaimError::Evaluation { label, source })
+    }
+
+    fn evaluate_string(&mut self, expression: &Expression, label: &'static str) -> Result<String, ClaimError> {
+        match self.evaluate(expression, label)? {
+            Value::String(text) => Ok(text),
+            _ => Err(ClaimError::NotAString { label }),
         }
     }
+
+    fn username(&mut self, source: &Source) -> Result<String, ClaimError> {
+        match source {
+            Source::Unset => Err(ClaimError::NoUsernameMapping),
+            Source::Claim { claim, prefix } => {
+                let name = string_claim(self.fields, claim)
+                    .map_err(|source| ClaimError::UsernameClaim { claim: claim.clone(), source })?;
+                if claim == "email" {
+                    check_email(self.fields)?;
+                }
+
+                Ok(format!("{prefix}{name}"))
+            }
+            Source::Expression(expression) => {
+                let name = self.evaluate_string(expression, "username claim")?;
+                if name.is_empty() { Err(ClaimError::EmptyUsername) } else { Ok(name) }
+            }
+        }
+    }
+
+    fn groups(&mut self, source: &Source) -> Result<Vec<String>, ClaimError> {
+        let (claim, prefix) = match source {
+            Source::Unset => return Ok(Vec::new()),
+            Source::Expression(expression) => return string_list(self.evaluate(expression, "group claim")?),
+            Source::Claim { claim, prefix } => (claim, prefix),
+        };
+
+        let type_error = || ClaimError::GroupsClaim { claim: claim.clone() };
+        let groups: Vec<&str> = match self.fields.get(claim) {
+            None => {
+                check_distributed(self.fields, claim)?;
+                Vec::new()
+            }
+            Some(Value::Null) => Vec::new(),
+            Some(Value::String(group)) => vec![group],
+            Some(Value::Array(all)) => all.iter().map(Value::as_str).collect::<Option<_>>().ok_or_else(type_error)?,
+            Some(_) => return Err(type_error()),
+        };
+
+        Ok(groups.into_iter().map(|group| format!("{prefix}{group}")).collect())
+    }
+
+    fn uid(&mut self, source: &Source) -> Result<String, ClaimError> {
+        match source {
+            Source::Unset => Ok(String::new()),
+            Source::Claim { claim, .. } => string_claim(self.fields, claim)
+                .map(str::to_owned)
+                .map_err(|source| ClaimError::UidClaim { claim: claim.clone(), source }),
+            Source::Expression(expression) => self.evaluate_string(expression, "uid claim"),
+        }
+    }
+}
+
+impl RequiredClaim {
+    fn check(&self, claims: &Claims) -> Result<(), ClaimError> {
+        let Self { claim, value } = self;
+        let actual =
+            string_claim(claims, claim).map_err(|source| ClaimError::RequiredClaim { claim: claim.clone(), source })?;
+        if actual == value {
+            return Ok(());
+        }
+
+        Err(ClaimError::RequiredValue { claim: claim.clone(), actual: actual.to_owned(), expected: value.clone() })
+    }
+}
+
+fn check_rules(rules: &[Rule], inputs: &Inputs<'_>, budget: &mut Budget) -> Result<(), RuleError> {
+    for Rule { expression, text, message } in rules {
+        match expression.evaluate(inputs, budget)? {
+            Value::Bool(true) => {}
+            Value::Bool(false) => return Err(RuleError::Violated { text: text.clone(), message: message.clone() }),
+            _ => return Err(RuleError::NotABoolean),
+        }
+    }
+
     Ok(())
 }
 
-fn string_claim<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, &'static str> {
-    claims.get(name).ok_or("claim not present")?.as_str().ok_or("claim is not a string")
+fn string_claim<'a>(claims: &'a Claims, name: &str) -> Result<&'a str, StringClaimError> {
+    claims.get(name).ok_or(StringClaimError::Missing)?.as_str().ok_or(StringClaimError::NotAString)
 }
 
 /// Rejects an unverified address, which could belong to anyone.
-fn check_email(claims: &Claims) -> Result<(), String> {
+fn check_email(claims: &Claims) -> Result<(), ClaimError> {
     match claims.get("email_verified") {
         None | Some(Value::Bool(true)) => Ok(()),
-        Some(Value::Bool(false)) => Err("oidc: email not verified".to_owned()),
-        Some(_) => Err("oidc: parse 'email_verified' claim: not a boolean".to_owned()),
+        Some(Value::Bool(false)) => Err(ClaimError::EmailNotVerified),
+        Some(_) => Err(ClaimError::EmailVerifiedType),
     }
 }
 
 /// Rejects a distributed groups claim, which only says where to fetch the groups. The user would otherwise be admitted
 /// without them.
-fn check_distributed(claims: &Claims, groups: &str) -> Result<(), String> {
+fn check_distributed(claims: &Claims, groups: &str) -> Result<(), ClaimError> {
     match claims.get("_claim_names").and_then(|names| names.get(groups)) {
         None => Ok(()),
-        Some(_) => Err(format!(
-            "oidc: could not expand distributed claims: claim {groups:?} refers to an external source; configure the issuer to include fewer groups in the token"
-        )),
+        Some(_) => Err(ClaimError::DistributedGroups { claim: groups.to_owned() }),
     }
 }
 
 /// Converts a string or a list of strings, dropping empty ones.
-fn string_list(evaluated: Value) -> Result<Vec<String>, String> {
-    let type_error = || "oidc: expression must return a string or a list of strings".to_owned();
+fn string_list(evaluated: Value) -> Result<Vec<String>, ClaimError> {
     let all = match evaluated {
         Value::Null => Vec::new(),
         Value::Array(all) => all,
@@ -222,7 +261,7 @@ fn string_list(evaluated: Value) -> Result<Vec<String>, String> {
 
     let all = all.into_iter().map(|item| match item {
         Value::String(text) => Ok(text),
-        _ => Err(type_error()),
+        _ => Err(ClaimError::NotAStringList),
     });
     Ok(all.collect::<Result<Vec<_>, _>>()?.into_iter().filter(|text| !text.is_empty()).collect())
 }

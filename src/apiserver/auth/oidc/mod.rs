@@ -3,6 +3,8 @@
 //! Tokens are verified without I/O against cached keys, which are fetched in the background for each issuer. Only a
 //! request whose token has an unknown key waits briefly for a refresh, and no request waits for an issuer that is down.
 
+mod claim_error;
+mod discovery;
 mod issuer;
 mod keys;
 mod mapping;
@@ -12,10 +14,11 @@ mod mock;
 mod tests;
 mod token;
 
+pub(super) use issuer::IdTokenError;
 pub(crate) use token::Token;
 
 use super::UserInfo;
-use super::bearer::TokenAuthenticator;
+use super::bearer::{TokenAuthenticator, TokenError};
 use issuer::{Issuer, VerifiedToken};
 use parking_lot::Mutex;
 use raftsman_config::JwtAuthenticator;
@@ -30,13 +33,18 @@ use tokio::task::JoinSet;
 /// Verified tokens are cached because signatures and expressions cost more than the rest of a small request.
 const MAX_CACHED_TOKENS: usize = 4096;
 
-/// Verified tokens by hash, each with its issuer and the issuer's fetch count at verification.
-type TokenCache = HashMap<[u8; 32], (VerifiedToken, Arc<Issuer>, u64)>;
+struct CachedToken {
+    verified: VerifiedToken,
+    issuer: Arc<Issuer>,
+    /// The issuer's fetch count at verification. The next fetch may have withdrawn the token's key.
+    fetches: u64,
+}
 
 /// All configured OIDC issuers.
 pub(super) struct Issuers {
     all: Vec<Arc<Issuer>>,
-    cache: Mutex<TokenCache>,
+    /// By the hash of the token.
+    cache: Mutex<HashMap<[u8; 32], CachedToken>>,
     /// Aborts the key refresh tasks on drop.
     _refresh_tasks: JoinSet<()>,
 }
@@ -94,28 +102,30 @@ impl Issuers {
 }
 
 impl TokenAuthenticator for Issuers {
-    fn authenticate_token(&self, text: &str, _: &View, now: i64) -> Option<Result<UserInfo, String>> {
+    fn authenticate_token(&self, text: &str, _: &View, now: i64) -> Option<Result<UserInfo, TokenError>> {
         let hash: [u8; 32] = Sha256::digest(text).into();
-        if let Some((verified, issuer, fetches)) = self.cache.lock().get(&hash)
-            && issuer.key_state().fetches == *fetches
+        if let Some(cached) = self.cache.lock().get(&hash)
+            && cached.issuer.key_state().fetches == cached.fetches
         {
-            return Some(verified.user_at(now));
+            return Some(cached.verified.user_at(now).map_err(TokenError::Oidc));
         }
 
         let token = Token::parse(text)?;
         let issuer = self.issuer_of(&token)?;
         let fetches = issuer.key_state().fetches;
 
-        Some(issuer.verify(&token).and_then(|verified| {
+        let outcome = issuer.verify(&token).and_then(|verified| {
             let user = verified.user_at(now)?;
 
             let mut cache = self.cache.lock();
             if cache.len() >= MAX_CACHED_TOKENS {
                 cache.clear();
             }
-            cache.insert(hash, (verified, issuer.clone(), fetches));
+            cache.insert(hash, CachedToken { verified, issuer: issuer.clone(), fetches });
 
             Ok(user)
-        }))
+        });
+
+        Some(outcome.map_err(TokenError::Oidc))
     }
 }

@@ -30,9 +30,15 @@ pub(crate) struct Token<'a> {
     pub(super) claims: Value,
 }
 
-fn decode_segment<T: for<'de> Deserialize<'de>>(text: &str, label: &str) -> Result<T, String> {
-    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|error| format!("malformed token: {label}: {error}"))?;
-    serde_json::from_slice(&bytes).map_err(|error| format!("malformed token: {label}: {error}"))
+/// Why a token's header is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum HeaderError {
+    #[error("malformed token: header: {0}")]
+    Encoding(#[from] base64::DecodeError),
+    #[error("malformed token: header: {0}")]
+    Syntax(#[from] serde_json::Error),
+    #[error("malformed token: the header requires unsupported extensions")]
+    CriticalExtensions,
 }
 
 impl<'a> Token<'a> {
@@ -43,18 +49,17 @@ impl<'a> Token<'a> {
         if header.is_empty() || claims.contains('.') {
             return None;
         }
-        let claims: Value = decode_segment(claims, "claims").ok().filter(Value::is_object)?;
+
+        let claims = URL_SAFE_NO_PAD.decode(claims).ok()?;
+        let claims = serde_json::from_slice(&claims).ok().filter(Value::is_object)?;
         Some(Self { signing_input, signature, claims })
     }
 
-    /// # Errors
-    /// The header cannot be decoded or lists critical extensions.
-    pub(crate) fn header(&self) -> Result<Header, String> {
-        let header: Header = decode_segment(self.signing_input.split('.').next().unwrap_or_default(), "header")?;
-        match header.crit {
-            None => Ok(header),
-            Some(_) => Err("malformed token: the header requires unsupported extensions".to_owned()),
-        }
+    pub(crate) fn header(&self) -> Result<Header, HeaderError> {
+        let encoded = self.signing_input.split('.').next().unwrap_or_default();
+        let header: Header = serde_json::from_slice(&URL_SAFE_NO_PAD.decode(encoded)?)?;
+
+        if header.crit.is_some() { Err(HeaderError::CriticalExtensions) } else { Ok(header) }
     }
 
     /// The unverified `iss` claim.

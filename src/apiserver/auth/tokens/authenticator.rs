@@ -1,6 +1,7 @@
 //! Authenticates service account tokens.
 
 use super::claims::{Claims, ObjectRef, TokenClaims};
+use super::error::AccountTokenError;
 use super::key_file::KeyFile;
 use super::keys::TokenKeys;
 use super::legacy;
@@ -37,7 +38,7 @@ impl ServiceAccountTokens {
         Self { keys, verified: Mutex::default() }
     }
 
-    fn claims(&self, keys: &TokenKeys, token: &str, now: i64) -> Result<Arc<TokenClaims>, String> {
+    fn claims(&self, keys: &TokenKeys, token: &str, now: i64) -> Result<Arc<TokenClaims>, AccountTokenError> {
         // The hash covers the keys, so that a retired key's tokens are not found.
         let hash = keys.ids().fold(Sha256::new(), |hash, id| hash.chain_update(id));
         let hash: [u8; 32] = hash.chain_update(" ").chain_update(token).finalize().into();
@@ -69,7 +70,7 @@ impl ServiceAccountTokens {
         audiences: &[String],
         view: &View,
         now: i64,
-    ) -> Option<Result<(UserInfo, Vec<String>), String>> {
+    ) -> Option<Result<(UserInfo, Vec<String>), AccountTokenError>> {
         let keys = self.keys.keys()?;
         let api_audience = keys.issuer();
 
@@ -78,7 +79,7 @@ impl ServiceAccountTokens {
             TokenClaims::OfSecret(claims) if audiences.iter().any(|audience| audience == api_audience) => {
                 Ok((legacy::validate(claims, token, view)?, vec![api_audience.to_owned()]))
             }
-            TokenClaims::OfSecret(_) => Err(format!("the token is only valid for the audiences {:?}", [api_audience])),
+            TokenClaims::OfSecret(_) => Err(AccountTokenError::WrongAudience { valid: vec![api_audience.to_owned()] }),
         }))
     }
 }
@@ -89,14 +90,14 @@ pub(super) fn validate_bound(
     audiences: &[String],
     view: &View,
     now: i64,
-) -> Result<(UserInfo, Vec<String>), String> {
+) -> Result<(UserInfo, Vec<String>), AccountTokenError> {
     if now >= claims.exp || now < claims.nbf {
-        return Err("the token has expired, or is not valid yet".to_owned());
+        return Err(AccountTokenError::OutsideValidity);
     }
 
     let matched: Vec<String> = audiences.iter().filter(|audience| claims.aud.contains(audience)).cloned().collect();
     if matched.is_empty() {
-        return Err(format!("the token is only valid for the audiences {:?}", claims.aud));
+        return Err(AccountTokenError::WrongAudience { valid: claims.aud.clone() });
     }
 
     let bound = &claims.kubernetes;
@@ -133,7 +134,13 @@ pub(super) fn validate_bound(
 }
 
 /// Checks that the object exists with the same uid, and is not merely held back by a finalizer.
-fn exists(view: &View, plural: &str, namespace: &str, reference: &ObjectRef, now: i64) -> Result<(), String> {
+fn exists(
+    view: &View,
+    plural: &'static str,
+    namespace: &str,
+    reference: &ObjectRef,
+    now: i64,
+) -> Result<(), AccountTokenError> {
     let bound_object = view.get(&Key::new(&Resource::from(plural), namespace, &reference.name));
     let is_deleted = |object: &Object| {
         let object: Value = serde_json::from_slice(&object.json()).unwrap_or_default();
@@ -147,5 +154,5 @@ fn exists(view: &View, plural: &str, namespace: &str, reference: &ObjectRef, now
         return Ok(());
     }
 
-    Err(format!("the token is bound to {plural} {namespace}/{}, which has been deleted", reference.name))
+    Err(AccountTokenError::BoundObjectDeleted { plural, namespace: namespace.to_owned(), name: reference.name.clone() })
 }

@@ -1,6 +1,7 @@
 //! Lazily loads the token keys, which a newly joined master receives after it starts serving, and reloads them in a
 //! rotation.
 
+use super::error::TokenKeyError;
 use super::keys::{TokenKey, TokenKeys};
 use parking_lot::RwLock;
 use std::collections::BTreeSet;
@@ -70,7 +71,7 @@ impl KeyFile {
                 state.update_usable(&self.issuer);
             }
             unusable => {
-                let error = unusable.err().unwrap_or_else(|| "no key found".to_owned());
+                let error = unusable.err().unwrap_or(TokenKeyError::NoKey).to_string();
                 tracing::warn!(file = %path.display(), error, "failed to load the service account keys");
             }
         }

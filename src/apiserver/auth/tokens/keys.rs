@@ -1,6 +1,7 @@
 //! The keys of service account tokens, shared by all masters.
 
 use super::claims::{LEGACY_ISSUER, TokenClaims};
+use super::error::{AccountTokenError, SignError, TokenKeyError};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation};
@@ -10,10 +11,6 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use std::fmt;
-
-#[derive(Debug, thiserror::Error)]
-#[error("invalid service account signing key: {0}")]
-pub(crate) struct TokenKeysError(String);
 
 /// One key of the file `sa.key`.
 #[derive(Clone, PartialEq, Eq)]
@@ -29,14 +26,14 @@ impl TokenKey {
     ///
     /// # Errors
     /// It contains anything else.
-    pub fn parse_all(text: &str) -> Result<Vec<Self>, String> {
-        let blocks = pem::parse_many(text).map_err(|error| error.to_string())?;
+    pub fn parse_all(text: &str) -> Result<Vec<Self>, TokenKeyError> {
         let config = pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF);
-        let parse = |block: &pem::Pem| match PublicKey::from_private(block.contents()) {
-            Ok(key) => Ok(Self { id: key.id, pem: pem::encode_config(block, config) }),
-            Err(error) => Err(error.to_string()),
+        let parse = |block: &pem::Pem| {
+            let key = PublicKey::from_private(block.contents())?;
+            Ok(Self { id: key.id, pem: pem::encode_config(block, config) })
         };
-        blocks.iter().map(parse).collect()
+
+        pem::parse_many(text)?.iter().map(parse).collect()
     }
 }
 
@@ -48,16 +45,17 @@ pub fn token_key_id(token: &str) -> Option<String> {
 struct PublicKey {
     id: String,
     verifying: DecodingKey,
-    coordinates: (String, String),
+    /// The coordinates of the point, in base64url.
+    x: String,
+    y: String,
 }
 
-fn key_pair(der: &[u8]) -> Result<EcdsaKeyPair, TokenKeysError> {
-    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new());
-    pair.map_err(|error| TokenKeysError(error.to_string()))
+fn key_pair(der: &[u8]) -> Result<EcdsaKeyPair, TokenKeyError> {
+    Ok(EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, der, &SystemRandom::new())?)
 }
 
 impl PublicKey {
-    fn from_private(der: &[u8]) -> Result<Self, TokenKeysError> {
+    fn from_private(der: &[u8]) -> Result<Self, TokenKeyError> {
         let pair = key_pair(der)?;
         // An uncompressed point: 4, then both coordinates.
         let point = pair.public_key().as_ref();
@@ -65,14 +63,15 @@ impl PublicKey {
         Ok(Self {
             id: URL_SAFE_NO_PAD.encode(Sha256::digest(point)),
             verifying: DecodingKey::from_ec_der(point),
-            coordinates: (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y)),
+            x: URL_SAFE_NO_PAD.encode(x),
+            y: URL_SAFE_NO_PAD.encode(y),
         })
     }
 }
 
 /// The header or the claims of a JWT.
-fn encode_part(part: &impl Serialize) -> Result<String, String> {
-    serde_json::to_vec(part).map(|json| URL_SAFE_NO_PAD.encode(json)).map_err(|error| error.to_string())
+fn encode_part(part: &impl Serialize) -> serde_json::Result<String> {
+    serde_json::to_vec(part).map(|json| URL_SAFE_NO_PAD.encode(json))
 }
 
 /// Signs service account tokens with one key, and verifies them with any.
@@ -96,9 +95,10 @@ impl TokenKeys {
     ///
     /// # Errors
     /// The PEM contains no key, or anything else.
-    pub(crate) fn new(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenKeysError> {
-        let blocks = pem::parse_many(pem).map_err(|error| TokenKeysError(error.to_string()))?;
-        let (first, others) = blocks.split_first().ok_or_else(|| TokenKeysError("no key found".to_owned()))?;
+    pub(crate) fn new(pem: &str, issuer: impl Into<String>) -> Result<Self, TokenKeyError> {
+        let blocks = pem::parse_many(pem)?;
+        let (first, others) = blocks.split_first().ok_or(TokenKeyError::NoKey)?;
+
         Ok(Self {
             issuer: issuer.into(),
             signing: key_pair(first.contents())?,
@@ -120,16 +120,16 @@ impl TokenKeys {
         &self.issuer
     }
 
-    pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, String> {
+    pub(crate) fn sign(&self, claims: &impl Serialize) -> Result<String, SignError> {
         let header = Header { kid: Some(self.current.id.clone()), typ: None, ..Header::new(Algorithm::ES256) };
         let message = format!("{}.{}", encode_part(&header)?, encode_part(claims)?);
-        let signature =
-            self.signing.sign(&SystemRandom::new(), message.as_bytes()).map_err(|error| error.to_string())?;
+        let signature = self.signing.sign(&SystemRandom::new(), message.as_bytes())?;
+
         Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
     /// Verifies a token's signature and issuer. The caller checks times and audience.
-    pub(super) fn verify(&self, token: &str) -> Result<TokenClaims, String> {
+    pub(super) fn verify(&self, token: &str) -> Result<TokenClaims, AccountTokenError> {
         let mut validation = Validation::new(Algorithm::ES256);
         validation.required_spec_claims.clear();
         validation.validate_exp = false;
@@ -137,14 +137,13 @@ impl TokenKeys {
 
         let id = token_key_id(token);
         let key = self.others.iter().find(|key| Some(&key.id) == id.as_ref()).unwrap_or(&self.current);
-        let decoded = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation);
-        let token_claims = decoded.map_err(|error| format!("invalid bearer token: {error}"))?.claims;
+        let token_claims = jsonwebtoken::decode::<TokenClaims>(token, &key.verifying, &validation)?.claims;
 
         let issuer_matches = match &token_claims {
             TokenClaims::Requested(claims) => claims.iss == self.issuer,
             TokenClaims::OfSecret(claims) => claims.iss == LEGACY_ISSUER,
         };
-        if issuer_matches { Ok(token_claims) } else { Err("invalid bearer token: wrong issuer".to_owned()) }
+        if issuer_matches { Ok(token_claims) } else { Err(AccountTokenError::WrongIssuer) }
     }
 
     /// Whether [`Self::verify`] succeeds, for callers that need no claims.
@@ -154,7 +153,7 @@ impl TokenKeys {
 
     /// The public keys as a JSON Web Key Set (RFC 7517).
     pub(crate) fn jwks(&self) -> Value {
-        let jwk = |PublicKey { id, coordinates: (x, y), .. }: &PublicKey| json!({ "use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y });
+        let jwk = |PublicKey { id, x, y, .. }: &PublicKey| json!({ "use": "sig", "kty": "EC", "kid": id, "crv": "P-256", "alg": "ES256", "x": x, "y": y });
         json!({ "keys": self.all().map(jwk).collect::<Vec<_>>() })
     }
 

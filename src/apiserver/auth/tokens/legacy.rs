@@ -2,6 +2,7 @@
 //! its account exists.
 
 use super::claims::{LEGACY_ISSUER, SecretClaims};
+use super::error::AccountTokenError;
 use super::keys::TokenKeys;
 use crate::auth::UserInfo;
 use base64::Engine as _;
@@ -12,7 +13,7 @@ use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 /// Marks a Secret whose token has been invalidated.
-const INVALID_SINCE_LABEL: &str = "kubernetes.io/legacy-token-invalid-since";
+pub(super) const INVALID_SINCE_LABEL: &str = "kubernetes.io/legacy-token-invalid-since";
 
 /// Signs a token for the named Secret in the account's namespace.
 pub(crate) fn sign_legacy(keys: &TokenKeys, account: &Object, secret: &str) -> Option<String> {
@@ -28,35 +29,37 @@ pub(crate) fn sign_legacy(keys: &TokenKeys, account: &Object, secret: &str) -> O
     };
 
     keys.sign(&claims)
-        .inspect_err(|error| tracing::warn!(namespace, secret, error, "failed to sign a service account token"))
+        .inspect_err(|error| {
+            tracing::warn!(namespace, secret, error = error.to_string(), "failed to sign a service account token")
+        })
         .ok()
 }
 
 /// Validates a legacy token's claims and returns its user.
-pub(super) fn validate(claims: &SecretClaims, token: &str, view: &View) -> Result<UserInfo, String> {
+pub(super) fn validate(claims: &SecretClaims, token: &str, view: &View) -> Result<UserInfo, AccountTokenError> {
     let SecretClaims { namespace, secret, account, uid, .. } = claims;
-    let get_live = |plural: &str, name: &str| {
+    let get_live = |plural: &'static str, name: &str| {
         let entry = view.get(&Key::new(&Resource::from(plural), namespace, name));
-        entry
-            .filter(|object| !object.meta.deleting)
-            .ok_or_else(|| format!("the token is bound to {plural} {namespace}/{name}, which has been deleted"))
+        entry.filter(|object| !object.meta.deleting).ok_or_else(|| AccountTokenError::BoundObjectDeleted {
+            plural,
+            namespace: namespace.clone(),
+            name: name.to_owned(),
+        })
     };
 
     let stored = get_live("secrets", secret)?;
     let json: Value = serde_json::from_slice(&stored.json()).unwrap_or_default();
     // Comparing hashes keeps the comparison's timing from leaking the token.
     if Sha256::digest(json.text("data.token")) != Sha256::digest(STANDARD.encode(token)) {
-        return Err(format!("the Secret {namespace}/{secret} no longer holds this token"));
+        return Err(AccountTokenError::Replaced { namespace: namespace.clone(), secret: secret.clone() });
     }
 
     if stored.meta.label(INVALID_SINCE_LABEL).is_some_and(|since| !since.is_empty()) {
-        return Err(format!(
-            "the token of the Secret {namespace}/{secret} is invalidated by the label {INVALID_SINCE_LABEL}"
-        ));
+        return Err(AccountTokenError::Invalidated { namespace: namespace.clone(), secret: secret.clone() });
     }
 
     if *get_live("serviceaccounts", account)?.meta.uid != **uid {
-        return Err(format!("the token belongs to an earlier service account {namespace}/{account}"));
+        return Err(AccountTokenError::EarlierAccount { namespace: namespace.clone(), account: account.clone() });
     }
 
     let mut user = UserInfo::service_account(namespace, account);

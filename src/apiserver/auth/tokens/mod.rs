@@ -3,6 +3,7 @@
 
 mod authenticator;
 mod claims;
+mod error;
 mod key_file;
 mod keys;
 mod legacy;
@@ -12,6 +13,8 @@ mod request;
 mod tests;
 
 pub(super) use authenticator::ServiceAccountTokens;
+pub(super) use error::AccountTokenError;
+pub use error::TokenKeyError;
 pub(crate) use key_file::KeyFile;
 pub(crate) use keys::TokenKeys;
 pub use keys::{TokenKey, token_key_id};

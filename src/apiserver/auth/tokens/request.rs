@@ -99,7 +99,7 @@ pub(super) fn issue(keys: &TokenKeys, view: &View, request: IssueRequest<'_>) ->
         nbf: now,
         sub: format!("system:serviceaccount:{namespace}:{name}"),
     };
-    let token = keys.sign(&claims).map_err(Status::internal)?;
+    let token = keys.sign(&claims).map_err(|error| Status::internal(error.to_string()))?;
 
     let mut response = body.clone();
     set(&mut response, "apiVersion", "authentication.k8s.io/v1");

@@ -3,7 +3,7 @@
 use super::legacy;
 use super::projected::token_request;
 use super::request::{IssueRequest, issue};
-use super::{KeyFile, PodTokenParams, ServiceAccountTokens, TokenKeys};
+use super::{AccountTokenError, KeyFile, PodTokenParams, ServiceAccountTokens, TokenKeys};
 use crate::auth::UserInfo;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -49,7 +49,7 @@ fn authenticate(
     response: &Value,
     view: &View,
     now: i64,
-) -> Option<Result<UserInfo, String>> {
+) -> Option<Result<UserInfo, AccountTokenError>> {
     let audience = "https://kubernetes.default.svc.cluster.local".to_owned();
     let authentication = authenticator.authenticate(response.text("status.token"), &[audience], view, now)?;
     Some(authentication.map(|(user, _)| user))

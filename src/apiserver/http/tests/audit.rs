@@ -2,7 +2,7 @@
 
 use crate::Auditor;
 use crate::admission::{AdmissionContext, AdmissionPlugin, built_in};
-use crate::auth::{AuthnError, UserInfo};
+use crate::auth::{AuthnError, CertificateError, UserInfo};
 use crate::config::ApiConfig;
 use crate::http::client::{Client, client_with_api, request};
 use crate::webhook_client::{NoopWebhookClient, PlanError};
@@ -144,7 +144,7 @@ async fn logs_rejected_requests() {
     assert_eq!((admin.text("user.username"), admin.text("impersonatedUser.username")), ("admin", "x"));
     assert_eq!(admin["annotations"]["authorization.k8s.io/decision"], "forbid");
 
-    let forged = audit_request(Err(AuthnError::Rejected("forged".to_owned()))).await;
+    let forged = audit_request(Err(AuthnError::rejected(CertificateError::Expired))).await;
     assert_eq!((forged.text("stage"), forged.at("user")), ("ResponseStarted", &json!({})));
     assert_eq!((forged.int("responseStatus.code"), forged.text("responseStatus.status")), (Some(401), "Failure"));
 }

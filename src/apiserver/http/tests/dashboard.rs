@@ -1,6 +1,6 @@
 //! Tests of the dashboard and the server features that it depends on.
 
-use crate::auth::{AuthnError, MASTERS, UserInfo};
+use crate::auth::{AuthnError, CertificateError, MASTERS, UserInfo};
 use crate::config::ApiConfig;
 use crate::http::client::{client, client_with_api, request};
 use crate::http::test_server::start_server_with;
@@ -18,8 +18,10 @@ const BROWSER: (&str, &str) = ("accept", "text/html,application/xhtml+xml,*/*;q=
 async fn serves_dashboard_to_browsers_and_paths_to_api_clients() {
     let c = client().await;
     let unauthenticated = async |method: &str, path: &str, headers: &[(&str, &str)]| {
-        let response =
-            c.handler.handle(request(method, path, headers, ""), Err(AuthnError::Rejected("nobody".to_owned()))).await;
+        let response = c
+            .handler
+            .handle(request(method, path, headers, ""), Err(AuthnError::rejected(CertificateError::Expired)))
+            .await;
         let (parts, body) = response.into_parts();
         (parts, body.collect().await.unwrap().to_bytes())
     };

@@ -1,6 +1,6 @@
 //! Tests of what HTTP/2 is strict about: no body for `HEAD`, and streams that both sides end.
 
-use crate::auth::{AuthnError, MASTERS, UserInfo};
+use crate::auth::{AuthnError, CertificateError, MASTERS, UserInfo};
 use crate::http::body::{Body, buffered, streamed};
 use crate::http::client::client;
 use crate::http::handler::AuthnResult;
@@ -65,9 +65,11 @@ async fn head_returns_headers_only() {
 #[tokio::test]
 async fn rejected_request_body_is_drained() {
     let path = "/api/v1/namespaces/default/configmaps";
-    for (authn, path, code) in
-        [(Err(AuthnError::Rejected("forged".to_owned())), path, 401), (admin(), "/version2", 404), (admin(), path, 413)]
-    {
+    for (authn, path, code) in [
+        (Err(AuthnError::rejected(CertificateError::Expired)), path, 401),
+        (admin(), "/version2", 404),
+        (admin(), path, 413),
+    ] {
         let mut sender = connect(authn).await;
         let chunks = 128;
         let sent = Arc::new(AtomicUsize::new(0));

@@ -1,6 +1,6 @@
 //! Tests of authentication, authorization, content negotiation and error responses.
 
-use crate::auth::{AuthnError, UserInfo};
+use crate::auth::{AuthnError, CertificateError, UserInfo};
 use crate::http::Params;
 use crate::http::client::{Client, START_TIME, client, names, request, revision};
 use http_body_util::BodyExt as _;
@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 async fn rejects_unauthenticated_and_unauthorized_requests() {
     let c = client().await;
 
-    let forged = Err(AuthnError::Rejected("forged".to_owned()));
+    let forged = Err(AuthnError::rejected(CertificateError::Expired));
     let unauthenticated = c.handler.handle(request("GET", "/api/v1/pods", &[], ""), forged).await;
     assert_eq!(unauthenticated.status(), 401);
 

@@ -1,6 +1,6 @@
 //! Tests of virtual resources (reviews, component statuses), subresources and cluster operations.
 
-use crate::auth::{AuthnError, UserInfo};
+use crate::auth::{AuthnError, CertificateError, UserInfo};
 use crate::http::client::{client, names, request, revision};
 use crate::http::handler::AuthnResult;
 use serde_json::{Value, json};
@@ -84,7 +84,7 @@ async fn operations_are_for_admins_unless_they_are_open() {
     };
 
     assert_eq!(post("/raftsman/v1/members", Ok(UserInfo::new("jane", []))).await.status(), 403);
-    assert_eq!(post("/raftsman/v1/members", Err(AuthnError::Rejected("forged".to_owned()))).await.status(), 401);
+    assert_eq!(post("/raftsman/v1/members", Err(AuthnError::rejected(CertificateError::Expired))).await.status(), 401);
     let open = post("/raftsman/v1/open", Err(AuthnError::NoCredentials)).await;
     assert_eq!(open.status(), 201);
 }

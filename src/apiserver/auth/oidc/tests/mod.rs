@@ -68,7 +68,7 @@ async fn authenticates_users_of_several_issuers_from_the_first_request() {
     assert!(authenticate(&access, &key.sign(&claims(&second))).await.is_ok());
 
     let rejection = async |claims: Value| match authenticate(&access, &key.sign(&claims)).await {
-        Err(AuthnError::Rejected(reason)) => reason,
+        Err(AuthnError::Rejected(reason)) => reason.to_string(),
         other => format!("{other:?}"),
     };
     for (claims, expected) in [
@@ -169,7 +169,7 @@ fn maps_claims_like_upstream() {
         (by_email, json!({ "email": "a@x", "_claim_names": { "role": "src1" } }), "distributed claims"),
         (by_email, json!({}), "claim not present"),
     ] {
-        let reason = user(config, claims).unwrap_err();
+        let reason = user(config, claims).unwrap_err().to_string();
         assert!(reason.contains(expected), "{reason}");
     }
 

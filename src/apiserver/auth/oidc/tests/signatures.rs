@@ -19,15 +19,15 @@ fn each_algorithm_verifies_only_its_own_signature() {
     for text in &tokens {
         let token = Token::parse(text).unwrap();
         let algorithm = token.header().unwrap().alg;
-        assert_eq!(keys.verify(&token), Ok(()), "{algorithm}");
+        assert!(keys.verify(&token).is_ok(), "{algorithm}");
 
         // The signature of another token.
         for other in tokens.iter().filter(|other| *other != text) {
             let forged = Token { signature: other.rsplit_once('.').unwrap().1, ..Token::parse(text).unwrap() };
-            assert_eq!(keys.verify(&forged), Err(SignatureError::NoMatchingKey), "{algorithm}");
+            assert!(matches!(keys.verify(&forged), Err(SignatureError::NoMatchingKey)), "{algorithm}");
         }
 
-        assert_eq!(KeySet::default().verify(&token), Err(SignatureError::NoMatchingKey));
+        assert!(matches!(KeySet::default().verify(&token), Err(SignatureError::NoMatchingKey)));
     }
 }
 
@@ -41,7 +41,9 @@ fn rejects_unsigned_and_malformed_tokens() {
     for header in [r#"{"alg":"none"}"#, r#"{"alg":"HS256","kid":"rsa"}"#, r#"{"alg":"RS256","crit":["b64"]}"#, "{}"] {
         let text = format!("{}.{}.", encode(header), encode("{}"));
         let verification = keys.verify(&Token::parse(&text).unwrap());
-        assert!(matches!(verification, Err(SignatureError::Malformed(_))), "{header}: {verification:?}");
+        let is_malformed =
+            matches!(verification, Err(SignatureError::Header(_) | SignatureError::UnsupportedAlgorithm { .. }));
+        assert!(is_malformed, "{header}: {verification:?}");
     }
 
     for text in ["", "a", "a.b", "a.b.c", "a.b.c.d", "..", ".e30.", "e30.W10.e30"] {
