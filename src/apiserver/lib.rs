@@ -40,4 +40,4 @@ pub use http::{
     local_group_versions,
 };
 pub use stream::{NodeAddress, NodeChannel, NodeClients, NodeTls, NodeTunnels, node_address};
-pub use usage::{PodMeasurement, pod_usage};
+pub use usage::{ContainerMeasurement, PodMeasurement, pod_usage};

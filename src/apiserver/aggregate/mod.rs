@@ -12,6 +12,7 @@ mod service;
 pub use available::check_api_services;
 pub use client::read_group;
 pub use priority::local_group_priority;
+pub(crate) use proxy::RequestHead;
 pub use purge::purge_namespace;
 pub(crate) use service::ApiService;
 

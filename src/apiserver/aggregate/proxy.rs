@@ -51,6 +51,13 @@ const HEADER_NAME_ESCAPES: &AsciiSet = &CONTROLS
     .add(b'}')
     .add(b'%');
 
+/// The parts of a client's request that are forwarded, besides its body.
+pub(crate) struct RequestHead<'a> {
+    pub method: &'a Method,
+    pub uri: &'a Uri,
+    pub headers: &'a HeaderMap,
+}
+
 impl ApiService {
     fn unreachable(&self, error: &dyn std::fmt::Display) -> Status {
         Status::unavailable(format!("error trying to reach service {}/{}: {error}", self.namespace, self.service))
@@ -102,7 +109,7 @@ impl ApiService {
         &self,
         handler: &Handler,
         user: &UserInfo,
-        (method, uri, headers): (&Method, &Uri, &HeaderMap),
+        head: RequestHead<'_>,
         body: B,
         upgrade: Option<OnUpgrade>,
     ) -> Result<HttpResponse, Status>
@@ -110,6 +117,8 @@ impl ApiService {
         B: HttpBody<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn Error + Send + Sync>>,
     {
+        let RequestHead { method, uri, headers } = head;
+
         let mut request = Request::new(body);
         *request.method_mut() = method.clone();
         let path = uri.path_and_query().map_or("/", |path| path.as_str());

@@ -109,7 +109,7 @@ impl Entry {
         let mut object_ref = request.info.object.clone();
         let mut request_body = collected.request_body.as_ref().filter(|_| object_ref.is_some()).and_then(|body| {
             let is_needed = level >= Level::Request || !is_patch;
-            is_needed.then(|| objects::decode(body, &request.content_type, false)).flatten()
+            is_needed.then(|| objects::decode(body, &request.content_type)).flatten()
         });
         if let (Some(reference), Some(request_body), false) = (&mut object_ref, &request_body, is_patch) {
             reference.fill_from(request_body);
@@ -118,8 +118,8 @@ impl Entry {
         let mut status = None;
         let mut response_object = None;
         if let Some(response) = &collected.response {
-            let body =
-                response.body.as_ref().and_then(|body| objects::decode(body, &response.content_type, response.gzipped));
+            let decode = if response.gzipped { objects::decode_gzipped } else { objects::decode };
+            let body = response.body.as_ref().and_then(|body| decode(body, &response.content_type));
             status = Some(response.status(body.as_ref()));
             response_object = body.filter(|_| level == Level::RequestResponse && object_ref.is_some());
         } else if *stage == Stage::ResponseComplete {

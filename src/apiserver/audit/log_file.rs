@@ -20,18 +20,27 @@ pub(super) struct LogFile {
     open: Option<(BufWriter<File>, u64)>,
 }
 
-/// The prefix and suffix around the timestamp in the names of rotated files.
-fn backup_affixes(path: &Path) -> (String, String) {
-    let text = |part: Option<&OsStr>| part.map(|part| part.to_string_lossy().into_owned()).unwrap_or_default();
-    let suffix = text(path.extension());
-    (format!("{}-", text(path.file_stem())), if suffix.is_empty() { suffix } else { format!(".{suffix}") })
+/// What surrounds the timestamp in the names of rotated files.
+struct BackupAffixes {
+    prefix: String,
+    suffix: String,
+}
+
+impl BackupAffixes {
+    fn of(path: &Path) -> Self {
+        let text = |part: Option<&OsStr>| part.map(|part| part.to_string_lossy().into_owned()).unwrap_or_default();
+        let extension = text(path.extension());
+        let suffix = if extension.is_empty() { extension } else { format!(".{extension}") };
+
+        Self { prefix: format!("{}-", text(path.file_stem())), suffix }
+    }
 }
 
 /// Selects the rotated files to delete among the files in the log's directory.
 fn expired_backups<'a>(config: &AuditLogConfig, names: &'a [String], now: Timestamp) -> Vec<&'a str> {
-    let (name, suffix) = backup_affixes(&config.path);
+    let BackupAffixes { prefix, suffix } = BackupAffixes::of(&config.path);
     let parse = |file: &'a String| {
-        let stamp = file.strip_prefix(&name)?.strip_suffix(&suffix)?;
+        let stamp = file.strip_prefix(&prefix)?.strip_suffix(&suffix)?;
         let time = jiff::civil::DateTime::strptime(TIMESTAMP_FORMAT, stamp).ok()?.to_zoned(TimeZone::UTC).ok()?;
         Some((time.timestamp(), file.as_str()))
     };
@@ -104,9 +113,9 @@ impl LogFile {
         self.flush()?;
         self.open = None;
 
-        let (name, suffix) = backup_affixes(&self.config.path);
+        let BackupAffixes { prefix, suffix } = BackupAffixes::of(&self.config.path);
         let stamp = now.strftime(TIMESTAMP_FORMAT);
-        std::fs::rename(&self.config.path, self.directory().join(format!("{name}{stamp}{suffix}")))?;
+        std::fs::rename(&self.config.path, self.directory().join(format!("{prefix}{stamp}{suffix}")))?;
 
         let entries = std::fs::read_dir(self.directory())?;
         let names: Vec<String> = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok()).collect();

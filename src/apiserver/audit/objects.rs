@@ -11,15 +11,7 @@ use std::io::Read as _;
 const MAX_DECOMPRESSED_BYTES: u64 = 1 << 30;
 
 /// Decodes a body of any supported content type to JSON; `None` if it is empty or invalid.
-pub(super) fn decode(body: &[u8], content_type: &str, gzipped: bool) -> Option<Value> {
-    let mut decompressed = Vec::new();
-    let body = if gzipped {
-        GzDecoder::new(body).take(MAX_DECOMPRESSED_BYTES).read_to_end(&mut decompressed).ok()?;
-        decompressed.as_slice()
-    } else {
-        body
-    };
-
+pub(super) fn decode(body: &[u8], content_type: &str) -> Option<Value> {
     let kind = content_type.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
     if kind == protobuf::CONTENT_TYPE {
         return protobuf::decode(body).ok();
@@ -34,6 +26,14 @@ pub(super) fn decode(body: &[u8], content_type: &str, gzipped: bool) -> Option<V
         serde_json::from_slice(body).ok()?
     };
     Some(value).filter(|value| !value.is_null())
+}
+
+/// Like [`decode`], for a body that is compressed with gzip.
+pub(super) fn decode_gzipped(body: &[u8], content_type: &str) -> Option<Value> {
+    let mut decompressed = Vec::new();
+    GzDecoder::new(body).take(MAX_DECOMPRESSED_BYTES).read_to_end(&mut decompressed).ok()?;
+
+    decode(&decompressed, content_type)
 }
 
 /// Removes `metadata.managedFields` from an object, from the items of a list and from the rows of a table.
@@ -57,20 +57,20 @@ mod tests {
     fn decodes_every_content_type() {
         let object = json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "a" } });
         let text = object.to_string();
-        assert_eq!(decode(text.as_bytes(), "application/json; charset=utf-8", false), Some(object.clone()));
-        assert_eq!(decode(text.as_bytes(), "", false), Some(object.clone()));
+        assert_eq!(decode(text.as_bytes(), "application/json; charset=utf-8"), Some(object.clone()));
+        assert_eq!(decode(text.as_bytes(), ""), Some(object.clone()));
 
         let yaml = b"apiVersion: v1\nkind: ConfigMap\nmetadata: {name: a}\n";
-        assert_eq!(decode(yaml, "application/apply-patch+yaml", false), Some(object.clone()));
-        assert_eq!(decode(&cbor::body(text.as_bytes()), "application/apply-patch+CBOR", false), Some(object.clone()));
+        assert_eq!(decode(yaml, "application/apply-patch+yaml"), Some(object.clone()));
+        assert_eq!(decode(&cbor::body(text.as_bytes()), "application/apply-patch+CBOR"), Some(object.clone()));
 
         let encoded = protobuf::body(text.as_bytes()).unwrap_or_default();
-        let decoded = decode(&encoded, protobuf::CONTENT_TYPE, false).unwrap_or_default();
+        let decoded = decode(&encoded, protobuf::CONTENT_TYPE).unwrap_or_default();
         assert_eq!(decoded.text("metadata.name"), "a");
 
-        for (body, kind, encoded) in [("", "", false), ("x", "", false), ("{}", "application/json", true)] {
-            assert_eq!(decode(body.as_bytes(), kind, encoded), None, "{body}");
-        }
+        assert_eq!(decode(b"", ""), None);
+        assert_eq!(decode(b"x", ""), None);
+        assert_eq!(decode_gzipped(b"{}", "application/json"), None);
     }
 
     #[test]

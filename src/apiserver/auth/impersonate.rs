@@ -1,6 +1,6 @@
 //! User impersonation (`kubectl --as`).
 
-use super::user::split_service_account;
+use super::user::{ServiceAccountName, split_service_account};
 use super::{Attributes, UserInfo};
 use http::HeaderMap;
 use percent_encoding::percent_decode_str;
@@ -44,7 +44,7 @@ pub(crate) fn impersonated_user(
     };
 
     match split_service_account(&name) {
-        Some((namespace, account)) => check("", "serviceaccounts", namespace, account)?,
+        Some(ServiceAccountName { namespace, name: account }) => check("", "serviceaccounts", namespace, account)?,
         None => check("", "users", "", &name)?,
     }
 

@@ -1,7 +1,7 @@
 //! The identity of a federation's member on its hub. Unlike other users, it loses its open watches when it is revoked.
 
 use super::UserInfo;
-use super::user::split_service_account;
+use super::user::{ServiceAccountName, split_service_account};
 use raftsman_state::{Key, Resource, View};
 
 const NAMESPACE_PREFIX: &str = "raftsman-member-";
@@ -15,7 +15,7 @@ pub(crate) struct MemberAccount {
 impl MemberAccount {
     /// `None` for any other user, and for an impersonated member, which has no UID.
     pub(crate) fn of(user: &UserInfo) -> Option<Self> {
-        let (namespace, name) = split_service_account(&user.name)?;
+        let ServiceAccountName { namespace, name } = split_service_account(&user.name)?;
         (namespace.starts_with(NAMESPACE_PREFIX) && !user.uid.is_empty())
             .then(|| Self { key: Key::new(&Resource::from("serviceaccounts"), namespace, name), uid: user.uid.clone() })
     }

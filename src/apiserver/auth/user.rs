@@ -55,7 +55,7 @@ impl UserInfo {
     pub fn named(name: impl Into<String>) -> Self {
         let name = name.into();
         let groups = match split_service_account(&name) {
-            Some((namespace, _)) => service_account_groups(namespace),
+            Some(ServiceAccountName { namespace, .. }) => service_account_groups(namespace),
             None if name.starts_with("system:node:") => vec!["system:nodes".to_owned()],
             None => Vec::new(),
         };
@@ -98,9 +98,15 @@ impl UserInfo {
     }
 }
 
-/// Splits a service account's user name into namespace and name.
-pub(super) fn split_service_account(user: &str) -> Option<(&str, &str)> {
-    user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')
+pub(super) struct ServiceAccountName<'a> {
+    pub namespace: &'a str,
+    pub name: &'a str,
+}
+
+/// `None` unless this is a service account's user name.
+pub(super) fn split_service_account(user: &str) -> Option<ServiceAccountName<'_>> {
+    let (namespace, name) = user.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?;
+    Some(ServiceAccountName { namespace, name })
 }
 
 fn service_account_groups(namespace: &str) -> Vec<String> {

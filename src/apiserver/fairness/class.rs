@@ -35,8 +35,8 @@ pub(super) enum Distinguisher {
 pub(crate) struct FlowClass {
     pub(super) name: Arc<str>,
     pub(super) level_name: Arc<str>,
-    /// The UIDs of the schema and of the level.
-    pub(super) uids: [HeaderValue; 2],
+    pub(super) schema_uid: HeaderValue,
+    pub(super) level_uid: HeaderValue,
     pub(super) rules: Vec<Rule>,
     pub(super) distinguisher: Distinguisher,
     /// `None` for an exempt level, whose requests never wait.
@@ -126,7 +126,7 @@ impl Drop for QueuedRequest {
         if self.permit.is_some() {
             // The client disconnected.
             self.counts.record_rejection("cancelled");
-            self.counts.record_wait(self.queued_at.elapsed(), false);
+            self.counts.record_abandoned_wait(self.queued_at.elapsed());
         }
     }
 }
@@ -171,8 +171,12 @@ impl SeatRequest {
             Self::Queued(mut waiting) => {
                 if let Some(dispatched) = waiting.dispatched.take() {
                     let started = matches!(tokio::time::timeout(QUEUE_TIMEOUT, dispatched).await, Ok(Ok(())));
-                    waiting.counts.record_wait(waiting.queued_at.elapsed(), started);
-                    if !started {
+                    let waited = waiting.queued_at.elapsed();
+
+                    if started {
+                        waiting.counts.record_executed_wait(waited);
+                    } else {
+                        waiting.counts.record_abandoned_wait(waited);
                         drop(waiting.permit.take());
                         waiting.counts.record_rejection("time-out");
                         return Err(too_many_requests(waiting.level.record_rejection()));
@@ -204,7 +208,8 @@ impl Default for FlowClass {
         Self {
             name: Arc::default(),
             level_name: Arc::default(),
-            uids: [const { HeaderValue::from_static("") }; 2],
+            schema_uid: HeaderValue::from_static(""),
+            level_uid: HeaderValue::from_static(""),
             rules: Vec::new(),
             distinguisher: Distinguisher::None,
             level: None,
@@ -269,9 +274,8 @@ impl FlowClass {
 
     /// Adds the schema and level to a response, by UID because their names may be confidential.
     pub(crate) fn add_headers<B>(&self, mut response: Response<B>) -> Response<B> {
-        let [schema, level] = &self.uids;
-        response.headers_mut().insert(FLOW_SCHEMA_UID_HEADER, schema.clone());
-        response.headers_mut().insert(PRIORITY_LEVEL_UID_HEADER, level.clone());
+        response.headers_mut().insert(FLOW_SCHEMA_UID_HEADER, self.schema_uid.clone());
+        response.headers_mut().insert(PRIORITY_LEVEL_UID_HEADER, self.level_uid.clone());
         response
     }
 }

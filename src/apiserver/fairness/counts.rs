@@ -40,9 +40,14 @@ impl FlowStats {
         }
     }
 
-    pub(super) fn record_wait(&self, waited: Duration, was_executed: bool) {
-        let histogram = if was_executed { &self.waits.executed } else { &self.waits.not_executed };
-        histogram.observe_duration(waited);
+    /// Records the wait of a request that then executed.
+    pub(super) fn record_executed_wait(&self, waited: Duration) {
+        self.waits.executed.observe_duration(waited);
+    }
+
+    /// Records the wait of a request that timed out or was cancelled.
+    pub(super) fn record_abandoned_wait(&self, waited: Duration) {
+        self.waits.not_executed.observe_duration(waited);
     }
 
     /// Each reason with its count.
@@ -50,14 +55,20 @@ impl FlowStats {
         REJECTION_REASONS.iter().zip(&self.rejected).map(|(reason, count)| (*reason, count.load(Relaxed)))
     }
 
-    /// Wait times of all executed requests, and of those that were not executed.
-    pub(super) fn waits(&self) -> [HistogramSnapshot; 2] {
+    /// The wait times of all executed requests.
+    pub(super) fn executed_waits(&self) -> HistogramSnapshot {
         let mut executed = self.waits.executed.snapshot();
+
         // The remaining requests did not wait at all.
         let immediate = self.dispatched.load(Relaxed).saturating_sub(executed.count());
         if let Some((_, count)) = executed.buckets.first_mut() {
             *count += immediate;
         }
-        [executed, self.waits.not_executed.snapshot()]
+
+        executed
+    }
+
+    pub(super) fn abandoned_waits(&self) -> HistogramSnapshot {
+        self.waits.not_executed.snapshot()
     }
 }

@@ -27,11 +27,16 @@ const SCHEMA_GAUGES: [(&str, &str); 4] = [
     ("apiserver_flowcontrol_current_executing_seats", "Number of seats occupied by executing requests."),
 ];
 
-/// The request and seat counts of waiting and of executing requests.
+#[derive(Default)]
+struct Load {
+    requests: i64,
+    seats: i64,
+}
+
 #[derive(Default)]
 struct InFlight {
-    waiting: [i64; 2],
-    executing: [i64; 2],
+    waiting: Load,
+    executing: Load,
 }
 
 /// By priority level and FlowSchema.
@@ -60,8 +65,8 @@ fn collect_levels(plan: &Plan, registry: &mut Registry) -> InFlightBySchema {
             for entry in guard.entries().chain(waiting) {
                 let in_flight = in_flight.entry([level.name.to_string(), entry.label.schema.to_string()]).or_default();
                 let counted = if entry.started.is_some() { &mut in_flight.executing } else { &mut in_flight.waiting };
-                counted[0] += 1;
-                counted[1] += i64::from(entry.work.width());
+                counted.requests += 1;
+                counted.seats += i64::from(entry.work.width());
             }
         }
 
@@ -89,16 +94,17 @@ fn collect_schemas(plan: &Plan, mut in_flight: InFlightBySchema, registry: &mut 
         let key = [level.to_string(), schema.to_string()];
         let InFlight { waiting, mut executing } = in_flight.remove(&key).unwrap_or_default();
         if class.level.is_none() {
-            executing = [class.counts.exempt.load(Relaxed); 2];
+            let requests = class.counts.exempt.load(Relaxed);
+            executing = Load { requests, seats: requests };
         }
-        gauges.push((key, [waiting[0], waiting[1], executing[0], executing[1]]));
+        gauges.push((key, [waiting.requests, waiting.seats, executing.requests, executing.seats]));
 
         dispatched.push(((level, schema), class.counts.dispatched.load(Relaxed)));
         for (reason, count) in class.counts.rejected().filter(|(_, count)| *count > 0) {
             rejected.push(((level, schema, reason), count));
         }
 
-        for (executed, waited) in [true, false].into_iter().zip(class.counts.waits()) {
+        for (executed, waited) in [(true, class.counts.executed_waits()), (false, class.counts.abandoned_waits())] {
             if class.level.is_some() && waited.count() > 0 {
                 waits.push(((level, schema, executed), waited));
             }

@@ -16,8 +16,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// An object's name, uid and spec.
-type NamedSpec<T> = (String, String, T);
+struct NamedSpec<T> {
+    name: String,
+    /// Empty for a mandatory object that is not stored.
+    uid: String,
+    spec: T,
+}
 
 #[derive(Default)]
 pub(super) struct Plan {
@@ -40,15 +44,15 @@ fn specs<T: DeserializeOwned>(view: &View, resource: &str, mandatory: fn(&str) -
     let objects = view.list(&Resource::from(resource), None).filter_map(|object| {
         let mut json: Value = serde_json::from_slice(&object.json()).ok()?;
         let spec = serde_json::from_value(json["spec"].take()).ok()?;
-        Some((object.key.name().to_owned(), object.meta.uid.to_string(), spec))
+        Some(NamedSpec { name: object.key.name().to_owned(), uid: object.meta.uid.to_string(), spec })
     });
     let mut all: Vec<NamedSpec<T>> = objects.collect();
 
     for name in [EXEMPT, CATCH_ALL] {
-        if !all.iter().any(|(existing, ..)| existing == name)
+        if !all.iter().any(|existing| existing.name == name)
             && let Some(spec) = mandatory(name).and_then(|spec| serde_json::from_value(spec).ok())
         {
-            all.push((name.to_owned(), String::new(), spec));
+            all.push(NamedSpec { name: name.to_owned(), uid: String::new(), spec });
         }
     }
 
@@ -89,11 +93,11 @@ impl Plan {
     pub(super) fn build(view: &View, seats: u32, previous: &Self) -> Self {
         let level_specs: Vec<NamedSpec<flow::PriorityLevelConfigurationSpec>> =
             specs(view, PRIORITY_LEVELS, flow_control::mandatory_level);
-        let shares: Vec<Share> = level_specs.iter().map(|(_, _, spec)| share(spec)).collect();
+        let shares: Vec<Share> = level_specs.iter().map(|level| share(&level.spec)).collect();
 
         let mut uids: BTreeMap<&str, &str> = BTreeMap::new();
         let mut levels = Vec::new();
-        for ((name, uid, spec), limits) in level_specs.iter().zip(divide(seats, &shares)) {
+        for (NamedSpec { name, uid, spec }, limits) in level_specs.iter().zip(divide(seats, &shares)) {
             uids.insert(name, uid);
             let level = (spec.type_ != "Exempt").then(|| {
                 let level = previous.level(name).unwrap_or_else(|| Arc::new(Level::new(name)));
@@ -105,19 +109,20 @@ impl Plan {
 
         let mut schemas: Vec<NamedSpec<flow::FlowSchemaSpec>> =
             specs(view, FLOW_SCHEMAS, flow_control::mandatory_schema);
-        schemas.retain(|(_, _, spec)| uids.contains_key(spec.priority_level_configuration.name.as_str()));
+        schemas.retain(|schema| uids.contains_key(schema.spec.priority_level_configuration.name.as_str()));
         schemas.sort_by(|a, b| {
             let order =
-                |schema: &NamedSpec<flow::FlowSchemaSpec>| (schema.0 == CATCH_ALL, schema.2.matching_precedence);
-            order(a).cmp(&order(b)).then_with(|| a.0.cmp(&b.0))
+                |schema: &NamedSpec<flow::FlowSchemaSpec>| (schema.name == CATCH_ALL, schema.spec.matching_precedence);
+            order(a).cmp(&order(b)).then_with(|| a.name.cmp(&b.name))
         });
 
         let mut plan = Self { classes: Vec::new(), levels, quiescing: Vec::new() };
-        for (name, uid, spec) in schemas {
+        for NamedSpec { name, uid, spec } in schemas {
             let level = spec.priority_level_configuration.name;
             let header = |uid: &str| HeaderValue::from_str(uid).unwrap_or_else(|_| HeaderValue::from_static(""));
             let class = FlowClass {
-                uids: [header(&uid), header(uids.get(level.as_str()).copied().unwrap_or_default())],
+                schema_uid: header(&uid),
+                level_uid: header(uids.get(level.as_str()).copied().unwrap_or_default()),
                 rules: spec.rules.unwrap_or_default().into_iter().map(Rule::from).collect(),
                 distinguisher: match spec.distinguisher_method.as_ref().map(|method| method.type_.as_str()) {
                     Some("ByUser") => Distinguisher::User,

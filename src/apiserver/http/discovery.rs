@@ -15,9 +15,26 @@ use std::collections::BTreeSet;
 const VERBS: &[&str] = &["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 const VERBS_WITHOUT_DELETE_COLLECTION: &[&str] = &["create", "delete", "get", "list", "patch", "update", "watch"];
 
+#[derive(Clone, Copy)]
+struct GroupVersionKind {
+    group: &'static str,
+    version: &'static str,
+    kind: &'static str,
+}
+
+impl GroupVersionKind {
+    fn new(group: &'static str, version: &'static str, kind: &'static str) -> Self {
+        Self { group, version, kind }
+    }
+
+    fn to_json(self) -> Value {
+        json!({ "group": self.group, "version": self.version, "kind": self.kind })
+    }
+}
+
 struct SubresourceInfo {
     name: &'static str,
-    kind: (&'static str, &'static str, &'static str),
+    response: GroupVersionKind,
     verbs: &'static [&'static str],
 }
 
@@ -35,24 +52,26 @@ struct Resource {
 }
 
 fn subresource_info(info: &KindInfo, subresource: Subresource) -> SubresourceInfo {
-    let parent_kind = (info.group, info.version, info.kind);
-    let (kind, verbs): (_, &[&str]) = match subresource {
+    let parent_kind = GroupVersionKind::new(info.group, info.version, info.kind);
+    let (response, verbs): (_, &[&str]) = match subresource {
         Subresource::Status | Subresource::EphemeralContainers | Subresource::Resize | Subresource::Approval => {
             (parent_kind, &["get", "patch", "update"])
         }
-        Subresource::Scale => (("autoscaling", "v1", "Scale"), &["get", "patch", "update"]),
-        Subresource::Binding => (("", "v1", "Binding"), &["create"]),
-        Subresource::Eviction => (("policy", "v1", "Eviction"), &["create"]),
+        Subresource::Scale => (GroupVersionKind::new("autoscaling", "v1", "Scale"), &["get", "patch", "update"]),
+        Subresource::Binding => (GroupVersionKind::new("", "v1", "Binding"), &["create"]),
+        Subresource::Eviction => (GroupVersionKind::new("policy", "v1", "Eviction"), &["create"]),
         Subresource::Log => (parent_kind, &["get"]),
-        Subresource::Exec => (("", "v1", "PodExecOptions"), &["create", "get"]),
-        Subresource::Attach => (("", "v1", "PodAttachOptions"), &["create", "get"]),
-        Subresource::PortForward => (("", "v1", "PodPortForwardOptions"), &["create", "get"]),
-        Subresource::Proxy => (("", "v1", info.proxy_options()), &["create", "delete", "get", "patch", "update"]),
+        Subresource::Exec => (GroupVersionKind::new("", "v1", "PodExecOptions"), &["create", "get"]),
+        Subresource::Attach => (GroupVersionKind::new("", "v1", "PodAttachOptions"), &["create", "get"]),
+        Subresource::PortForward => (GroupVersionKind::new("", "v1", "PodPortForwardOptions"), &["create", "get"]),
+        Subresource::Proxy => {
+            (GroupVersionKind::new("", "v1", info.proxy_options()), &["create", "delete", "get", "patch", "update"])
+        }
         Subresource::Finalize => (parent_kind, &["update"]),
-        Subresource::Token => (("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
+        Subresource::Token => (GroupVersionKind::new("authentication.k8s.io", "v1", "TokenRequest"), &["create"]),
     };
 
-    SubresourceInfo { name: subresource.path(), kind, verbs }
+    SubresourceInfo { name: subresource.path(), response, verbs }
 }
 
 /// Whether the kind supports `deletecollection`. Namespaces do not, because deleting one deletes everything in it.
@@ -206,11 +225,11 @@ pub(crate) fn resource_list(kinds: &Kinds, group: &str, version: &str) -> Option
         for subresource in resource.subresources {
             let mut entry = json!({
                 "name": format!("{}/{}", resource.plural, subresource.name), "singularName": "", "namespaced": resource.namespaced,
-                "kind": subresource.kind.2, "verbs": subresource.verbs,
+                "kind": subresource.response.kind, "verbs": subresource.verbs,
             });
-            if (subresource.kind.0, subresource.kind.1) != (group, version) {
-                entry["group"] = subresource.kind.0.into();
-                entry["version"] = subresource.kind.1.into();
+            if (subresource.response.group, subresource.response.version) != (group, version) {
+                entry["group"] = subresource.response.group.into();
+                entry["version"] = subresource.response.version.into();
             }
             list.push(entry);
         }
@@ -255,10 +274,9 @@ pub(crate) fn aggregated(kinds: &Kinds, core: bool, version: &str) -> Value {
 }
 
 fn aggregated_resource(resource: &Resource) -> Value {
-    let kind = |(group, version, kind): (&str, &str, &str)| json!({ "group": group, "version": version, "kind": kind });
     let mut entry = json!({
         "resource": resource.plural,
-        "responseKind": kind((resource.group, resource.version, resource.kind)),
+        "responseKind": GroupVersionKind::new(resource.group, resource.version, resource.kind).to_json(),
         "scope": if resource.namespaced { "Namespaced" } else { "Cluster" },
         "singularResource": resource.singular,
         "verbs": resource.verbs,
@@ -274,7 +292,7 @@ fn aggregated_resource(resource: &Resource) -> Value {
         entry["subresources"] = resource
             .subresources
             .iter()
-            .map(|subresource| json!({ "subresource": subresource.name, "responseKind": kind(subresource.kind), "verbs": subresource.verbs }))
+            .map(|subresource| json!({ "subresource": subresource.name, "responseKind": subresource.response.to_json(), "verbs": subresource.verbs }))
             .collect();
     }
 

@@ -1,6 +1,7 @@
 //! The newest watch events of a resource in serialized form, shared by the watches that see them in the same form.
 
 use super::render::{self, RenderOptions};
+use super::table::Columns;
 use crate::read::{Event, EventKind};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -41,7 +42,7 @@ impl EventCache {
             return entry.line.clone();
         }
 
-        let line = render::event_line(&**kind, event, options, now, false);
+        let line = render::event_line(&**kind, event, options, now, Columns::Omitted);
         let entry = Entry { kind: kind.clone(), event: event.kind, options, now: now.to_owned(), line: line.clone() };
 
         let mut entries = self.0.lock();

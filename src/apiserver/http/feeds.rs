@@ -1,7 +1,7 @@
 //! Notifies watches of changes. One task follows the store and wakes only the watches that a change may concern.
 
 use super::event_cache::EventCache;
-use super::subscribers::Subscribers;
+use super::subscribers::{Registration, Subscribers};
 use crate::read::{Cursor, Dimension, Scope};
 use parking_lot::Mutex;
 use raftsman_state::Resource;
@@ -106,7 +106,7 @@ impl Feeds {
         });
 
         let wake = Arc::new(Notify::new());
-        let (id, since) = feed.subscribers.lock().insert(&scope, wake.clone());
+        let Registration { id, since } = feed.subscribers.lock().insert(&scope, wake.clone());
         Subscription { feed: feed.clone(), scope, id, wake, since, is_paced: false, next_wake: Instant::now() }
     }
 }

@@ -9,7 +9,7 @@ use super::operations::{self, Operations};
 use super::path::{Path, parse};
 use super::response::{self, HttpResponse};
 use super::{Params, backup, browser, dashboard, discovery, health, openapi, resources, store_status, version};
-use crate::aggregate::Aggregator;
+use crate::aggregate::{Aggregator, RequestHead};
 use crate::audit;
 use crate::auth::{Attributes, AuthnError, CertificateError, UserInfo, impersonated_user};
 use crate::backup::BackupSource;
@@ -338,7 +338,8 @@ impl Handler {
         if let Path::GroupVersion(group, version) = path
             && let Some(service) = self.aggregator.find(&self.api.store().view(), group, version)
         {
-            return service.proxy(self, &user, (&method, &uri, &headers), Full::new(Bytes::new()), None).await;
+            let head = RequestHead { method: &method, uri: &uri, headers: &headers };
+            return service.proxy(self, &user, head, Full::new(Bytes::new()), None).await;
         }
 
         let response = match path {

@@ -5,7 +5,7 @@ use super::chunk_queue::Throttle;
 use super::negotiate::{Encoding, Shape};
 use super::render::{RenderOptions, full_object, object_json};
 use super::response::{self, GZIP_MIN_BYTES, HttpResponse};
-use super::table;
+use super::table::{self, Columns};
 use crate::read::ListPage;
 use crate::write::Target;
 use bytes::{Bytes, BytesMut};
@@ -108,7 +108,7 @@ pub(super) async fn list(
     }
 
     let (head, field) = match format.shape {
-        Shape::Table => (table::head(&*target.kind, format, &metadata, true), "rows"),
+        Shape::Table => (table::head(&*target.kind, format, &metadata, Columns::Included), "rows"),
         _ => (format!(r#"{{"kind":"{kind}","apiVersion":"{api_version}","metadata":{metadata},"items":["#), "items"),
     };
     let (content_type, pieces) = match format.encoding {

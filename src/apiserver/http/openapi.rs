@@ -47,8 +47,14 @@ struct Documents {
     index: Bytes,
     by_path: BTreeMap<String, EncodedDocument>,
     custom: Vec<Document>,
-    /// The OpenAPI v2 document as JSON and protobuf, built on first request.
-    v2: OnceLock<[Bytes; 2]>,
+    /// Built on first request.
+    v2: OnceLock<V2Document>,
+}
+
+/// The OpenAPI v2 document in both encodings.
+struct V2Document {
+    json: Bytes,
+    protobuf: Bytes,
 }
 
 /// Cache of the OpenAPI documents.
@@ -103,15 +109,16 @@ impl OpenApi {
     /// 406 if no supported media type is accepted.
     pub(super) fn v2(&self, api: &Api, headers: &HeaderMap) -> Result<HttpResponse, Status> {
         for media in accepted(headers) {
-            let (index, kind) = match media.kind.as_str() {
-                "*/*" | "application/*" | JSON => (0, JSON),
-                PROTOBUF_LEGACY | PROTOBUF => (1, PROTOBUF),
+            let content_type = match media.kind.as_str() {
+                "*/*" | "application/*" | JSON => JSON,
+                PROTOBUF_LEGACY | PROTOBUF => PROTOBUF,
                 _ => continue,
             };
 
             let documents = self.documents(api);
-            let encodings = documents.v2.get_or_init(|| encode_v2(&documents.custom));
-            return Ok(etag_response(headers, kind, encodings.get(index).cloned().unwrap_or_default()));
+            let document = documents.v2.get_or_init(|| encode_v2(&documents.custom));
+            let body = if content_type == JSON { &document.json } else { &document.protobuf };
+            return Ok(etag_response(headers, content_type, body.clone()));
         }
 
         Err(Status::new(
@@ -145,10 +152,11 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
     Documents { crd_revision, index: index.to_string().into(), by_path, custom, v2: OnceLock::new() }
 }
 
-fn encode_v2(custom: &[Document]) -> [Bytes; 2] {
+fn encode_v2(custom: &[Document]) -> V2Document {
     let version = version();
     let mut all = openapi::documents(&version, true);
     all.extend(custom.iter().cloned());
     let document = openapi::swagger(&all, &version);
-    [document.to_string().into(), openapi::to_protobuf(&document).into()]
+
+    V2Document { json: document.to_string().into(), protobuf: openapi::to_protobuf(&document).into() }
 }

@@ -3,7 +3,7 @@
 
 use super::negotiate::{Encoding, Format, Shape};
 use super::response::{self, HttpResponse};
-use super::table::{self, Include};
+use super::table::{self, Columns, Include};
 use crate::read::Event;
 use crate::write::request_time;
 use bytes::{Bytes, BytesMut};
@@ -38,7 +38,7 @@ pub(crate) fn object_json(kind: &dyn Strategy, object: &Object, options: RenderO
     match options.format.shape {
         Shape::Object => full_object(kind, object),
         Shape::Metadata => partial_metadata(&object.json(), options.format),
-        Shape::Table => single_row_table(kind, object, options, now, true),
+        Shape::Table => single_row_table(kind, object, options, now, Columns::Included),
     }
 }
 
@@ -63,7 +63,13 @@ pub(super) fn full_object(kind: &dyn Strategy, object: &Object) -> Bytes {
     }
 }
 
-fn single_row_table(kind: &dyn Strategy, object: &Object, options: RenderOptions, now: &str, columns: bool) -> Bytes {
+fn single_row_table(
+    kind: &dyn Strategy,
+    object: &Object,
+    options: RenderOptions,
+    now: &str,
+    columns: Columns,
+) -> Bytes {
     let metadata = json!({ "resourceVersion": object.revision.to_string() });
     let row = table::row(kind, object, options, now);
     format!("{}{row}]}}", table::head(kind, options.format, &metadata, columns)).into()
@@ -97,14 +103,13 @@ pub(crate) fn object(
     response::negotiated(status, options.format, options.pretty, object_json(kind, object, options, now))
 }
 
-/// Encodes one watch event. With `columns`, a table includes its column definitions, as the first event of a watch
-/// does.
+/// Encodes one watch event. `columns` matters only for a table.
 pub(crate) fn event_line(
     kind: &dyn Strategy,
     event: &Event,
     options: RenderOptions,
     now: &str,
-    columns: bool,
+    columns: Columns,
 ) -> Bytes {
     let object = match options.format.shape {
         _ if options.format.encoding == Encoding::Protobuf => {
@@ -144,8 +149,18 @@ pub(crate) fn line(event_type: &str, object: &[u8], format: Format) -> Bytes {
     out.freeze()
 }
 
+/// What a `BOOKMARK` event tells the client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Bookmark {
+    /// It has all events up to the revision.
+    Progress,
+    /// Also that the initial events are complete.
+    InitialEventsEnd,
+}
+
 /// Encodes a `BOOKMARK` event.
-pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, options: RenderOptions) -> Bytes {
+pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, bookmark: Bookmark, options: RenderOptions) -> Bytes {
+    let initial_end = bookmark == Bookmark::InitialEventsEnd;
     let mut metadata = json!({ "resourceVersion": revision.to_string(), "creationTimestamp": null });
     if initial_end {
         metadata["annotations"] = json!({ "k8s.io/initial-events-end": "true" });
@@ -156,7 +171,7 @@ pub(crate) fn bookmark(kind: &dyn Strategy, revision: u64, initial_end: bool, op
         Shape::Table => {
             // Clients look for the annotation in a row.
             let row = initial_end.then(|| table::blank_row(kind, &metadata, options.format).to_string());
-            format!("{}{}]}}", table::head(kind, options.format, &metadata, false), row.unwrap_or_default())
+            format!("{}{}]}}", table::head(kind, options.format, &metadata, Columns::Omitted), row.unwrap_or_default())
         }
         Shape::Metadata => {
             json!({ "kind": "PartialObjectMetadata", "apiVersion": options.format.meta_api_version(), "metadata": metadata })
@@ -180,11 +195,14 @@ mod tests {
     fn table_bookmark_marks_the_end_of_initial_events_in_a_row() {
         let secrets = registry::by_kind("", "v1", "Secret").unwrap();
         let format = Format { shape: Shape::Table, ..Format::default() };
-        let rows = |initial_end: bool| {
-            let line = bookmark(&**secrets, 7, initial_end, RenderOptions { format, ..RenderOptions::default() });
+        let rows = |meaning: Bookmark| {
+            let line = bookmark(&**secrets, 7, meaning, RenderOptions { format, ..RenderOptions::default() });
             serde_json::from_slice::<Value>(&line).unwrap()["object"]["rows"].clone()
         };
-        assert_eq!(rows(true)[0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
-        assert_eq!(rows(false), json!([]));
+        assert_eq!(
+            rows(Bookmark::InitialEventsEnd)[0]["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"],
+            "true"
+        );
+        assert_eq!(rows(Bookmark::Progress), json!([]));
     }
 }

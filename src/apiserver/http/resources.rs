@@ -8,6 +8,7 @@ use super::path::{EmptySegment, ResourcePath};
 use super::request_body::{self, BodyLimits};
 use super::response::{self, HttpResponse};
 use super::{Params, components, negotiate, slow_body, table, verbs, writes};
+use crate::aggregate::RequestHead;
 use crate::auth::{Attributes, ReviewContext, UserInfo, review};
 use crate::dialer::TargetRef;
 use crate::fairness::{RequestDigest, RequestTarget, Seat, WorkEstimate};
@@ -315,7 +316,8 @@ where
     if !needs_built_in
         && let Some(service) = front.aggregator.find(&front.api.store().view(), &path.group, &path.version)
     {
-        return service.proxy(front, &ctx.user, (&ctx.method, &uri, &ctx.headers), body, upgrade).await;
+        let head = RequestHead { method: &ctx.method, uri: &uri, headers: &ctx.headers };
+        return service.proxy(front, &ctx.user, head, body, upgrade).await;
     }
 
     if path.group == usage::GROUP {

@@ -42,6 +42,13 @@ pub(super) struct Progress {
     pub routed: u64,
 }
 
+/// A watch's entry among the [`Subscribers`].
+pub(super) struct Registration {
+    pub id: u64,
+    /// The watch is notified of the changes after this revision.
+    pub since: u64,
+}
+
 pub(super) struct Subscribers {
     /// By dimension and value.
     groups: [HashMap<String, Group>; 4],
@@ -60,12 +67,13 @@ impl Subscribers {
         self.groups[dimension as usize].get(value).map_or(0, |group| group.members.len())
     }
 
-    /// Adds a watch. Returns its ID, and the revision after which it is notified of changes.
-    pub(super) fn insert(&mut self, scope: &Scope, wake: Arc<Notify>) -> (u64, u64) {
+    /// Adds a watch.
+    pub(super) fn insert(&mut self, scope: &Scope, wake: Arc<Notify>) -> Registration {
         self.next_id += 1;
         let group = self.groups[scope.dimension as usize].entry(scope.value.clone()).or_default();
         group.members.insert(self.next_id, Subscriber { first_change: None, wake });
-        (self.next_id, self.routed)
+
+        Registration { id: self.next_id, since: self.routed }
     }
 
     pub(super) fn remove(&mut self, scope: &Scope, id: u64) {
@@ -165,7 +173,7 @@ mod tests {
         let mut watches = scopes.map(|(dimension, value)| {
             let scope = Scope::new(dimension, value);
             let wake = Arc::new(Notify::new());
-            let (id, since) = subscribers.insert(&scope, wake.clone());
+            let Registration { id, since } = subscribers.insert(&scope, wake.clone());
             (scope, wake, id, since)
         });
 

@@ -65,9 +65,16 @@ pub(crate) fn metadata(object: &Value, format: Format) -> Value {
     })
 }
 
+/// Whether a table has its column definitions. In a watch, only the first event does.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Columns {
+    Included,
+    Omitted,
+}
+
 /// Returns a table's JSON up to its rows: `{"kind":"Table",…,"rows":[`.
-pub(crate) fn head(kind: &dyn Strategy, format: Format, list_metadata: &Value, with_columns: bool) -> String {
-    let columns = if with_columns { columns(kind) } else { Value::Null };
+pub(crate) fn head(kind: &dyn Strategy, format: Format, list_metadata: &Value, definitions: Columns) -> String {
+    let columns = if definitions == Columns::Included { columns(kind) } else { Value::Null };
     let version = format.meta_api_version();
     format!(
         "{{\"kind\":\"Table\",\"apiVersion\":\"{version}\",\"metadata\":{list_metadata},\"columnDefinitions\":{columns},\"rows\":["

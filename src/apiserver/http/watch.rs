@@ -6,8 +6,9 @@ use super::feeds::Subscription;
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{Encoding, Shape};
 use super::params::Params;
-use super::render::{self, RenderOptions};
+use super::render::{self, Bookmark, RenderOptions};
 use super::response::HttpResponse;
+use super::table::Columns;
 use crate::auth::MemberAccount;
 use crate::fairness::{Seat, StreamingSeat};
 use crate::read::{Cursor, Event, EventKind, Filter, SentObjects, wait_for_revision};
@@ -48,6 +49,14 @@ enum Start {
     After(u64),
 }
 
+/// Where events come from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EventSource {
+    /// The objects that exist when the watch starts.
+    InitialList,
+    History,
+}
+
 struct Options {
     bookmarks: bool,
     initial_end: bool,
@@ -63,8 +72,8 @@ struct Watch {
     cursor: Cursor,
     /// The objects that the client knows of, tracked if later event types depend on it.
     sent_objects: Option<SentObjects>,
-    /// The next event includes a table's column definitions.
-    needs_columns: bool,
+    /// Whether the next event includes a table's column definitions.
+    next_columns: Columns,
     /// All events up to the cursor are queued for the client.
     caught_up: bool,
     api: Arc<Api>,
@@ -121,7 +130,7 @@ pub(super) async fn watch(
         options,
         sent_objects: SentObjects::new(&filter),
         cursor: Cursor::new(target, filter, 0),
-        needs_columns: rendering.format.shape == Shape::Table,
+        next_columns: if rendering.format.shape == Shape::Table { Columns::Included } else { Columns::Omitted },
         caught_up: false,
         subscription,
         health: store.health(),
@@ -141,13 +150,15 @@ pub(super) async fn watch(
     let task = task::spawn(run.in_current_span());
 
     let events = ReceiverStream::new(receiver).chain(propagate_panic(task));
+    let encoding = rendering.format.encoding;
+
     Ok(match socket {
         // A WebSocket message carries its own length.
-        Some(socket) if rendering.format.encoding == Encoding::Protobuf => {
-            socket.send(events.map(protobuf::unframed), true)
+        Some(socket) if encoding == Encoding::Protobuf => {
+            socket.send(events.map(protobuf::unframed), encoding.is_binary())
         }
-        Some(socket) => socket.send(events, rendering.format.encoding.is_binary()),
-        None => streaming(events, rendering.format.encoding),
+        Some(socket) => socket.send(events, encoding.is_binary()),
+        None => streaming(events, encoding),
     })
 }
 
@@ -224,8 +235,8 @@ impl Watch {
         loop {
             // Also before a bookmark, which must reflect the revisions of changes that do not wake this watch.
             self.catch_up().await?;
-            if std::mem::take(&mut bookmark_due) {
-                self.bookmark(false).await?;
+            if std::mem::take(&mut bookmark_due) && self.options.bookmarks {
+                self.bookmark(Bookmark::Progress).await?;
             }
 
             tokio::select! {
@@ -243,7 +254,7 @@ impl Watch {
             let missed = self.cursor.advance(&self.api.store().view());
             let up_to_date = missed.is_ok_and(|events| events.is_empty());
             let revision = if up_to_date { self.cursor.revision() } else { sent };
-            let line = render::bookmark(&*self.target.kind, revision, false, self.form);
+            let line = render::bookmark(&*self.target.kind, revision, Bookmark::Progress, self.form);
             let _ = self.sender.try_send(line);
         }
     }
@@ -259,9 +270,9 @@ impl Watch {
                 let objects = self.cursor.initial(&view, &self.target);
                 drop(view);
                 let events = objects.into_iter().map(|object| Event { kind: EventKind::Added, object });
-                self.send(events.collect(), true).await?;
+                self.send(events.collect(), EventSource::InitialList).await?;
                 if self.options.initial_end {
-                    self.bookmark(true).await?;
+                    self.bookmark(Bookmark::InitialEventsEnd).await?;
                 }
             }
         }
@@ -306,7 +317,7 @@ impl Watch {
             };
 
             if !events.is_empty() {
-                self.send(events, false).await?;
+                self.send(events, EventSource::History).await?;
             }
             if is_last {
                 return Some(());
@@ -328,7 +339,7 @@ impl Watch {
     }
 
     /// Sends events, batched into chunks. Initial events take turns with lists.
-    async fn send(&mut self, mut events: Vec<Event>, is_initial: bool) -> Option<()> {
+    async fn send(&mut self, mut events: Vec<Event>, source: EventSource) -> Option<()> {
         self.caught_up = false;
 
         if self.target.kind.conversion_webhook().is_some() {
@@ -347,10 +358,10 @@ impl Watch {
         let mut events = events.into_iter();
         let mut throttle = Throttle::new();
         while !events.as_slice().is_empty() {
-            if is_initial {
+            if source == EventSource::InitialList {
                 throttle.ready().await;
             }
-            let chunk = self.next_chunk(&mut events, &now, is_initial);
+            let chunk = self.next_chunk(&mut events, &now, source);
             self.queue(chunk).await?;
             if let Some(sending) = &self.sending {
                 sending.record_chunk();
@@ -374,18 +385,19 @@ impl Watch {
         }
     }
 
-    fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, is_initial: bool) -> Bytes {
+    fn next_chunk(&mut self, events: &mut std::vec::IntoIter<Event>, now: &str, source: EventSource) -> Bytes {
         // With per-client tracking, another watch's event of the same type may carry another state of the object.
-        let cache = self.subscription.shared_events().filter(|_| !is_initial && self.sent_objects.is_none());
+        let may_share = source == EventSource::History && self.sent_objects.is_none();
+        let cache = self.subscription.shared_events().filter(|_| may_share);
 
         let mut lines = Vec::new();
         let mut size = 0;
         while size < self.options.chunk_size
             && let Some(event) = events.next()
         {
-            let columns = std::mem::take(&mut self.needs_columns);
+            let columns = std::mem::replace(&mut self.next_columns, Columns::Omitted);
             let line = match cache {
-                Some(cache) if !columns => cache.line(&self.target.kind, &event, self.form, now),
+                Some(cache) if columns == Columns::Omitted => cache.line(&self.target.kind, &event, self.form, now),
                 _ => render::event_line(&*self.target.kind, &event, self.form, now, columns),
             };
             size += line.len();
@@ -395,11 +407,8 @@ impl Watch {
         if lines.len() == 1 { lines.swap_remove(0) } else { lines.concat().into() }
     }
 
-    async fn bookmark(&mut self, initial_end: bool) -> Option<()> {
-        if !self.options.bookmarks && !initial_end {
-            return Some(());
-        }
-        let line = render::bookmark(&*self.target.kind, self.cursor.revision(), initial_end, self.form);
+    async fn bookmark(&mut self, bookmark: Bookmark) -> Option<()> {
+        let line = render::bookmark(&*self.target.kind, self.cursor.revision(), bookmark, self.form);
         self.sender.send(line).await.ok()
     }
 }

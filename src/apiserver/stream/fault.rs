@@ -48,7 +48,7 @@ pub(crate) async fn fault(
 }
 
 async fn locate(front: &Handler, target: &Target) -> Result<ContainerLocation, Status> {
-    let (view, object, pod) = location::get_pod(&front.api, target).await?;
+    let location::StoredPod { view, object, pod } = location::get_pod(&front.api, target).await?;
     let node = pod.text("spec.nodeName");
     if node.is_empty() {
         return Err(Status::new(404, "NotFound", format!("pod {} does not have a host assigned", target.name)));

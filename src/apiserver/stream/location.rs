@@ -61,7 +61,7 @@ impl ContainerLocation {
 ///
 /// 404 for a missing pod, 400 for an invalid container, 500 for a node without an address.
 pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<Option<ContainerLocation>, Status> {
-    let (view, object, pod) = get_pod(api, target).await?;
+    let StoredPod { view, object, pod } = get_pod(api, target).await?;
     let container = select_container(&pod, params.text("container"))?;
     let node = pod.text("spec.nodeName").to_owned();
     if node.is_empty() {
@@ -74,17 +74,26 @@ pub(super) async fn find(api: &Api, target: &Target, params: &Params) -> Result<
     Ok(Some(ContainerLocation { pod: reference, waiting_reason, container, address }))
 }
 
-/// Reads the pod, and returns it with its view.
+/// A pod, and the linearizable view that it was read from.
+pub(super) struct StoredPod {
+    pub view: View,
+    pub object: Arc<Object>,
+    /// The decoded object.
+    pub pod: Value,
+}
+
+/// Reads the pod that a subresource belongs to.
 ///
 /// # Errors
 ///
 /// 404, and store errors.
-pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<(View, Arc<Object>, Value), Status> {
+pub(super) async fn get_pod(api: &Api, target: &Target) -> Result<StoredPod, Status> {
     let view = api.store().read().await.map_err(|error| store_error(&error))?;
     let key = Target { subresource: None, ..target.clone() }.key();
     let object = view.get(&key).cloned().ok_or_else(|| Status::not_found("", "pods", &target.name))?;
     let pod = serde_json::from_slice(&object.json()).map_err(|error| Status::internal(error.to_string()))?;
-    Ok((view, object, pod))
+
+    Ok(StoredPod { view, object, pod })
 }
 
 /// Returns why a container is waiting; empty if it is not.

@@ -37,7 +37,7 @@ pub(super) async fn forward(
     ctx: &RequestContext,
     upgrade: Option<OnUpgrade>,
 ) -> Result<HttpResponse, Status> {
-    let (_, _, pod) = location::get_pod(&front.api, target).await?;
+    let pod = location::get_pod(&front.api, target).await?.pod;
     if raftsman_apimachinery::value::At::text(&pod, "status.phase") != "Running" {
         let phase = raftsman_apimachinery::value::At::text(&pod, "status.phase");
         return Err(Status::bad_request(format!(

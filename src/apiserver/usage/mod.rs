@@ -84,8 +84,16 @@ pub struct PodMeasurement {
     pub time: jiff::Timestamp,
     /// The length of the window.
     pub window: Duration,
-    /// Per container: name, CPU in nanocores and memory in bytes.
-    pub containers: Vec<(String, u64, u64)>,
+    pub containers: Vec<ContainerMeasurement>,
+}
+
+#[derive(Debug, Clone)]
+pub struct ContainerMeasurement {
+    pub name: String,
+    /// In nanocores.
+    pub cpu: u64,
+    /// In bytes.
+    pub memory: u64,
 }
 
 /// Returns the usage of pods, omitting those whose nodes do not respond.
@@ -102,7 +110,7 @@ pub async fn pod_usage(api: &Api, nodes: &NodeClients, pods: &[Arc<Object>]) -> 
             stats.pods.iter().find(|used| used.pod.as_ref().is_some_and(|reference| reference.uid == *pod.meta.uid))?;
         let containers = used.containers.iter().filter_map(|measure| {
             let usage = measure.usage.as_ref()?;
-            Some((measure.name.clone(), usage.cpu_rate, usage.memory))
+            Some(ContainerMeasurement { name: measure.name.clone(), cpu: usage.cpu_rate, memory: usage.memory })
         });
         Some(PodMeasurement {
             pod: pod.meta.uid.to_string(),

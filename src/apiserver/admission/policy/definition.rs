@@ -23,6 +23,20 @@ pub(super) enum Mutation {
     JsonPatch(Expression),
 }
 
+/// One of a policy's `auditAnnotations`.
+pub(super) struct AuditAnnotation {
+    pub key: String,
+    /// The source of `expression`.
+    pub text: String,
+    pub expression: Expression,
+}
+
+/// The type of a policy's parameters.
+pub(super) struct ParamKind {
+    pub api_version: String,
+    pub kind: String,
+}
+
 pub(super) struct Definition {
     pub name: String,
     /// `ValidatingAdmissionPolicy` or `MutatingAdmissionPolicy`.
@@ -32,14 +46,12 @@ pub(super) struct Definition {
     pub conditions: Vec<(String, Expression)>,
     /// A match condition does not compile. Unless another one is false, the failure policy applies.
     pub has_broken_condition: bool,
-    /// `apiVersion` and `kind` of its parameters.
-    pub params: Option<(String, String)>,
+    pub params: Option<ParamKind>,
     /// `failurePolicy: Ignore`: a request that cannot be evaluated is allowed.
     pub fail_open: bool,
     pub validations: Vec<Validation>,
     pub mutations: Vec<Mutation>,
-    /// `auditAnnotations`: key, expression source and compiled expression.
-    pub annotations: Vec<(String, String, Expression)>,
+    pub annotations: Vec<AuditAnnotation>,
     /// `reinvocationPolicy: IfNeeded`.
     pub reinvoke_if_needed: bool,
     /// A rule does not compile, for example under stricter limits than when it was written. The failure policy applies.
@@ -86,7 +98,11 @@ impl Definition {
         let validates = object.key.resource.plural() == "validatingadmissionpolicies";
         let annotation = |annotation: &Value| {
             let text = annotation.text("valueExpression");
-            Some((annotation.text("key").to_owned(), text.to_owned(), environment.compile(text).ok()?))
+            Some(AuditAnnotation {
+                key: annotation.text("key").to_owned(),
+                text: text.to_owned(),
+                expression: environment.compile(text).ok()?,
+            })
         };
 
         let validations: Vec<Validation> = spec.list("validations").iter().filter_map(validation).collect();
@@ -100,7 +116,10 @@ impl Definition {
             matching: Matcher::from_json(spec.at("matchConstraints")),
             has_broken_condition: conditions.len() < spec.list("matchConditions").len(),
             conditions,
-            params: with_params.then(|| (params.text("apiVersion").to_owned(), params.text("kind").to_owned())),
+            params: with_params.then(|| ParamKind {
+                api_version: params.text("apiVersion").to_owned(),
+                kind: params.text("kind").to_owned(),
+            }),
             fail_open: spec.text("failurePolicy") == "Ignore",
             validations,
             mutations,

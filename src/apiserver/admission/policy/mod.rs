@@ -19,7 +19,7 @@ use crate::revision_cache::RevisionCache;
 use crate::webhook_client::PlanError;
 use crate::write::Effects;
 use binding::Binding;
-use definition::Definition;
+use definition::{AuditAnnotation, Definition};
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_cel::Budget;
 use raftsman_registry::kind::Strategy;
@@ -189,7 +189,7 @@ impl AdmissionPlugin for Validating {
             };
             let Some(invocation) = invocation.check_conditions(review, definition)? else { continue };
 
-            for (index, message, reason) in violations(review, definition, &invocation, &mut annotations)? {
+            for Violation { index, message, reason } in violations(review, definition, &invocation, &mut annotations)? {
                 // A failed audit annotation denies the request regardless of `validationActions`.
                 let is_annotation_error = invocation.failure.is_none() && index == definition.validations.len();
                 if binding.warns && !is_annotation_error {
@@ -225,15 +225,30 @@ type AuditAnnotations = BTreeMap<String, Vec<String>>;
 /// Longer audit annotation values are truncated.
 const MAX_ANNOTATION_BYTES: usize = 10 * 1024;
 
-/// Evaluates a policy. Returns the expression index, message and reason of each violation.
+/// A validation that does not hold, or an expression that cannot be evaluated.
+struct Violation {
+    /// The index of the validation. For an audit annotation, the number of validations.
+    index: usize,
+    message: String,
+    /// The `reason` of the status; empty for the default.
+    reason: String,
+}
+
+impl Violation {
+    fn error(index: usize, message: String) -> Self {
+        Self { index, message, reason: String::new() }
+    }
+}
+
+/// Evaluates a policy's validations, and adds the values of its audit annotations to `annotations`.
 fn violations(
     review: &AdmissionContext<'_>,
     definition: &Definition,
     invocation: &Invocation,
     annotations: &mut AuditAnnotations,
-) -> Result<Vec<(usize, String, String)>, PlanError> {
+) -> Result<Vec<Violation>, PlanError> {
     if let Some(message) = &invocation.failure {
-        return Ok(vec![(0, message.clone(), String::new())]);
+        return Ok(vec![Violation::error(0, message.clone())]);
     }
 
     let variables = CelVariables::new(review, &*invocation.kind)?;
@@ -259,20 +274,17 @@ fn violations(
                     None if rule.message.is_empty() => format!("failed expression: {}", rule.text.trim()),
                     None => rule.message.clone(),
                 };
-                violations.push((index, message, rule.reason.clone()));
+                violations.push(Violation { index, message, reason: rule.reason.clone() });
             }
             Err(_) if definition.fail_open => {}
             Err(error) => {
-                violations.push((
-                    index,
-                    format!("expression '{}' resulted in error: {error}", rule.text),
-                    String::new(),
-                ));
+                let message = format!("expression '{}' resulted in error: {error}", rule.text);
+                violations.push(Violation::error(index, message));
             }
         }
     }
 
-    for (key, text, expression) in &definition.annotations {
+    for AuditAnnotation { key, text, expression } in &definition.annotations {
         let message = match expression.evaluate(&inputs, &mut budget) {
             Ok(Value::Null) => continue,
             Ok(Value::String(value)) => {
@@ -295,7 +307,7 @@ fn violations(
             Err(error) => format!("valueExpression '{text}' resulted in error: {error}"),
         };
         if !definition.fail_open {
-            violations.push((definition.validations.len(), message, String::new()));
+            violations.push(Violation::error(definition.validations.len(), message));
         }
     }
 

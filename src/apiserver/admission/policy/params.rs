@@ -2,7 +2,7 @@
 
 use super::super::AdmissionContext;
 use super::binding::Binding;
-use super::definition::Definition;
+use super::definition::{Definition, ParamKind};
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::value::At;
 use raftsman_state::{Key, Object, Resource};
@@ -18,7 +18,7 @@ pub(super) fn resolve(
     definition: &Definition,
     binding: &Binding,
 ) -> Result<Vec<Value>, String> {
-    let Some((api_version, kind)) = &definition.params else { return Ok(vec![Value::Null]) };
+    let Some(ParamKind { api_version, kind }) = &definition.params else { return Ok(vec![Value::Null]) };
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let strategy = review.context.kinds.by_kind(group, version, kind);
     let strategy = strategy

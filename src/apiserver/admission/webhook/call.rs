@@ -2,7 +2,7 @@
 
 use super::super::{AdmissionContext, Operation};
 use super::hook::Webhook;
-use super::request::{attributes, objects, replace_object};
+use super::request::{ReviewObjects, attributes, objects, replace_object};
 use super::response::{Phase, Response};
 use crate::audit;
 use crate::webhook_client::{PlanError, WebhookRequest};
@@ -29,7 +29,7 @@ impl Webhook {
             return Err(Status::bad_request(message).into());
         }
         let mut request = attributes(review, kind);
-        let [object, old] = objects(review, kind)?;
+        let ReviewObjects { object, old } = objects(review, kind)?;
         request["object"] = object;
         request["oldObject"] = old;
 
@@ -125,7 +125,7 @@ impl Webhook {
             return Err(invalid_patch("a delete has no object to patch".to_owned()));
         }
 
-        let [object, _] = objects(review, &*kind)?;
+        let object = objects(review, &*kind)?.object;
         let patched = patch::json(&object, &patch).map_err(|error| invalid_patch(error.to_string()))?;
         replace_object(review, &*kind, patched)?.map_err(invalid_patch)?;
         Ok(true)

@@ -35,11 +35,20 @@ fn convert(
     Ok(to.convert_stored(stored.to_string().as_bytes(), 0).unwrap_or(stored))
 }
 
-/// The new and the old object as a webhook or policy sees them; null where there is none.
+/// A request's objects as a webhook or policy sees them; null where there is none.
+pub(in super::super) struct ReviewObjects {
+    pub object: Value,
+    pub old: Value,
+}
+
+/// Presents the objects under review in the version of `kind`.
 ///
 /// # Errors
 /// The conversion webhook must be called first, or has failed.
-pub(in super::super) fn objects(review: &AdmissionContext<'_>, kind: &dyn Strategy) -> Result<[Value; 2], PlanError> {
+pub(in super::super) fn objects(
+    review: &AdmissionContext<'_>,
+    kind: &dyn Strategy,
+) -> Result<ReviewObjects, PlanError> {
     let requested = &*review.target.kind;
     let present = |object: &Value| match review.target.subresource {
         Some(Subresource::Scale) => {
@@ -54,8 +63,11 @@ pub(in super::super) fn objects(review: &AdmissionContext<'_>, kind: &dyn Strate
         | None => convert(review.context, requested, kind, object),
         Some(_) => Ok(object.clone()),
     };
-    let new = if review.operation == Operation::Delete { Value::Null } else { present(review.object)? };
-    Ok([new, review.old.map(present).transpose()?.unwrap_or_default()])
+
+    let object = if review.operation == Operation::Delete { Value::Null } else { present(review.object)? };
+    let old = review.old.map(present).transpose()?.unwrap_or_default();
+
+    Ok(ReviewObjects { object, old })
 }
 
 /// Replaces the object under review with a mutated form of what [`objects`] returned.
@@ -218,7 +230,7 @@ impl<'a> CelVariables<'a> {
     /// # Errors
     /// As [`objects`].
     pub fn new(review: &AdmissionContext<'a>, kind: &dyn Strategy) -> Result<Self, PlanError> {
-        let [object, old] = objects(review, kind)?;
+        let ReviewObjects { object, old } = objects(review, kind)?;
         let request = attributes(review, kind);
         let namespace = namespace(review);
         Ok(Self {

@@ -145,7 +145,14 @@ pub(super) struct Requests {
     has_grown: AtomicBool,
 }
 
-type Counts = Vec<(RequestLabels, u16, u64)>;
+/// The number of requests with these labels and this status code.
+struct Count {
+    labels: RequestLabels,
+    code: u16,
+    count: u64,
+}
+
+type Counts = Vec<Count>;
 type Latencies = Vec<(RequestLabels, HistogramSnapshot)>;
 
 impl Requests {
@@ -172,7 +179,7 @@ impl Requests {
         let mut counts = Counts::new();
         let mut latencies = Latencies::new();
         for (labels, RequestStats { codes, durations }) in &*self.series.lock() {
-            counts.extend(codes.iter().map(|(code, count)| (*labels, *code, *count)));
+            counts.extend(codes.iter().map(|(code, count)| Count { labels: *labels, code: *code, count: *count }));
             let durations = durations.snapshot();
             if durations.count() > 0 {
                 latencies.push((*labels, durations));
@@ -182,7 +189,11 @@ impl Requests {
         let mut registry = Registry::default();
         match scheme {
             LabelScheme::Kubernetes => {
-                counts.extend(ALWAYS_PRESENT.map(|(verb, code)| (RequestLabels::unscoped(verb, "other"), code, 0)));
+                counts.extend(ALWAYS_PRESENT.map(|(verb, code)| Count {
+                    labels: RequestLabels::unscoped(verb, "other"),
+                    code,
+                    count: 0,
+                }));
                 declare_kubernetes(&mut registry, &counts, &latencies);
             }
             LabelScheme::Legacy => declare_legacy(&mut registry, &counts, &latencies),
@@ -205,7 +216,7 @@ fn declare_kubernetes(registry: &mut Registry, counts: &Counts, latencies: &Late
 
 fn declare_legacy(registry: &mut Registry, counts: &Counts, latencies: &Latencies) {
     let mut totals: BTreeMap<(&str, &str, u16), u64> = BTreeMap::new();
-    for (labels, code, count) in counts {
+    for Count { labels, code, count } in counts {
         *totals.entry((labels.verb, labels.resource, *code)).or_default() += count;
     }
     let help = "Requests by verb, resource and code (legacy labels).";
@@ -233,7 +244,7 @@ fn declare_service_levels(registry: &mut Registry, counts: &Counts, latencies: &
 
 fn kubernetes_counts(counts: &Counts, include: fn(&RequestLabels, u16) -> bool) -> BTreeMap<[String; 8], u64> {
     let mut totals: BTreeMap<[String; 8], u64> = BTreeMap::new();
-    for (labels, code, count) in counts.iter().filter(|(labels, code, _)| include(labels, *code)) {
+    for Count { labels, code, count } in counts.iter().filter(|count| include(&count.labels, count.code)) {
         let [component, group, resource, scope, subresource, verb, version] = labels.kubernetes_values();
         let code = code.to_string();
         let values = [code.as_str(), component, group, resource, scope, subresource, verb, version];

@@ -94,10 +94,19 @@ pub(super) fn pong(id: u32) -> Vec<u8> {
 }
 
 /// Encodes a data frame.
-pub(super) fn data(id: u32, data: &[u8], fin: bool) -> Vec<u8> {
+pub(super) fn data(id: u32, data: &[u8]) -> Vec<u8> {
+    data_with_flags(id, data, 0)
+}
+
+/// Encodes the empty data frame that ends a stream.
+pub(super) fn fin(id: u32) -> Vec<u8> {
+    data_with_flags(id, &[], FIN)
+}
+
+fn data_with_flags(id: u32, data: &[u8], flags: u8) -> Vec<u8> {
     let mut out = Vec::with_capacity(data.len() + 8);
     out.extend(id.to_be_bytes());
-    out.push(if fin { FIN } else { 0 });
+    out.push(flags);
     out.extend((data.len() as u32).to_be_bytes().iter().skip(1));
     out.extend(data);
     out

@@ -40,12 +40,12 @@ pub(in super::super) struct StreamWriter {
 impl StreamWriter {
     /// Sends data. Returns `false` if the client has disconnected.
     pub async fn send(&self, data: &[u8]) -> bool {
-        self.frames.send(frame::data(self.id, data, false)).await.is_ok()
+        self.frames.send(frame::data(self.id, data)).await.is_ok()
     }
 
     /// Ends the stream with a FIN frame.
     pub async fn close(&self) {
-        let _ = self.frames.send(frame::data(self.id, &[], true)).await;
+        let _ = self.frames.send(frame::fin(self.id)).await;
     }
 }
 
