@@ -25,6 +25,7 @@ use http::{HeaderMap, Method, Request};
 use http_body_util::Full;
 use hyper::body::Body as HttpBody;
 use raftsman_apimachinery::status::Status;
+use raftsman_registry::registry::Kinds;
 use raftsman_state::store::StoreStatus;
 use raftsman_state::{View, level};
 use raftsman_util::panic_guard;
@@ -321,10 +322,8 @@ impl Handler {
         self.authorize(&user, &attributes)?;
 
         let start = Instant::now();
-        let not_found =
-            || Status::new(404, "NotFound", format!("the server could not find the requested resource ({text})"));
         if *path == Path::Unknown {
-            return Err(not_found());
+            return Err(path_not_found(text));
         }
         if !matches!(method, Method::GET | Method::HEAD) {
             return Err(Status::new(
@@ -342,6 +341,23 @@ impl Handler {
             return service.proxy(self, &user, head, Full::new(Bytes::new()), None).await;
         }
 
+        let response = self.non_resource_response(path, text, &kinds, &headers, &params).await?;
+        self.metrics.record_request("get", "", response.status().as_u16(), Some(start.elapsed()));
+
+        Ok(response)
+    }
+
+    /// Builds the document at a path that this master serves itself. `text` is the path as it was requested.
+    async fn non_resource_response(
+        &self,
+        path: &Path,
+        text: &str,
+        kinds: &Kinds,
+        headers: &HeaderMap,
+        params: &Params,
+    ) -> Result<HttpResponse, Status> {
+        let not_found = || path_not_found(text);
+
         let response = match path {
             Path::Root => response::json(200, &root_paths()),
             Path::Metrics => response::bytes(200, METRICS_CONTENT_TYPE, self.render_metrics()),
@@ -351,33 +367,33 @@ impl Handler {
             }
             Path::Core | Path::Groups => {
                 let core = *path == Path::Core;
-                match aggregated_version(&headers) {
+                match aggregated_version(headers) {
                     Some((version, content_type)) => {
-                        let mut list = discovery::aggregated(&kinds, core, version);
+                        let mut list = discovery::aggregated(kinds, core, version);
                         if !core {
                             self.aggregator.add_discovery(self, &mut list).await;
                         }
-                        etag_response(&headers, content_type, list.to_string())
+                        etag_response(headers, content_type, list.to_string())
                     }
-                    None if core => negotiated_response(&headers, &params, &discovery::core_versions(&self.address))?,
+                    None if core => negotiated_response(headers, params, &discovery::core_versions(&self.address))?,
                     None => {
-                        let mut list = discovery::group_list(&kinds);
+                        let mut list = discovery::group_list(kinds);
                         self.aggregator.add_groups(self, &mut list);
-                        negotiated_response(&headers, &params, &list)?
+                        negotiated_response(headers, params, &list)?
                     }
                 }
             }
             Path::Group(name) => {
-                let group = self.aggregator.group(self, discovery::group(&kinds, name), name);
-                negotiated_response(&headers, &params, &group.ok_or_else(not_found)?)?
+                let group = self.aggregator.group(self, discovery::group(kinds, name), name);
+                negotiated_response(headers, params, &group.ok_or_else(not_found)?)?
             }
             Path::GroupVersion(group, version) => negotiated_response(
-                &headers,
-                &params,
-                &discovery::resource_list(&kinds, group, version).ok_or_else(not_found)?,
+                headers,
+                params,
+                &discovery::resource_list(kinds, group, version).ok_or_else(not_found)?,
             )?,
             Path::StoreStatus => {
-                let status = store_status::status(self.api.store().as_ref(), &params).await?;
+                let status = store_status::status(self.api.store().as_ref(), params).await?;
                 response::json(200, &master_status(&status, self.api.store().view(), self.started))
             }
             Path::Fairness(name) => {
@@ -388,17 +404,20 @@ impl Handler {
             Path::TokenIssuer => {
                 response::json(200, &self.api.access().tokens().ok_or_else(not_found)?.discovery(&self.address))
             }
-            Path::OpenApiV2 => self.openapi.v2(&self.api, &headers)?,
-            Path::OpenApiV3 => self.openapi.v3_index(&self.api, &headers),
+            Path::OpenApiV2 => self.openapi.v2(&self.api, headers)?,
+            Path::OpenApiV3 => self.openapi.v3_index(&self.api, headers),
             Path::OpenApiV3Document(name) => {
-                self.openapi.v3(&self.api, &headers, name, params.text("hash")).ok_or_else(not_found)?
+                self.openapi.v3(&self.api, headers, name, params.text("hash")).ok_or_else(not_found)?
             }
             _ => return Err(not_found()),
         };
 
-        self.metrics.record_request("get", "", response.status().as_u16(), Some(start.elapsed()));
         Ok(response)
     }
+}
+
+fn path_not_found(path: &str) -> Status {
+    Status::new(404, "NotFound", format!("the server could not find the requested resource ({path})"))
 }
 
 /// Strips the body for `HEAD`. Over HTTP/2 a body would be a stream error.

@@ -6,6 +6,7 @@ mod browser;
 mod chunk_queue;
 mod components;
 mod connected;
+mod connection;
 mod connection_limit;
 mod dashboard;
 mod discovery;
