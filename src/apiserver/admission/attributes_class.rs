@@ -2,6 +2,8 @@
 //!
 //! Claims and volumes get theirs from their strategies. This one depends on the cluster level, because an older leader would
 //! never remove it.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/storage/storageobjectinuseprotection/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

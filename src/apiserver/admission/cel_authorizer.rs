@@ -1,4 +1,6 @@
 //! The `authorizer` variable of CEL expressions: checks the requester's permissions.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/cel/library/authz.go`.
 
 use super::AdmissionContext;
 use crate::auth::{Access, Attributes, UserInfo};

@@ -1,4 +1,6 @@
 //! The `PersistentVolumeClaimResize` plugin: a claim may grow only if its StorageClass allows volume expansion.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/storage/persistentvolume/resize/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

@@ -1,4 +1,6 @@
 //! Rejects the creation of custom resources whose CRD is being deleted.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/customresource_handler.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

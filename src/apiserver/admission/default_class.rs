@@ -1,4 +1,6 @@
 //! Finds the default IngressClass or StorageClass.
+//!
+//! Mirrors Kubernetes' `pkg/volume/util/storageclass.go`.
 
 use crate::revision_cache::RevisionCache;
 use raftsman_apimachinery::meta;

@@ -1,4 +1,6 @@
 //! DRA admin access (to devices in use by others) may be requested only in namespaces labeled to allow it.
+//!
+//! Mirrors Kubernetes' `pkg/registry/resource/utils.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

@@ -1,4 +1,6 @@
 //! RBAC privilege escalation prevention: users cannot grant permissions that they do not hold.
+//!
+//! Mirrors Kubernetes' `pkg/registry/rbac/escalation_check.go` and `pkg/registry/rbac/validation/rule.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Authorizer as _, Decision, MASTERS, Rbac, Rule, equivalent_verb, uncovered};

@@ -1,4 +1,6 @@
 //! The `DefaultIngressClass` plugin: sets the class of Ingresses that specify none.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/network/defaultingressclass/admission.go`.
 
 use super::default_class::DefaultClass;
 use super::{AdmissionContext, AdmissionPlugin, Operation};

@@ -1,5 +1,7 @@
 //! The `NamespaceLifecycle` plugin: rejects creation in missing or terminating namespaces, and deletion of system
 //! namespaces.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/namespace/lifecycle/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

@@ -1,5 +1,7 @@
 //! The `LimitRanger` plugin: applies a namespace's LimitRange defaults to containers and enforces its limits on pods
 //! and claims.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/limitranger/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

@@ -1,4 +1,7 @@
 //! Matches requests against the rules and selectors of a webhook or admission policy.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/predicates/rules/rules.go` and
+//! `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/matching/matching.go`.
 
 use super::{AdmissionContext, Operation};
 use raftsman_apimachinery::selector::Selector;

@@ -1,5 +1,7 @@
 //! Restricts a pod to the Secrets that its service account lists. As upstream, this covers `secret` volumes, the
 //! environment and image pull secrets, but neither projected volumes nor the credentials of other volumes.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/serviceaccount/admission.go`.
 
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::At;

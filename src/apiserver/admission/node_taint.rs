@@ -1,5 +1,7 @@
-//! The `TaintNodesByCondition` plugin: taints a new node as not ready (upstream's `nodetaint/admission.go`). In a
-//! cluster, the node lifecycle controller does that.
+//! The `TaintNodesByCondition` plugin: taints a new node as not ready. In a cluster, the node lifecycle controller does
+//! that.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/nodetaint/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;

@@ -1,5 +1,7 @@
 //! The `OwnerReferencesPermissionEnforcement` plugin: an owner reference may not cause or block a deletion that its
 //! author could not (upstream's `gc/gc_admission.go`).
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/gc/gc_admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Decision};

@@ -1,4 +1,6 @@
 //! The `PodResizeValidator` plugin: rejects a resize that the pod's node could not fit even if it ran nothing else.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/podresize/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;

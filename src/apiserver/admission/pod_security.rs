@@ -1,4 +1,6 @@
 //! The `PodSecurity` plugin: enforces the Pod Security Standards selected by namespace labels.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/pod-security-admission/admission/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::audit;

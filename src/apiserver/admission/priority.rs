@@ -1,4 +1,6 @@
 //! The `Priority` plugin: resolves a pod's priority from its PriorityClass.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/priority/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::revision_cache::RevisionCache;

@@ -1,4 +1,6 @@
 //! Rules for PriorityClasses that depend on more than the class: there is one default, and the system's classes are not deleted.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/priority/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

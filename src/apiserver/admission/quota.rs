@@ -1,5 +1,7 @@
 //! The `ResourceQuota` plugin. A write updates quota usage in its own transaction, on condition that the quota is
 //! unchanged, so concurrent writes on any number of masters never exceed a quota.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/resourcequota/controller.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

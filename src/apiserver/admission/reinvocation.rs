@@ -1,4 +1,6 @@
 //! Runs a built-in plugin again after mutating policies and webhooks, so that what they add gets its defaults and checks too.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/reinvocation.go`.
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;

@@ -1,4 +1,6 @@
 //! Records the requesting user in a CertificateSigningRequest, overwriting whatever the client sent.
+//!
+//! Mirrors Kubernetes' `pkg/registry/certificates/certificates/strategy.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

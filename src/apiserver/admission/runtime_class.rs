@@ -1,4 +1,6 @@
 //! The `RuntimeClass` plugin: applies the class's overhead and scheduling constraints to a pod.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/runtimeclass/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin};
 use crate::webhook_client::PlanError;

@@ -1,5 +1,7 @@
 //! The `ServiceAccount` plugin: gives every pod a service account and mounts its token, unless the pod or the account
 //! opts out. An account can also restrict the Secrets of its pods.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/serviceaccount/admission.go`.
 
 use super::mountable_secrets::MountableSecrets;
 use super::node_restriction::references_secret;

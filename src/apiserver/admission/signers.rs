@@ -1,4 +1,6 @@
 //! Checks that the user may approve, sign or attest for the signer.
+//!
+//! Mirrors Kubernetes' `pkg/certauthorization/certauthorization.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::Attributes;

@@ -1,5 +1,7 @@
 //! The `DefaultStorageClass` plugin: sets the class of new claims that specify none, so that the scheduler, quota and
 //! policies never see them without one. The volume controller covers claims that are older than the default class.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/storage/storageclass/setdefault/admission.go`.
 
 use super::default_class::DefaultClass;
 use super::{AdmissionContext, AdmissionPlugin};

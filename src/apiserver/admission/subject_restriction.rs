@@ -1,5 +1,7 @@
 //! The `CertificateSubjectRestriction` plugin: nobody may request a client certificate for `system:masters`, because its
 //! permissions cannot be withdrawn.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/certificates/subjectrestriction/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::MASTERS;

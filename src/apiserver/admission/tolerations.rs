@@ -1,5 +1,7 @@
 //! The `DefaultTolerationSeconds` plugin: sets how long a pod stays on a not-ready or unreachable node, unless the pod
 //! specifies it.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/defaulttolerationseconds/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

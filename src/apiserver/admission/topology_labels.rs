@@ -1,4 +1,6 @@
 //! The `PodTopologyLabels` plugin: copies the zone and region of a pod's node to the pod, where the downward API can read them.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/podtopologylabels/admission.go`.
 
 use super::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::webhook_client::PlanError;

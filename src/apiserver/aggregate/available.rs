@@ -1,4 +1,6 @@
 //! Availability checks for APIServices.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/controllers/status/remote/remote_available_controller.go`.
 
 use super::ApiService;
 use crate::stream::NodeClients;

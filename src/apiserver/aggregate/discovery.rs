@@ -1,4 +1,6 @@
 //! Discovery for aggregated APIs.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_discovery.go`.
 
 use super::priority::sort_groups;
 use super::{Aggregator, ApiService};

@@ -1,4 +1,6 @@
 //! Proxies requests to aggregated API servers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/apiserver/handler_proxy.go`.
 
 use super::ApiService;
 use crate::auth::{EXTRA_HEADER_PREFIX, GROUP_HEADER, USER_HEADER, UserInfo};

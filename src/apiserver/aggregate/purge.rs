@@ -1,4 +1,6 @@
 //! Deletes a terminating namespace's objects on extension API servers.
+//!
+//! Mirrors Kubernetes' `pkg/controller/namespace/deletion/namespaced_resources_deleter.go`.
 
 use super::{ApiService, RESOURCE};
 use crate::auth::{MASTERS, UserInfo};

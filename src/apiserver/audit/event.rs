@@ -1,4 +1,6 @@
 //! Audit events in upstream's format (`audit.k8s.io/v1 Event`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/request.go`.
 
 use super::objects;
 use super::policy::{AuditSettings, Level, Stage};

@@ -1,4 +1,6 @@
 //! Audit metrics, under upstream's names.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/metrics.go`.
 
 use super::policy::Level;
 use raftsman_util::metrics::{Counter, Registry};

@@ -3,6 +3,8 @@
 //! An audited request has a task-local [`Record`], which the functions of this module add to, so it is not passed
 //! around. A dedicated thread writes events from a bounded queue, so no request waits for the log. Without a policy
 //! there are no records and no thread.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/filters/audit.go`.
 
 mod event;
 mod kubeconfig;

@@ -1,4 +1,6 @@
 //! The audit policy (`audit.k8s.io/v1 Policy`): what is recorded for which requests.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/policy/checker.go`.
 
 use super::request_info::RequestInfo;
 use raftsman_apimachinery::format::dns_subdomain;

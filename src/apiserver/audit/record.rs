@@ -1,5 +1,7 @@
 //! The audit record of one request (upstream's `AuditContext`). It starts with the request, collects details while the
 //! request is handled, and emits the final event when dropped.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/context.go`.
 
 use super::event::{Collected, Entry, Request, ResponseInfo};
 use super::policy::{Level, Stage};

@@ -1,4 +1,6 @@
 //! The attributes of a request that audit policies and events refer to (upstream's `RequestInfo`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go`.
 
 use crate::auth::{Attributes, UserInfo, canonical_path};
 use crate::http::{Params, Path, parse, searched_resource};

@@ -1,4 +1,7 @@
 //! The audit webhook backend: sends events to a server in batches.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/plugin/pkg/audit/webhook/webhook.go` and
+//! `staging/src/k8s.io/apiserver/plugin/pkg/audit/buffered/buffered.go`.
 
 use super::kubeconfig::Kubeconfig;
 use super::metrics::AuditMetrics;

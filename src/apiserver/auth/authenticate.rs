@@ -1,4 +1,6 @@
 //! Runs the authenticator chain for a request.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/request/union/union.go`.
 
 use super::bearer::TokenError;
 use super::{Access, AuthnRequest, CertificateError, UserInfo, hosts};

@@ -1,4 +1,6 @@
 //! The authorizer interface.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authorization/authorizer/interfaces.go`.
 
 use super::{MASTERS, UserInfo};
 use raftsman_apimachinery::status::Status;

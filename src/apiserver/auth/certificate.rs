@@ -1,5 +1,7 @@
 //! X.509 client certificate authentication. The handshake requests a certificate but never requires one, so an
 //! untrusted certificate gets a readable 401 instead of a broken connection.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/request/x509/x509.go`.
 
 use super::{Authenticator, AuthnError, AuthnRequest, UserInfo};
 use raftsman_util::tls::{ClientVerifier, TlsError};

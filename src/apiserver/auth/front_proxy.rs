@@ -1,4 +1,6 @@
 //! Front proxy (request header) authentication: a master that forwards a request names its user in headers.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/request/headerrequest/requestheader.go`.
 
 use super::authenticate::CredentialError;
 use super::{Authenticator, AuthnError, AuthnRequest, UserInfo};

@@ -1,4 +1,6 @@
 //! User impersonation (`kubectl --as`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/filters/impersonation/impersonation.go`.
 
 use super::user::{ServiceAccountName, split_service_account};
 use super::{Attributes, UserInfo};

@@ -1,6 +1,8 @@
 //! The node authorizer: a node may access its own objects and those that its pods reference.
 //!
 //! Checks that depend on a request's body are left to the `NodeRestriction` admission plugin.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/auth/authorizer/node/node_authorizer.go`.
 
 use super::{Attributes, Authorizer, Decision, Rbac, UserInfo};
 use k8s_openapi::api::core::v1::{PersistentVolume, PersistentVolumeClaim, Pod};

@@ -1,5 +1,8 @@
 //! The review APIs (TokenReview, SubjectAccessReview, SelfSubjectReview and their variants), which are evaluated and
 //! never stored. They back `kubectl auth whoami`, `kubectl auth can-i` and delegated authentication and authorization.
+//!
+//! Mirrors Kubernetes' `pkg/registry/authentication/tokenreview/storage.go` and
+//! `pkg/registry/authorization/subjectaccessreview/rest.go`.
 
 use super::{Access, Attributes, Decision, MASTERS, Rule, UserInfo};
 use raftsman_apimachinery::status::{Cause, Status};

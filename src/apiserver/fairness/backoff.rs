@@ -1,4 +1,6 @@
 //! Computes `Retry-After` for rejected requests: the more rejections, the longer the delay.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/dropped_requests_tracker.go`.
 
 use std::collections::VecDeque;
 

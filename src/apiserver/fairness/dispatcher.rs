@@ -5,6 +5,8 @@
 //! defines a virtual time: the seat-seconds that each of them could have used so far. A queue's next request starts, in
 //! virtual time, when all earlier ones have been served; the request with the earliest virtual finish is dispatched
 //! next. An idle queue earns no credit.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/fairqueuing/queueset/queueset.go`.
 
 use super::demand::{Demand, DemandStats};
 use super::shuffle_sharding::deal;

@@ -1,4 +1,6 @@
 //! FlowSchema rules, precompiled for matching against every request.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/rule.go`.
 
 use crate::auth::UserInfo;
 use k8s_openapi::api::flowcontrol::v1 as flow;

@@ -1,4 +1,6 @@
 //! Priority and fairness metrics, under upstream's names.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/metrics/metrics.go`.
 
 use super::plan::Plan;
 use raftsman_util::metrics::Registry;

@@ -3,6 +3,8 @@
 //! A request belongs to the first FlowSchema that matches it and occupies seats of that schema's priority level while
 //! it executes. When no seats are free it waits in one of the level's queues, which are served fairly. The
 //! configuration is recompiled when a FlowSchema or PriorityLevelConfiguration changes.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_filter.go`.
 
 mod backoff;
 mod class;

@@ -1,4 +1,6 @@
 //! The FlowSchemas and priority levels of a view, compiled for classifying requests.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller.go`.
 
 use super::class::{Distinguisher, FlowClass};
 use super::counts::FlowStats;

@@ -1,4 +1,6 @@
 //! Concurrency limits of priority levels: nominal seats by share, and borrowing of unused seats.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/conc_alloc.go`.
 
 /// The concurrency settings of a PriorityLevelConfiguration.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -1,5 +1,7 @@
 //! Shuffle sharding: each flow is dealt a small hand of the many queues. Two flows rarely have the same hand, so a flow
 //! that fills its queues leaves the other at least one.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/shufflesharding/shufflesharding.go`.
 
 /// Validation limits a hand to 60 bits of entropy, which bounds its size.
 pub(super) const MAX_HAND_SIZE: usize = 15;

@@ -1,4 +1,6 @@
 //! Debug tables in upstream's format: `kubectl get --raw /debug/api_priority_and_fairness/dump_priority_levels`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/apf_controller_debug.go`.
 
 use super::level::Level;
 use super::plan::Plan;

@@ -1,4 +1,7 @@
 //! Estimates a request's work in seats before it starts (upstream's work estimator).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/request/list_work_estimator.go` and
+//! `staging/src/k8s.io/apiserver/pkg/util/flowcontrol/request/mutating_work_estimator.go`.
 
 use raftsman_state::Table;
 use std::time::Duration;

@@ -1,5 +1,7 @@
 //! The `componentstatuses` resource: health of the control plane's components. Upstream prefers `/readyz`, but users
 //! and scripts still run `kubectl get cs`.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/componentstatus/rest.go`.
 
 use super::handler::{Handler, RequestContext};
 use super::negotiate::{self, Format, Shape};

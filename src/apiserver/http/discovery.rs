@@ -1,4 +1,7 @@
 //! API discovery, in the legacy and aggregated forms, built from the currently registered kinds.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/version.go` and
+//! `staging/src/k8s.io/apiserver/pkg/endpoints/discovery/aggregated/handler.go`.
 
 use super::components;
 use crate::usage;

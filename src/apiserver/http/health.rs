@@ -1,4 +1,6 @@
 //! The health endpoints: `/healthz`, `/livez` and `/readyz`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/server/healthz/healthz.go`.
 
 use super::response::{HttpResponse, bytes};
 use std::fmt::Write as _;

@@ -1,4 +1,6 @@
 //! Content negotiation by the `Accept` header.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/negotiation/negotiate.go`.
 
 use super::Params;
 use http::HeaderMap;

@@ -1,4 +1,6 @@
 //! Request path parsing, like upstream's `RequestInfoFactory`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/request/requestinfo.go`.
 
 use percent_encoding::percent_decode_str;
 

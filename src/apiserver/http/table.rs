@@ -1,4 +1,6 @@
 //! The `Table` format of `kubectl get`, and `PartialObjectMetadata`.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/response.go`.
 
 use super::negotiate::Format;
 use super::render::RenderOptions;

@@ -1,4 +1,6 @@
 //! Handlers of the read verbs: get, list and watch.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/get.go`.
 
 use super::chunk_queue::prioritize_read;
 use super::handler::{Handler, RequestContext};

@@ -1,4 +1,6 @@
 //! Watch streams: each is a cursor over the store's history, woken by changes that may concern it.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/watch.go`.
 
 use super::body::streamed;
 use super::chunk_queue::Throttle;

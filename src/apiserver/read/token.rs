@@ -1,4 +1,6 @@
 //! Continue tokens, in upstream's form: base64 of a small JSON object.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/storage/continue.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;

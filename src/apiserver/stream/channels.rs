@@ -1,4 +1,6 @@
 //! Kubernetes' WebSocket channel protocol (`channel.k8s.io`): each message starts with its channel number.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/streaming/pkg/httpstream/wsstream/conn.go`.
 
 use super::websocket::DataEncoding;
 use bytes::{Bytes, BytesMut};

@@ -1,4 +1,6 @@
 //! `pods/exec` and `pods/attach`: relays between a WebSocket's channels and the node's gRPC stream.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/rest/subresources.go`.
 
 use super::channels::{ChannelProtocol, PROTOCOLS, STATUS, STDERR, STDOUT};
 use super::detach::{detach, discard};

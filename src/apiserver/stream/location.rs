@@ -1,4 +1,6 @@
 //! Locates a pod's container and the agent of its node.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/strategy.go`.
 
 use super::NodeAddress;
 use crate::http::Params;

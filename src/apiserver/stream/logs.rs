@@ -1,4 +1,6 @@
 //! `pods/log`.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/rest/log.go`.
 
 use super::location::{self, ContainerLocation};
 use super::websocket::{self, DataEncoding, Socket};

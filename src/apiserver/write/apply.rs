@@ -1,4 +1,6 @@
 //! Server-side apply: creates or updates an object, and records ownership of the applied fields.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go`.
 
 use super::context::WriteContext;
 use super::convert::to_request_version;

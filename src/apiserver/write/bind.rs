@@ -1,4 +1,6 @@
 //! `pods/binding`: assigns a pod to a node.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/storage/storage.go`.
 
 use super::context::WriteContext;
 use super::decode::stored_json;

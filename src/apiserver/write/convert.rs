@@ -1,4 +1,6 @@
 //! Conversion webhooks, which convert custom resources between versions with different schemas.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiextensions-apiserver/pkg/apiserver/conversion/webhook_converter.go`.
 
 use super::Target;
 use super::context::WriteContext;

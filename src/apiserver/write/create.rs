@@ -1,4 +1,7 @@
 //! The create verb.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/create.go` and
+//! `staging/src/k8s.io/apiserver/pkg/registry/rest/create.go`.
 
 use super::Target;
 use super::context::WriteContext;

@@ -1,4 +1,7 @@
 //! Deletion semantics as pure functions: grace periods, finalizers and propagation policies.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/registry/rest/delete.go` and
+//! `staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go`.
 
 use super::{DeleteOptions, Propagation, Target};
 use crate::allocator;

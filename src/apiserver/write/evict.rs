@@ -1,4 +1,6 @@
 //! `pods/eviction`: deletes a pod if its PodDisruptionBudgets allow it.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/pod/storage/eviction.go`.
 
 use super::context::WriteContext;
 use super::decode::stored_json;

@@ -1,4 +1,6 @@
 //! Field managers: maintains `metadata.managedFields` on every write.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/managedfields/internal/fieldmanager.go`.
 
 use super::decode::with_unset_fields;
 use super::{Caller, Target, WriteOptions};

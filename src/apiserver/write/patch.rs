@@ -1,4 +1,6 @@
 //! The patch verb. A patch is applied to the current object, and applied again after a conflict.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/patch.go`.
 
 use super::context::WriteContext;
 use super::convert::to_request_version;

@@ -1,4 +1,6 @@
 //! The update verb (`PUT`): replaces an object, or creates it if its kind allows that.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/handlers/update.go`.
 
 use super::context::WriteContext;
 use super::convert::to_request_version;

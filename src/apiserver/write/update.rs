@@ -1,4 +1,7 @@
 //! Plans the change of a stored object. Replace, modify, patch and apply differ only in how they compute the new object.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/registry/rest/update.go` and
+//! `staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go`.
 
 use super::context::WriteContext;
 use super::convert::to_storage_version;

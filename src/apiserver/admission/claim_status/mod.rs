@@ -1,5 +1,7 @@
 //! Permission to write a ResourceClaim's status does not cover all of it. The allocation and the consumers also need
 //! `resourceclaims/binding`, and a driver's entries in `status.devices` need `resourceclaims/driver` for its name.
+//!
+//! Mirrors Kubernetes' `pkg/registry/resource/utils.go`.
 
 #[cfg(test)]
 mod tests;

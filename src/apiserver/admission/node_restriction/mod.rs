@@ -1,5 +1,7 @@
 //! The `NodeRestriction` plugin: limits what a node may write. Applies to both the REST API and the node stream, which
 //! share the write path.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/admission/noderestriction/admission.go`.
 
 mod labels;
 mod pods;

@@ -1,4 +1,6 @@
 //! CEL admission policies (`ValidatingAdmissionPolicy`, `MutatingAdmissionPolicy`) and their bindings.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/validating/dispatcher.go`.
 
 mod binding;
 mod definition;

@@ -1,5 +1,7 @@
 //! The `MutatingAdmissionPolicy` plugin. Policies with `reinvocationPolicy: IfNeeded` run twice. Both passes precede
 //! the mutating webhooks, whereas upstream alternates the passes of policies and webhooks.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/mutating/dispatcher.go`.
 
 use super::binding::Binding;
 use super::definition::{Definition, Mutation};

@@ -1,4 +1,6 @@
 //! A policy can quote its parameters in a denial, so its author and the author of its binding must be allowed to read them.
+//!
+//! Mirrors Kubernetes' `pkg/registry/admissionregistration/validatingadmissionpolicybinding/authz.go`.
 
 use crate::admission::{AdmissionContext, AdmissionPlugin, Operation};
 use crate::auth::{Attributes, Decision};

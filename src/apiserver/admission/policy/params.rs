@@ -1,4 +1,6 @@
 //! Resolves a binding's `paramRef` to parameter objects.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/policy/generic/policy_dispatcher.go`.
 
 use super::super::AdmissionContext;
 use super::binding::Binding;

@@ -1,4 +1,7 @@
 //! Calls an admission webhook and applies its response.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/mutating/dispatcher.go` and
+//! `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/validating/dispatcher.go`.
 
 use super::super::{AdmissionContext, Operation};
 use super::hook::Webhook;

@@ -1,4 +1,6 @@
 //! Mutating and validating admission webhooks.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/generic/webhook.go`.
 
 mod call;
 mod hook;

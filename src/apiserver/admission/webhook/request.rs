@@ -1,4 +1,6 @@
 //! The request as webhooks and policies see it (`admission.k8s.io/v1 AdmissionRequest`).
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/request/admissionreview.go`.
 
 use super::super::cel_authorizer::CelAuthorizer;
 use super::super::{AdmissionContext, Operation};

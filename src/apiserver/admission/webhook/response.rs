@@ -1,4 +1,6 @@
 //! Checks the `AdmissionReview` that a webhook returns. An invalid one is a failed call, to which `failurePolicy` applies.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/admission/plugin/webhook/request/admissionreview.go`.
 
 use super::hook::ReviewVersion;
 use base64::Engine as _;

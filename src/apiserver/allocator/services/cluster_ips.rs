@@ -1,4 +1,6 @@
 //! Cluster IP allocation. Each IP is reserved by an `IPAddress` object.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/service/ipallocator/ipallocator.go`.
 
 use super::probe_order;
 use super::service_cidrs::{ServiceRange, ranges};

@@ -1,4 +1,6 @@
 //! Dual-stack defaulting and validation: a Service's `ipFamilyPolicy` and `ipFamilies`.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/service/storage/alloc.go`.
 
 use super::needs_cluster_ip;
 use ipnet::IpNet;

@@ -1,4 +1,6 @@
 //! Node port allocation. Each port is reserved by a key that the API does not serve.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/service/storage/alloc.go`.
 
 use super::{allocates_node_ports, may_have_node_ports, probe_order};
 use crate::allocator::internal_reservation;

@@ -1,4 +1,6 @@
 //! Bootstrap tokens for joining hosts. Each is a Secret in `kube-system`.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/auth/authenticator/token/bootstrap/bootstrap.go`.
 
 use super::{TokenAuthenticator, TokenError};
 use crate::auth::UserInfo;

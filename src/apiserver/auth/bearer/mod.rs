@@ -1,5 +1,7 @@
 //! Bearer token authentication (`Authorization: Bearer`). Each kind of token is one file and one line in
 //! [`BearerAuthenticator::new`].
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/request/bearertoken/bearertoken.go`.
 
 mod bootstrap;
 #[cfg(test)]

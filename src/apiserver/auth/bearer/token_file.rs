@@ -1,4 +1,6 @@
 //! A static token file, like upstream's `--token-auth-file`. Changes apply from the next request on.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/authentication/token/tokenfile/tokenfile.go`.
 
 use super::{TokenAuthenticator, TokenError};
 use crate::auth::UserInfo;

@@ -2,6 +2,8 @@
 //!
 //! Tokens are verified without I/O against cached keys, which are fetched in the background for each issuer. Only a
 //! request whose token has an unknown key waits briefly for a refresh, and no request waits for an issuer that is down.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/plugin/pkg/authenticator/token/oidc/oidc.go`.
 
 mod claim_error;
 mod discovery;

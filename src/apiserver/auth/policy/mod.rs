@@ -1,4 +1,6 @@
 //! The default RBAC roles and bindings of every cluster (upstream's `bootstrappolicy`).
+//!
+//! Mirrors Kubernetes' `plugin/pkg/auth/authorizer/rbac/bootstrappolicy/policy.go`.
 
 use crate::write::{Api, Caller, Target, WriteOptions};
 use futures::{StreamExt as _, TryStreamExt as _};

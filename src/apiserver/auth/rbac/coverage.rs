@@ -2,6 +2,8 @@
 //!
 //! A rule stands for the product of its lists, so a few hundred bytes can mean millions of permissions. The product is never built:
 //! the check stops at the first missing permissions, and fails closed when its work limit is reached.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/component-helpers/auth/rbac/validation/policy_comparator.go`.
 
 use super::rule::{Rule, has, has_resource, has_url};
 use raftsman_apimachinery::bounds::truncated;

@@ -2,6 +2,8 @@
 //!
 //! An index of grants is rebuilt when a role or binding changes, and is looked up by user name and groups on each
 //! request.
+//!
+//! Mirrors Kubernetes' `plugin/pkg/auth/authorizer/rbac/rbac.go`.
 
 mod coverage;
 mod grants;

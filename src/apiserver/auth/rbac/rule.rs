@@ -1,4 +1,6 @@
 //! An RBAC `PolicyRule` and request matching.
+//!
+//! Mirrors Kubernetes' `pkg/apis/rbac/v1/evaluation_helpers.go`.
 
 use crate::auth::Attributes;
 use k8s_openapi::api::rbac::v1::PolicyRule;

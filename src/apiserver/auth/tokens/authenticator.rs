@@ -1,4 +1,6 @@
 //! Authenticates service account tokens.
+//!
+//! Mirrors Kubernetes' `pkg/serviceaccount/jwt.go` and `pkg/serviceaccount/claims.go`.
 
 use super::claims::{Claims, ObjectRef, TokenClaims};
 use super::error::AccountTokenError;

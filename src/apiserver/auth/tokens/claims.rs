@@ -1,4 +1,6 @@
 //! The claims of service account tokens, in upstream's format.
+//!
+//! Mirrors Kubernetes' `pkg/serviceaccount/claims.go`.
 
 use serde::{Deserialize, Serialize};
 

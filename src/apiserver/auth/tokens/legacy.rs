@@ -1,5 +1,7 @@
 //! Legacy service account tokens, stored in Secrets. They do not expire: each is valid while its Secret holds it and
 //! its account exists.
+//!
+//! Mirrors Kubernetes' `pkg/serviceaccount/legacy.go`.
 
 use super::claims::{LEGACY_ISSUER, SecretClaims};
 use super::error::AccountTokenError;

@@ -1,4 +1,6 @@
 //! The TokenRequest API (`serviceaccounts/NAME/token`): issues bound service account tokens.
+//!
+//! Mirrors Kubernetes' `pkg/registry/core/serviceaccount/storage/token.go`.
 
 use super::claims::{Claims, ObjectRef, PrivateClaims};
 use super::key_file::KeyFile;

@@ -1,4 +1,6 @@
 //! Request counts and latencies. Each request is recorded once; the label scheme is applied on a scrape.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/endpoints/metrics/metrics.go`.
 
 use crate::http::path::ResourcePath;
 use http::HeaderMap;

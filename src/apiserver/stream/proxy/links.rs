@@ -1,4 +1,6 @@
 //! Rewrites links to a pod so that they go through the API server's proxy.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/apimachinery/pkg/util/proxy/transport.go`.
 
 use bytes::Bytes;
 
