@@ -6,6 +6,7 @@
 //! The child's standard input is a socket: the child reports its start or its error there, and stops when the agent
 //! closes it. The child never outlives the agent, so the unit and the pid file still describe the whole host.
 
+use raftsman_util::error::error_chain;
 use crate::serve::{EXIT_INVALID_CONFIG, Failure};
 use anyhow::Context;
 use nix::sys::prctl;
@@ -83,7 +84,7 @@ pub async fn supervise(
         }
 
         tracing::error!(
-            error = format!("{error:#}"),
+            error = error_chain(error.as_ref()),
             ?delay,
             "the master failed; restarting it while the node runs on"
         );
@@ -183,7 +184,7 @@ impl AgentLink {
     }
 
     pub fn report_failed(&self, error: &anyhow::Error) {
-        self.send(&format!("{error:#}").replace('\n', " "));
+        self.send(&error_chain(error.as_ref()).replace('\n', " "));
     }
 
     fn send(&self, line: &str) {

@@ -1,5 +1,6 @@
 //! Reports the state of `raftsman serve` to systemd (sd_notify(3)).
 
+use raftsman_util::error::error_chain;
 use raftsman_config::Role;
 use std::ffi::OsStr;
 use std::io;
@@ -49,7 +50,7 @@ impl Notifier {
     }
 
     pub fn failed(&self, error: &anyhow::Error) {
-        self.send("", &format!("Failed: {error:#}"));
+        self.send("", &format!("Failed: {}", error_chain(error.as_ref())));
     }
 
     fn send(&self, fields: &str, status: &str) {
@@ -99,7 +100,7 @@ impl RoleStatus {
     pub fn master_failed(&self, error: &anyhow::Error) {
         self.update(|progress| {
             progress.starting.retain(|role| *role != Role::Master);
-            progress.master_error = Some(format!("{error:#}"));
+            progress.master_error = Some(error_chain(error.as_ref()));
         });
     }
 

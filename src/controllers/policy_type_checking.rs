@@ -59,7 +59,7 @@ fn warnings(view: &View, policy: &Value) -> Vec<Value> {
     let params = policy.has("spec.paramKind").then(|| params.as_deref().map_or(Type::Dyn, type_of));
 
     let environments = kinds.iter().map(|kind| {
-        let mut environment = Environment::for_typed_admission(type_of(&**kind), params.clone(), true);
+        let mut environment = Environment::for_typed_admission(type_of(&**kind), params.clone()).with_authorizer();
         for variable in policy.list("spec.variables") {
             let name = variable.text("name");
             // A variable that does not type-check for this kind is `dyn` in the expressions that use it.

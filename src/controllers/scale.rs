@@ -4,7 +4,7 @@ use crate::crd::crd_key;
 use raftsman_apimachinery::selector::Selector;
 use raftsman_apimachinery::value::{At, set};
 use raftsman_registry::crd::{KIND_INDEX, served_kinds};
-use raftsman_registry::kind::{Strategy, Subresource};
+use raftsman_registry::kind::{ScalePaths, Strategy, Subresource};
 use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::{Object, Resource, View};
 use serde_json::{Value, json};
@@ -19,13 +19,6 @@ pub(crate) struct ScalableKind {
     paths: Option<ScalePaths>,
     /// The paths come from a CRD, so they can change while an object does not.
     is_custom: bool,
-}
-
-/// Where a kind keeps the fields of its [`Scale`].
-struct ScalePaths {
-    replicas: String,
-    status_replicas: String,
-    selector: String,
 }
 
 /// Why an object's scale cannot be read. It is `Clone` because the result is kept with the object.
@@ -45,34 +38,26 @@ pub(crate) struct Scale {
     pub selector: Option<Selector>,
 }
 
-impl ScalePaths {
-    fn of(kind: &dyn Strategy) -> Self {
-        let [replicas, status_replicas, selector] = kind.scale_paths().map(str::to_owned);
-
-        Self { replicas, status_replicas, selector }
-    }
-
-    fn read(&self, json: &[u8]) -> Result<Scale, ScaleError> {
+fn read_scale(paths: &ScalePaths, json: &[u8]) -> Result<Scale, ScaleError> {
         let json: Value = serde_json::from_slice(json).map_err(|error| ScaleError::Decode(Arc::new(error)))?;
 
-        let selector = json.at(&self.selector);
+        let selector = json.at(&paths.selector);
         let selector = match selector.as_str() {
             Some(text) => Selector::parse(text).ok(),
             None => Selector::from_json(selector).ok(),
         };
 
         Ok(Scale {
-            replicas: json.int(&self.replicas).unwrap_or(0),
-            status_replicas: json.int(&self.status_replicas).unwrap_or(0),
+            replicas: json.int(&paths.spec_replicas).unwrap_or(0),
+            status_replicas: json.int(&paths.status_replicas).unwrap_or(0),
             selector: selector.filter(|selector| !selector.is_everything()),
         })
     }
-}
 
 impl ScalableKind {
     fn from_strategy(kind: &dyn Strategy) -> Self {
         let info = kind.info();
-        let paths = info.has_subresource(Subresource::Scale).then(|| ScalePaths::of(kind));
+        let paths = info.has_subresource(Subresource::Scale).then(|| kind.scale_paths().into_owned());
 
         Self {
             resource: Resource::new(info.group, info.plural),
@@ -109,18 +94,18 @@ impl ScalableKind {
     pub fn scale(&self, object: &Object) -> Result<Scale, ScaleError> {
         let paths = self.paths.as_ref().ok_or_else(|| ScaleError::NotScalable { resource: self.name.clone() })?;
         if self.is_custom {
-            return paths.read(&object.json());
+            return read_scale(paths, &object.json());
         }
 
         // Kept with the object, because every plan of an HPA reads its target several times.
-        object.summary(|json| paths.read(json)).clone()
+        object.summary(|json| read_scale(paths, json)).clone()
     }
 
     /// A patch that sets the desired replicas of an object of this kind.
     pub fn scale_patch(&self, replicas: i32) -> Value {
         let mut patch = json!({});
         if let Some(paths) = &self.paths {
-            set(&mut patch, &paths.replicas, replicas);
+            set(&mut patch, &paths.spec_replicas, replicas);
         }
 
         patch

@@ -96,7 +96,7 @@ pub enum TextFileError {
     Io(#[from] io::Error),
     /// The file is neither UTF-8 nor UTF-16.
     #[error("{0}")]
-    Encoding(Box<dyn std::error::Error + Send + Sync>),
+    Encoding(raftsman_apimachinery::yaml::EncodingError),
 }
 
 /// A successful response is not what the S3 API specifies, or exceeds a limit.

@@ -8,5 +8,5 @@ use std::path::Path;
 pub(crate) fn read(path: &Path) -> Result<String, TextFileError> {
     let bytes = std::fs::read(path)?;
 
-    decode_text(&bytes).map_err(|error| TextFileError::Encoding(error.into()))
+    decode_text(&bytes).map_err(TextFileError::Encoding)
 }

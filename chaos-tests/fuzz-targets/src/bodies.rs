@@ -39,7 +39,7 @@ pub fn cbor(data: &[u8]) -> bool {
     };
     let json = object.to_string();
     let (expected, _) = strict::parse_json(json.as_bytes()).unwrap();
-    assert_eq!(raftsman_registry::cbor::decode(&raftsman_registry::cbor::body(json.as_bytes())), Ok(expected));
+    assert_eq!(raftsman_registry::cbor::decode(&raftsman_registry::cbor::body(json.as_bytes())).ok(), Some(expected));
     create(object).is_some()
 }
 
@@ -79,8 +79,8 @@ pub fn patch(data: &[u8]) -> bool {
         kind.default(&mut new);
         managed_fields::update(kind, &mut new, Some(old), "patcher", "", NOW);
         kind.prepare_update(&mut new, old, None);
-        let (object_errors, update_errors) = kind.validate_change(&new, old, None);
-        (object_errors.is_empty() && update_errors.is_empty()).then_some(())
+        let causes = kind.validate_change(&new, old, None);
+        (causes.object.is_empty() && causes.update.is_empty()).then_some(())
     };
 
     let checked = |new: Value| Limit::new(WRITE, size + new.to_string().len()).check("updating", || update(&new));

@@ -84,8 +84,8 @@ impl AdmissionPlugin for DeviceAdminAccess {
             }
             Some(old) if writes_status => {
                 target.kind.prepare_update(&mut object, old, target.subresource);
-                let (object_causes, update_causes) = target.kind.validate_change(&object, old, target.subresource);
-                causes.extend(object_causes.into_iter().chain(update_causes));
+                let change = target.kind.validate_change(&object, old, target.subresource);
+                causes.extend(change.object.into_iter().chain(change.update));
             }
             // The spec is immutable, which is all that upstream reports.
             Some(_) => return Ok(()),

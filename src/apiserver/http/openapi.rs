@@ -65,7 +65,7 @@ pub(crate) struct OpenApi(Mutex<Option<Arc<Documents>>>);
 fn built_in() -> &'static (BTreeMap<String, EncodedDocument>, Value) {
     static BUILT_IN: OnceLock<(BTreeMap<String, EncodedDocument>, Value)> = OnceLock::new();
     BUILT_IN.get_or_init(|| {
-        let all = openapi::documents(&version(), true);
+        let all = openapi::documents(&version());
         let index = openapi::index(&all);
         (all.iter().map(|document| (document.path.clone(), document.into())).collect(), index)
     })
@@ -154,7 +154,7 @@ fn build_documents(view: &View, crd_revision: u64) -> Documents {
 
 fn encode_v2(custom: &[Document]) -> V2Document {
     let version = version();
-    let mut all = openapi::documents(&version, true);
+    let mut all = openapi::documents(&version);
     all.extend(custom.iter().cloned());
     let document = openapi::swagger(&all, &version);
 

@@ -16,17 +16,17 @@ const ABSENT_REPLICAS: i64 = i64::MIN;
 
 /// The scale of a workload, which omits zero replicas as Go does.
 pub(crate) fn scale_of(kind: &dyn Strategy, object: &Value) -> Value {
-    let [spec_path, status_path, selector_path] = kind.scale_paths();
+    let paths = kind.scale_paths();
     let mut scale = json!({
         "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {},
-        "spec": {}, "status": { "replicas": object.int(status_path).unwrap_or(0) },
+        "spec": {}, "status": { "replicas": object.int(paths.status_replicas).unwrap_or(0) },
     });
-    set(&mut scale, "spec.replicas", object.int(spec_path).filter(|replicas| *replicas != 0));
+    set(&mut scale, "spec.replicas", object.int(paths.spec_replicas).filter(|replicas| *replicas != 0));
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         copy(&mut scale, object, &format!("metadata.{field}"));
     }
 
-    let selector = selector_string(object.at(selector_path));
+    let selector = selector_string(object.at(paths.selector));
     if !selector.is_empty() {
         set(&mut scale, "status.selector", selector);
     }
@@ -69,7 +69,7 @@ pub(super) fn decode(target: &Target, scale: Value, options: &WriteOptions) -> R
 /// The workload with the replicas of a decoded Scale.
 pub(super) fn with_replicas(kind: &dyn Strategy, object: &Value, scale: &Value) -> Value {
     let mut scaled = object.clone();
-    set(&mut scaled, kind.scale_paths()[0], scale.int("spec.replicas").unwrap_or(0));
+    set(&mut scaled, kind.scale_paths().spec_replicas, scale.int("spec.replicas").unwrap_or(0));
     copy_preconditions(&mut scaled, scale);
     scaled
 }
@@ -91,7 +91,7 @@ pub(super) fn patched(
     options: &WriteOptions,
     patch: impl FnOnce(&Value) -> Result<Value, Status>,
 ) -> Result<Value, Status> {
-    let [path, ..] = target.kind.scale_paths();
+    let path = target.kind.scale_paths().spec_replicas;
     let mut scale = scale_of(&*target.kind, object);
     set(&mut scale, "spec.replicas", object.int(path).unwrap_or(ABSENT_REPLICAS));
 
@@ -116,7 +116,7 @@ pub(super) fn apply_configuration(target: &Target, config: &Value, options: &Wri
     let mut translated =
         json!({ "apiVersion": info.api_version(), "kind": info.kind, "metadata": { "name": target.name } });
     // Not from the decoded form, which leaves out zero.
-    set(&mut translated, target.kind.scale_paths()[0], config.at("spec.replicas").clone());
+    set(&mut translated, target.kind.scale_paths().spec_replicas, config.at("spec.replicas").clone());
     copy_preconditions(&mut translated, &scale);
     Ok(translated)
 }

@@ -3,6 +3,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/registry/rest/update.go` and
 //! `staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go`.
 
+use raftsman_registry::kind::ChangeCauses;
 use super::context::WriteContext;
 use super::convert::to_storage_version;
 use super::decode::{drop_duplicate_owners, prune_applied};
@@ -115,7 +116,7 @@ fn validate_change(view: &View, request: WriteRequest<'_>, object: &Value, old: 
     let info = target.info();
     let subresource = changed_subresource(target);
 
-    let (object_errors, mut update_errors) = target.kind.validate_change(object, old, subresource);
+    let ChangeCauses { object: object_errors, update: mut update_errors } = target.kind.validate_change(object, old, subresource);
     let mut causes = meta_validation::validate(object, info);
     causes.extend(object_errors);
     if !causes.is_empty() {

@@ -197,9 +197,9 @@ impl CopyTargets for OneMaster {
         vec![Target { address: self.0.to_string(), is_in_same_zone: false }]
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, String> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}")).map_err(|error| error.to_string())?;
-        endpoint.connect().await.map_err(|error| error.to_string())
+    async fn connect(&self, address: &str) -> Result<Channel, raftsman_logs::replicate::ConnectError> {
+        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+        Ok(endpoint.connect().await?)
     }
 }
 

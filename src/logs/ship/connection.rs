@@ -86,7 +86,7 @@ fn parse_header(line: &str) -> Option<(HeaderName, HeaderValue)> {
 fn read_text(field: &'static str, path: &Path) -> Result<String, SettingsError> {
     let bytes = std::fs::read(path).map_err(|error| file_error(field, path, error.into()))?;
 
-    decode_text(&bytes).map_err(|error| file_error(field, path, FileError::Encoding(error.into())))
+    decode_text(&bytes).map_err(|error| file_error(field, path, FileError::Encoding(error)))
 }
 
 fn file_error(field: &'static str, path: &Path, source: FileError) -> SettingsError {

@@ -65,7 +65,7 @@ pub enum FileError {
     Io(#[from] io::Error),
     /// The file is neither UTF-8 nor UTF-16.
     #[error("{0}")]
-    Encoding(Box<dyn std::error::Error + Send + Sync>),
+    Encoding(raftsman_apimachinery::yaml::EncodingError),
     #[error("expected CA certificates in PEM format")]
     NotCertificates,
     #[error("expected one line, USER:PASSWORD")]

@@ -69,7 +69,7 @@ impl Definition {
         let params = spec.at("paramKind");
         let with_params = !params.is_null();
 
-        let base_environment = Environment::for_admission(with_params, true);
+        let base_environment = Environment::for_admission().with_params_if(with_params).with_authorizer();
         let conditions = spec.list("matchConditions").iter().filter_map(|condition| {
             Some((condition.text("name").to_owned(), base_environment.compile(condition.text("expression")).ok()?))
         });

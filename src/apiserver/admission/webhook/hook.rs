@@ -66,7 +66,7 @@ impl Webhook {
         let seconds = json.int("timeoutSeconds").and_then(|seconds| u64::try_from(seconds).ok()).unwrap_or(10);
         let review_version = json.list("admissionReviewVersions").iter().find_map(ReviewVersion::parse);
 
-        let environment = Environment::for_admission(false, true);
+        let environment = Environment::for_admission().with_authorizer();
         let mut conditions = Vec::new();
         let mut condition_error = None;
         for condition in json.list("matchConditions") {

@@ -95,7 +95,7 @@ pub(in super::super) fn replace_object(
                 return Ok(Err("spec.replicas: must be an integer".to_owned()));
             }
 
-            let [replicas_path, ..] = requested.scale_paths();
+            let replicas_path = requested.scale_paths().spec_replicas;
             set(review.object, replicas_path, replicas.as_i64().unwrap_or(0));
         }
         None

@@ -100,9 +100,11 @@ impl TokenFile {
         }
 
         let bytes = stat.and_then(|_| std::fs::read(&self.path));
-        let users = match bytes.map_err(|error| error.to_string()).and_then(|bytes| yaml::decode_text(&bytes)) {
+        let text = bytes.and_then(|bytes| yaml::decode_text(&bytes).map_err(std::io::Error::other));
+        let users = match text {
             Ok(text) => parse(&self.path, &text),
             Err(error) => {
+                let error = error.to_string();
                 tracing::error!(file = %self.path.display(), error, "cannot read the token file; rejecting its tokens");
                 Users::new()
             }
