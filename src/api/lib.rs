@@ -24,6 +24,7 @@ pub mod load_balancer;
 pub mod master_exit;
 pub mod nat;
 pub mod node_affinity;
+pub mod node_labels;
 pub mod orphans;
 pub mod placement;
 pub mod pod;

@@ -1,6 +1,7 @@
 //! The host configuration file (`raftsman serve --config FILE`), the cluster file, and the settings that they share.
 
 mod audit;
+pub mod audit_policy;
 mod authentication;
 mod backend;
 mod backup;

@@ -1,5 +1,6 @@
 //! The `raftsman gateway` command. It is not called `proxy` because that is a kubectl verb.
 
+use raftsman_config::GatewayClasses;
 use crate::plan::cache::{NamespacedName, Settings};
 use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
 use crate::status::StatusServer;
@@ -73,16 +74,8 @@ impl FromStr for PortMapping {
     }
 }
 
-const MANIFEST: &str = include_str!("../../cluster-configs/samples/ingress.yaml");
-const NGINX_CLASS: &str = include_str!("../../cluster-configs/samples/ingress-nginx-class.yaml");
-
 /// How long in-flight requests may run during shutdown before they are aborted.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(40);
-
-/// The objects that deploy the gateway, optionally with the IngressClass `nginx`.
-pub fn manifest(nginx_class: bool) -> String {
-    if nginx_class { format!("{MANIFEST}---\n{NGINX_CLASS}") } else { MANIFEST.to_owned() }
-}
 
 /// Builds the API client. The caller supplies it, so that all commands share one TLS policy.
 pub type BuildClient = fn(kube::Config) -> anyhow::Result<kube::Client>;
@@ -99,7 +92,9 @@ pub fn run(options: Options, build_client: BuildClient) -> LocalBoxFuture<'stati
 async fn serve_gateway(options: Options, build_client: BuildClient) -> anyhow::Result<()> {
     if options.manifest {
         use std::io::Write as _;
-        return Ok(std::io::stdout().lock().write_all(manifest(options.nginx_class).as_bytes())?);
+
+        let classes = if options.nginx_class { GatewayClasses::Nginx } else { GatewayClasses::Default };
+        return Ok(std::io::stdout().lock().write_all(classes.manifest().as_bytes())?);
     }
 
     // This only fails if a provider is already installed, which works as well.
@@ -230,7 +225,7 @@ fn holder_identity() -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{MANIFEST, PortMapping, api_client};
+    use super::{GatewayClasses, PortMapping, api_client};
 
     #[test]
     fn proxy_is_refused_before_a_client_is_built() {
@@ -249,7 +244,8 @@ mod tests {
     #[test]
     fn manifest_runs_gateway_command() {
         use serde::Deserialize as _;
-        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(serde_json::Value::deserialize);
+        let manifest = GatewayClasses::Default.manifest();
+        let objects = serde_yaml::Deserializer::from_str(&manifest).map(serde_json::Value::deserialize);
         let objects: Vec<serde_json::Value> = objects.collect::<Result<_, _>>().unwrap();
         let pods = objects.iter().find(|object| object["kind"] == "DaemonSet").unwrap();
         let container = &pods["spec"]["template"]["spec"]["containers"][0];
@@ -269,7 +265,8 @@ mod tests {
         use serde::Deserialize as _;
         use serde_json::Value;
 
-        let objects = serde_yaml::Deserializer::from_str(MANIFEST).map(|object| Value::deserialize(object).unwrap());
+        let manifest = GatewayClasses::Default.manifest();
+        let objects = serde_yaml::Deserializer::from_str(&manifest).map(|object| Value::deserialize(object).unwrap());
         let crds: Vec<Value> = objects.filter_map(|object| object["items"].as_array().cloned()).flatten().collect();
 
         let is_kept = |kind: &str, path: &str| {

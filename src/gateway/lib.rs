@@ -14,4 +14,4 @@ pub mod serve;
 mod status;
 pub mod watch;
 
-pub use command::{BuildClient, Options, manifest, run};
+pub use command::{BuildClient, Options, run};

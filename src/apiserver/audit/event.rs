@@ -3,7 +3,8 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/request.go`.
 
 use super::objects;
-use super::policy::{AuditSettings, Level, Stage};
+use super::policy::AuditSettings;
+use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::{ObjectRef, RequestInfo};
 use crate::auth::UserInfo;
 use bytes::Bytes;

@@ -2,7 +2,7 @@
 //!
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/metrics.go`.
 
-use super::policy::Level;
+use raftsman_config::audit_policy::Level;
 use raftsman_util::metrics::{Counter, Registry};
 
 /// The backends that can drop events.

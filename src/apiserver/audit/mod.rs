@@ -29,7 +29,7 @@ use http::request::Parts;
 use kubeconfig::{Kubeconfig, KubeconfigError};
 use log_file::LogFile;
 use metrics::AuditMetrics;
-use policy::{Policy, PolicyError};
+use raftsman_config::audit_policy::{Policy, PolicyError};
 use queue::{Message, Queue, QueueReceiver, queue};
 use raftsman_config::AuditConfig;
 use raftsman_util::task::SpawnBoxed;
@@ -79,11 +79,6 @@ impl fmt::Debug for Auditor {
 }
 
 impl Auditor {
-    /// Why [`Self::open`] would reject a policy file with this text.
-    pub fn policy_defect(text: &str) -> Option<String> {
-        Policy::parse(text).err().map(|error| error.to_string())
-    }
-
     /// Reads the policy and opens the log and webhook backends.
     ///
     /// # Errors

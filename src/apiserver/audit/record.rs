@@ -4,7 +4,7 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/context.go`.
 
 use super::event::{Collected, Entry, Request, ResponseInfo};
-use super::policy::{Level, Stage};
+use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::{RequestInfo, source_ips, user_agent};
 use super::{Auditor, Panicked};
 use crate::auth::{Attributes, AuthnError, Decision, UserInfo};
@@ -59,7 +59,7 @@ impl Record {
         user: &Result<UserInfo, AuthnError>,
     ) -> Option<Arc<Self>> {
         let info = RequestInfo::from_head(head, user.as_ref().ok().cloned());
-        let settings = auditor.policy.evaluate(&info);
+        let settings = super::policy::evaluate(&auditor.policy, &info);
         auditor.metrics.record_level(settings.level);
         if settings.level == Level::None {
             return None;

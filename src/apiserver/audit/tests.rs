@@ -2,7 +2,8 @@
 
 use super::Auditor;
 use super::event::{Collected, Entry, Request};
-use super::policy::{AuditSettings, Level, Stage};
+use super::policy::AuditSettings;
+use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::RequestInfo;
 use bytes::Bytes;
 use http::Response;

@@ -1,7 +1,10 @@
-//! The choice to install the built-in gateway.
+//! The choice to install the built-in gateway, and the manifest that installs it.
 
 use serde::{Deserialize, Serialize};
 use std::str::FromStr;
+
+const MANIFEST: &str = include_str!("../../../cluster-configs/samples/ingress.yaml");
+const NGINX_CLASS: &str = include_str!("../../../cluster-configs/samples/ingress-nginx-class.yaml");
 
 /// The IngressClasses that the gateway is installed with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -11,6 +14,16 @@ pub enum GatewayClasses {
     Default,
     /// `raftsman` and `nginx`.
     Nginx,
+}
+
+impl GatewayClasses {
+    /// The objects that deploy the gateway with these classes.
+    pub fn manifest(self) -> String {
+        match self {
+            Self::Default => MANIFEST.to_owned(),
+            Self::Nginx => format!("{MANIFEST}---\n{NGINX_CLASS}"),
+        }
+    }
 }
 
 impl FromStr for GatewayClasses {

@@ -27,7 +27,7 @@ pub fn read(base: &Path, paths: &[PathBuf]) -> anyhow::Result<Manifests> {
 
 /// Adds the manifest that the cluster file's `gateway` stands for.
 pub fn add_gateway(classes: GatewayClasses, manifests: &mut Manifests) -> anyhow::Result<()> {
-    let manifest = raftsman_gateway::manifest(classes == GatewayClasses::Nginx);
+    let manifest = classes.manifest();
     let is_new = manifests.insert(GATEWAY_FILE.to_owned(), manifest).is_none();
     ensure!(is_new, "manifests: the name {GATEWAY_FILE} is taken by `gateway`; remove or rename that entry");
     Ok(())

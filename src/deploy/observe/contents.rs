@@ -3,7 +3,7 @@
 use crate::plan::HostChange;
 use crate::problem::Problem;
 use crate::remote::{Remote, Script};
-use raftsman_apiserver::Auditor;
+use raftsman_config::audit_policy::Policy;
 use raftsman_config::SchedulerSource;
 use raftsman_scheduler::Configuration;
 use serde_json::Value;
@@ -17,7 +17,7 @@ pub async fn check_contents(remote: &dyn Remote, change: &HostChange) -> Result<
 
     if let Some(audit) = &change.config.audit {
         let policy = read(remote, change, &audit.policy_file).await?;
-        reject("audit.policyFile", Auditor::policy_defect(&policy))?;
+        reject("audit.policyFile", Policy::parse(&policy).err().map(|error| error.to_string()))?;
     }
 
     let scheduler: Result<Value, _> = match change.config.scheduler.as_ref().map(|scheduler| &scheduler.config) {

@@ -6,8 +6,7 @@ use crate::observe::{HostBinary, HostFacts, Service};
 use crate::problem::Problem;
 use crate::remote::paths;
 use crate::unit;
-use raftsman_apiserver::admission::node_may_set_label;
-use raftsman_apiserver::auth::UserInfo;
+use raftsman_api::node_labels::node_may_register;
 use raftsman_config::{ClusterFile, HostConfig, HostEntry, MasterAddress, Role};
 use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
@@ -186,7 +185,7 @@ fn lists_masters(config: &HostConfig, masters: &[MasterAddress]) -> bool {
 fn removed_labels(host: &HostEntry, facts: &HostFacts, config: &HostConfig) -> Vec<String> {
     // The host itself reports its old labels, and must not get one removed that only an administrator may set.
     let may_set =
-        |key: &&String| host.roles.contains(&Role::Master) || node_may_set_label(&UserInfo::default(), key, true);
+        |key: &&String| host.roles.contains(&Role::Master) || node_may_register(key);
     let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
 
     old_labels.filter(may_set).filter(|key| !config.node_labels.contains_key(*key)).cloned().collect()

@@ -19,7 +19,7 @@ pub async fn install(
     progress: &mut Progress,
 ) -> anyhow::Result<()> {
     progress.begin("gateway");
-    let manifest = raftsman_gateway::manifest(classes == GatewayClasses::Nginx);
+    let manifest = classes.manifest();
     raftsman_cli::apply::apply_text(api, "the gateway's manifest", &manifest).await.context("--gateway")?;
 
     let start = Instant::now();

@@ -1,42 +1,18 @@
-//! Which labels a node may set on itself. Administrators rely on the other labels to place sensitive pods.
+//! Applies the rules for a node's own labels to the user of a request.
 
+use raftsman_api::node_labels::{is_restricted, node_may_change, node_may_register};
 use crate::auth::UserInfo;
-
-/// Labels in Kubernetes' own domains that describe the machine.
-const MACHINE_LABELS: [&str; 11] = [
-    "kubernetes.io/hostname",
-    "kubernetes.io/os",
-    "kubernetes.io/arch",
-    "beta.kubernetes.io/os",
-    "beta.kubernetes.io/arch",
-    "beta.kubernetes.io/instance-type",
-    "node.kubernetes.io/instance-type",
-    "topology.kubernetes.io/zone",
-    "topology.kubernetes.io/region",
-    "failure-domain.beta.kubernetes.io/zone",
-    "failure-domain.beta.kubernetes.io/region",
-];
 
 /// Whether a node may add, change or remove a label of its own Node. `is_registration` means that the write creates the
 /// Node.
 ///
-/// Two exceptions to upstream keep host configurations working: a node may register with any role except the control
-/// plane's, and a host that is also a master (and so holds the CA key) may set any label except the restricted ones.
+/// Unlike upstream, a host that is also a master (and so holds the CA key) may set any label except the restricted ones.
 pub fn node_may_set_label(user: &UserInfo, key: &str, is_registration: bool) -> bool {
-    let Some((prefix, name)) = key.split_once('/') else { return true };
-    let is_within = |domain: &str| prefix.strip_suffix(domain).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
-    if is_within("node-restriction.kubernetes.io") {
-        return false;
+    if user.is_in_group(raftsman_pki::MASTERS_GROUP) {
+        return !is_restricted(key);
     }
 
-    let is_reserved = is_within("kubernetes.io") || is_within("k8s.io");
-    let is_plain_role = prefix == "node-role.kubernetes.io" && !matches!(name, "control-plane" | "master");
-    !is_reserved
-        || MACHINE_LABELS.contains(&key)
-        || is_within("kubelet.kubernetes.io")
-        || is_within("node.kubernetes.io")
-        || is_registration && is_plain_role
-        || user.is_in_group(raftsman_pki::MASTERS_GROUP)
+    if is_registration { node_may_register(key) } else { node_may_change(key) }
 }
 
 #[cfg(test)]
