@@ -1,15 +1,16 @@
 //! The leader task that applies the catalog and prunes what has left it.
 
-use super::catalog::{Catalog, content_key};
-use super::inventory::{self, Applied};
-use super::plan::{Manifest, plan};
-use super::records::{self, ADDONS, RecordError};
-use crate::leader::{LeaderStatus, tables};
+use crate::catalog::{Catalog, content_key};
+use crate::inventory::{self, Applied};
+use crate::plan::{Manifest, plan};
+use crate::records::{self, RecordError};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::{
     Api, Caller, DeleteOptions, FieldValidation, Preconditions, Propagation, Target, WriteOptions,
 };
+use raftsman_master_base::encrypted::ADDONS;
+use raftsman_master_base::{LeaderStatus, tables};
 use raftsman_registry::crd::CRDS;
 use raftsman_state::store::Members;
 use raftsman_state::{Compare, Key, Op, View};
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 const TASK: &str = "syncing add-ons";
 const FIELD_MANAGER: &str = "raftsman-addons";
 /// How long the catalog must be unchanged before anything is pruned: an object may be on its way to another file.
-pub(super) const PRUNE_DELAY: Duration = Duration::from_secs(10);
+pub(crate) const PRUNE_DELAY: Duration = Duration::from_secs(10);
 /// Bounds the cost of add-ons with objects of a busy resource.
 const MIN_SYNC_INTERVAL: Duration = Duration::from_millis(250);
 const FIRST_RETRY_DELAY: Duration = Duration::from_millis(500);

@@ -1,18 +1,18 @@
 //! The replicated catalog: the accepted version of each manifest file, and the copies that each master has.
 
-use super::records::{self, RecordError};
+use crate::records::{self, RecordError};
 use raftsman_state::store::Members;
 use raftsman_state::{Compare, Key, View};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// Followed by a hash. Contents are separate records, so that no transaction has to hold more than one file.
-pub(super) const CONTENT_PREFIX: &str = "content/";
+pub(crate) const CONTENT_PREFIX: &str = "content/";
 
 /// Paths are relative to the manifest directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Catalog {
+pub(crate) struct Catalog {
     /// The store's epoch in which `masters` was recorded.
     pub epoch: u64,
     /// The hash of each file's accepted version. A deleted file stays as `None`, so that an old copy does not revive it.
@@ -24,7 +24,7 @@ pub(super) struct Catalog {
 /// One master's directory.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Copies {
+pub(crate) struct Copies {
     /// The last valid version of each file.
     pub files: BTreeMap<String, Version>,
     /// Accepted versions that were deleted here while another master still had them.
@@ -34,13 +34,13 @@ pub(super) struct Copies {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Version {
+pub(crate) struct Version {
     pub hash: String,
     /// Seconds and nanoseconds. Compared only with earlier values from the same master.
     pub modified: (i64, i64),
 }
 
-pub(super) fn content_key(hash: &str) -> Key {
+pub(crate) fn content_key(hash: &str) -> Key {
     records::key(&format!("{CONTENT_PREFIX}{hash}"))
 }
 

@@ -1,7 +1,7 @@
 //! Reads and watches a master's manifest directory.
 
-use super::catalog::Version;
-use super::records::hash;
+use crate::catalog::Version;
+use crate::records::hash;
 use raftsman_apimachinery::{manifest, yaml};
 use raftsman_sys::Inotify;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ const BLOCK_BYTES: usize = 4096;
 const MAX_ENTRIES: usize = 500;
 
 #[derive(Debug, Clone)]
-pub(super) struct Directory {
+pub(crate) struct Directory {
     pub root: PathBuf,
     /// The static pod directory of a master that is also a node, which may be below `root`.
     pub excluded: Option<PathBuf>,
@@ -29,7 +29,7 @@ pub(super) struct Directory {
 
 /// Paths are relative to the directory, whose own path is empty.
 #[derive(Debug, Default)]
-pub(super) struct Scan {
+pub(crate) struct Scan {
     /// Inode and birth time of the directory; `None` if it is missing.
     pub identity: Option<(u64, Option<SystemTime>)>,
     /// The directories that are mount points, also of bind mounts.
@@ -41,7 +41,7 @@ pub(super) struct Scan {
 }
 
 #[derive(Debug)]
-pub(super) struct ManifestFile {
+pub(crate) struct ManifestFile {
     pub version: Version,
     pub text: Arc<str>,
 }

@@ -1,6 +1,6 @@
 //! The inventory: one record for each object that an add-on has applied.
 
-use super::records::{self, RecordError};
+use crate::records::{self, RecordError};
 use raftsman_state::{Key, Op, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 const PREFIX: &str = "object/";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Applied {
+pub(crate) struct Applied {
     pub resource: String,
     pub namespace: String,
     pub name: String,
@@ -22,9 +22,9 @@ pub(super) struct Applied {
 }
 
 /// By the key of the applied object.
-pub(super) type Inventory = BTreeMap<Key, Applied>;
+pub(crate) type Inventory = BTreeMap<Key, Applied>;
 
-pub(super) fn read(view: &View) -> Result<Inventory, RecordError> {
+pub(crate) fn read(view: &View) -> Result<Inventory, RecordError> {
     let mut inventory = Inventory::new();
     for record in records::with_prefix(view, PREFIX) {
         let applied: Applied = serde_json::from_slice(&record.json())?;

@@ -22,4 +22,3 @@ mod tests;
 
 pub use applier::AddonApplier;
 pub use publisher::AddonPublisher;
-pub use records::ADDONS;

@@ -1,13 +1,13 @@
 //! Decides which differences between a master's directory and the catalog are the administrator's orders. Pure.
 
-use super::catalog::{Catalog, Copies, Version};
-use super::directory::Scan;
+use crate::catalog::{Catalog, Copies, Version};
+use crate::directory::Scan;
 
 /// Returns the catalog after `member` has published `scan`.
 ///
 /// `watched` means that this process published the previous scan, of the same directory. Otherwise a difference may come
 /// from a replaced disk or a missing mount, and not from an edit.
-pub(super) fn merge(mut catalog: Catalog, member: u64, scan: &Scan, watched: bool) -> Catalog {
+pub(crate) fn merge(mut catalog: Catalog, member: u64, scan: &Scan, watched: bool) -> Catalog {
     let before = catalog.masters.remove(&member).unwrap_or_default();
     let mut copies = Copies { problems: scan.problems.clone(), ..Copies::default() };
 

@@ -1,7 +1,7 @@
 //! Plans which add-on objects to apply and which to prune. Pure.
 
-use super::inventory::{Applied, Inventory};
-use super::records::hash;
+use crate::inventory::{Applied, Inventory};
+use crate::records::hash;
 use raftsman_apimachinery::manifest::{self, Document, DocumentError};
 use raftsman_apiserver::write::Target;
 use raftsman_registry::crd::CRDS;
@@ -21,7 +21,7 @@ const APPLIED_FIRST: [&str; 2] = ["namespaces", CRDS];
 
 /// One object of an accepted file.
 #[derive(Debug)]
-pub(super) struct Manifest {
+pub(crate) struct Manifest {
     pub file: String,
     pub document: Document,
     pub hash: String,
@@ -49,7 +49,7 @@ impl Manifest {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Plan<'a> {
+pub(crate) struct Plan<'a> {
     pub apply: Vec<(Target, &'a Manifest)>,
     /// New inventory records of objects whose unchanged manifest is now in another file.
     pub moved: Vec<Applied>,
@@ -64,7 +64,7 @@ pub(super) struct Plan<'a> {
     pub resources: BTreeSet<String>,
 }
 
-pub(super) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], inventory: &'a Inventory) -> Plan<'a> {
+pub(crate) fn plan<'a>(view: &View, kinds: &Kinds, manifests: &'a [Manifest], inventory: &'a Inventory) -> Plan<'a> {
     let mut plan = Plan::default();
     let mut desired: BTreeMap<Key, Vec<(Target, &Manifest)>> = BTreeMap::new();
     for manifest in manifests {

@@ -1,11 +1,11 @@
 //! Publishes the changes to this master's manifest directory to the catalog.
 
-use super::catalog::{CONTENT_PREFIX, Catalog, content_key};
-use super::directory::{Directory, Scan};
-use super::merge::merge;
-use super::records::{self, RecordError};
-use crate::leader::{LeaderStatus, tables};
+use crate::catalog::{CONTENT_PREFIX, Catalog, content_key};
+use crate::directory::{Directory, Scan};
+use crate::merge::merge;
+use crate::records::{self, RecordError};
 use raftsman_config::HostConfig;
+use raftsman_master_base::{LeaderStatus, tables};
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Op, level};
 use raftsman_sys::Inotify;
@@ -27,16 +27,16 @@ const DEBOUNCE_DELAY: Duration = Duration::from_millis(200);
 const RESCAN_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Below this cluster level, a master may run a binary that stores the manifests, and their Secrets, unencrypted.
-pub(super) const REQUIRED_LEVEL: u32 = 3;
+pub(crate) const REQUIRED_LEVEL: u32 = 3;
 
 pub struct AddonPublisher {
-    pub(super) directory: Directory,
-    pub(super) member: u64,
-    pub(super) store: Arc<dyn Store>,
-    pub(super) members: watch::Receiver<Arc<Members>>,
-    pub(super) status: Arc<LeaderStatus>,
+    pub(crate) directory: Directory,
+    pub(crate) member: u64,
+    pub(crate) store: Arc<dyn Store>,
+    pub(crate) members: watch::Receiver<Arc<Members>>,
+    pub(crate) status: Arc<LeaderStatus>,
     /// The last scan that this process has published.
-    pub(super) published: Arc<Scan>,
+    pub(crate) published: Arc<Scan>,
 }
 
 impl AddonPublisher {
@@ -106,7 +106,7 @@ impl AddonPublisher {
         }
     }
 
-    pub(super) async fn publish(&mut self, scan: Scan) -> Result<(), RecordError> {
+    pub(crate) async fn publish(&mut self, scan: Scan) -> Result<(), RecordError> {
         let view = self.store.read().await?;
         let members = self.members.borrow().clone();
         let before = Catalog::read(&view, &members)?;

@@ -1,12 +1,12 @@
 //! Three masters' directories, their publishers and a leader, on one store.
 
-use super::applier::PRUNE_DELAY;
-use super::directory::Directory;
-use super::publisher::REQUIRED_LEVEL;
-use super::{AddonApplier, AddonPublisher, inventory, records};
-use crate::leader::LeaderStatus;
+use crate::applier::PRUNE_DELAY;
+use crate::directory::Directory;
+use crate::publisher::REQUIRED_LEVEL;
+use crate::{AddonApplier, AddonPublisher, inventory, records};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Propagation, Target, WriteOptions};
+use raftsman_master_base::LeaderStatus;
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::{MemberInfo, Members};
 use raftsman_state::{Op, Txn, level};

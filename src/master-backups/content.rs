@@ -1,7 +1,7 @@
 //! The contents and encryption of a scheduled backup.
 
-use super::blocking;
-use super::key_file::KeyFile;
+use crate::blocking;
+use crate::key_file::KeyFile;
 use raftsman_apiserver::BackupSource;
 use raftsman_backup::{Item, Passphrase, Reader};
 use std::fs::File;
@@ -9,29 +9,29 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Clone)]
-pub(super) enum Encryption {
+pub(crate) enum Encryption {
     None,
     PassphraseFile(PathBuf),
     MasterKey(KeyFile),
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Content {
-    pub(super) source: BackupSource,
-    pub(super) encryption: Encryption,
+pub(crate) struct Content {
+    pub(crate) source: BackupSource,
+    pub(crate) encryption: Encryption,
 }
 
 /// The keys and passphrase that a restore needs besides the objects. A change makes a backup due, because the earlier
 /// passphrase may be lost, and an earlier token key may be retired.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct KeyMaterial {
-    pub(super) passphrase: Option<Passphrase>,
-    pub(super) keys: Vec<raftsman_backup::KeyFile>,
+pub(crate) struct KeyMaterial {
+    pub(crate) passphrase: Option<Passphrase>,
+    pub(crate) keys: Vec<raftsman_backup::KeyFile>,
 }
 
 impl KeyMaterial {
     /// Whether the passphrase opens this backup, and it has these keys. Blocks.
-    pub(super) fn matches(&self, path: &Path) -> bool {
+    pub(crate) fn matches(&self, path: &Path) -> bool {
         let reader = File::open(path).ok().and_then(|file| Reader::open(file, self.passphrase.as_ref()).ok());
         reader.is_some_and(|mut reader| {
             self.keys.iter().all(|key| matches!(reader.next_item(), Ok(Some(Item::Key(stored))) if stored == *key))
@@ -40,13 +40,13 @@ impl KeyMaterial {
 }
 
 impl Content {
-    pub(super) async fn key_material(&self) -> Result<KeyMaterial, String> {
+    pub(crate) async fn key_material(&self) -> Result<KeyMaterial, String> {
         let this = self.clone();
         blocking(move || Ok(KeyMaterial { passphrase: this.passphrase()?, keys: this.keys()? })).await
     }
 
     /// Opens an existing backup with the first passphrase that fits. Blocks.
-    pub(super) fn open(&self, path: &Path) -> Option<Reader<BufReader<File>>> {
+    pub(crate) fn open(&self, path: &Path) -> Option<Reader<BufReader<File>>> {
         let passphrases = match &self.encryption {
             Encryption::None => Vec::new(),
             Encryption::PassphraseFile(file) => read_passphrase(file).into_iter().collect(),
@@ -58,7 +58,7 @@ impl Content {
     }
 
     /// Blocks.
-    pub(super) fn passphrase(&self) -> Result<Option<Passphrase>, String> {
+    pub(crate) fn passphrase(&self) -> Result<Option<Passphrase>, String> {
         match &self.encryption {
             Encryption::None => Ok(None),
             Encryption::PassphraseFile(path) => read_passphrase(path).map(Some),
@@ -78,7 +78,7 @@ impl Content {
     }
 }
 
-pub(super) fn read_passphrase(path: &Path) -> Result<Passphrase, String> {
+pub(crate) fn read_passphrase(path: &Path) -> Result<Passphrase, String> {
     let failed = |error: &dyn std::fmt::Display| format!("backup.passphraseFile {}: {error}", path.display());
     let text = std::fs::read(path).map_err(|error| failed(&error))?;
     Passphrase::new(text).map_err(|error| failed(&error))

@@ -1,7 +1,7 @@
 //! The directory of a master's scheduled backups, and the disk space that they may take. All methods block.
 
-use crate::quota::{DiskSpace, Limits};
 use raftsman_config::HostConfig;
+use raftsman_master_quota::{DiskSpace, Limits};
 use std::fs::{DirBuilder, File};
 use std::io::{self, BufWriter, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
@@ -15,23 +15,23 @@ const DISK_SHARE_DIVISOR: u64 = 10;
 const MEASUREMENT_BYTES: u64 = 1 << 20;
 
 #[derive(Debug, Clone)]
-pub(super) struct Directory {
-    pub(super) path: PathBuf,
+pub(crate) struct Directory {
+    pub(crate) path: PathBuf,
     /// It is `backup.dir`, which masters may share.
-    pub(super) is_configured: bool,
+    pub(crate) is_configured: bool,
     store: PathBuf,
     limits: Limits,
 }
 
 impl Directory {
-    pub(super) fn new(config: &HostConfig, configured: Option<PathBuf>, limits: Limits) -> Self {
+    pub(crate) fn new(config: &HostConfig, configured: Option<PathBuf>, limits: Limits) -> Self {
         let is_configured = configured.is_some();
         let path = configured.unwrap_or_else(|| config.data_dir.join("backups"));
         Self { path, is_configured, store: config.data_dir.join("store"), limits }
     }
 
     /// Creates the directory if needed, and returns the names and sizes of its entries.
-    pub(super) fn list(&self) -> io::Result<Vec<(String, u64)>> {
+    pub(crate) fn list(&self) -> io::Result<Vec<(String, u64)>> {
         DirBuilder::new().recursive(true).mode(if self.is_configured { 0o777 } else { 0o700 }).create(&self.path)?;
         let mut files = Vec::new();
         for entry in std::fs::read_dir(&self.path)? {
@@ -45,11 +45,11 @@ impl Directory {
     }
 
     /// A file that cannot be read may be one.
-    pub(super) fn may_be_backup(&self, name: &str) -> bool {
+    pub(crate) fn may_be_backup(&self, name: &str) -> bool {
         File::open(self.path.join(name)).and_then(raftsman_backup::is_backup).unwrap_or(true)
     }
 
-    pub(super) fn delete(&self, names: &[String]) -> Result<(), String> {
+    pub(crate) fn delete(&self, names: &[String]) -> Result<(), String> {
         let mut failed = Vec::new();
         for path in names.iter().map(|name| self.path.join(name)) {
             match std::fs::remove_file(&path) {
@@ -63,13 +63,13 @@ impl Directory {
     }
 
     /// The limit on the total size of the backups.
-    pub(super) fn max_bytes(&self) -> u64 {
+    pub(crate) fn max_bytes(&self) -> u64 {
         let disk = DiskSpace::from_path(&self.path).filter(|_| !self.is_configured);
         disk.map_or(u64::MAX, |disk| disk.total / DISK_SHARE_DIVISOR)
     }
 
     /// The free space that a backup must leave for a store with `data` bytes of objects and history.
-    pub(super) fn free_space_floor(&self, data: u64) -> FreeSpaceFloor {
+    pub(crate) fn free_space_floor(&self, data: u64) -> FreeSpaceFloor {
         let device = |path: &PathBuf| std::fs::metadata(path).ok().map(|metadata| metadata.dev());
         // Subvolumes of one pool have different device numbers, so the default directory always counts as shared.
         let shares_disk = !self.is_configured || device(&self.path) == device(&self.store);
@@ -78,14 +78,14 @@ impl Directory {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct FreeSpaceFloor {
+pub(crate) struct FreeSpaceFloor {
     path: PathBuf,
     bytes: u64,
 }
 
 impl FreeSpaceFloor {
     /// Fails if writing `bytes` would leave too little.
-    pub(super) fn check(&self, bytes: u64) -> io::Result<()> {
+    pub(crate) fn check(&self, bytes: u64) -> io::Result<()> {
         match DiskSpace::from_path(&self.path) {
             Some(disk) if self.bytes > 0 && disk.free < self.bytes.saturating_add(bytes) => {
                 let free = disk.free >> 20;
@@ -104,8 +104,8 @@ impl FreeSpaceFloor {
 /// Fails a write that would go below the floor, or that would delay a shutdown.
 ///
 /// It syncs as it goes. All masters write at about the same time, and one large sync would stall all their Raft logs.
-pub(super) struct GuardedWriter {
-    pub(super) inner: BufWriter<File>,
+pub(crate) struct GuardedWriter {
+    pub(crate) inner: BufWriter<File>,
     floor: FreeSpaceFloor,
     cancel: CancellationToken,
     /// The bytes that may be written before free space is measured again.
@@ -113,7 +113,7 @@ pub(super) struct GuardedWriter {
 }
 
 impl GuardedWriter {
-    pub(super) fn new(inner: BufWriter<File>, floor: FreeSpaceFloor, cancel: CancellationToken) -> Self {
+    pub(crate) fn new(inner: BufWriter<File>, floor: FreeSpaceFloor, cancel: CancellationToken) -> Self {
         Self { inner, floor, cancel, credit: 0 }
     }
 }

@@ -2,28 +2,28 @@
 //!
 //! It lies beside the key for encryption at rest, so a copy of the disk reveals no more with these backups than without.
 
-use crate::disk_keys::DiskKeys;
 use raftsman_backup::{Keyring, Passphrase};
 use raftsman_config::HostConfig;
+use raftsman_master_base::DiskKeys;
 use raftsman_pki::write_private;
 use std::path::{Path, PathBuf};
 
 const KEY_FILE: &str = "backup.key";
 
 #[derive(Debug, Clone)]
-pub(super) struct KeyFile {
+pub(crate) struct KeyFile {
     path: PathBuf,
     disk_key: PathBuf,
 }
 
 impl KeyFile {
-    pub(super) fn new(config: &HostConfig) -> Self {
+    pub(crate) fn new(config: &HostConfig) -> Self {
         let disk_key = DiskKeys::from_config(config).into_path();
         Self { path: disk_key.with_file_name(KEY_FILE), disk_key }
     }
 
     /// Returns the key for a new backup, and saves it if it is new. Blocks.
-    pub(super) fn current(&self) -> Result<Passphrase, String> {
+    pub(crate) fn current(&self) -> Result<Passphrase, String> {
         let saved = Keyring::parse(&read(&self.path)?);
         let mut keyring = saved.clone();
         let disk_keys = read(&self.disk_key)?;
@@ -43,7 +43,7 @@ impl KeyFile {
     }
 
     /// The keys to try on an existing backup. Blocks.
-    pub(super) fn passphrases(&self) -> Vec<Passphrase> {
+    pub(crate) fn passphrases(&self) -> Vec<Passphrase> {
         let mut keyring = Keyring::parse(&read(&self.path).unwrap_or_default());
         let disk_keys = read(&self.disk_key).unwrap_or_default();
         keyring.follow(&disk_keys);

@@ -2,10 +2,10 @@
 //!
 //! The two destinations have separate tasks, schedules and retention, so a failure of one does not affect the other.
 //! Each backup is written from a linearizable view: a master without quorum neither writes nor deletes any.
+//! The file format is in `raftsman_backup`.
 
 mod content;
 mod directory;
-mod identity;
 mod key_file;
 mod local;
 mod plan;
@@ -14,11 +14,8 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use identity::ClusterIdentity;
-pub use status::BackupStatus;
+pub use status::{BackupAge, BackupStatus};
 
-use crate::leader::LeaderStatus;
-use crate::quota::Limits;
 use content::{Content, Encryption};
 use directory::Directory;
 use key_file::KeyFile;
@@ -28,6 +25,8 @@ use raftsman_apiserver::BackupSource;
 use raftsman_backup::Passphrase;
 use raftsman_config::HostConfig;
 use raftsman_controller::{Clock, SystemClock};
+use raftsman_master_base::LeaderStatus;
+use raftsman_master_quota::Limits;
 use raftsman_state::View;
 use raftsman_state::store::Store;
 use raftsman_util::panic_guard::restart_on_panic;
@@ -60,7 +59,7 @@ struct Context {
 }
 
 impl ScheduledBackups {
-    pub(crate) fn new(
+    pub fn new(
         config: &HostConfig,
         source: BackupSource,
         store: Arc<dyn Store>,
@@ -113,12 +112,12 @@ impl ScheduledBackups {
         configured.into_iter().chain(KeyFile::new(config).passphrases()).collect()
     }
 
-    pub(crate) fn status(&self) -> Arc<BackupStatus> {
+    pub fn status(&self) -> Arc<BackupStatus> {
         self.status.clone()
     }
 
     /// Starts the tasks. They run until the result is dropped.
-    pub(crate) fn spawn(self) -> JoinSet<()> {
+    pub fn spawn(self) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         if let Some(local) = self.local {
             tasks.spawn_boxed(async move { restart_on_panic("scheduled-backups", || local.clone().run()).await });

@@ -1,19 +1,19 @@
 //! Writes scheduled backups to this master's directory.
 
-use super::content::{Content, KeyMaterial};
-use super::directory::{Directory, GuardedWriter};
-use super::identity::ClusterIdentity;
-use super::plan::{Plan, Policy, Stored, elapsed, plan};
-use super::status::Destination;
-use super::{Context, QUORUM_RETRY_DELAY, blocking};
+use crate::content::{Content, KeyMaterial};
+use crate::directory::{Directory, GuardedWriter};
+use crate::plan::{Plan, Policy, Stored, elapsed, plan};
+use crate::status::Destination;
+use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
+use raftsman_master_base::ClusterIdentity;
 use raftsman_state::View;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum time between directory scans, because files and the clock can change.
-pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(60);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 /// A master that does not become ready scans the directory after this time, to report the age of its newest backup.
 const READY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,7 +24,7 @@ const WRITE_TIME: Duration = Duration::from_secs(600);
 const PARTIAL_FILE_TTL: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone)]
-pub(super) struct LocalBackups {
+pub(crate) struct LocalBackups {
     context: Context,
     content: Content,
     directory: Directory,
@@ -50,7 +50,7 @@ struct Scan {
 }
 
 impl LocalBackups {
-    pub(super) fn new(context: Context, content: Content, directory: Directory, policy: Policy) -> Self {
+    pub(crate) fn new(context: Context, content: Content, directory: Directory, policy: Policy) -> Self {
         context.status.watch(Destination::Local);
         let names = BackupNames::new(&content.source.cluster);
         Self {
@@ -66,7 +66,7 @@ impl LocalBackups {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         // The first scan reads much of the newest backup, which would delay the log's replay and the election.
         let mut health = self.context.store.health();
         let _ = tokio::time::timeout(READY_TIMEOUT, health.wait_for(|health| health.ready)).await;
@@ -84,7 +84,7 @@ impl LocalBackups {
     }
 
     /// Writes a backup if one is due, then applies retention. Returns the time until the next call.
-    pub(super) async fn run_once(&mut self) -> Result<Duration, String> {
+    pub(crate) async fn run_once(&mut self) -> Result<Duration, String> {
         let Some(identity) = ClusterIdentity::of(&self.context.store.view()) else { return Ok(QUORUM_RETRY_DELAY) };
         let mut scan = self.scan(&identity).await?;
         if let Some(wait) = self.yield_to_leader(&scan) {

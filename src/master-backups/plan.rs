@@ -13,41 +13,41 @@ const FIRST_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The backup interval and retention.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Policy {
-    pub(super) interval: Duration,
+pub(crate) struct Policy {
+    pub(crate) interval: Duration,
     /// The interval starts short and grows with the cluster's age, because a new cluster's first backup is empty.
-    pub(super) ramps_up: bool,
+    pub(crate) ramps_up: bool,
     /// The number of backups to keep.
-    pub(super) keep: usize,
+    pub(crate) keep: usize,
     /// Their total size. The newest is kept even if it is larger.
-    pub(super) max_bytes: u64,
+    pub(crate) max_bytes: u64,
 }
 
 /// One of this cluster's backups.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Stored {
+pub(crate) struct Stored {
     /// The file name or object key.
-    pub(super) name: String,
-    pub(super) time: Timestamp,
-    pub(super) bytes: u64,
+    pub(crate) name: String,
+    pub(crate) time: Timestamp,
+    pub(crate) bytes: u64,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Plan {
-    pub(super) newest: Option<Stored>,
+pub(crate) struct Plan {
+    pub(crate) newest: Option<Stored>,
     /// Time until the next backup; zero if one is due.
-    pub(super) wait: Duration,
+    pub(crate) wait: Duration,
     /// Retention does not count a backup that is yet to be written.
-    pub(super) delete: Vec<String>,
+    pub(crate) delete: Vec<String>,
 }
 
 /// The time from `then` to `now`; zero if it is negative.
-pub(super) fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
+pub(crate) fn elapsed(then: Timestamp, now: Timestamp) -> Duration {
     now.duration_since(then).try_into().unwrap_or_default()
 }
 
 /// Plans for these backups of a cluster that was created at `created`.
-pub(super) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp, policy: Policy) -> Plan {
+pub(crate) fn plan(mut backups: Vec<Stored>, created: Timestamp, now: Timestamp, policy: Policy) -> Plan {
     backups.sort_by_key(|backup| newest_first(backup.time, now, CLOCK_SKEW));
 
     let mut delete = Vec::new();

@@ -3,15 +3,15 @@
 //! A backup is streamed from the view, so it needs no disk space. It counts only after it has been downloaded again and
 //! verified, and only then does retention delete older ones of the same series.
 
-use super::content::{Content, KeyMaterial};
-use super::identity::ClusterIdentity;
-use super::plan::{Plan, Policy, Stored, plan};
-use super::status::Destination;
-use super::{Context, QUORUM_RETRY_DELAY, blocking};
+use crate::content::{Content, KeyMaterial};
+use crate::plan::{Plan, Policy, Stored, plan};
+use crate::status::Destination;
+use crate::{Context, QUORUM_RETRY_DELAY, blocking};
 use bytes::Bytes;
 use jiff::Timestamp;
 use raftsman_backup::{BackupError, BackupFile, BackupNames, BackupSeries, Reader, write_view};
 use raftsman_config::S3Config;
+use raftsman_master_base::ClusterIdentity;
 use raftsman_s3::{Bucket, PART_BYTES, S3Error, Timeouts};
 use raftsman_state::View;
 use std::collections::BTreeSet;
@@ -33,7 +33,7 @@ const TRANSFER_TIMEOUT: Duration = Duration::from_secs(3600);
 const DOWNLOAD_BUFFER_BYTES: usize = 256 << 10;
 
 #[derive(Clone)]
-pub(super) struct S3Backups {
+pub(crate) struct S3Backups {
     context: Context,
     content: Content,
     config: S3Config,
@@ -56,14 +56,14 @@ enum Verdict {
 }
 
 impl S3Backups {
-    pub(super) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
+    pub(crate) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
         let names = BackupNames::new(&content.source.cluster);
         let policy = Policy { keep: config.keep.unwrap_or(policy.keep), ..policy };
         Self { context, content, config, names, policy, verified: None, key_material: None, damaged: BTreeSet::new() }
     }
 
     /// A backup in progress is completed even if leadership ends, since it remains valid.
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         ClusterIdentity::wait_until_known(&*self.context.store).await;
 
         let mut leadership = self.context.store.leadership();
@@ -96,7 +96,7 @@ impl S3Backups {
     }
 
     /// Uploads a backup if one is due, then applies retention. Returns the time until the next call.
-    pub(super) async fn run_once(&mut self) -> Result<Duration, String> {
+    pub(crate) async fn run_once(&mut self) -> Result<Duration, String> {
         let Some((directory, created)) = self.series().await else { return Ok(QUORUM_RETRY_DELAY) };
         let config = self.config.clone();
         let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(|e| e.to_string())).await?;

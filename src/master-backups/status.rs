@@ -1,6 +1,6 @@
 //! The age of the last good backup, for `raftsman status` and metrics.
 
-use super::plan::elapsed;
+use crate::plan::elapsed;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use raftsman_controller::Clock;
@@ -14,7 +14,7 @@ use std::time::Duration;
 const MIN_GRACE_PERIOD: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Destination {
+pub(crate) enum Destination {
     Local,
     S3,
 }
@@ -41,20 +41,20 @@ pub struct BackupAge {
 }
 
 impl BackupStatus {
-    pub(super) fn new(clock: Arc<dyn Clock>, interval: Duration) -> Self {
+    pub(crate) fn new(clock: Arc<dyn Clock>, interval: Duration) -> Self {
         Self { clock, interval, destinations: Mutex::default() }
     }
 
     /// Starts to report on a destination.
-    pub(super) fn watch(&self, destination: Destination) {
+    pub(crate) fn watch(&self, destination: Destination) {
         self.destinations.lock().entry(destination).or_insert(Entry { since: self.clock.mono(), newest: None });
     }
 
-    pub(super) fn forget(&self, destination: Destination) {
+    pub(crate) fn forget(&self, destination: Destination) {
         self.destinations.lock().remove(&destination);
     }
 
-    pub(super) fn record(&self, destination: Destination, newest: Option<Timestamp>) {
+    pub(crate) fn record(&self, destination: Destination, newest: Option<Timestamp>) {
         if let Some(entry) = self.destinations.lock().get_mut(&destination) {
             entry.newest = newest;
         }

@@ -11,19 +11,19 @@ use serde_json::Value;
 use std::io::Read;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct ClusterIdentity {
-    pub(super) uid: String,
-    pub(crate) created: Timestamp,
+pub struct ClusterIdentity {
+    pub uid: String,
+    pub created: Timestamp,
 }
 
 impl ClusterIdentity {
     /// Returns `None` until the first leader has created the namespace and this master has received it.
-    pub(crate) fn of(view: &View) -> Option<Self> {
+    pub fn of(view: &View) -> Option<Self> {
         Self::from_json(&view.get(&namespace_key())?.body().json)
     }
 
     /// Reads a backup up to the namespace. Returns `None` if it is damaged or lacks that.
-    pub(super) fn of_backup(mut reader: Reader<impl Read>) -> Option<Self> {
+    pub fn of_backup(mut reader: Reader<impl Read>) -> Option<Self> {
         let key = namespace_key();
         loop {
             if let Item::Object(record) = reader.next_item().ok()??
@@ -41,7 +41,7 @@ impl ClusterIdentity {
     }
 
     /// Waits until the identity is known, or the store has stopped.
-    pub(crate) async fn wait_until_known(store: &dyn Store) {
+    pub async fn wait_until_known(store: &dyn Store) {
         let mut revisions = store.revisions();
         while Self::of(&store.view()).is_none() && revisions.changed().await.is_ok() {}
     }

@@ -1,16 +1,19 @@
 //! Resolves the names in `encryption.resources` to the resources under which objects are stored.
 
-use crate::addons::ADDONS;
 use raftsman_apiserver::write::Target;
 use raftsman_config::EncryptionConfig;
 use raftsman_federation::membership::WORKS;
 use raftsman_registry::registry::{self, Kinds};
 use raftsman_state::Resource;
 
+/// The store's table for add-ons. No API request reaches it: it is no built-in kind's, and the group of a CRD must contain
+/// a dot.
+pub const ADDONS: &str = "raftsman/addons";
+
 /// The resources to encrypt. Built-in ones may be named as in kubectl: `secret`, `cm`, `deployments`.
 ///
 /// A name that matches nothing does not stop the master, because its CRD may be created later.
-pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
+pub fn resources(config: &EncryptionConfig) -> Vec<Resource> {
     let mut resources = Vec::new();
     for (name, (group, plural)) in config.resources.iter().zip(config.group_resources()) {
         if let Some(kind) = registry::by_name_or_short(name) {
@@ -35,7 +38,7 @@ pub(crate) fn resources(config: &EncryptionConfig) -> Vec<Resource> {
 }
 
 /// Whether objects are stored under this resource, given as `secrets` or `example.com/widgets`.
-pub(crate) fn is_stored(kinds: &Kinds, resource: &str) -> bool {
+pub fn is_stored(kinds: &Kinds, resource: &str) -> bool {
     let resource = Resource::from(resource);
     resource.as_str() == ADDONS || resource == *WORKS || kinds.stored(resource.group(), resource.plural()).is_some()
 }

@@ -10,13 +10,6 @@ use std::sync::LazyLock;
 use tonic::transport::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-pub use raftsman_pki::Pems;
-
-/// Organisation of masters' certificates.
-pub const MASTERS_GROUP: &str = "raftsman:masters";
-/// Organisation of nodes' certificates.
-pub const NODES_GROUP: &str = "system:nodes";
-
 /// The cache of parsed certificates is emptied at this size.
 const MAX_CACHED_IDENTITIES: usize = 16_384;
 /// By certificate. A node presents its own with every lease renewal and token request. Revocation is checked separately.

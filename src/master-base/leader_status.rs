@@ -9,6 +9,12 @@ use tokio::time::Instant;
 /// Controllers that have not run for this long are reported; starting them takes less.
 const START_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
+/// A part of a master whose problems `raftsman status` shows.
+pub trait WarningSource: Send + Sync {
+    /// One line for each current problem.
+    fn warnings(&self) -> Vec<String>;
+}
+
 /// Shared between the leader tasks and status reporting.
 #[derive(Debug, Default)]
 pub struct LeaderStatus(Mutex<Inner>);

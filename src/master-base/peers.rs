@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 use raftsman_pki::{HostCredentials, Pems};
 use raftsman_state::store::{MemberInfo, Members};
 use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -77,4 +78,9 @@ impl Peers {
         let with_timeout = endpoint.clone().timeout(Duration::from_secs(1)).connect_lazy();
         Ok(Channels { pems, with_timeout, without_timeout: endpoint.connect_lazy() })
     }
+}
+
+/// The IP of a peer's socket address.
+pub fn host_of(address: &str) -> Option<IpAddr> {
+    address.parse::<SocketAddr>().ok().map(|address| address.ip())
 }

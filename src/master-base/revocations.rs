@@ -1,5 +1,6 @@
 //! Writes certificate revocations; [`raftsman_pki::RevocationList`] says what they mean.
 
+use crate::parse_body;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Status;
 use raftsman_config::Role;
@@ -21,8 +22,7 @@ struct RevocationRequest {
 /// # Errors
 /// 400 for the body, 503 without a quorum.
 pub async fn handle(store: &dyn Store, body: &[u8]) -> Result<Value, Status> {
-    let RevocationRequest { node } =
-        serde_json::from_slice(body).map_err(|error| Status::bad_request(format!("revocation request: {error}")))?;
+    let RevocationRequest { node } = parse_body("revocation request", body)?;
     if let Some(problem) = format::dns_subdomain(&node).first() {
         return Err(Status::bad_request(format!("node name {node:?}: {problem}")));
     }

@@ -28,17 +28,3 @@ pub fn changed<'a>(store: &'a dyn Store, resources: &[&str], seen: &View) -> imp
 fn newest_revisions(view: &View, resources: &[Resource]) -> Vec<u64> {
     resources.iter().map(|resource| view.table(resource).map_or(0, Table::newest_revision)).collect()
 }
-
-/// Creates objects of a resource, one every millisecond, and returns how long that took. The clock must be paused.
-#[cfg(test)]
-pub async fn create_one_per_millisecond(store: &dyn Store, resource: &str, count: usize) -> std::time::Duration {
-    use raftsman_state::{Body, Key, Op, Txn};
-    let start = tokio::time::Instant::now();
-    for _ in 0..count {
-        let key = Key::new(&Resource::from(resource), "", &store.view().revision().to_string());
-        let put = Op::Put { key, meta: std::sync::Arc::default(), body: Body::plain("{}") };
-        store.propose(Txn { ops: vec![put], ..Txn::default() }).await.unwrap();
-        tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-    }
-    start.elapsed()
-}

@@ -19,7 +19,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 const MAX_MESSAGE_CHARS: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
-pub(super) enum HubError {
+pub(crate) enum HubError {
     #[error("{0}")]
     Transport(String),
     #[error("the hub responded: {message}")]
@@ -55,13 +55,13 @@ fn transport(server: &str, mut error: &(dyn Error + 'static)) -> HubError {
 }
 
 /// Normalizes a server's URL. It has no path, so a hub cannot choose what a member's master requests.
-pub(super) fn server_url(text: &str) -> Result<String, String> {
+pub(crate) fn server_url(text: &str) -> Result<String, String> {
     let url = url::Url::parse(text).ok().filter(|url| url.scheme() == "https" && url.path() == "/");
     let origin = url.map(|url| url.origin().ascii_serialization());
     origin.ok_or_else(|| format!("invalid server {text:?}: use https://HOST:PORT"))
 }
 
-pub(super) struct Endpoint {
+pub(crate) struct Endpoint {
     pub server: String,
     bearer: String,
     http: reqwest::Client,
@@ -125,7 +125,7 @@ impl Endpoint {
 }
 
 /// A response that is read as one JSON value, or as watch events.
-pub(super) struct Body {
+pub(crate) struct Body {
     server: String,
     response: reqwest::Response,
     buffer: Vec<u8>,

@@ -1,9 +1,8 @@
 //! A hub's operations for its administrator and its members: tokens, registration, heartbeats and removal.
 
-use super::Federation;
-use super::client::server_url;
-use super::objects::{conflict, key_of, secret, secret_value};
-use crate::members::address::host_of;
+use crate::Federation;
+use crate::client::server_url;
+use crate::objects::{conflict, key_of, secret, secret_value};
 use jiff::{SignedDuration, Timestamp};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
@@ -23,6 +22,7 @@ use raftsman_federation::membership::{
 };
 use raftsman_federation::model::{NAMESPACE, member_namespace};
 use raftsman_federation::placement::pinned_templates;
+use raftsman_master_base::host_of;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, View};
 use serde_json::json;
@@ -35,7 +35,7 @@ const TOKEN_TTL_SECONDS: RangeInclusive<i64> = 60..=30 * 86_400;
 const CREDENTIAL_TTL_SECONDS: i64 = 365 * 86_400;
 
 impl Federation {
-    pub(super) async fn create_token(&self, request: TokenRequest) -> Result<TokenResponse, Status> {
+    pub(crate) async fn create_token(&self, request: TokenRequest) -> Result<TokenResponse, Status> {
         let view = self.objects.read().await?;
         let hub = require_hub(&view)?;
 
@@ -70,7 +70,7 @@ impl Federation {
     }
 
     /// Admits the holder of a join token. A cluster that fails the checks does not use up its token.
-    pub(super) async fn register(&self, bearer: &str, request: RegisterRequest) -> Result<Connection, Status> {
+    pub(crate) async fn register(&self, bearer: &str, request: RegisterRequest) -> Result<Connection, Status> {
         let unauthorized = |error: TokenError| Status::new(401, "Unauthorized", error.to_string());
         let view = self.objects.read().await?;
 
@@ -90,7 +90,7 @@ impl Federation {
         self.issue_connection(&request.name).await
     }
 
-    pub(super) async fn check_admissible(&self, name: &str, registration: &Registration) -> Result<(), Status> {
+    pub(crate) async fn check_admissible(&self, name: &str, registration: &Registration) -> Result<(), Status> {
         let namespace = member_namespace(name);
         self.objects.wait_for_deletion(&namespace).await?;
         let view = self.objects.read().await?;
@@ -104,7 +104,7 @@ impl Federation {
     }
 
     /// Creates a member's objects. Credentials that were issued before stop working.
-    pub(super) async fn admit(&self, cluster: &NewCluster, registration: &Registration) -> Result<(), Status> {
+    pub(crate) async fn admit(&self, cluster: &NewCluster, registration: &Registration) -> Result<(), Status> {
         let name = &cluster.name;
         let is_new = self.objects.read().await?.get(&profile_key(name)).is_none();
         let profile = registration::profile(cluster, registration);
@@ -132,7 +132,7 @@ impl Federation {
         Ok(())
     }
 
-    pub(super) async fn issue_connection(&self, cluster: &str) -> Result<Connection, Status> {
+    pub(crate) async fn issue_connection(&self, cluster: &str) -> Result<Connection, Status> {
         let api = &self.objects.api;
         let request = json!({ "spec": { "expirationSeconds": CREDENTIAL_TTL_SECONDS } });
         let target = api.stored_target(&account_key(cluster))?;
@@ -141,7 +141,7 @@ impl Federation {
     }
 
     /// The leader records a heartbeat in memory. A follower passes it on by renewing a Lease.
-    pub(super) async fn heartbeat(&self, cluster: &str, request: Heartbeat) -> Result<HeartbeatResponse, Status> {
+    pub(crate) async fn heartbeat(&self, cluster: &str, request: Heartbeat) -> Result<HeartbeatResponse, Status> {
         let store = self.objects.api.store();
         if member(&store.view(), cluster).is_none() {
             return Err(Status::new(403, "Forbidden", format!("cluster {cluster:?} has no ClusterProfile")));
@@ -198,7 +198,7 @@ impl Federation {
     }
 
     /// Removes a member, or revokes the token of a cluster that has not joined yet.
-    pub(super) async fn remove_member(&self, name: &str, force: bool) -> Result<(), Status> {
+    pub(crate) async fn remove_member(&self, name: &str, force: bool) -> Result<(), Status> {
         let view = self.objects.read().await?;
         if require_hub(&view)?.name == name {
             return Err(conflict(format!("{name:?} is the hub; `raftsman federation leave` ends the federation")));
@@ -222,7 +222,7 @@ impl Federation {
     }
 
     /// Deletes the profile last, so that an interrupted removal stays visible and can be repeated.
-    pub(super) async fn remove_member_objects(&self, name: &str) -> Result<(), Status> {
+    pub(crate) async fn remove_member_objects(&self, name: &str) -> Result<(), Status> {
         let mut keys = vec![token_key(name), account_key(name)];
         keys.extend(registration::member_objects(name).iter().rev().map(key_of));
         keys.push(profile_key(name));

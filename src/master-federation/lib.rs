@@ -1,6 +1,6 @@
 //! Federation on a master: the routes below `/raftsman/v1/federation`, and the leader's tasks.
 //!
-//! The decisions are in `raftsman_federation`; this module does the I/O.
+//! The decisions are in `raftsman_federation`; this crate does the I/O.
 
 mod client;
 mod hub;
@@ -15,12 +15,12 @@ mod session;
 #[cfg(test)]
 mod tests;
 
-use crate::leader::LeaderStatus;
 use objects::Objects;
 use parking_lot::Mutex;
 use raftsman_apiserver::write::Api;
 use raftsman_config::HostConfig;
 use raftsman_federation::membership::Registration;
+use raftsman_master_base::LeaderStatus;
 use raftsman_pki::HostCredentials;
 use raftsman_state::store::Members;
 use std::collections::BTreeMap;

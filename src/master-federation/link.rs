@@ -1,9 +1,9 @@
 //! A member's heartbeats. They also choose the hub's server, follow its masters and CA, and renew the credentials.
 
-use super::Federation;
-use super::client::{Endpoint, HubError};
-use super::member::{CONNECTION_SECRET, LINK_STATUS, stored_connection};
-use super::objects::{Objects, config_map, secret};
+use crate::Federation;
+use crate::client::{Endpoint, HubError};
+use crate::member::{CONNECTION_SECRET, LINK_STATUS, stored_connection};
+use crate::objects::{Objects, config_map, secret};
 use raftsman_federation::membership::LocalCluster;
 use raftsman_federation::membership::api::{Connection, Heartbeat, HeartbeatResponse};
 use raftsman_federation::membership::health::HEARTBEAT_INTERVAL;
@@ -16,7 +16,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-pub(super) const TASK: &str = "connecting to the federation's hub";
+pub(crate) const TASK: &str = "connecting to the federation's hub";
 /// Two dead servers can be skipped within the hub's grace period.
 const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(2);
 const FAILOVER_DELAY: Duration = Duration::from_millis(100);
@@ -25,7 +25,7 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(3600);
 /// How long a server that failed is not preferred, even if it leads.
 const AVOID_PERIOD: Duration = Duration::from_secs(30);
 
-pub(super) struct Link<'a> {
+pub(crate) struct Link<'a> {
     federation: &'a Federation,
     objects: &'a Objects,
     local: &'a LocalCluster,

@@ -1,7 +1,7 @@
 //! The hub's leader task that sets each member's `ControlPlaneHealthy` condition.
 
-use super::Federation;
-use super::objects::Objects;
+use crate::Federation;
+use crate::objects::Objects;
 use futures::future::join_all;
 use jiff::Timestamp;
 use raftsman_apimachinery::conditions;
@@ -19,7 +19,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-pub(super) const TASK: &str = "recording the health of federation members";
+pub(crate) const TASK: &str = "recording the health of federation members";
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// After a longer pause, this master may itself have missed heartbeats.
 const MAX_PAUSE: Duration = Duration::from_secs(3);
@@ -30,7 +30,7 @@ struct Observation {
     lease_revision: Option<u64>,
 }
 
-pub(super) async fn run(federation: &Federation, objects: &Objects) -> Infallible {
+pub(crate) async fn run(federation: &Federation, objects: &Objects) -> Infallible {
     let mut observations: BTreeMap<String, Observation> = BTreeMap::new();
     let mut previous = Instant::now();
 

@@ -1,8 +1,8 @@
 //! Makes this cluster a hub or a member, and takes it out of its federation.
 
-use super::Federation;
-use super::client::{Endpoint, HubError};
-use super::objects::{config_map, conflict, key_of, secret, secret_value};
+use crate::Federation;
+use crate::client::{Endpoint, HubError};
+use crate::objects::{config_map, conflict, key_of, secret, secret_value};
 use jiff::Timestamp;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
@@ -21,9 +21,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The Secret that holds a member's [`Connection`].
-pub(super) const CONNECTION_SECRET: &str = "hub-connection";
+pub(crate) const CONNECTION_SECRET: &str = "hub-connection";
 /// The ConfigMap in which the leader records whether it reaches the hub.
-pub(super) const LINK_STATUS: &str = "link-status";
+pub(crate) const LINK_STATUS: &str = "link-status";
 /// The hub may first wait for the deletion of a previous member's namespace.
 const REGISTER_TIMEOUT: Duration = Duration::from_secs(30);
 /// Short enough for `leave --force` to get past several hung masters before the client gives up.
@@ -32,7 +32,7 @@ const ID_PROPERTY: &str = "cluster.clusterset.k8s.io";
 const CLUSTER_SET_PROPERTY: &str = "clusterset.k8s.io";
 
 impl Federation {
-    pub(super) async fn init(&self, cluster: NewCluster) -> Result<(), Status> {
+    pub(crate) async fn init(&self, cluster: NewCluster) -> Result<(), Status> {
         check_cluster(&cluster).map_err(|error| Status::bad_request(error.to_string()))?;
         let local = self.describe(&cluster.name, true);
         self.check_can_become(&local).await?;
@@ -50,7 +50,7 @@ impl Federation {
     }
 
     /// Registers at the token's hub. Nothing is installed unless the hub accepts.
-    pub(super) async fn join(&self, token: &str) -> Result<(), Status> {
+    pub(crate) async fn join(&self, token: &str) -> Result<(), Status> {
         let token = JoinToken::decode(token).map_err(|error| Status::bad_request(error.to_string()))?;
         check_cluster(&NewCluster { name: token.cluster.clone(), ..NewCluster::default() })
             .map_err(|error| Status::bad_request(error.to_string()))?;
@@ -85,7 +85,7 @@ impl Federation {
     }
 
     /// Leaves the federation. Placed objects keep running, and the CRDs stay, because they hold users' objects.
-    pub(super) async fn leave(&self, force: bool) -> Result<(), Status> {
+    pub(crate) async fn leave(&self, force: bool) -> Result<(), Status> {
         let view = self.objects.read().await?;
         let local = local_cluster(&view).ok_or_else(|| conflict("this cluster is not in a federation"))?;
 
@@ -214,7 +214,7 @@ fn membership(local: &LocalCluster, leaving: bool) -> Value {
     config_map(membership_key().name(), data)
 }
 
-pub(super) fn is_leaving(view: &View) -> bool {
+pub(crate) fn is_leaving(view: &View) -> bool {
     view.get(&membership_key()).is_some_and(|membership| json_of(membership).text("data.leaving") == "true")
 }
 
@@ -237,15 +237,15 @@ fn cluster_id(view: &View) -> Option<String> {
 
 /// This cluster's membership, if the cluster-scoped ClusterProperty confirms it: the right to write a ConfigMap must not
 /// suffice to put a cluster under a hub.
-pub(super) fn confirmed_cluster(view: &View) -> Option<LocalCluster> {
+pub(crate) fn confirmed_cluster(view: &View) -> Option<LocalCluster> {
     local_cluster(view).filter(|local| cluster_id(view).as_ref() == Some(&local.name))
 }
 
-pub(super) fn stored_connection(view: &View) -> Option<Connection> {
+pub(crate) fn stored_connection(view: &View) -> Option<Connection> {
     secret_value(view.get(&Key::new(&SECRETS, NAMESPACE, CONNECTION_SECRET))?)
 }
 
-pub(super) fn status(view: &View) -> FederationStatus {
+pub(crate) fn status(view: &View) -> FederationStatus {
     let Some(local) = local_cluster(view) else { return FederationStatus::default() };
 
     let link = view.get(&Key::new(&CONFIG_MAPS, NAMESPACE, LINK_STATUS)).map(|link| json_of(link)).unwrap_or_default();

@@ -1,6 +1,6 @@
 //! The federation's metrics, read from the store at each scrape, so that every master serves the same.
 
-use super::member::status;
+use crate::member::status;
 use raftsman_apimachinery::meta;
 use raftsman_federation::membership::json_of;
 use raftsman_federation::placement::POLICIES;
@@ -8,7 +8,7 @@ use raftsman_state::View;
 use raftsman_util::metrics::Registry;
 
 /// In the Prometheus text format; empty outside a federation.
-pub(super) fn render(view: &View) -> String {
+pub(crate) fn render(view: &View) -> String {
     let status = status(view);
     if status.cluster.is_none() {
         return String::new();

@@ -1,8 +1,7 @@
 //! Watches one collection on the hub and in this cluster, and executes the mirror's plans.
 
-use super::client::{Endpoint, HubError};
-use super::objects::{Objects, key_of};
-use crate::leader::LeaderStatus;
+use crate::client::{Endpoint, HubError};
+use crate::objects::{Objects, key_of};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
@@ -12,6 +11,7 @@ use raftsman_apimachinery::value::{At as _, remove};
 use raftsman_federation::membership::json_of;
 use raftsman_federation::membership::mirror::{Collection, Step};
 use raftsman_federation::model::NAMESPACE;
+use raftsman_master_base::LeaderStatus;
 use raftsman_state::{Key, View};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -29,7 +29,7 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 const WATCH_IDLE_TIMEOUT: Duration = Duration::from_secs(150);
 const MAX_WARNINGS: usize = 10;
 
-pub(super) fn task(collection: Collection) -> &'static str {
+pub(crate) fn task(collection: Collection) -> &'static str {
     match collection {
         Collection::Works => "mirroring Works",
         Collection::ClusterReports => "mirroring ClusterReports",
@@ -37,7 +37,7 @@ pub(super) fn task(collection: Collection) -> &'static str {
     }
 }
 
-pub(super) struct Mirror<'a> {
+pub(crate) struct Mirror<'a> {
     pub objects: &'a Objects,
     pub status: &'a LeaderStatus,
     pub cluster: &'a str,

@@ -22,7 +22,7 @@ const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[derive(Clone)]
-pub(super) struct Objects {
+pub(crate) struct Objects {
     pub api: Arc<Api>,
     pub caller: Caller,
 }
@@ -114,7 +114,7 @@ impl Objects {
 }
 
 /// The key of an object of one of the kinds that the federation writes.
-pub(super) fn key_of(object: &Value) -> Key {
+pub(crate) fn key_of(object: &Value) -> Key {
     let group = object.text("apiVersion").rsplit_once('/').map_or("", |(group, _)| group);
     let resource = match object.text("kind") {
         "CustomResourceDefinition" => Resource::from(CRDS),
@@ -125,20 +125,20 @@ pub(super) fn key_of(object: &Value) -> Key {
 }
 
 /// A Secret in the federation's namespace that holds `value` as JSON.
-pub(super) fn secret(name: &str, value: &impl Serialize) -> Value {
+pub(crate) fn secret(name: &str, value: &impl Serialize) -> Value {
     let data = json!({ "value": STANDARD.encode(json!(value).to_string()) });
     json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": name, "namespace": NAMESPACE }, "data": data })
 }
 
 /// Reads what [`secret`] has stored.
-pub(super) fn secret_value<T: DeserializeOwned>(secret: &Object) -> Option<T> {
+pub(crate) fn secret_value<T: DeserializeOwned>(secret: &Object) -> Option<T> {
     serde_json::from_slice(&STANDARD.decode(json_of(secret).text("data.value")).ok()?).ok()
 }
 
-pub(super) fn config_map(name: &str, data: Value) -> Value {
+pub(crate) fn config_map(name: &str, data: Value) -> Value {
     json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name, "namespace": NAMESPACE }, "data": data })
 }
 
-pub(super) fn conflict(message: impl ToString) -> Status {
+pub(crate) fn conflict(message: impl ToString) -> Status {
     Status::new(409, "Conflict", message.to_string())
 }

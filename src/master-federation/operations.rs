@@ -1,13 +1,13 @@
 //! Dispatches the routes of [`raftsman_federation::membership::api`].
 
-use super::{Federation, member};
-use crate::members::parse_body;
+use crate::{Federation, member};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::Operation;
 use raftsman_federation::membership::api::{JoinRequest, LeaveRequest, RemoveRequest};
 use raftsman_federation::membership::registration::cluster_of_user;
+use raftsman_master_base::parse_body;
 use serde_json::{Value, json};
 
 impl Federation {

@@ -1,11 +1,10 @@
 //! Runs the leader's federation tasks while the cluster is in a federation, and restarts them when its membership changes.
 
-use super::link::{self, Link};
-use super::member::{confirmed_cluster, is_leaving};
-use super::mirror::{self, Mirror};
-use super::objects::Objects;
-use super::{Federation, liveness};
-use crate::leader::{ApiExecutor, StoreViews, tables};
+use crate::link::{self, Link};
+use crate::member::{confirmed_cluster, is_leaving};
+use crate::mirror::{self, Mirror};
+use crate::objects::Objects;
+use crate::{Federation, liveness};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, join_all};
 use raftsman_apimachinery::status::Status;
@@ -15,6 +14,8 @@ use raftsman_federation::membership::{
     self, CLUSTER_REPORTS, LocalCluster, PEER_REPORTS, membership_key, registration,
 };
 use raftsman_federation::model::NAMESPACE;
+use raftsman_master_base::tables;
+use raftsman_master_leader::{ApiExecutor, StoreViews};
 use raftsman_state::{Key, View};
 use raftsman_util::panic_guard;
 use std::convert::Infallible;

@@ -1,6 +1,6 @@
-use super::member::{LINK_STATUS, confirmed_cluster};
-use super::metrics;
-use super::objects::{Objects, config_map, key_of, secret, secret_value};
+use crate::member::{LINK_STATUS, confirmed_cluster};
+use crate::metrics;
+use crate::objects::{Objects, config_map, key_of, secret, secret_value};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, PatchKind, WriteOptions};
 use raftsman_federation::membership::{LocalCluster, all_crds, local_cluster, registration};

@@ -1,10 +1,10 @@
 //! Creates the built-in objects and default roles that are missing. Admission or the store quota may refuse them, so nothing
 //! else may depend on their success.
 
-use super::LeaderStatus;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller};
 use raftsman_apiserver::{bootstrap, create_default_roles};
+use raftsman_master_base::LeaderStatus;
 use raftsman_util::task;
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const FIRST_RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Returns when the controllers may start, and keeps retrying in the background until `cancel` fires.
-pub(super) async fn create(api: Arc<Api>, term: u64, status: Arc<LeaderStatus>, cancel: CancellationToken) {
+pub async fn create(api: Arc<Api>, term: u64, status: Arc<LeaderStatus>, cancel: CancellationToken) {
     let attempted = CancellationToken::new();
     let head_start = attempted.clone();
     task::spawn(cancel.run_until_cancelled_owned(async move {

@@ -1,6 +1,6 @@
 //! Runs the controllers that publish the cluster's CAs, and restarts them when the CAs change.
 
-use crate::leader::{ApiExecutor, StoreViews};
+use crate::{ApiExecutor, StoreViews};
 use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_controllers::{SignToken, ca_publishers};
 use raftsman_pki::HostCredentials;

@@ -31,7 +31,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 type RequestError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The leader task that confirms a node's silence with its witnesses.
-pub(super) struct SilenceChecks {
+pub struct SilenceChecks {
     store: Arc<dyn Store>,
     heartbeats: Arc<HeartbeatTable>,
     clock: Arc<SystemClock>,

@@ -1,35 +1,27 @@
-//! Leader tasks, which start and stop with leadership.
+//! The I/O of the leader's scheduler and controllers.
+//!
+//! Planners are pure, and [`ApiExecutor`] carries their plans out. The other modules are the tasks around them that cannot
+//! be planners, because they ask nodes, masters or extension servers, or prepare a follower to take over.
+//!
+//! `raftsman_master` decides when each task starts and stops. Leader tasks that belong to a subject with its own crate,
+//! such as the network or add-ons, are in that crate.
 
-mod address_hook;
-mod announcers;
 mod api_services;
-pub(crate) mod backend;
-mod built_in;
+pub mod built_in;
 mod ca_publishers;
 mod executor;
-mod extenders;
 mod fencing;
 mod kubernetes_endpoints;
-mod local_services;
-pub(crate) mod metrics;
-mod metrics_adapters;
-mod node_summaries;
-mod pod_metrics;
-mod quorum;
-mod ready;
-mod signing;
-mod standby;
-mod status;
-pub(crate) mod tables;
-mod tasks;
+pub mod metrics;
+pub mod node_summaries;
+pub mod pod_metrics;
+pub mod quorum;
+pub mod standby;
 mod views;
-mod works;
 
 pub use api_services::ApiServices;
-pub use executor::ApiExecutor;
-pub use extenders::Scheduling;
-pub use ready::ReadyClient;
-pub use signing::CsrSigner;
-pub use status::LeaderStatus;
-pub use tasks::{EVENT_TTL, LeaderTasks, TERMINATED_POD_THRESHOLD};
+pub use ca_publishers::CaPublishers;
+pub use executor::{ApiExecutor, MetricsAdapters, Scheduling, SchedulingError};
+pub use fencing::SilenceChecks;
+pub use kubernetes_endpoints::{EndpointReconciler, ReadyClient};
 pub use views::StoreViews;

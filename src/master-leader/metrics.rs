@@ -12,7 +12,7 @@ const DURATION_BUCKETS: [f64; 11] = [0.001, 0.005, 0.025, 0.1, 0.25, 0.5, 1.0, 2
 /// Codes whose series start at zero, because `rate()` misses the request that creates a series.
 const EXPECTED_ERRORS: [u16; 3] = [409, 500, 503];
 
-pub(super) static SCHEDULER: LazyLock<Arc<SchedulerMetrics>> = LazyLock::new(Arc::default);
+pub static SCHEDULER: LazyLock<Arc<SchedulerMetrics>> = LazyLock::new(Arc::default);
 
 struct RequestMetrics {
     registry: Registry,
@@ -49,12 +49,12 @@ static API_SERVICES: LazyLock<ApiServiceMetrics> = LazyLock::new(|| {
 });
 
 /// The series is created while the APIService is available, so that `increase` sees its first outage.
-pub(super) fn api_service_outages(name: &str, reason: &'static str) -> Counter {
+pub(crate) fn api_service_outages(name: &str, reason: &'static str) -> Counter {
     API_SERVICES.outages.get((name.to_owned(), reason))
 }
 
 /// Counts an executed action as the API request that it stands for. `error_code` is `None` after a success.
-pub(super) fn record_write(action: &Action, error_code: Option<u16>, duration: Duration) {
+pub(crate) fn record_write(action: &Action, error_code: Option<u16>, duration: Duration) {
     let (method, success_code) = match action {
         Action::Create { .. } | Action::Bind { .. } => ("POST", 201),
         Action::Update { .. } => ("PUT", 200),
@@ -66,7 +66,7 @@ pub(super) fn record_write(action: &Action, error_code: Option<u16>, duration: D
 }
 
 /// Counts a read from a metrics adapter. `error_code` is `None` after a success.
-pub(super) fn record_read(error_code: Option<u16>, duration: Duration) {
+pub(crate) fn record_read(error_code: Option<u16>, duration: Duration) {
     record_request("GET", error_code.unwrap_or(200), duration);
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until it is dropped at the end of the term.
-pub(super) async fn monitor(store: &dyn Store, heartbeats: &HeartbeatTable, clock: &dyn Clock) {
+pub async fn monitor(store: &dyn Store, heartbeats: &HeartbeatTable, clock: &dyn Clock) {
     // A quorum has just elected this member.
     heartbeats.record_quorum(clock.mono());
 

@@ -1,14 +1,14 @@
 //! The other masters, as targets for the copies of this master's logs.
 
-use crate::peers::Peers;
 use raftsman_logs::replicate::{CopyTargets, Target, ZONE_LABEL};
+use raftsman_master_base::Peers;
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource};
 use std::sync::Arc;
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
-pub(super) struct PeerTargets {
+pub(crate) struct PeerTargets {
     pub host: Arc<str>,
     pub store: Arc<dyn Store>,
     pub members: watch::Receiver<Arc<Members>>,

@@ -3,7 +3,7 @@
 //! Followers advance their cursor without collecting, so a new leader continues where it last heard of the old one. The
 //! two may differ by the Events that were being replicated at that moment.
 
-use super::current_namespace;
+use crate::current_namespace;
 use raftsman_logs::collect::now;
 use raftsman_logs::host::{HostLogs, blocking};
 use raftsman_logs::model::{Channel, NamespaceRef, Record, Source, StreamInfo};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
-pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
+pub(crate) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
     // A local view could predate the replay of the Raft log, whose Events were collected before.
     let cursor = loop {
         match store.read().await {
@@ -56,7 +56,7 @@ pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, member: u64) {
     }
 }
 
-pub(super) struct EventCollector {
+pub(crate) struct EventCollector {
     logs: HostLogs,
     cursor: u64,
     resources: [Resource; 2],

@@ -1,12 +1,12 @@
 //! Receives copies of logs, and checks what their senders claim.
 
-use super::current_namespace;
-use crate::pki::Identity;
+use crate::current_namespace;
 use raftsman_config::Role;
 use raftsman_logs::host::HostLogs;
 use raftsman_logs::model::{ContainerSource, LogReader, Source, StreamId};
 use raftsman_logs::replicate::Ingest;
 use raftsman_logs::store::Store as LogStore;
+use raftsman_master_base::Identity;
 use raftsman_proto::v1::log_copies_server::LogCopies;
 use raftsman_proto::v1::{AppendLogsRequest, AppendLogsResponse};
 use raftsman_state::store::Store;
@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status};
 /// How long a new stream waits for a view that is sure to have its pod.
 const READ_TIMEOUT: Duration = Duration::from_millis(300);
 
-pub(super) struct CopyService {
+pub(crate) struct CopyService {
     ingest: Arc<Ingest>,
     logs: Arc<LogStore>,
     store: Arc<dyn Store>,
@@ -56,7 +56,7 @@ impl LogCopies for CopyService {
     }
 }
 
-pub(super) struct Sender {
+pub(crate) struct Sender {
     host: String,
     is_master: bool,
 }

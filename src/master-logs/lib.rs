@@ -1,18 +1,22 @@
-//! The master's part of cluster logs: keeps copies for other hosts, collects Events, and copies its own logs.
+//! The master's part of cluster logs: keeps copies for other hosts, collects Events, copies its own logs, and connects
+//! a search to the hosts.
+//!
+//! Storage, replication and the search itself are in `raftsman_logs`, which knows nothing of the cluster's state.
 
 mod copy;
 mod events;
 mod ingest;
 mod lost_hosts;
+mod search;
 
-use crate::peers::Peers;
-use crate::pki::{Identity, MASTERS_GROUP};
-pub use lost_hosts::is_lost;
+pub use search::search_coordinator;
+
 use raftsman_config::{HostConfig, Role};
 use raftsman_logs::host::HostLogs;
 use raftsman_logs::model::NamespaceRef;
 use raftsman_logs::replicate::{self, CopyTargets};
-use raftsman_pki::HostCredentials;
+use raftsman_master_base::{Identity, Peers, encrypted};
+use raftsman_pki::{HostCredentials, MASTERS_GROUP};
 use raftsman_proto::v1::log_copies_server::LogCopiesServer;
 use raftsman_state::store::Store;
 use raftsman_state::{Key, Resource, View};
@@ -79,7 +83,7 @@ pub fn spawn(
     }
 
     // The log store is not encrypted.
-    if !crate::encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
+    if !encrypted::resources(&config.encryption).contains(&Resource::from("events")) {
         let logs = logs.clone();
         let store = store.clone();
         tasks.spawn_boxed(restart_on_panic("log-events", move || events::run(logs.clone(), store.clone(), member)));

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 /// The least time between two evaluations.
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watch::Receiver<Arc<Members>>) {
+pub(crate) async fn run(logs: HostLogs, store: Arc<dyn Store>, mut members: watch::Receiver<Arc<Members>>) {
     let mut revisions = store.revisions();
     let nodes = Resource::from("nodes");
     // The revision and the members of the last evaluation.

@@ -1,11 +1,11 @@
 //! Connects log search to the cluster's masters and nodes.
 
-use crate::logs::is_lost;
-use crate::peers::Peers;
+use crate::lost_hosts::is_lost;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use raftsman_apiserver::{NodeChannel, NodeClients};
 use raftsman_config::HostConfig;
 use raftsman_logs::search::{Archive, Coordinator, Host, HostDirectory, LogHost, Messages};
+use raftsman_master_base::Peers;
 use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::log_search_client::LogSearchClient;
 use raftsman_proto::v1::{ListLogStreamsRequest, LogLineBatch, LogStreamListing, ReadLogLinesRequest};
@@ -17,7 +17,7 @@ use tonic::transport::Channel;
 use tonic::{Response, Status};
 
 /// `None` if the cluster keeps no logs.
-pub fn coordinator(
+pub fn search_coordinator(
     config: &HostConfig,
     credentials: &HostCredentials,
     store: &Arc<RaftStore>,

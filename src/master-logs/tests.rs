@@ -1,6 +1,6 @@
-use super::events::EventCollector;
-use super::ingest::Sender;
 use super::*;
+use crate::events::EventCollector;
+use crate::ingest::Sender;
 use k8s_openapi::api::core::v1::Node;
 use raftsman_controller::objects::NODES;
 use raftsman_controller::testing::was_decoded;
@@ -90,7 +90,7 @@ async fn a_copy_gets_its_namespace_once_the_view_has_its_pod() {
 #[tokio::test]
 async fn users_and_revoked_nodes_may_not_send_copies() {
     let store = MemoryStore::default();
-    crate::revocations::revoke(&store, Role::Node, "n1", "").await.unwrap();
+    raftsman_master_base::revocations::revoke(&store, Role::Node, "n1", "").await.unwrap();
     assert!(Sender::authorize(&node("n1"), &store.view()).is_err());
     assert!(Sender::authorize(&Identity::default(), &store.view()).is_err());
     assert!(Sender::authorize(&node("n2"), &store.view()).is_ok());

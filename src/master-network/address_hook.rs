@@ -2,11 +2,11 @@
 //!
 //! Nothing waits for the hook. Each address has its own task, which a newer assignment or the end of the term cancels.
 
-use super::tables;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use raftsman_api::load_balancer::{RESERVATIONS, Reservation};
 use raftsman_config::HostConfig;
+use raftsman_master_base::tables;
 use raftsman_state::store::Store;
 use raftsman_state::{Resource, View};
 use std::collections::BTreeMap;

@@ -1,12 +1,12 @@
 //! Publishes the pod network backend from this master's configuration to nodes, and maintains cloud routes if the
 //! backend is `cloud`.
 
-use super::tables;
 use crate::cloud::{self, CloudRoutes, NodeRoute};
-use raftsman_api::backend::{BACKEND, Backend, SETTINGS_RESOURCE};
 use raftsman_config::{BackendName, NetworkConfig};
+use raftsman_master_base::backend::{effective_settings, settings_key, stored_settings};
+use raftsman_master_base::tables;
 use raftsman_state::store::Store;
-use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
+use raftsman_state::{Body, Compare, Meta, Op, Outcome, Txn, View};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -125,23 +125,6 @@ fn log_failure(route: &NodeRoute, error: &str) -> bool {
     false
 }
 
-fn settings_key() -> Key {
-    Key::new(&Resource::from(SETTINGS_RESOURCE), "", BACKEND)
-}
-
-/// `None` for a cluster that may be new. Defaults are not stored, so restored data without settings has the defaults.
-fn stored_settings(view: &View) -> Option<Backend> {
-    let stored: Option<Backend> =
-        view.get(&settings_key()).and_then(|stored| serde_json::from_slice(&stored.json()).ok());
-
-    stored.or_else(|| (view.epoch() > 0).then(Backend::default))
-}
-
-/// The cluster's settings under a leader with this configuration.
-pub(crate) fn effective_settings(view: &View, network: &NetworkConfig) -> Backend {
-    Backend::resolve(network, stored_settings(view))
-}
-
 /// The write that publishes the backend, unless it is current.
 fn plan(view: &View, network: &NetworkConfig) -> Option<Op> {
     let desired = effective_settings(view, network);
@@ -155,6 +138,7 @@ fn plan(view: &View, network: &NetworkConfig) -> Option<Op> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::create_one_per_millisecond;
     use raftsman_state::memory::MemoryStore;
 
     #[tokio::test]
@@ -186,7 +170,7 @@ mod tests {
         let cloud = Some(raftsman_config::CloudConfig { aws: None, exec: Some("/bin/false".into()) });
         let network = NetworkConfig { backend: Some(BackendName::Cloud), cloud, ..NetworkConfig::default() };
         tokio::spawn(BackendTask { store: store.clone(), network, term: 1 }.run());
-        let elapsed = tables::create_one_per_millisecond(&*store, "nodes", 500).await;
+        let elapsed = create_one_per_millisecond(&*store, "nodes", 500).await;
         let limit = elapsed.as_millis() as usize / 100 + 2;
         assert!((3..=limit).contains(&PASSES.get()), "{} passes in {elapsed:?}", PASSES.get());
     }

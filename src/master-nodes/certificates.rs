@@ -1,6 +1,5 @@
 //! Pod certificates. The node supplies only the key; the master derives the identity and the request from the pod.
 
-use crate::leader::tables;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use raftsman_api::certificates::POD_REQUESTS;
@@ -8,6 +7,7 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
 use raftsman_apiserver::write::{Api, Caller, Target, WriteOptions};
+use raftsman_master_base::tables;
 use raftsman_proto::v1::{PodCertificateRequest, PodCertificateResponse};
 use raftsman_state::{Key, Resource, View};
 use serde_json::{Value, json};
@@ -23,7 +23,7 @@ const PLURAL: &str = "podcertificaterequests";
 ///
 /// # Errors
 /// The pod is not on this node, or no certificate was issued; the message says why.
-pub(super) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Result<PodCertificateResponse, Status> {
+pub(crate) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Result<PodCertificateResponse, Status> {
     let store = api.store();
     let mut view = store.read().await.map_err(|error| Status::unavailable(error.to_string()))?;
     let request = build_request(&view, call)?;

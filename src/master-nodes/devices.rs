@@ -1,6 +1,6 @@
 //! Handles a node's report of its DRA drivers.
 
-use crate::nodes::reports::{ReportError, Reports, target, to_response};
+use crate::reports::{ReportError, Reports, target, to_response};
 use raftsman_api::devices::SLICES;
 use raftsman_apiserver::write::{DeleteOptions, Preconditions};
 use raftsman_proto::v1::{Answer, DeviceDriversReport};

@@ -1,8 +1,8 @@
 //! Digests with which a first sync recognizes the objects that its node already holds. Every master precomputes them
 //! for all bound pods, so that it reads no pod when the nodes of a failed master reconnect.
 
-use super::feed::{POD_NODE, has_changed};
-use super::references;
+use crate::feed::{POD_NODE, has_changed};
+use crate::references;
 use parking_lot::Mutex;
 use raftsman_proto::held::object_digest;
 use raftsman_state::store::Store;
@@ -29,13 +29,13 @@ fn compute_digest(object: &Object, json: &[u8]) -> u64 {
 }
 
 /// The digest that a node computes from this object's `Put`. For pods, see [`PodDigest`].
-pub(super) fn digest_of(object: &Object) -> u64 {
+pub(crate) fn digest_of(object: &Object) -> u64 {
     object.summary(|json| Digest(compute_digest(object, json))).0
 }
 
 /// Kept for the life of a pod's version.
 #[derive(Clone)]
-pub(super) struct PodDigest {
+pub(crate) struct PodDigest {
     pub digest: u64,
     /// The Secrets, ConfigMaps and claims that the pod references.
     pub references: Arc<[Key]>,
@@ -93,7 +93,7 @@ impl ReferenceLists {
 }
 
 /// The bound pods whose current version was written after `revision`.
-pub(super) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> {
+pub(crate) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> {
     let pods = Resource::from("pods");
     if !has_changed(view, &pods, revision) {
         return Vec::new();
@@ -112,7 +112,7 @@ pub(super) fn bound_pods_after(view: &View, revision: u64) -> Vec<Weak<Object>> 
 }
 
 /// Computes the [`PodDigest`] of every bound pod, in small steps, until the store stops.
-pub(super) async fn precompute(store: &dyn Store) {
+pub(crate) async fn precompute(store: &dyn Store) {
     let mut revisions = store.revisions();
     let mut cursor = 0;
 

@@ -1,9 +1,9 @@
 //! Computes the objects that one node needs from a view: a full snapshot first, then incremental changes. Pure.
 
-use crate::nodes::digests::{PodDigest, digest_of};
-use crate::nodes::references::{CLAIMS, VOLUMES, secrets_of, volume_of};
-use crate::nodes::shared::BATCHED;
+use crate::digests::{PodDigest, digest_of};
 use crate::policies::{PolicyUpdate, PolicyUpdates};
+use crate::references::{CLAIMS, VOLUMES, secrets_of, volume_of};
+use crate::shared::BATCHED;
 use bytes::Bytes;
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::backend::SETTINGS_RESOURCE;
@@ -28,7 +28,7 @@ const NODES: &str = "nodes";
 const PODS: &str = "pods";
 
 /// Small resources that are sent to every node in full and at once. The large ones are [`BATCHED`].
-pub(super) static BROADCAST: LazyLock<[Resource; 12]> = LazyLock::new(|| {
+pub(crate) static BROADCAST: LazyLock<[Resource; 12]> = LazyLock::new(|| {
     [
         raftsman_pki::CA_RECORDS,
         raftsman_pki::RENEWAL_ORDERS,
@@ -47,18 +47,18 @@ pub(super) static BROADCAST: LazyLock<[Resource; 12]> = LazyLock::new(|| {
 });
 
 /// Resources of which a node gets only its own objects and those that its pods reference.
-pub(super) static ROUTED: LazyLock<[Resource; 9]> = LazyLock::new(|| {
+pub(crate) static ROUTED: LazyLock<[Resource; 9]> = LazyLock::new(|| {
     let attachments = "storage.k8s.io/volumeattachments";
     [PODS, "secrets", "configmaps", CLAIMS, VOLUMES, attachments, devices::CLAIMS, NAMESPACES, NODES]
         .map(Resource::from)
 });
 
 /// Whether a resource has, or may have had, changes after a revision.
-pub(super) fn has_changed(view: &View, resource: &Resource, revision: u64) -> bool {
+pub(crate) fn has_changed(view: &View, resource: &Resource, revision: u64) -> bool {
     view.table(resource).map_or(view.epoch_start_revision(), |table| table.newest_revision()) > revision
 }
 
-pub(super) fn node_key(node: &str) -> Key {
+pub(crate) fn node_key(node: &str) -> Key {
     Key::new(&Resource::from(NODES), "", node)
 }
 
@@ -120,7 +120,7 @@ pub struct Feed {
     /// The objects that the node needs besides its pods; `None` for one that does not exist.
     sent: BTreeMap<Key, Option<Version>>,
     /// The revision at which `sent` was last compared with the view.
-    pub(super) references_revision: u64,
+    pub(crate) references_revision: u64,
     /// Keys whose changes must wake this feed: `sent`, and volumes that a claim names without being bound to them.
     watched: BTreeSet<Key>,
     gained: Vec<Key>,
@@ -416,6 +416,6 @@ fn event(change: &Change) -> MasterMessage {
     if change.deleted { delete(change.key(), change.revision) } else { put(&change.object) }
 }
 
-pub(super) fn synced(revision: u64) -> MasterMessage {
+pub(crate) fn synced(revision: u64) -> MasterMessage {
     MasterMessage { message: Some(Message::Synced(Synced { revision })) }
 }

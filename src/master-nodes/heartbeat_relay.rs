@@ -1,10 +1,11 @@
 //! Runs the heartbeat relay on a dedicated thread, so that API load cannot delay heartbeats.
 
-use crate::MasterError;
-use crate::nodes::{LeaderMemory, Relay};
-use crate::peers::Peers;
+use crate::LeaderMemory;
+use crate::heartbeats::Relay;
+use raftsman_master_base::Peers;
 use raftsman_pki::HostCredentials;
 use raftsman_state::store::{Members, Store};
+use std::io;
 use std::sync::Arc;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::watch;
@@ -25,14 +26,13 @@ impl HeartbeatRelay {
         memory: Arc<LeaderMemory>,
         store: Arc<dyn Store>,
         members: watch::Receiver<Arc<Members>>,
-    ) -> Result<Self, MasterError> {
+    ) -> io::Result<Self> {
         let runtime = Builder::new_multi_thread()
             .worker_threads(1)
             .thread_name("heartbeat-relay")
             .on_thread_start(raftsman_store::raise_priority)
             .enable_all()
-            .build()
-            .map_err(|e| MasterError::Server(format!("failed to start the heartbeat relay thread: {e}")))?;
+            .build()?;
 
         let relay = {
             // The relay has its own channels to the other masters; a channel runs on the runtime that first uses it.

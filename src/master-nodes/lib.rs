@@ -1,4 +1,11 @@
 //! Node streams: desired state to nodes, status from nodes, and heartbeats to the leader.
+//!
+//! Each node keeps one gRPC stream to any master ([`MastersService`]). The [`Router`] wakes the streams that a change of
+//! the store affects, and each sends its node the pods, the objects that they refer to, and the NetworkPolicies with their
+//! peers' addresses. Reports travel the other way, into the API's write path. The [`HeartbeatRelay`] passes heartbeats on
+//! to the leader's [`LeaderMemory`], and the [`TunnelBroker`] reaches nodes that a master cannot dial.
+//!
+//! Masters trust no node: everything that one sends is checked against its certificate and the store.
 
 mod certificates;
 mod devices;
@@ -7,12 +14,13 @@ mod feed;
 mod heartbeat_relay;
 mod heartbeats;
 mod holder;
-mod leader;
 mod lineage;
 mod merge;
 mod mirrors;
 mod nat;
 mod outbound;
+mod policies;
+mod redirect;
 mod references;
 mod registration;
 mod report_queues;
@@ -26,10 +34,9 @@ mod stream;
 mod tunnels;
 
 pub use heartbeat_relay::HeartbeatRelay;
-pub use heartbeats::{Ack, LeaderMemory, Relay};
-pub use leader::LeaderService;
+pub use heartbeats::{Ack, LeaderMemory};
 pub use lineage::LineageCheck;
-pub use reports::Reports;
+pub use redirect::NodeRedirects;
 pub use router::Router;
 pub use service::{MastersService, NodeStreams};
 pub use tunnels::{TunnelBroker, TunnelService};

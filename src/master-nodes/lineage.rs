@@ -1,8 +1,8 @@
 //! Rejects nodes that follow another history of this cluster, and reports them.
 
-use crate::backups::ClusterIdentity;
 use parking_lot::Mutex;
 use raftsman_api::lineage::history::{Conflict, Lineage, NodeEncounter, Reaction, may_follow, react_to_node};
+use raftsman_master_base::{ClusterIdentity, WarningSource};
 use raftsman_proto::v1::{FollowedLineage, Hello};
 use raftsman_state::store::Store as _;
 use raftsman_state::{Key, Resource, View};
@@ -19,7 +19,7 @@ const WARNING_EXPIRY: Duration = Duration::from_secs(60);
 const MAX_WARNINGS: usize = 8;
 
 /// See [`Lineage::origin`].
-pub(super) fn origin(view: &View) -> Option<String> {
+pub(crate) fn origin(view: &View) -> Option<String> {
     let namespace = view.get(&Key::new(&Resource::from("namespaces"), "", "kube-system"))?;
     Some(namespace.meta.uid.to_string())
 }
@@ -39,7 +39,7 @@ impl LineageCheck {
     }
 
     /// Admits an authenticated node to a stream or a lease.
-    pub(super) async fn admit(&self, node: &str, followed: Option<FollowedLineage>) -> Result<(), Status> {
+    pub(crate) async fn admit(&self, node: &str, followed: Option<FollowedLineage>) -> Result<(), Status> {
         if origin(&self.store.view()).is_none() {
             let _ = tokio::time::timeout(FOUNDING_TIMEOUT, ClusterIdentity::wait_until_known(&*self.store)).await;
         }
@@ -77,7 +77,7 @@ impl LineageCheck {
     }
 
     /// Reports a rollback of the masters' disks until this master restarts. A node's word stops nothing.
-    pub(super) fn observe_revision(&self, hello: &Hello, current: &View) {
+    pub(crate) fn observe_revision(&self, hello: &Hello, current: &View) {
         let is_ahead = hello.lineage.is_some() && hello.epoch == current.epoch() && hello.revision > current.revision();
 
         if is_ahead && self.rollback_witness.lock().replace(hello.node.clone()).is_none() {
@@ -108,9 +108,11 @@ impl LineageCheck {
             tracing::error!(node, %conflict, "rejecting a node of another history");
         }
     }
+}
 
-    /// The rejected nodes and masters, for `raftsman status`.
-    pub fn warnings(&self) -> Vec<String> {
+impl WarningSource for LineageCheck {
+    /// The rejected nodes and masters.
+    fn warnings(&self) -> Vec<String> {
         let rejected = self.rejected.lock();
         let recent = rejected.iter().filter(|(_, (_, at))| at.elapsed() < WARNING_EXPIRY);
 

@@ -1,6 +1,6 @@
 //! Mirror pods: the API objects that represent a node's static pods. Only the node decides whether these run.
 
-use crate::nodes::reports::{ReportError, Reports, pod_target, to_response};
+use crate::reports::{ReportError, Reports, pod_target, to_response};
 use raftsman_apimachinery::value::{At, remove, set};
 use raftsman_apiserver::auth::MIRROR_ANNOTATION;
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};

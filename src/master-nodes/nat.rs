@@ -3,8 +3,9 @@
 //! A node is behind NAT if its stream comes from an address that is not its own and this master cannot dial it. The first
 //! condition alone also holds for a host with several addresses, but it spares all other nodes the probe.
 
-use crate::nodes::reports::target;
-use crate::nodes::{Reports, Router};
+use crate::Router;
+use crate::reports::Reports;
+use crate::reports::target;
 use raftsman_api::nat::NAT_ANNOTATION;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::status::Status;
@@ -22,7 +23,7 @@ const PROBE_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Keeps the annotation true for one stream, and returns once the node is known not to be behind NAT. `foreign_source`
 /// is the stream's source address, unless that is one of the node's own.
-pub(super) async fn track(
+pub(crate) async fn track(
     nodes: &NodeClients,
     router: &Arc<Router>,
     reports: &Reports,

@@ -21,7 +21,7 @@ pub struct Outbound {
 }
 
 impl Outbound {
-    pub(super) fn new(receiver: mpsc::Receiver<Result<MasterMessage, Status>>) -> Self {
+    pub(crate) fn new(receiver: mpsc::Receiver<Result<MasterMessage, Status>>) -> Self {
         Self { receiver, chunk_bytes: 0 }
     }
 }

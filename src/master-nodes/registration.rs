@@ -2,7 +2,7 @@
 //!
 //! Admission would otherwise reject the whole report, including the node's status, because of one label.
 
-use crate::nodes::Reports;
+use crate::reports::Reports;
 use raftsman_api::fencing::WITNESSES_IN_USE_ANNOTATION;
 use raftsman_apimachinery::meta;
 use raftsman_apimachinery::value::{At, copy};
@@ -15,7 +15,7 @@ use std::net::IpAddr;
 
 /// The reported Node with only the fields and labels that `user` may write, and the keys of the labels that it may not.
 /// `stored` is the Node as it exists; `None` at registration.
-pub(super) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: Option<&Value>) -> (Value, Vec<String>) {
+pub(crate) fn permitted(user: &UserInfo, name: &str, reported: &Value, stored: Option<&Value>) -> (Value, Vec<String>) {
     let mut node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": name } });
     for field in ["metadata.annotations", "spec.taints", "spec.providerID", "status"] {
         copy(&mut node, reported, field);
@@ -49,7 +49,7 @@ impl Reports {
     }
 
     /// Prevents a node whose address cannot be verified from being chosen as a fencing witness.
-    pub(super) fn without_unreachable_witness(&self, mut reported: Value) -> Value {
+    pub(crate) fn without_unreachable_witness(&self, mut reported: Value) -> Value {
         if self.uncertified_address(&reported).is_some()
             && let Some(annotations) = reported.pointer_mut("/metadata/annotations").and_then(Value::as_object_mut)
         {
@@ -59,7 +59,7 @@ impl Reports {
     }
 
     /// Warns about dropped labels, and about an address that masters cannot verify.
-    pub(super) fn warn_about_report(&self, reported: &Value, rejected: &[String]) {
+    pub(crate) fn warn_about_report(&self, reported: &Value, rejected: &[String]) {
         if !rejected.is_empty() {
             let labels = rejected.join(", ");
             self.warn("LabelsRejected", format!("a node may not set {labels} on itself; use `kubectl label node`"));
@@ -74,7 +74,7 @@ impl Reports {
     }
 
     /// Logs a warning and records it as an Event of the Node, once per stream and reason.
-    pub(super) fn warn(&self, reason: &'static str, message: String) {
+    pub(crate) fn warn(&self, reason: &'static str, message: String) {
         if !self.warned.lock().insert(reason) {
             return;
         }

@@ -1,8 +1,7 @@
 //! Applies node reports (pod and node status, Events) through the API write path.
 
-use crate::nodes::feed::POD_NODE;
-use crate::nodes::{merge, registration};
-use crate::pki::{Identity, MASTERS_GROUP};
+use crate::feed::POD_NODE;
+use crate::{merge, registration};
 use parking_lot::Mutex;
 use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
 use raftsman_apimachinery::status::Status;
@@ -11,6 +10,8 @@ use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions
 use raftsman_config::Role;
 use raftsman_controller::objects::{CONFIG_MAPS, NODES, PODS, SERVICES};
 use raftsman_controller::{EventRecorder, EventSource, EventSpec, EventType, ObjectRef};
+use raftsman_master_base::Identity;
+use raftsman_pki::MASTERS_GROUP;
 use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::{Key, Meta, View};
@@ -22,14 +23,14 @@ use std::sync::Arc;
 /// Writes on behalf of one node.
 #[derive(Clone)]
 pub struct Reports {
-    pub(super) api: Arc<Api>,
-    pub(super) caller: Caller,
-    pub(super) node: String,
-    pub(super) recorder: Arc<EventRecorder>,
+    pub(crate) api: Arc<Api>,
+    pub(crate) caller: Caller,
+    pub(crate) node: String,
+    pub(crate) recorder: Arc<EventRecorder>,
     /// The certificate of the node's stream.
-    pub(super) identity: Arc<Identity>,
+    pub(crate) identity: Arc<Identity>,
     /// Reasons of the warnings that this stream has given.
-    pub(super) warned: Arc<Mutex<BTreeSet<&'static str>>>,
+    pub(crate) warned: Arc<Mutex<BTreeSet<&'static str>>>,
 }
 
 impl Reports {
@@ -39,7 +40,7 @@ impl Reports {
     }
 
     /// Sets the stream's certificate. Admission trusts a host that is also a master with more labels.
-    pub(super) fn authenticated_as(mut self, identity: Identity, view: &View) -> Self {
+    pub(crate) fn authenticated_as(mut self, identity: Identity, view: &View) -> Self {
         if identity.require_current(view, Role::Master).is_ok() {
             self.caller.user.groups.push(MASTERS_GROUP.to_owned());
         }
@@ -199,7 +200,7 @@ impl Reports {
     }
 
     /// A report about a volume. One that is neither on this node nor used by its pods counts as gone.
-    pub(super) async fn own_volume(&self, report: VolumeReport) -> Answer {
+    pub(crate) async fn own_volume(&self, report: VolumeReport) -> Answer {
         let is_own = self.api.store().read().await.map(|view| node_uses_volume(&view, &self.node, &report.name));
         match is_own {
             Ok(true) => self.volume(report).await,
@@ -248,7 +249,7 @@ struct Regarding {
 }
 
 /// The reason a report was not applied.
-pub(super) enum ReportError {
+pub(crate) enum ReportError {
     /// The object is gone, or was replaced by another with the same name.
     Gone,
     /// Any other error; the node retries.
@@ -261,7 +262,7 @@ impl From<Status> for ReportError {
     }
 }
 
-pub(super) fn to_response(sequence: u64, result: Result<(), ReportError>) -> Answer {
+pub(crate) fn to_response(sequence: u64, result: Result<(), ReportError>) -> Answer {
     match result {
         Ok(()) => Answer { sequence, error: String::new(), gone: false },
         Err(ReportError::Gone) => Answer { sequence, error: String::new(), gone: true },
@@ -269,11 +270,11 @@ pub(super) fn to_response(sequence: u64, result: Result<(), ReportError>) -> Ans
     }
 }
 
-pub(super) fn pod_target(namespace: &str, name: &str) -> Result<Target, ReportError> {
+pub(crate) fn pod_target(namespace: &str, name: &str) -> Result<Target, ReportError> {
     Ok(target("", "pods", namespace, name)?)
 }
 
-pub(super) fn target(group: &str, plural: &str, namespace: &str, name: &str) -> Result<Target, Status> {
+pub(crate) fn target(group: &str, plural: &str, namespace: &str, name: &str) -> Result<Target, Status> {
     Target::named(group, "v1", plural, namespace, name)
         .ok_or_else(|| Status::internal(format!("{plural} are not served")))
 }

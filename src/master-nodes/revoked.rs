@@ -1,14 +1,14 @@
 //! Ends a node's open stream when its certificate is revoked.
 
-use crate::nodes::Router;
-use crate::pki::Identity;
+use crate::Router;
 use raftsman_config::Role;
+use raftsman_master_base::Identity;
 use raftsman_state::store::Store;
 use std::sync::Arc;
 use tonic::Status;
 
 /// Completes once the certificate no longer grants the node role.
-pub(super) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, identity: &Identity) -> Status {
+pub(crate) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, identity: &Identity) -> Status {
     // A route without a node wakes only for the tables that all nodes get, revocations among them.
     let route = router.join("", store.view().revision());
     loop {
@@ -22,7 +22,7 @@ pub(super) async fn until_revoked(store: &dyn Store, router: &Arc<Router>, ident
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::revocations::revoke;
+    use raftsman_master_base::revocations::revoke;
     use raftsman_pki::HostIdentity;
     use raftsman_state::memory::MemoryStore;
     use std::pin::pin;

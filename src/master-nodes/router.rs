@@ -1,8 +1,8 @@
 //! Routes store changes to node streams, waking only those of the affected nodes.
 
-use super::feed::{BROADCAST, POD_NODE, ROUTED, has_changed, node_key};
-use super::shared::{BATCHED, SharedObjects};
+use crate::feed::{BROADCAST, POD_NODE, ROUTED, has_changed, node_key};
 use crate::policies::{Policies, PolicyUpdates};
+use crate::shared::{BATCHED, SharedObjects};
 use parking_lot::Mutex;
 use raftsman_api::volumes::VOLUME_NODE_INDEX;
 use raftsman_state::store::Store;
@@ -20,12 +20,12 @@ const MAX_CONCURRENT_REGISTRATIONS: usize = 32;
 /// Maps changes to the streams that they must wake.
 pub struct Router {
     routes: Mutex<Routes>,
-    pub(super) shared: SharedObjects,
+    pub(crate) shared: SharedObjects,
     /// Held while a first sync is computed and sent, so that mass reconnects leave the runtime free for other work, and
     /// few syncs are in memory at once.
-    pub(super) sync_permits: Semaphore,
+    pub(crate) sync_permits: Semaphore,
     /// Held while a Node is created, so that many new nodes do not delay the heartbeats on all streams.
-    pub(super) registration_permits: Semaphore,
+    pub(crate) registration_permits: Semaphore,
     /// Held while the NetworkPolicy index is built.
     policy_indexing: tokio::sync::Mutex<()>,
 }
@@ -160,7 +160,7 @@ impl Router {
 
     /// Builds the NetworkPolicy index on another thread, if `view` is the first to need it. Otherwise it would be built
     /// under the lock of the routes, which in a large cluster blocks the runtime, and all heartbeats, for seconds.
-    pub(super) async fn index_policies(&self, view: &View) {
+    pub(crate) async fn index_policies(&self, view: &View) {
         let needs_index = || self.routes.lock().policies.needs_index(view);
         if !needs_index() {
             return;
@@ -203,7 +203,7 @@ impl Router {
     }
 
     /// A route that wakes for later changes to a Node, and for the resources that are broadcast.
-    pub(super) fn watch_node(self: &Arc<Self>, node: &str) -> Route {
+    pub(crate) fn watch_node(self: &Arc<Self>, node: &str) -> Route {
         let mut route = self.join("", NO_CHANGE);
         route.update_keys(vec![node_key(node)], Vec::new(), NO_CHANGE);
         route

@@ -1,19 +1,22 @@
 //! The gRPC service that nodes connect to.
 
-use crate::nodes::certificates::certificate;
-use crate::nodes::feed::Feed;
-use crate::nodes::holder::Holder;
-use crate::nodes::leader::millis;
-use crate::nodes::outbound::Outbound;
-use crate::nodes::stream::{self, ACK_TIMEOUT, Resume};
-use crate::nodes::{Ack, LineageCheck, Relay, Reports, Router, TunnelBroker, nat};
-use crate::pki::{Identity, NODES_GROUP};
+use crate::certificates::certificate;
+use crate::feed::Feed;
+use crate::heartbeats::Relay;
+use crate::heartbeats::millis;
+use crate::holder::Holder;
+use crate::outbound::Outbound;
+use crate::reports::Reports;
+use crate::stream::{ACK_TIMEOUT, Resume};
+use crate::{Ack, LineageCheck, Router, TunnelBroker, nat, stream};
 use raftsman_apimachinery::status::Status as ApiStatus;
 use raftsman_apiserver::NodeClients;
 use raftsman_apiserver::auth::PodTokenParams;
 use raftsman_apiserver::write::Api;
 use raftsman_config::Role;
 use raftsman_controller::EventRecorder;
+use raftsman_master_base::Identity;
+use raftsman_pki::NODES_GROUP;
 use raftsman_proto::v1::masters_server::Masters;
 use raftsman_proto::v1::node_message::Message;
 use raftsman_proto::v1::{
@@ -51,7 +54,7 @@ pub struct NodeStreams {
     /// The current masters, whose addresses are sent to nodes.
     pub masters: watch::Receiver<Arc<Members>>,
     /// Set on a tiebreaker.
-    pub redirects: Option<crate::tiebreaker::NodeRedirects>,
+    pub redirects: Option<crate::NodeRedirects>,
     /// Ends the streams when the process stops.
     pub shutdown: CancellationToken,
     /// Runs the streams' work, keeping it off the threads that serve the peer port.

@@ -1,6 +1,6 @@
 //! Applies storage reports from nodes: registered CSI drivers, and volume create, resize, recycle and delete results.
 
-use crate::nodes::reports::{ReportError, Reports, target, to_response};
+use crate::reports::{ReportError, Reports, target, to_response};
 use k8s_openapi::api::core::v1::PersistentVolume;
 use raftsman_api::volumes::{DELETE_ORDER, DIRECTORY_CREATED, DeleteOrder, LOCAL_PATH, SCRUBBED_BY, directory_node};
 use raftsman_apimachinery::value::{At, remove, set};

@@ -1,11 +1,12 @@
 //! A node's bidirectional stream. The two directions never block each other.
 
-use crate::nodes::feed::{Feed, POD_NODE, node_key, synced};
-use crate::nodes::report_queues::ReportQueues;
-use crate::nodes::revoked::until_revoked;
-use crate::nodes::router::Route;
-use crate::nodes::shared::{Lagged, Subscription};
-use crate::nodes::{NodeStreams, Reports, Router};
+use crate::feed::{Feed, POD_NODE, node_key, synced};
+use crate::report_queues::ReportQueues;
+use crate::reports::Reports;
+use crate::revoked::until_revoked;
+use crate::router::Route;
+use crate::shared::{Lagged, Subscription};
+use crate::{NodeStreams, Router};
 use raftsman_proto::v1::master_message::Message as Down;
 use raftsman_proto::v1::node_message::Message as Up;
 use raftsman_proto::v1::{Answer, MasterList, MasterMessage, NodeMessage, PoliciesFollow, Welcome};
@@ -30,7 +31,7 @@ const SYNC_PERMIT_TIMEOUT: Duration = Duration::from_millis(250);
 /// A heartbeat that does not reach the leader within this timeout is not acknowledged.
 pub const ACK_TIMEOUT: Duration = Duration::from_millis(1500);
 
-pub(super) type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
+pub(crate) type OutboundSender = mpsc::Sender<Result<MasterMessage, Status>>;
 
 /// The state that a node already has, according to its `Hello`.
 #[derive(Default)]

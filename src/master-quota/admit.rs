@@ -1,8 +1,8 @@
 //! Decides whether a transaction fits into the store. Pure.
 
-use super::capacity::Usage;
-use super::limits::MIB;
-use super::throttle::WriteClass;
+use crate::capacity::Usage;
+use crate::limits::MIB;
+use crate::throttle::WriteClass;
 use raftsman_api::fencing;
 use raftsman_apimachinery::value::At;
 use raftsman_state::store::StoreError;
@@ -12,23 +12,23 @@ use serde_json::Value;
 use serde_json::value::RawValue;
 
 /// Writes up to this size add little to log and history.
-pub(super) const SMALL_WRITE: u64 = 64 << 10;
+pub(crate) const SMALL_WRITE: u64 = 64 << 10;
 
 /// Upper bound on what marking an object for deletion adds: a timestamp, finalizers, a condition.
 const DELETION_MARK: u64 = 4 << 10;
 
 /// The bytes that writes add to the store.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Cost {
+pub(crate) struct Cost {
     /// Bytes added to the stored objects.
-    pub(super) growth: u64,
+    pub(crate) growth: u64,
     /// Bytes added to the log and history.
-    pub(super) written: u64,
+    pub(crate) written: u64,
 }
 
 /// How much the cluster depends on a write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Priority {
+pub(crate) enum Priority {
     /// The masters' own records, and the mark for deletion, which each object gets once. Never refused.
     Exempt,
     /// Completes a deletion, or is a node's heartbeat. May exceed the quota by half.
@@ -38,20 +38,20 @@ pub(super) enum Priority {
     Ordinary,
 }
 
-pub(super) struct Put<'a> {
-    pub(super) key: &'a Key,
+pub(crate) struct Put<'a> {
+    pub(crate) key: &'a Key,
     meta: &'a Meta,
-    pub(super) body: &'a Body,
+    pub(crate) body: &'a Body,
     before: Option<&'a Object>,
 }
 
 impl Put<'_> {
-    pub(super) fn growth(&self) -> u64 {
+    pub(crate) fn growth(&self) -> u64 {
         self.body.footprint().saturating_sub(self.before.map_or(0, Object::footprint))
     }
 
     /// Whether this changes the status of a pod or its controller, which the cluster writes and a tenant does not.
-    pub(super) fn reports_workload_status(&self) -> bool {
+    pub(crate) fn reports_workload_status(&self) -> bool {
         let resource = &self.key.resource;
         let is_workload = resource.as_str() == "pods" || matches!(resource.group(), "apps" | "batch");
 
@@ -61,12 +61,12 @@ impl Put<'_> {
     }
 
     /// Whether this is a fencing grant, or marks a pod for eviction. Failovers and drains wait for these.
-    pub(super) fn grants_or_evicts(&self) -> bool {
+    pub(crate) fn grants_or_evicts(&self) -> bool {
         self.key.resource.as_str() == "pods"
             && self.before.is_some_and(|before| urgent_conditions(&before.json()) != urgent_conditions(&self.body.json))
     }
 
-    pub(super) fn priority(&self) -> Priority {
+    pub(crate) fn priority(&self) -> Priority {
         let resource = self.key.resource.as_str();
         let namespace = self.key.namespace();
 
@@ -99,7 +99,7 @@ impl Put<'_> {
     }
 }
 
-pub(super) fn puts<'a>(view: &'a View, txn: &'a Txn) -> impl Iterator<Item = Put<'a>> {
+pub(crate) fn puts<'a>(view: &'a View, txn: &'a Txn) -> impl Iterator<Item = Put<'a>> {
     txn.ops.iter().filter_map(move |op| match op {
         Op::Put { key, meta, body } => Some(Put { key, meta, body, before: view.get(key).map(|object| &**object) }),
         _ => None,
@@ -107,7 +107,7 @@ pub(super) fn puts<'a>(view: &'a View, txn: &'a Txn) -> impl Iterator<Item = Put
 }
 
 /// The class in which a transaction is throttled; `None` for deletes, heartbeats and the masters' own records.
-pub(super) fn write_class(view: &View, txn: &Txn) -> Option<WriteClass> {
+pub(crate) fn write_class(view: &View, txn: &Txn) -> Option<WriteClass> {
     let class = |put: Put<'_>| match put.priority() {
         Priority::Exempt => None,
         _ if put.body.footprint() > SMALL_WRITE => Some(WriteClass::Large),
@@ -138,16 +138,16 @@ fn urgent_conditions(pod: &[u8]) -> [Option<Value>; 2] {
 
 /// The limits in force.
 #[derive(Debug, Clone)]
-pub(super) struct Budget {
-    pub(super) usage: Usage,
+pub(crate) struct Budget {
+    pub(crate) usage: Usage,
     /// The size at which the store was first seen over its quota. The margins count from there, so that a store far beyond a new
     /// or lowered quota keeps working.
-    pub(super) overrun: Option<u64>,
+    pub(crate) overrun: Option<u64>,
 }
 
 impl Budget {
     /// The cost of a transaction, if it fits beside the writes that are `in_flight`.
-    pub(super) fn admit(&self, view: &View, in_flight: Cost, txn: &Txn) -> Result<Cost, StoreError> {
+    pub(crate) fn admit(&self, view: &View, in_flight: Cost, txn: &Txn) -> Result<Cost, StoreError> {
         let mut cost = Cost::default();
         for put in puts(view, txn) {
             cost.growth += put.growth();

@@ -1,6 +1,6 @@
 //! Per-master capacity records, published in the state, and the cluster-wide usage derived from them. Performs no I/O.
 
-use super::limits::MAX_HISTORY;
+use crate::limits::MAX_HISTORY;
 use raftsman_state::store::Members;
 use raftsman_state::{Body, Key, Op, Resource, Txn, View};
 use serde::{Deserialize, Serialize};
@@ -15,9 +15,9 @@ const SMALL_OBJECT: u64 = 4 << 10;
 /// One master's record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Capacity {
-    pub(super) quota: u64,
-    pub(super) disk_low: bool,
+pub(crate) struct Capacity {
+    pub(crate) quota: u64,
+    pub(crate) disk_low: bool,
 }
 
 fn key(member: u64) -> Key {
@@ -30,7 +30,7 @@ impl Capacity {
     }
 
     /// Returns the transaction that publishes the record; `None` if it is already stored.
-    pub(super) fn publish(self, view: &View, member: u64) -> Option<Txn> {
+    pub(crate) fn publish(self, view: &View, member: u64) -> Option<Txn> {
         if Self::read(view, member) == Some(self) {
             return None;
         }

@@ -1,8 +1,8 @@
 //! The store quota: refuses growth before it exhausts the masters' disks or memory.
 //!
-//! Each master derives its [`Limits`] from its machine and publishes them in the state ([`capacity`]). Every write of the API
-//! server passes [`QuotaStore`], which checks it before it is proposed ([`admit`]); applying the log is unaffected, so masters
-//! without a quota can run beside those with one. On a tight disk, [`throttle`] also bounds the rate of writes.
+//! Each master derives its [`Limits`] from its machine and publishes them in the state (`capacity`). Every write of the API
+//! server passes [`QuotaStore`], which checks it before it is proposed (`admit`); applying the log is unaffected, so masters
+//! without a quota can run beside those with one. On a tight disk, `throttle` also bounds the rate of writes.
 
 mod admit;
 mod capacity;
@@ -18,7 +18,7 @@ mod tests;
 mod throttle;
 
 pub use limits::Limits;
-pub(crate) use machine::DiskSpace;
+pub use machine::DiskSpace;
 pub use monitor::Monitor;
 pub use reserve::Reserve;
 pub use store::QuotaStore;

@@ -2,11 +2,11 @@
 //!
 //! All sizes are in bytes. A `data` argument is the total size of the stored objects and their history.
 
-use super::machine::{DiskSpace, memory_limit};
+use crate::machine::{DiskSpace, memory_limit};
 use raftsman_store::StoreConfig;
 use std::path::Path;
 
-pub(super) const MIB: u64 = 1 << 20;
+pub(crate) const MIB: u64 = 1 << 20;
 const GIB: u64 = 1 << 30;
 
 /// Objects may take this fraction of disk and of memory. The rest holds history, the log, decoded objects, and a second copy
@@ -21,10 +21,10 @@ const SNAPSHOTS_PER_LOG: u64 = 8;
 const EMPTY_SEGMENTS: u64 = 4;
 
 /// Maximum bytes of history that a leader keeps.
-pub(super) const MAX_HISTORY: u64 = 256 * MIB;
+pub(crate) const MAX_HISTORY: u64 = 256 * MIB;
 
 /// The bytes of history that fit beside objects of this quota.
-pub(super) fn history_bytes(quota: u64) -> u64 {
+pub(crate) fn history_bytes(quota: u64) -> u64 {
     MAX_HISTORY.min(quota / 2)
 }
 
@@ -47,7 +47,7 @@ impl Limits {
         limits
     }
 
-    pub(super) fn new(disk: u64, memory: u64, configured: Option<u64>) -> Self {
+    pub(crate) fn new(disk: u64, memory: u64, configured: Option<u64>) -> Self {
         Self { quota: configured.unwrap_or((disk.min(memory) / QUOTA_DIVISOR).clamp(16 * MIB, 8 * GIB)), disk }
     }
 
@@ -60,7 +60,7 @@ impl Limits {
     }
 
     /// The size of one segment file of the Raft log. Segments are preallocated, so a small disk gets small ones.
-    pub(super) fn segment(self) -> u64 {
+    pub(crate) fn segment(self) -> u64 {
         if self.disk < GIB { 4 * MIB } else { 16 * MIB }
     }
 
@@ -76,24 +76,24 @@ impl Limits {
 
     /// An estimate of the disk space that the next snapshot needs. A snapshot writes only the changes since the
     /// previous one, which are usually no larger than the log that holds them, or than all data.
-    pub(super) fn snapshot(self, data: u64) -> u64 {
+    pub(crate) fn snapshot(self, data: u64) -> u64 {
         data.min(self.log_between_snapshots())
     }
 
     /// The free space below which the disk counts as low: enough for the log up to the next snapshot and for a rewrite
     /// of the state database. It is capped so that a small disk does not always count as low.
-    pub(super) fn headroom(self, data: u64) -> u64 {
+    pub(crate) fn headroom(self, data: u64) -> u64 {
         (self.log_between_snapshots() + data).min(self.disk / 4)
     }
 
     /// The free space that a backup must leave, so that it never makes the disk count as low or throttles writes.
-    pub(crate) fn backup_floor(self, data: u64) -> u64 {
+    pub fn backup_floor(self, data: u64) -> u64 {
         2 * self.headroom(data)
     }
 
     /// The size of the [reserve file](super::Reserve), which holds disk space that a master frees when it starts on a
     /// full disk. It covers a new segment and a snapshot, and is rounded up so that the file is seldom resized.
-    pub(super) fn reserve(self, data: u64) -> u64 {
+    pub(crate) fn reserve(self, data: u64) -> u64 {
         (self.segment() + self.snapshot(data)).next_multiple_of(4 * MIB).min(self.disk / QUOTA_DIVISOR)
     }
 }

@@ -4,14 +4,14 @@ use std::path::Path;
 
 /// Total and free bytes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct DiskSpace {
-    pub(crate) total: u64,
-    pub(crate) free: u64,
+pub struct DiskSpace {
+    pub total: u64,
+    pub free: u64,
 }
 
 impl DiskSpace {
     /// `None` if the path is absent or its file system reports no size. Blocks.
-    pub(crate) fn from_path(path: &Path) -> Option<Self> {
+    pub fn from_path(path: &Path) -> Option<Self> {
         let stat = nix::sys::statvfs::statvfs(path).ok().filter(|stat| stat.blocks() > 0)?;
         let bytes = |blocks: u64| blocks.saturating_mul(stat.fragment_size());
         // The blocks that a file system keeps for root are available to a master that runs as root.
@@ -21,7 +21,7 @@ impl DiskSpace {
 }
 
 /// The machine's memory, or the lowest limit of this process's cgroup (v1 or v2) and its ancestors. `root` is `/`.
-pub(super) fn memory_limit(root: &Path) -> Option<u64> {
+pub(crate) fn memory_limit(root: &Path) -> Option<u64> {
     let read = |path: &Path| std::fs::read_to_string(path).unwrap_or_default();
     let machine = read(&root.join("proc/meminfo")).lines().find_map(|line| {
         let kib: u64 = line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse().ok()?;

@@ -1,10 +1,10 @@
 //! Watches this master's free disk space: publishes it, limits writes by it, keeps the reserve file, and reclaims space.
 
-use super::capacity::Capacity;
-use super::limits::Limits;
-use super::machine::DiskSpace;
-use super::space::Space;
-use super::{QuotaStore, Reserve};
+use crate::capacity::Capacity;
+use crate::limits::Limits;
+use crate::machine::DiskSpace;
+use crate::space::Space;
+use crate::{QuotaStore, Reserve};
 use raftsman_state::store::{Store, StoreError};
 use raftsman_store::RaftStore;
 use std::convert::Infallible;

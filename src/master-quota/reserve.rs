@@ -1,7 +1,7 @@
 //! The reserve file: disk space set aside so that a master whose disk has filled up can start again and serve deletes.
 
-use super::limits::Limits;
-use super::machine::DiskSpace;
+use crate::limits::Limits;
+use crate::machine::DiskSpace;
 use std::fs::OpenOptions;
 use std::io;
 use std::os::fd::AsRawFd;
@@ -44,7 +44,7 @@ impl Reserve {
     }
 
     /// Sizes the file for `data` bytes of objects and history, but never grows it into the disk's headroom. Blocks.
-    pub(super) fn maintain(&self, data: u64, free: u64) -> io::Result<()> {
+    pub(crate) fn maintain(&self, data: u64, free: u64) -> io::Result<()> {
         let size = std::fs::metadata(self.path()).map_or(0, |metadata| metadata.len());
         let wanted = self.limits.reserve(data);
         let too_large = size > 2 * wanted || size > self.limits.reserve(u64::MAX);
@@ -63,8 +63,8 @@ impl Reserve {
 
 #[cfg(test)]
 mod tests {
-    use super::super::limits::MIB;
     use super::*;
+    use crate::limits::MIB;
     use std::os::unix::fs::MetadataExt;
 
     #[test]

@@ -3,7 +3,7 @@
 //! Overwritten objects stay on disk until a snapshot lets the log go and the state database is rewritten. Both need free space
 //! first, so writes must stop while there still is enough for them.
 
-use super::limits::Limits;
+use crate::limits::Limits;
 
 /// A written byte takes space in the log, in the state database, and in that database's next rewrite.
 const WRITE_AMPLIFICATION: u64 = 3;
@@ -13,49 +13,49 @@ const SLACK_SEGMENTS: u64 = 3;
 
 /// One measurement of this master's disk, in bytes.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Space {
-    pub(super) limits: Limits,
-    pub(super) free: u64,
+pub(crate) struct Space {
+    pub(crate) limits: Limits,
+    pub(crate) free: u64,
     /// Objects and history: about what a rewrite of the state database keeps.
-    pub(super) data: u64,
+    pub(crate) data: u64,
     /// Appended to the log since the process started.
-    pub(super) logged: u64,
+    pub(crate) logged: u64,
     /// The part of `logged` that may not be in the state database's files yet.
-    pub(super) unflushed: u64,
-    pub(super) state_files: u64,
+    pub(crate) unflushed: u64,
+    pub(crate) state_files: u64,
     /// Mostly hard links to `state_files`.
-    pub(super) snapshot_files: u64,
+    pub(crate) snapshot_files: u64,
 }
 
 impl Space {
     /// The bytes that may be written while leaving disk space for a snapshot and a rewrite of the state.
-    pub(super) fn allowance(&self) -> u64 {
+    pub(crate) fn allowance(&self) -> u64 {
         let needed = self.unflushed.min(self.data) + self.data + SLACK_SEGMENTS * self.limits.segment();
         self.free.saturating_sub(needed) / WRITE_AMPLIFICATION
     }
 
     /// Writes could use up the allowance soon.
-    pub(super) fn is_tight(&self) -> bool {
+    pub(crate) fn is_tight(&self) -> bool {
         self.allowance() < 2 * self.limits.segment()
     }
 
     /// A snapshot that does not fit would stop this master.
-    pub(super) fn snapshot_fits(&self) -> bool {
+    pub(crate) fn snapshot_fits(&self) -> bool {
         self.free > self.limits.snapshot(self.data)
     }
 
     /// A snapshot would free at least half a log segment.
-    pub(super) fn log_has_grown(&self) -> bool {
+    pub(crate) fn log_has_grown(&self) -> bool {
         self.unflushed >= self.limits.segment() / 2
     }
 
     /// The snapshot keeps files that the state database has compacted away.
-    pub(super) fn snapshot_is_stale(&self) -> bool {
+    pub(crate) fn snapshot_is_stale(&self) -> bool {
         self.snapshot_files > self.state_files + self.limits.segment()
     }
 
     /// A rewrite of the state database fits and would free space. `last` was measured before the previous one.
-    pub(super) fn should_defragment(&self, last: Option<&Self>) -> bool {
+    pub(crate) fn should_defragment(&self, last: Option<&Self>) -> bool {
         let segment = self.limits.segment();
         // `data` is an estimate: files that stay larger must not be rewritten in a loop.
         let changed = last.is_none_or(|last| self.logged >= last.logged + segment || self.data + segment <= last.data);
@@ -65,8 +65,8 @@ impl Space {
 
 #[cfg(test)]
 mod tests {
-    use super::super::limits::MIB;
     use super::*;
+    use crate::limits::MIB;
 
     /// A full store on a disk of 128 MiB, after space was reclaimed.
     fn full_store() -> Space {

@@ -1,9 +1,9 @@
 //! A [`Store`] that checks each write against the quota before it proposes it.
 
-use super::admit::{Budget, Cost, write_class};
-use super::capacity::Usage;
-use super::tenants::{Charges, TenantAccounts};
-use super::throttle::Throttle;
+use crate::admit::{Budget, Cost, write_class};
+use crate::capacity::Usage;
+use crate::tenants::{Charges, TenantAccounts};
+use crate::throttle::Throttle;
 use parking_lot::Mutex;
 use raftsman_state::store::{Health, Leadership, Members, Store, StoreError, StoreStatus};
 use raftsman_state::{Outcome, Txn, View};
@@ -60,7 +60,7 @@ impl QuotaStore {
     }
 
     /// Adopts the limits that the members have published. Only call it once this master has caught up.
-    pub(super) fn refresh(&self, members: &Members) {
+    pub(crate) fn refresh(&self, members: &Members) {
         let usage = Usage::from_view(&self.inner.view(), members, self.own_quota);
         let Usage { used_bytes: used, quota_bytes: quota, full, .. } = usage;
 
@@ -78,12 +78,12 @@ impl QuotaStore {
     }
 
     /// Throttles writes once the counter `logged` reaches `limit`.
-    pub(super) fn limit_writes(&self, logged: Arc<AtomicU64>, limit: u64) {
+    pub(crate) fn limit_writes(&self, logged: Arc<AtomicU64>, limit: u64) {
         self.accounts.lock().throttle.set_limit(logged, limit);
     }
 
     /// See [`Throttle::refill`].
-    pub(super) fn refill(&self, bytes: u64) {
+    pub(crate) fn refill(&self, bytes: u64) {
         self.accounts.lock().throttle.refill(bytes);
     }
 

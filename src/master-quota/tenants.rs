@@ -1,7 +1,7 @@
 //! Each tenant's share of the store: how much it may keep, and how fast it may fill the shared history. Pure.
 
-use super::admit::{Cost, Priority, SMALL_WRITE, puts};
-use super::limits::MIB;
+use crate::admit::{Cost, Priority, SMALL_WRITE, puts};
+use crate::limits::MIB;
 use raftsman_api::tenant::{self, STORE_QUOTA_LABEL};
 use raftsman_state::store::StoreError;
 use raftsman_state::{Key, Resource, Txn, View};
@@ -15,7 +15,7 @@ const WRITE_BURST: Duration = Duration::from_secs(120);
 
 /// What one transaction costs each tenant.
 #[derive(Default)]
-pub(super) struct Charges(BTreeMap<String, Charge>);
+pub(crate) struct Charges(BTreeMap<String, Charge>);
 
 struct Charge {
     share: u64,
@@ -40,11 +40,11 @@ struct Account {
 
 /// The tenants that have recently written through this master.
 #[derive(Default)]
-pub(super) struct TenantAccounts(HashMap<String, Account>);
+pub(crate) struct TenantAccounts(HashMap<String, Account>);
 
 impl TenantAccounts {
     /// The charges of a transaction, if it fits the share of every tenant that it writes to.
-    pub(super) fn admit(&self, view: &View, quota: u64, txn: &Txn, now: Instant) -> Result<Charges, StoreError> {
+    pub(crate) fn admit(&self, view: &View, quota: u64, txn: &Txn, now: Instant) -> Result<Charges, StoreError> {
         let mut charges = Charges::default();
 
         for put in puts(view, txn) {
@@ -81,7 +81,7 @@ impl TenantAccounts {
     }
 
     /// Counts an admitted transaction. [`Self::finish`] must follow once its outcome is known.
-    pub(super) fn begin(&mut self, charges: &Charges, now: Instant) {
+    pub(crate) fn begin(&mut self, charges: &Charges, now: Instant) {
         for (namespace, Charge { share, cost, status_bytes }) in &charges.0 {
             let account = self.0.entry(namespace.clone()).or_insert(Account {
                 growth_in_flight: 0,
@@ -96,7 +96,7 @@ impl TenantAccounts {
         }
     }
 
-    pub(super) fn finish(&mut self, charges: &Charges) {
+    pub(crate) fn finish(&mut self, charges: &Charges) {
         for (namespace, charge) in &charges.0 {
             if let Some(account) = self.0.get_mut(namespace) {
                 account.growth_in_flight -= charge.cost.growth;
@@ -104,7 +104,7 @@ impl TenantAccounts {
         }
     }
 
-    pub(super) fn remove_idle(&mut self, now: Instant) {
+    pub(crate) fn remove_idle(&mut self, now: Instant) {
         self.0.retain(|_, account| {
             account.growth_in_flight > 0 || account.busy_until.max(account.status_busy_until) > now
         });

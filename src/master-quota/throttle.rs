@@ -1,4 +1,4 @@
-//! Slows writes down once they have used up this master's allowance of disk space ([`super::space`]).
+//! Slows writes down once they have used up this master's allowance of disk space ([`crate::space`]).
 //!
 //! It never stops them: a disk that other files have filled gives no new allowance, and one such master must not cause an outage.
 
@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Each class has its own minimum rate, so that a flood in one does not starve those before it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum WriteClass {
+pub(crate) enum WriteClass {
     /// Small writes that keep workloads running or complete a deletion.
     Maintenance,
     Small,
@@ -16,7 +16,7 @@ pub(super) enum WriteClass {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Throttle {
+pub(crate) struct Throttle {
     /// The store's count of logged bytes, which includes other masters' writes, and its value when the allowance is used up.
     limit: Option<(Arc<AtomicU64>, u64)>,
     /// Bytes that each class may write beyond the limit. Negative after a write that was larger than its credit.
@@ -24,18 +24,18 @@ pub(super) struct Throttle {
 }
 
 impl Throttle {
-    pub(super) fn set_limit(&mut self, logged: Arc<AtomicU64>, limit: u64) {
+    pub(crate) fn set_limit(&mut self, logged: Arc<AtomicU64>, limit: u64) {
         self.limit = Some((logged, limit));
     }
 
     /// Gives each class `bytes` of credit. Unused credit does not accumulate.
-    pub(super) fn refill(&mut self, bytes: u64) {
+    pub(crate) fn refill(&mut self, bytes: u64) {
         let bytes = i64::try_from(bytes).unwrap_or(i64::MAX);
         self.credits = self.credits.map(|credit| credit.saturating_add(bytes).min(bytes));
     }
 
     /// Admits `bytes` beside those `in_flight`. `class` is only called beyond the limit; `None` is never throttled.
-    pub(super) fn admit(
+    pub(crate) fn admit(
         &mut self,
         in_flight: u64,
         bytes: u64,

@@ -1,17 +1,16 @@
-//! The leader's gRPC service for other masters.
+//! The leader's gRPC service for other masters: it receives the heartbeats that they relay, and lists the VIP's clients.
 
-use crate::nodes::{Ack, LeaderMemory};
-use crate::pki::Identity;
-use crate::vip::conn_sync::local_clients;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use raftsman_apiserver::ConnectedClients;
 use raftsman_config::Role;
+use raftsman_master_base::Identity;
+use raftsman_master_network::vip::conn_sync::local_clients;
+use raftsman_master_nodes::LeaderMemory;
 use raftsman_proto::v1::leader_server::Leader;
 use raftsman_proto::v1::{ClientList, ClientsRequest, HeartbeatsRequest, HeartbeatsResponse};
 use raftsman_state::store::Store;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
@@ -34,12 +33,7 @@ impl Leader for LeaderService {
     async fn heartbeats(&self, request: Request<HeartbeatsRequest>) -> Result<Response<HeartbeatsResponse>, Status> {
         Identity::from_request(&request)?.require_current(&self.store.view(), Role::Master)?;
         let ack = self.memory.acknowledge(&request.into_inner().nodes, self.store.as_ref()).await;
-        Ok(Response::new(match ack {
-            Some(Ack { term, valid_for, interval }) => {
-                HeartbeatsResponse { accepted: true, term, valid_ms: millis(valid_for), interval_ms: millis(interval) }
-            }
-            None => HeartbeatsResponse::default(),
-        }))
+        Ok(Response::new(ack.map(HeartbeatsResponse::from).unwrap_or_default()))
     }
 
     async fn clients(&self, request: Request<ClientsRequest>) -> Result<Response<Self::ClientsStream>, Status> {
@@ -48,9 +42,4 @@ impl Leader for LeaderService {
             local_clients(&self.clients).take_until(self.shutdown.clone().cancelled_owned()).map(Ok).boxed(),
         ))
     }
-}
-
-/// Milliseconds, rounded down.
-pub fn millis(time: Duration) -> u64 {
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }

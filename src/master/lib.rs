@@ -1,42 +1,25 @@
 //! The master process: wires the other crates together.
 //!
-//! This crate opens the store, serves the API and peers, and runs the leader tasks, which start and stop with
-//! leadership. It also has the node streams and their network policies, backups, cloud routes, and offline operations
-//! on a stopped master's data directory.
+//! This crate decides what a master runs and in which order: [`run`] starts and stops it, and the leader tasks start and
+//! stop with leadership. It also has the other ways to use the same parts: a [`Standalone`] API server, and [`restore`] and
+//! [`Recovery`] on the data directory of a stopped master.
 //!
-//! Per-kind logic, reconciliation and containers belong elsewhere: controllers plan, and this crate executes the plans.
+//! The parts themselves are in the `raftsman-master-*` crates. Their names share this crate's as a prefix, so the log filter
+//! `raftsman_master` selects all of them.
 
-mod addons;
-mod backups;
-mod certificates;
-mod cloud;
-mod disk_keys;
-mod encrypted;
 mod error;
-mod federation;
-mod host_network;
-mod leader;
+mod leader_service;
+mod leader_tasks;
 mod level;
-mod log_search;
-mod logs;
-mod members;
-mod nodes;
 mod offline;
 mod operations;
-mod peers;
-mod pki;
-mod policies;
-mod quota;
-mod revocations;
 mod serve;
 mod standalone;
-mod support;
 mod tiebreaker;
-mod vip;
 
-pub use backups::ScheduledBackups;
 pub use error::MasterError;
 pub use offline::{Recovery, restore};
-pub use pki::{Identity, Pems};
+pub use raftsman_master_backups::ScheduledBackups;
+pub use raftsman_pki::Pems;
 pub use serve::run;
 pub use standalone::{Standalone, StandaloneConfig, StandaloneError};

@@ -1,12 +1,11 @@
 //! Cluster operations that a master serves outside the Kubernetes API.
 
-use crate::federation::Federation;
-use crate::members::MemberOperations;
-use crate::support::SupportOperations;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_logs::search::Coordinator;
+use raftsman_master_admin::{MemberOperations, SupportOperations};
+use raftsman_master_federation::Federation;
 use raftsman_util::metrics::Registry;
 use raftsman_util::panic_guard;
 use serde_json::{Value, json};
@@ -44,7 +43,7 @@ impl Operations for MasterOperations {
         let panics = panic_guard::counts().into_iter().map(|(part, count)| ([part], count));
         let help = "Panics caught, by controller or leader task.";
         registry.const_counters("raftsman_panics_total", help, ["part"], panics);
-        let mut text = [registry.encode(), crate::leader::metrics::render()].concat();
+        let mut text = [registry.encode(), raftsman_master_leader::metrics::render()].concat();
         text.extend(self.members.iter().map(Operations::metrics));
         text.extend(self.federation.iter().map(|federation| federation.metrics()));
         text

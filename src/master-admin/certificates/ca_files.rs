@@ -1,8 +1,8 @@
 //! Keeps this master's `ca.crt` and `ca.key` in step with the [`CaRecord`], and the record with them.
 
 use super::{CaRotation, Certificates, records};
-use crate::leader::tables;
 use crate::members::request_keys;
+use raftsman_master_base::tables;
 use raftsman_pki::{CA_RECORDS, CaBundle, CaKeys, CaRecord, CertificateAuthority, PkiError};
 use raftsman_state::{Key, View};
 use std::convert::Infallible;

@@ -12,11 +12,10 @@
 use super::ca_files::{SyncError, record, record_key, with_bundle};
 use super::ca_plan::{self, Host, MasterReport, OLDER_VERSION};
 use super::{Certificates, conflict, records};
-use crate::members::parse_body;
-use crate::peers::Peers;
 use futures::future::join_all;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
+use raftsman_master_base::{Peers, parse_body};
 use raftsman_pki::{CaBundle, CaKeys, CaRecord, HostTrust, INVENTORY_CONFIG_MAP, Phase, Position, generate_ca};
 use raftsman_proto::v1::CaStatusRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;

@@ -1,7 +1,6 @@
 //! Signs approved CertificateSigningRequests, and deletes old ones and old PodCertificateRequests.
 
-use super::{ApiExecutor, tables};
-use crate::certificates::client_ca;
+use super::client_ca;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
@@ -9,6 +8,7 @@ use raftsman_api::certificates::POD_REQUESTS;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
 use raftsman_controller::{Action, Executor};
+use raftsman_master_base::tables;
 use raftsman_pki::{CertificateAuthority, PkiError, Signer};
 use raftsman_registry::kind::Subresource;
 use raftsman_state::store::Store;
@@ -32,7 +32,7 @@ const POD_REQUEST_TTL_SECONDS: i64 = 15 * 60;
 /// Signs with the cluster CA.
 pub struct CsrSigner {
     pub store: Arc<dyn Store>,
-    pub executor: Arc<ApiExecutor>,
+    pub executor: Arc<dyn Executor>,
     /// The directory with the CA key.
     pub pki: PathBuf,
 }

@@ -1,11 +1,12 @@
 //! Certificates of a running cluster: renewal for this master, for nodes and for administrators, extra names of the API,
-//! and rotation of the CA and the service account key.
+//! rotation of the CA and the service account key, and the signing of CertificateSigningRequests.
 //! [`raftsman_pki::VerifiedHost`] says what a renewal keeps.
 
 mod admin;
 mod ca_files;
 mod ca_plan;
 mod ca_rotation;
+mod csr_signer;
 mod metrics;
 mod names;
 mod nodes;
@@ -18,11 +19,12 @@ mod records;
 mod tests;
 mod token_keys;
 
-pub use ca_files::client_ca;
 pub use ca_rotation::CaRotation;
+pub use csr_signer::CsrSigner;
 pub use problems::Problems;
 pub use token_keys::TokenKeyRotation;
 
+use ca_files::client_ca;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::ServerTls;
 use raftsman_config::{HostConfig, Role};

@@ -2,10 +2,10 @@
 
 use super::orders::order_ops;
 use super::{Certificates, SETTINGS, records};
-use crate::members::address::host_of;
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Status;
 use raftsman_config::Role;
+use raftsman_master_base::host_of;
 use raftsman_pki::{CertificateInfo, HostProfile};
 use raftsman_state::{Key, View};
 use serde::{Deserialize, Serialize};

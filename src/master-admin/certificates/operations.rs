@@ -1,10 +1,10 @@
 //! `/raftsman/v1/certificates/`.
 
 use super::Certificates;
-use crate::members::parse_body;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::Operation;
+use raftsman_master_base::parse_body;
 use serde_json::{Value, json};
 
 impl Certificates {

@@ -2,9 +2,9 @@
 
 use super::names::ApiNames;
 use super::{Certificates, conflict, records};
-use crate::leader::tables;
 use crate::members::address;
 use raftsman_apimachinery::status::Status;
+use raftsman_master_base::tables;
 use raftsman_pki::{RENEWAL_ORDERS, RenewalOrder};
 use raftsman_state::{Compare, Op, Resource, View};
 use serde::Deserialize;

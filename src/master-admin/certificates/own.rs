@@ -6,11 +6,10 @@
 use super::names::ApiNames;
 use super::orders::open_order;
 use super::{Certificates, SETTINGS};
-use crate::leader::tables;
-use crate::pki::MASTERS_GROUP;
 use raftsman_apiserver::auth::check_host;
 use raftsman_config::{HostConfig, Role};
-use raftsman_pki::{CertificateInfo, HostProfile, Pems, RENEWAL_ORDERS, VerifiedHost};
+use raftsman_master_base::tables;
+use raftsman_pki::{CertificateInfo, HostProfile, MASTERS_GROUP, Pems, RENEWAL_ORDERS, VerifiedHost};
 use raftsman_state::View;
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -1,13 +1,13 @@
 use super::names::ApiNames;
 use super::own::wanted_names;
 use super::*;
-use crate::peers::Peers;
-use crate::revocations::revoke;
 use raftsman_apiserver::auth::{UserInfo, check_host};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{ApiConfig, Operation};
 use raftsman_controller::objects::NODES;
 use raftsman_controllers::NodeSummary;
+use raftsman_master_base::Peers;
+use raftsman_master_base::revocations::revoke;
 use raftsman_pki::{CaBundle, CertificateInfo, Credentials, HostKey, HostProfile, MEMBER_RECORDS, RENEWAL_ORDERS};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::store::MemberInfo;

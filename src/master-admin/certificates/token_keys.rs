@@ -5,7 +5,6 @@
 //! members. A rotation adds a key, waits until every master verifies with it, and only then makes it the signing key.
 
 use super::{Certificates, SETTINGS, conflict, records};
-use crate::leader::tables;
 use crate::members::{MemberStatus, request_keys};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,6 +12,7 @@ use futures::future::join_all;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_apiserver::auth::{TokenKey, token_key_id};
+use raftsman_master_base::{parse_body, tables};
 use raftsman_state::{Key, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -233,7 +233,7 @@ impl TokenKeyRotation {
     /// # Errors
     /// 409 if tokens of the previous keys may be in use, or a master does not sign with the current key.
     pub async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
-        let RetireRequest { force } = crate::members::parse_body("retirement", body)?;
+        let RetireRequest { force } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
         let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());
         if record.signing.is_empty() || record.next.is_some() {

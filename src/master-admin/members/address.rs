@@ -1,13 +1,14 @@
 //! Validates a joining host's addresses, because others trust whatever its certificate names. Pure.
 
-use crate::leader::backend::effective_settings;
 use raftsman_api::backend::is_public;
 use raftsman_apimachinery::status::Status;
 use raftsman_config::{BackendName, HostConfig, JoinRequest, NetworkConfig, Role};
+use raftsman_master_base::backend::effective_settings;
+use raftsman_master_base::host_of;
 use raftsman_state::store::Members;
 use raftsman_state::{Resource, View};
 use serde_json::Value;
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 
 /// Checks an address against the configuration alone.
 ///
@@ -144,11 +145,6 @@ pub fn node_has_address(node: &[u8], address: IpAddr) -> bool {
 
 pub fn conflict(reason: String) -> Status {
     Status::new(409, "Conflict", reason)
-}
-
-/// The IP of a peer's socket address.
-pub fn host_of(address: &str) -> Option<IpAddr> {
-    address.parse::<SocketAddr>().ok().map(|address| address.ip())
 }
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Status and key rotation of encryption at rest across masters, each of which has its own key.
 
-use crate::encrypted::is_stored;
 use crate::members::MemberStatus;
 use crate::members::service::request_with_timeout;
 use futures::future::join_all;
+use raftsman_master_base::encrypted::is_stored;
 use raftsman_proto::v1::EncryptionRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_registry::registry::Kinds;

@@ -1,7 +1,7 @@
 //! Forwards membership changes to the leader.
 
 use super::transfer_attempts::{Decision, MAX_ATTEMPTS, TransferAttempts};
-use crate::peers::Peers;
+use raftsman_master_base::Peers;
 use raftsman_proto::v1::ChangeRequest;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_state::store::{ChangeError, ChangeOutcome, MemberChange, Store};

@@ -1,13 +1,14 @@
 //! Handles join requests: validates the token first and binds it to the host, adds a master as a member, and issues the
 //! host's certificate.
 
-use crate::members::address::{self, conflict, host_of};
-use crate::members::operations::parse_body;
+use crate::members::address;
+use crate::members::address::conflict;
 use crate::members::token::{self, Grant, TokenError};
 use crate::members::{ChangeForwarder, MemberStatus};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
 use raftsman_config::{HostConfig, JoinRequest, JoinResponse, MasterAddress, Role};
+use raftsman_master_base::{host_of, parse_body, revocations};
 use raftsman_pki::{CertificateAuthority, HostProfile, Phase, csr_key_hash};
 use raftsman_state::store::{MemberChange, Members};
 use raftsman_state::{Key, Resource, View};
@@ -82,7 +83,7 @@ impl JoinHandler {
         };
 
         // The name now belongs to this host, so revoke the certificates of any earlier host with that name.
-        let cutoff = crate::revocations::revoke(&*self.member_status.store, request.role, &request.name, &key).await?;
+        let cutoff = revocations::revoke(&*self.member_status.store, request.role, &request.name, &key).await?;
         let trusted_cas = Some(ca.certificate().to_owned());
         let certificate = ca
             .issuing_after(cutoff)
@@ -163,7 +164,7 @@ impl JoinHandler {
             if request.role == Role::Master && was_removed(view, key, grant.last_member_id) {
                 return Err(unauthorized(TokenError::Removed));
             }
-            if crate::revocations::was_revoked(view, request.role, &request.name, key) {
+            if revocations::was_revoked(view, request.role, &request.name, key) {
                 let message = "the token belongs to a host that has been revoked; create a new one with `raftsman members token create`";
                 return Err(Status::new(401, "Unauthorized", message));
             }

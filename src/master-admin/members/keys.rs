@@ -1,8 +1,8 @@
 //! Fetches the CA and service account keys once, after a master has joined.
 
 use crate::members::service::request_with_timeout;
-use crate::peers::Peers;
 use raftsman_config::Pki;
+use raftsman_master_base::Peers;
 use raftsman_pki::write_private;
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{KeysRequest, KeysResponse};

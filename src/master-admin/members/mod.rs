@@ -26,7 +26,7 @@ mod unreachable;
 pub use forward::ChangeForwarder;
 pub use join::JoinHandler;
 pub use keys::{fetch_keys, request_keys};
-pub use operations::{MemberOperations, parse_body};
+pub use operations::MemberOperations;
 pub use service::MembershipService;
 pub use status::MemberStatus;
 pub use unreachable::warn_while_isolated;

@@ -1,7 +1,7 @@
 //! The extra certificate names that a joining master inherits, such as a load balancer's. Pure.
 
-use super::address::host_of;
 use raftsman_config::HostConfig;
+use raftsman_master_base::host_of;
 use raftsman_pki::CertificateInfo;
 use raftsman_state::store::Members;
 use std::net::IpAddr;

@@ -7,6 +7,7 @@ use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_config::CaResponse;
+use raftsman_master_base::{parse_body, revocations};
 use raftsman_pki::CaBundle;
 use raftsman_state::store::{ChangeError, MemberChange};
 use serde_json::{Value, json};
@@ -48,7 +49,7 @@ impl Operations for MemberOperations {
                 json!(changed)
             }
             (&Method::POST, ["revocations"]) => {
-                crate::revocations::handle(&*self.0.member_status.store, &operation.body).await?
+                revocations::handle(&*self.0.member_status.store, &operation.body).await?
             }
             (&Method::GET, ["ca"]) => {
                 // A join token pins one CA. The host gets the others in the response to its join.
@@ -103,10 +104,6 @@ impl MemberOperations {
             other => other,
         }
     }
-}
-
-pub fn parse_body<T: serde::de::DeserializeOwned>(what: &str, body: &[u8]) -> Result<T, Status> {
-    serde_json::from_slice(body).map_err(|error| Status::bad_request(format!("{what}: {error}")))
 }
 
 pub(super) fn to_status(error: &ChangeError) -> Status {

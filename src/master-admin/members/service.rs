@@ -2,8 +2,9 @@
 
 use crate::certificates::Certificates;
 use crate::members::MemberStatus;
-use crate::pki::{Identity, MASTERS_GROUP};
 use raftsman_config::Role;
+use raftsman_master_base::Identity;
+use raftsman_pki::MASTERS_GROUP;
 use raftsman_proto::v1::membership_server::Membership;
 use raftsman_proto::v1::{
     CaStatusRequest, CaStatusResponse, ChangeRequest, ChangeResponse, DescribeRequest, DescribeResponse,

@@ -1,16 +1,14 @@
 //! Member status: this master's own, and the combined report for the cluster.
 
-use crate::backups::BackupStatus;
 use crate::certificates::Problems;
-use crate::leader::LeaderStatus;
 use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
 use crate::members::unreachable::root_cause;
-use crate::nodes::LineageCheck;
-use crate::peers::Peers;
-use crate::quota::QuotaStore;
 use futures::future::join_all;
 use raftsman_apiserver::write::Api;
+use raftsman_master_backups::BackupStatus;
+use raftsman_master_base::{LeaderStatus, Peers, WarningSource};
+use raftsman_master_quota::QuotaStore;
 use raftsman_pki::{HostCredentials, days_left};
 use raftsman_proto::v1::membership_client::MembershipClient;
 use raftsman_proto::v1::{DescribeRequest, DescribeResponse};
@@ -34,7 +32,8 @@ pub struct MemberStatus {
     pub peers: Arc<Peers>,
     pub credentials: HostCredentials,
     pub api: Arc<Api>,
-    pub lineage: Arc<LineageCheck>,
+    /// The nodes and masters that were rejected for following another history.
+    pub lineage: Arc<dyn WarningSource>,
     pub problems: Arc<Problems>,
     /// The PKI directory.
     pub pki: PathBuf,

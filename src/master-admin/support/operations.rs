@@ -1,11 +1,11 @@
 //! Lists the hosts, and fetches their reports on behalf of a client, which may be unable to reach them.
 
 use super::cluster_state;
-use crate::peers::Peers;
-use crate::pki::{Identity, MASTERS_GROUP};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::NodeClients;
 use raftsman_config::{HostConfig, Role};
+use raftsman_master_base::{Identity, Peers};
+use raftsman_pki::MASTERS_GROUP;
 use raftsman_proto::v1::support_client::SupportClient;
 use raftsman_proto::v1::support_server::Support;
 use raftsman_proto::v1::{HostReportRequest, HostReportResponse};

@@ -1,5 +1,5 @@
 use super::*;
-use crate::backups::local::POLL_INTERVAL;
+use crate::local::POLL_INTERVAL;
 use std::os::unix::fs::PermissionsExt as _;
 
 #[tokio::test]
@@ -247,7 +247,7 @@ async fn backup_that_would_take_the_space_of_the_store_is_not_written() {
     // The previous backup, whose size predicts the next one's, is sparse and as large as the free space.
     let previous = format!("backups/{}", name("0000"));
     f.write(&previous, "");
-    let free = crate::quota::DiskSpace::from_path(f.root.path()).unwrap().free;
+    let free = raftsman_master_quota::DiskSpace::from_path(f.root.path()).unwrap().free;
     std::fs::File::options().write(true).open(f.path(&previous)).unwrap().set_len(free).unwrap();
     f.advance(HOUR);
 

@@ -12,7 +12,7 @@ const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 
 /// Creates missing APIServices and deletes those whose kinds are gone. Those created by others are left alone.
 pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
-    let resource = Resource::from(super::api_services::API_SERVICES);
+    let resource = Resource::from(super::API_SERVICES);
     let served = raftsman_apiserver::local_group_versions(kinds).into_iter();
     let mut missing: BTreeMap<_, _> =
         served.map(|(group, version)| (format!("{version}.{group}"), (group, version))).collect();
@@ -50,7 +50,7 @@ pub(super) fn plan(view: &View, kinds: &Kinds) -> Vec<Action> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::leader::ApiExecutor;
+    use crate::ApiExecutor;
     use raftsman_apiserver::ApiConfig;
     use raftsman_apiserver::write::Api;
     use raftsman_controller::Executor as _;
@@ -62,7 +62,7 @@ mod tests {
         let executor = ApiExecutor::new(api.clone(), None);
         let actions = plan(&api.store().view(), kinds);
         for action in &actions {
-            executor.execute(crate::leader::api_services::CONTROLLER, action).await.unwrap();
+            executor.execute(crate::api_services::CONTROLLER, action).await.unwrap();
         }
         actions.iter().map(|action| format!("{} {}", action.verb(), action.key().name())).collect()
     }

@@ -1,6 +1,8 @@
 //! API aggregation: APIService availability checks and the `extension-apiserver-authentication` ConfigMap.
 
-use super::{ApiExecutor, local_services, metrics, tables};
+mod local;
+
+use crate::{ApiExecutor, metrics};
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_apimachinery::{meta, time};
@@ -8,6 +10,7 @@ use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, check_api_services};
 use raftsman_controller::{Action, Clock as _, Executor, SystemClock};
 use raftsman_controllers::HeartbeatTable;
+use raftsman_master_base::tables;
 use raftsman_pki::HostCredentials;
 use raftsman_registry::kind::Subresource;
 use raftsman_state::store::Members;
@@ -53,7 +56,7 @@ impl ApiServices {
             let view = self.api.store().view();
             let pems = credentials.borrow_and_update().clone();
             let mut plan = Vec::from_iter(authentication_config_map(&view, &self.members.borrow(), &pems.ca));
-            plan.extend(local_services::plan(&view, &self.api.kinds(&view)));
+            plan.extend(local::plan(&view, &self.api.kinds(&view)));
 
             let now = time::format_seconds(jiff::Timestamp::now());
             let checks = check_api_services(&self.api, &self.nodes).await;

@@ -1,6 +1,5 @@
 //! HTTP client for scheduler extenders (`k8s.io/kube-scheduler/extender/v1`).
 
-use crate::MasterError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -14,7 +13,8 @@ use raftsman_scheduler::{
 use raftsman_state::{Key, Object, View};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
-use std::path::Path;
+use std::io;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,40 +39,66 @@ struct ExtenderClient {
     identity: Option<NodeTls>,
 }
 
-fn config_error(source_label: &str, reason: impl std::fmt::Display) -> MasterError {
-    MasterError::Config(format!("scheduler.config{source_label}: {reason}"))
+/// Why the scheduler's configuration cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum SchedulingError {
+    #[error("scheduler.config {}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("scheduler.config {}: {source}", path.display())]
+    Parse { path: PathBuf, source: serde_yaml::Error },
+    #[error("scheduler.config {}: {}", path.display(), problems.join("; "))]
+    InvalidFile { path: PathBuf, problems: Vec<String> },
+    #[error("scheduler.config: {}", problems.join("; "))]
+    InvalidInline { problems: Vec<String> },
+    #[error("scheduler.config: extenders[{position}].tlsConfig: {source}")]
+    ExtenderTls { position: usize, source: PemError },
 }
 
-/// Not a configuration error, which would end the restarts: the file may appear later.
-fn file_error(source_label: &str, reason: impl std::fmt::Display) -> MasterError {
-    MasterError::Server(format!("scheduler.config{source_label}: {reason}"))
+impl SchedulingError {
+    /// Whether every restart would fail in the same way. A file that cannot be read may appear later.
+    pub fn is_permanent(&self) -> bool {
+        !matches!(self, Self::Read { .. } | Self::ExtenderTls { .. })
+    }
+}
+
+/// Why a certificate or key of an extender cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum PemError {
+    #[error("invalid Base64: {0}")]
+    Base64(#[from] base64::DecodeError),
+    #[error("{}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
 }
 
 /// Loads the scheduler configuration; the defaults if the host has none.
-fn load_config(source: Option<&SchedulerConfig>) -> Result<Configuration, MasterError> {
-    let (json, source_label) = match source.map(|source| &source.config) {
-        None => return Ok(Configuration::default()),
-        Some(SchedulerSource::Inline(json)) => (json.clone(), String::new()),
-        Some(SchedulerSource::File(path)) => {
-            let source_label = format!(" {}", path.display());
-            let text = std::fs::read_to_string(path).map_err(|error| file_error(&source_label, error))?;
-            (serde_yaml::from_str(&text).map_err(|error| config_error(&source_label, error))?, source_label)
+fn load_config(configured: Option<&SchedulerConfig>) -> Result<Configuration, SchedulingError> {
+    match configured.map(|configured| &configured.config) {
+        None => Ok(Configuration::default()),
+        Some(SchedulerSource::Inline(json)) => {
+            Configuration::parse(json).map_err(|problems| SchedulingError::InvalidInline { problems })
         }
-    };
-    Configuration::parse(&json).map_err(|problems| config_error(&source_label, problems.join("; ")))
+        Some(SchedulerSource::File(path)) => load_file(path),
+    }
+}
+
+fn load_file(path: &Path) -> Result<Configuration, SchedulingError> {
+    let text = std::fs::read_to_string(path).map_err(|source| SchedulingError::Read { path: path.into(), source })?;
+    let json = serde_yaml::from_str(&text).map_err(|source| SchedulingError::Parse { path: path.into(), source })?;
+
+    Configuration::parse(&json).map_err(|problems| SchedulingError::InvalidFile { path: path.into(), problems })
 }
 
 /// The inline Base64 data if set, otherwise the file's contents.
-fn pem(file: Option<&Path>, data: &str) -> Result<Vec<u8>, String> {
+fn pem(file: Option<&Path>, data: &str) -> Result<Vec<u8>, PemError> {
     match file {
-        _ if !data.is_empty() => STANDARD.decode(data).map_err(|error| format!("invalid Base64: {error}")),
-        Some(file) => std::fs::read(file).map_err(|error| format!("{}: {error}", file.display())),
+        _ if !data.is_empty() => Ok(STANDARD.decode(data)?),
+        Some(path) => std::fs::read(path).map_err(|source| PemError::Read { path: path.into(), source }),
         None => Ok(Vec::new()),
     }
 }
 
 impl ExtenderClient {
-    fn new(extender: &Extender) -> Result<Self, String> {
+    fn new(extender: &Extender) -> Result<Self, PemError> {
         let default = ExtenderTls::default();
         let tls = extender.tls_config.as_ref().unwrap_or(&default);
         let ca_bundle = pem(tls.ca_file.as_deref(), &tls.ca_data)?;
@@ -133,11 +159,10 @@ fn string_entries(value: &Value) -> impl Iterator<Item = (&str, &str)> {
 impl Scheduling {
     /// # Errors
     /// The configuration or a TLS file is invalid or unreadable.
-    pub fn new(source: Option<&SchedulerConfig>, webhooks: HttpWebhookClient) -> Result<Self, MasterError> {
+    pub fn new(source: Option<&SchedulerConfig>, webhooks: HttpWebhookClient) -> Result<Self, SchedulingError> {
         let config = load_config(source)?;
         let servers = config.extenders.iter().enumerate().map(|(position, extender)| {
-            ExtenderClient::new(extender)
-                .map_err(|reason| file_error("", format!("extenders[{position}].tlsConfig: {reason}")))
+            ExtenderClient::new(extender).map_err(|source| SchedulingError::ExtenderTls { position, source })
         });
         let servers = servers.collect::<Result<_, _>>()?;
         let standby = Arc::new(Standby::new(&config));

@@ -1,6 +1,6 @@
 //! Sends the HPA controller's queries to custom and external metrics adapters, through their APIServices.
 
-use super::metrics;
+use crate::metrics;
 use futures::StreamExt as _;
 use raftsman_apiserver::auth::UserInfo;
 use raftsman_apiserver::write::Api;

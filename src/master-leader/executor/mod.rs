@@ -1,8 +1,13 @@
 //! Executes controller plans through the API write path, fenced by the leader's term. It makes no decisions.
 
-use super::Scheduling;
-use super::metrics_adapters::MetricsAdapters;
-use super::{metrics, works};
+mod extenders;
+mod metrics_adapters;
+mod works;
+
+pub use extenders::{Scheduling, SchedulingError};
+pub use metrics_adapters::MetricsAdapters;
+
+use crate::metrics;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Binding, Caller, DeleteOptions, PatchKind, Preconditions, Target, WriteOptions};
 use raftsman_apiserver::{NodeClients, purge_namespace};
@@ -32,13 +37,13 @@ impl ApiExecutor {
 
     /// Also deletes a namespace's objects on extension API servers, which it reaches through `nodes`.
     #[must_use]
-    pub(crate) fn with_extension_servers(self, nodes: Arc<NodeClients>) -> Self {
+    pub fn with_extension_servers(self, nodes: Arc<NodeClients>) -> Self {
         Self { nodes: Some(nodes), ..self }
     }
 
     /// Also handles queries: the scheduler's to extenders, and the HPA controller's to metrics adapters.
     #[must_use]
-    pub(super) fn with_query_handlers(self, scheduling: Arc<Scheduling>, adapters: Arc<MetricsAdapters>) -> Self {
+    pub fn with_query_handlers(self, scheduling: Arc<Scheduling>, adapters: Arc<MetricsAdapters>) -> Self {
         Self { query_handlers: Some((scheduling, adapters)), ..self }
     }
 

@@ -1,13 +1,17 @@
 //! Keeps the endpoints of the `kubernetes` Service pointing at live masters, by probing each one's `/readyz`.
 
-use crate::leader::ApiExecutor;
-use crate::leader::ready::{Readiness, ReadyClient};
+mod ready;
+
+pub use ready::ReadyClient;
+
+use crate::ApiExecutor;
 use futures::future::join_all;
 use raftsman_config::HostConfig;
 use raftsman_controller::{Action, ExecuteError, Executor};
 use raftsman_state::store::{Members, Store};
 use raftsman_state::{Key, Resource, View};
 use raftsman_store::is_tiebreaker;
+use ready::Readiness;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};

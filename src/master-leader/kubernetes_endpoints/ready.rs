@@ -1,6 +1,5 @@
 //! An HTTPS client that probes masters' `/readyz`.
 
-use crate::MasterError;
 use http_body_util::Empty;
 use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::client::legacy::Client;
@@ -25,9 +24,9 @@ impl ReadyClient {
     ///
     /// # Errors
     /// The CA certificate is invalid.
-    pub fn new(credentials: &HostCredentials) -> Result<Self, MasterError> {
+    pub fn new(credentials: &HostCredentials) -> Result<Self, TlsError> {
         let http = Derived::new(credentials.clone());
-        http.get(https_client).map_err(|error| MasterError::Server(format!("ca.crt: {error}")))?;
+        http.get(https_client)?;
         Ok(Self { http: Arc::new(http) })
     }
 

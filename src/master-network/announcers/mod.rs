@@ -10,7 +10,6 @@ mod liveness;
 mod plan;
 mod tcp_probe;
 
-use super::{ApiExecutor, tables};
 use futures::future::join_all;
 use liveness::Liveness;
 use plan::Move;
@@ -19,6 +18,7 @@ use raftsman_controller::{
     Clock, EventCorrelator, EventSource, EventSpec, EventType, Executor, ObjectRef, SystemClock, record_event,
 };
 use raftsman_controllers::HeartbeatTable;
+use raftsman_master_base::tables;
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Key, Meta, Op, Outcome, Resource, Txn, View};
 use std::collections::BTreeMap;
@@ -43,7 +43,7 @@ thread_local! {
 
 pub struct AnnouncerTask {
     pub store: Arc<dyn Store>,
-    pub executor: Arc<ApiExecutor>,
+    pub executor: Arc<dyn Executor>,
     /// This term's heartbeats, and the clock that times them.
     pub heartbeats: Arc<HeartbeatTable>,
     pub clock: Arc<SystemClock>,
@@ -160,8 +160,10 @@ impl AnnouncerTask {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::create_one_per_millisecond;
     use raftsman_apiserver::ApiConfig;
     use raftsman_apiserver::write::Api;
+    use raftsman_master_leader::ApiExecutor;
     use raftsman_state::memory::MemoryStore;
     use raftsman_state::store::Leadership;
 
@@ -179,7 +181,7 @@ mod tests {
         let store = Arc::new(MemoryStore::default());
         start(&store);
         for resource in ["services", "discovery.k8s.io/endpointslices"] {
-            tables::create_one_per_millisecond(&*store, resource, 100).await;
+            create_one_per_millisecond(&*store, resource, 100).await;
         }
         assert_eq!(PASSES.get(), 1);
     }
@@ -187,9 +189,9 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn changes_of_many_nodes_are_collected_into_few_passes() {
         let store = Arc::new(MemoryStore::default());
-        tables::create_one_per_millisecond(&*store, "nodes", 1000).await;
+        create_one_per_millisecond(&*store, "nodes", 1000).await;
         start(&store);
-        let elapsed = tables::create_one_per_millisecond(&*store, "nodes", 100).await;
+        let elapsed = create_one_per_millisecond(&*store, "nodes", 100).await;
         let limit = elapsed.as_millis() as usize / 20 + 1;
         assert!((2..=limit).contains(&PASSES.get()), "{} passes in {elapsed:?}", PASSES.get());
     }

@@ -5,10 +5,10 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
-use crate::leader::tables;
 use raftsman_api::backend::SETTINGS_RESOURCE;
 use raftsman_api::federation::CLUSTER_NETWORKS;
 use raftsman_config::{HostConfig, Role};
+use raftsman_master_base::tables;
 use raftsman_network::interface::NetworkError;
 use raftsman_network::{MASTER_ADDRESSES, MasterNetwork};
 use raftsman_state::store::{Members, Store};

@@ -1,10 +1,10 @@
 //! Selects a master's blackhole routes, and the writes that publish its addresses. Pure.
 
-use crate::leader::backend::effective_settings;
 use ipnet::IpNet;
 use raftsman_api::federation::{CLUSTER_NETWORKS, ClusterNetwork};
 use raftsman_apimachinery::value::At;
 use raftsman_config::{BackendName, NetworkConfig};
+use raftsman_master_base::backend::effective_settings;
 use raftsman_network::MASTER_ADDRESSES;
 use raftsman_state::{Body, Key, Op, Resource, View, level};
 use serde_json::Value;

@@ -1,10 +1,10 @@
 //! Followers track the leader's VIP clients and send them tickle ACKs when the leader's machine dies. Otherwise a watch
 //! would stay silent, and an acknowledged request unanswered, until the client's own timeout.
 
-use crate::peers::Peers;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt as _, StreamExt as _};
 use raftsman_apiserver::ConnectedClients;
+use raftsman_master_base::Peers;
 use raftsman_network::interface::{TcpConnection, VirtualAddress};
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::{ClientAddress, ClientList, ClientsRequest};

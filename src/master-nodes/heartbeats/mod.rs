@@ -1,16 +1,15 @@
 //! Relays node heartbeats to the leader, which records them in memory.
 
-use crate::nodes::leader::millis;
-use crate::nodes::stream::{ACK_TIMEOUT, OutboundSender};
-use crate::peers::Peers;
+use crate::stream::{ACK_TIMEOUT, OutboundSender};
 use parking_lot::RwLock;
 use raftsman_api::heartbeat;
 use raftsman_controller::objects::NODES;
 use raftsman_controller::{Clock, SystemClock};
 use raftsman_controllers::HeartbeatTable;
+use raftsman_master_base::Peers;
 use raftsman_proto::v1::leader_client::LeaderClient;
 use raftsman_proto::v1::master_message::Message;
-use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, MasterMessage};
+use raftsman_proto::v1::{HeartbeatAck, HeartbeatsRequest, HeartbeatsResponse, MasterMessage};
 use raftsman_state::View;
 use raftsman_state::level::{SCALED_HEARTBEATS, cluster_level};
 use raftsman_state::store::{Leadership, Store};
@@ -33,6 +32,17 @@ pub struct Ack {
     pub valid_for: Duration,
     /// The interval at which nodes are to send heartbeats.
     pub interval: Duration,
+}
+
+impl From<Ack> for HeartbeatsResponse {
+    fn from(Ack { term, valid_for, interval }: Ack) -> Self {
+        Self { accepted: true, term, valid_ms: millis(valid_for), interval_ms: millis(interval) }
+    }
+}
+
+/// Milliseconds, rounded down.
+pub(crate) fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
 /// An acknowledgement older than this does not show which interval the nodes use.

@@ -1,8 +1,9 @@
 //! One agent per node. A cloned host has its original's name and keys, but another address: the host at the address that the
 //! Node records holds the name. A restart or reboot keeps the address, and so never waits.
 
-use crate::nodes::reports::target;
-use crate::nodes::{Reports, Router};
+use crate::Router;
+use crate::reports::Reports;
+use crate::reports::target;
 use k8s_openapi::api::core::v1::{NodeAddress, Pod};
 use raftsman_api::fencing::{has_grant, has_identity};
 use raftsman_apiserver::write::{Api, Caller};

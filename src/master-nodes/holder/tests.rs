@@ -1,9 +1,9 @@
 use super::*;
-use crate::leader::{ApiExecutor, StoreViews};
 use k8s_openapi::api::core::v1::Node;
 use raftsman_api::fencing::{CONDITION, WITNESSES_IN_USE_ANNOTATION, witnesses_in_use};
 use raftsman_apiserver::write::{DeleteOptions, WriteOptions};
 use raftsman_controller::{EventRecorder, SystemClock};
+use raftsman_master_leader::{ApiExecutor, StoreViews};
 use raftsman_proto::v1::{NodeReport, PodAdmission, PodReport};
 use raftsman_state::memory::MemoryStore;
 use serde_json::Value;

@@ -3,7 +3,7 @@
 
 use super::projection::project;
 use super::{BATCHED, SERVICES};
-use crate::nodes::feed::has_changed;
+use crate::feed::has_changed;
 use bytes::Bytes;
 use raftsman_proto::batch::{BatchWriter, NO_DIGEST, Update, bucket_of};
 use raftsman_proto::v1::master_message::Message;

@@ -1,4 +1,4 @@
-use crate::nodes::feed::Feed;
+use crate::feed::Feed;
 use crate::policies::{PolicyUpdate, PolicyUpdates};
 use bytes::Bytes;
 use raftsman_proto::held::HeldObjects;
@@ -455,7 +455,7 @@ fn only_current_versions_of_bound_pods_are_precomputed() {
     let before = state.revision();
     put(&mut state, "pods", "pending", json!({}));
     ["first", "second"].iter().for_each(|secret| put(&mut state, "pods", "b", pod("n1", secret)));
-    let count = |revision| crate::nodes::digests::bound_pods_after(&state.view(), revision).len();
+    let count = |revision| crate::digests::bound_pods_after(&state.view(), revision).len();
     assert_eq!([0, before, state.revision()].map(count), [2, 1, 0]);
 }
 

@@ -1,13 +1,13 @@
 //! Tests of what a node may write over its stream (NodeRestriction).
 
-use crate::leader::{ApiExecutor, StoreViews};
-use crate::nodes::Reports;
-use crate::nodes::feed::Feed;
+use crate::feed::Feed;
+use crate::reports::Reports;
 use raftsman_api::volumes::{DIRECTORY_CREATED, LOCAL_PATH};
 use raftsman_apimachinery::value::{At, set};
 use raftsman_apiserver::ApiConfig;
 use raftsman_apiserver::write::{Api, Caller, DeleteOptions, Target, WriteOptions};
 use raftsman_controller::{EventRecorder, SystemClock};
+use raftsman_master_leader::{ApiExecutor, StoreViews};
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{EventReport, NodeReport, PodMirror, PodReport, VolumeReport};
 use raftsman_state::memory::MemoryStore;

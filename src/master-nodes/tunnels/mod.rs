@@ -10,11 +10,11 @@ mod streams;
 
 pub use service::TunnelService;
 
-use crate::nodes::Router;
-use crate::peers::Peers;
+use crate::Router;
 use futures::future::join_all;
 use pending::PendingTunnels;
 use raftsman_apiserver::{Io, NodeTunnels};
+use raftsman_master_base::Peers;
 use raftsman_pki::HostCredentials;
 use raftsman_proto::v1::tunnels_client::TunnelsClient;
 use raftsman_proto::v1::{DialBack, TunnelRequest};

@@ -1,11 +1,11 @@
 //! The gRPC service `Tunnels`: masters request tunnels, and nodes open them.
 
 use super::{DIAL_BACK_TIMEOUT, REQUEST_TIMEOUT, STREAM_TIMEOUT, TunnelBroker};
-use crate::nodes::revoked::until_revoked;
-use crate::pki::Identity;
+use crate::revoked::until_revoked;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use raftsman_config::Role;
+use raftsman_master_base::Identity;
 use raftsman_proto::v1::tunnels_server::Tunnels;
 use raftsman_proto::v1::{TunnelData, TunnelRequest, TunnelResponse};
 use std::io;

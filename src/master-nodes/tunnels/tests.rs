@@ -1,8 +1,8 @@
 use super::pending::MAX_PENDING;
 use super::streams::Registration;
 use super::*;
-use crate::revocations::revoke;
 use raftsman_config::Role;
+use raftsman_master_base::revocations::revoke;
 use raftsman_pki::{CertificateAuthority, HostProfile, Pems};
 use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::tunnels_server::TunnelsServer;

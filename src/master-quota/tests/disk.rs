@@ -1,7 +1,7 @@
 //! The real store under its quota on a file system of 128 MiB. Needs root, to mount it in a private mount namespace.
 
-use crate::quota::machine::DiskSpace;
-use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
+use crate::machine::DiskSpace;
+use crate::{Limits, Monitor, QuotaStore, Reserve};
 use raftsman_config::Role;
 use raftsman_pki::{CertificateAuthority, HostProfile};
 use raftsman_state::store::{Store, StoreError};

@@ -1,26 +1,21 @@
 //! Starts the leader tasks when this member becomes leader, and stops them when it loses leadership.
 
-use crate::addons::{AddonApplier, AddonPublisher};
-use crate::federation::Federation;
-use crate::leader::announcers::AnnouncerTask;
-use crate::leader::api_services::ApiServices;
-use crate::leader::backend::BackendTask;
-use crate::leader::ca_publishers::CaPublishers;
-use crate::leader::fencing::SilenceChecks;
-use crate::leader::metrics_adapters::MetricsAdapters;
-use crate::leader::ready::ReadyClient;
-use crate::leader::signing::CsrSigner;
-use crate::leader::{
-    ApiExecutor, LeaderStatus, Scheduling, built_in, kubernetes_endpoints, metrics, pod_metrics, quorum,
-    views::StoreViews,
-};
-use crate::nodes::{LeaderMemory, Router};
 use raftsman_api::heartbeat;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, bootstrap_objects};
 use raftsman_config::HostConfig;
 use raftsman_controller::{Limits, Runner, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Heartbeats as _, Settings, SignToken, UsageTable};
+use raftsman_master_addons::{AddonApplier, AddonPublisher};
+use raftsman_master_admin::CsrSigner;
+use raftsman_master_base::LeaderStatus;
+use raftsman_master_federation::Federation;
+use raftsman_master_leader::{
+    ApiExecutor, ApiServices, CaPublishers, EndpointReconciler, MetricsAdapters, ReadyClient, Scheduling,
+    SilenceChecks, StoreViews, built_in, metrics, node_summaries, pod_metrics, quorum, standby,
+};
+use raftsman_master_network::{AnnouncerTask, BackendTask, address_hook};
+use raftsman_master_nodes::{LeaderMemory, Router};
 use raftsman_pki::HostCredentials;
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::store::Members;
@@ -70,8 +65,8 @@ impl LeaderTasks {
         publishing.spawn_boxed(self.clone().publish_addons());
 
         let mut following = JoinSet::new();
-        following.spawn_boxed(super::standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
-        following.spawn_boxed(super::node_summaries::run(self.api.store().clone()));
+        following.spawn_boxed(standby::run(self.scheduling.standby.clone(), self.api.store().clone()));
+        following.spawn_boxed(node_summaries::run(self.api.store().clone()));
 
         let mut leadership = self.api.store().leadership();
         loop {
@@ -195,8 +190,7 @@ impl LeaderTasks {
         };
 
         let masters = || {
-            let masters =
-                kubernetes_endpoints::EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
+            let masters = EndpointReconciler::new(&self.config, self.members.clone(), self.ready.clone());
             masters.run(store.clone(), executor.clone(), cancel.clone())
         };
 
@@ -249,7 +243,7 @@ impl LeaderTasks {
 
         let backend = || {
             let task = BackendTask { store: store.clone(), network: self.config.network.clone(), term };
-            let address_hook = super::address_hook::run(store.clone(), self.config.clone());
+            let address_hook = address_hook::run(store.clone(), self.config.clone());
             cancel.clone().run_until_cancelled_owned(async move {
                 futures::future::join(task.run(), address_hook).await;
             })

@@ -1,8 +1,9 @@
 //! Disaster recovery: forms a single-voter cluster from this host's data directory.
 
+use crate::MasterError;
 use crate::serve::own_store;
-use crate::{MasterError, Pems};
 use raftsman_config::HostConfig;
+use raftsman_pki::Pems;
 use raftsman_store::RecoveryPlan;
 use std::fmt::Write as _;
 

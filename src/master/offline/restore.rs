@@ -1,10 +1,11 @@
 //! Restores a backup into this host's data directory.
 
+use crate::MasterError;
 use crate::serve::own_store;
-use crate::{MasterError, Pems};
 use ipnet::IpNet;
 use raftsman_backup::Reader;
 use raftsman_config::{HostConfig, NetworkConfig, PerFamily};
+use raftsman_pki::Pems;
 use raftsman_store::RestoreSummary;
 use serde::Deserialize;
 use std::io::Read;

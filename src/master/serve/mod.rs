@@ -1,21 +1,10 @@
 //! Starts a master: opens the store, serves the API, peers and nodes, and runs the leader tasks.
 
-use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
-use crate::disk_keys::DiskKeys;
-use crate::federation::Federation;
-use crate::host_network::HostNetwork;
-use crate::leader::{ApiExecutor, LeaderStatus, LeaderTasks, ReadyClient, Scheduling, StoreViews};
-use crate::members::{ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService, fetch_keys};
-use crate::nodes::{
-    HeartbeatRelay, LeaderMemory, LeaderService, LineageCheck, MastersService, NodeStreams, Router, TunnelBroker,
-    TunnelService,
-};
+use crate::leader_service::LeaderService;
+use crate::leader_tasks::LeaderTasks;
 use crate::operations::MasterOperations;
-use crate::peers::Peers;
-use crate::quota::{Limits, Monitor, QuotaStore, Reserve};
-use crate::support::SupportOperations;
-use crate::tiebreaker::{NodeRedirects, release_unused_code};
-use crate::{MasterError, Pems, ScheduledBackups, level, vip};
+use crate::tiebreaker::release_unused_code;
+use crate::{MasterError, Pems, ScheduledBackups, level};
 use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use raftsman_apiserver::write::Api;
@@ -25,6 +14,19 @@ use raftsman_apiserver::{
 use raftsman_config::{HostConfig, MasterAddress, RaftProfile};
 use raftsman_controller::{EventRecorder, SystemClock};
 use raftsman_logs::host::HostLogs;
+use raftsman_master_admin::{
+    CaRotation, Certificates, ChangeForwarder, JoinHandler, MemberOperations, MemberStatus, MembershipService,
+    SupportOperations, TokenKeyRotation, fetch_keys,
+};
+use raftsman_master_base::{DiskKeys, LeaderStatus, Peers};
+use raftsman_master_federation::Federation;
+use raftsman_master_leader::{ApiExecutor, ReadyClient, Scheduling, StoreViews};
+use raftsman_master_network::{HostNetwork, vip};
+use raftsman_master_nodes::{
+    HeartbeatRelay, LeaderMemory, LineageCheck, MastersService, NodeRedirects, NodeStreams, Router, TunnelBroker,
+    TunnelService,
+};
+use raftsman_master_quota::{Limits, Monitor, QuotaStore, Reserve};
 use raftsman_network::ControlPlaneVip;
 use raftsman_pki::{HostCredentials, PkiDirectory};
 use raftsman_proto::v1::leader_server::LeaderServer;
@@ -115,7 +117,13 @@ async fn serve(
     let webhooks = HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
     let extender_client =
         HttpWebhookClient { store: store.clone(), nodes: nodes.clone(), node_port: settings.node_port };
-    let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), extender_client)?);
+    let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), extender_client).map_err(|error| {
+        if error.is_permanent() {
+            MasterError::Config(error.to_string())
+        } else {
+            MasterError::Server(error.to_string())
+        }
+    })?);
 
     let authentication = config.authentication.clone().unwrap_or_default();
     let audit = config.audit.as_ref().map(Auditor::open).transpose().map_err(MasterError::Server)?;
@@ -131,7 +139,8 @@ async fn serve(
 
     let deadline = Duration::from_secs(config.timing.fencing_deadline_seconds.into());
     let memory = Arc::new(LeaderMemory::new(deadline, config.timing.node_grace_period()));
-    let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())?;
+    let heartbeats = HeartbeatRelay::start(&credentials, memory.clone(), store.clone(), store.members())
+        .map_err(|error| MasterError::Server(format!("failed to start the heartbeat relay thread: {error}")))?;
 
     let peers = Arc::new(Peers::new(&credentials, store.members()));
     let backups = ScheduledBackups::new(&config, backup_source(&config), store.clone(), limits, task_status.clone());
@@ -154,7 +163,7 @@ async fn serve(
     let mut isolation_warnings = JoinSet::new();
     let warn = {
         let member_status = member_status.clone();
-        move || crate::members::warn_while_isolated(member_status.clone())
+        move || raftsman_master_admin::warn_while_isolated(member_status.clone())
     };
     isolation_warnings.spawn_boxed(async { panic_guard::restart_on_panic("isolation-warnings", warn).await });
 
@@ -205,7 +214,7 @@ async fn serve(
         .add_service(LeaderServer::new(leader))
         .add_service(MembershipServer::new(MembershipService(member_status.clone(), certificates.clone())))
         .add_service(MastersServer::new(MastersService(streams)).max_encoding_message_size(16 << 20));
-    let services = crate::logs::add_services(services, &config, &logs, store.clone());
+    let services = raftsman_master_logs::add_services(services, &config, &logs, store.clone());
 
     let is_large_cluster = {
         let memory = memory.clone();
@@ -216,7 +225,7 @@ async fn serve(
         .serve_peers(peer_listener, &credentials, services, is_large_cluster)
         .map_err(|e| MasterError::Server(format!("failed to serve the peer port: {e}")))?;
 
-    let ready = ReadyClient::new(&credentials)?;
+    let ready = ReadyClient::new(&credentials).map_err(|error| MasterError::Server(format!("ca.crt: {error}")))?;
     let mut keys = JoinSet::new();
     let fetch = {
         let pki = config.pki.clone();
@@ -259,7 +268,7 @@ async fn serve(
 
     let stop = is_service(&config).then(|| shutdown.clone());
     let members = Some(MemberOperations(gate, certificates.clone(), token_keys.clone(), ca_rotation.clone()));
-    let log_search = crate::log_search::coordinator(&config, &credentials, &store, &nodes);
+    let log_search = raftsman_master_logs::search_coordinator(&config, &credentials, &store, &nodes);
     let operations =
         Arc::new(MasterOperations { stop, members, support: Some(support), log_search, federation: Some(federation) });
     let backup = backup_source(&config);
@@ -327,7 +336,7 @@ async fn serve(
     on_started();
 
     let backup_tasks = backups.spawn();
-    let log_tasks = crate::logs::spawn(&config, &logs, &store, me.id, &credentials);
+    let log_tasks = raftsman_master_logs::spawn(&config, &logs, &store, me.id, &credentials);
     let host_network = HostNetwork { config: &config, store: &*store, member: me.id, members: store.members() };
     let mut ended = store.ended();
 
@@ -487,7 +496,7 @@ fn store_config(config: &HostConfig, me: &MasterAddress, tls: HostCredentials) -
     store.level = own_level(config);
     store.encryption = Some(EncryptionConfig {
         keys: Arc::new(DiskKeys::from_config(config)),
-        resources: crate::encrypted::resources(&config.encryption),
+        resources: raftsman_master_base::encrypted::resources(&config.encryption),
     });
 
     Ok(store)

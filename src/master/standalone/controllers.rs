@@ -2,12 +2,14 @@
 
 use super::selection::select;
 use super::{DEFAULT_TOLERATION_SECONDS, MEMBER_ID, MEMBER_NAME, StandaloneConfig, StandaloneError, TERM};
-use crate::leader::{ApiExecutor, ApiServices, CsrSigner, EVENT_TTL, StoreViews, TERMINATED_POD_THRESHOLD};
+use crate::leader_tasks::{EVENT_TTL, TERMINATED_POD_THRESHOLD};
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, bootstrap_objects};
 use raftsman_config::Timing;
 use raftsman_controller::{Controller, Limits, Runner, SystemClock};
 use raftsman_controllers::{HeartbeatTable, Settings, SignToken, UsageTable, ca_publishers};
+use raftsman_master_admin::CsrSigner;
+use raftsman_master_leader::{ApiExecutor, ApiServices, StoreViews};
 use raftsman_pki::HostCredentials;
 use raftsman_scheduler::SchedulerDriver;
 use raftsman_state::store::{MemberInfo, Members};
