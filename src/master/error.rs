@@ -1,31 +1,121 @@
 //! Fatal errors of a master.
+//!
+//! Each message quotes its cause, and the process reports an error with its whole chain of sources. So these errors keep
+//! their causes in fields, but do not return them from `source`.
+
+use ipnet::IpNet;
+use raftsman_apiserver::ServerError;
+use raftsman_config::PerFamily;
+use raftsman_master_leader::SchedulingError;
+use raftsman_network::interface::NetworkError;
+use raftsman_pki::PkiError;
+use raftsman_state::store::StoreError;
+use raftsman_util::tls::TlsError;
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use tokio::task::JoinError;
 
 /// An error that stops the process; the message says what to do.
 #[derive(Debug, thiserror::Error)]
 pub enum MasterError {
-    /// The configuration is inconsistent.
+    /// Every restart would fail in the same way.
     #[error("configuration: {0}")]
-    Config(String),
+    Config(ConfigError),
     /// A key or certificate cannot be read.
     #[error("{0}; create it with `raftsman pki`")]
-    Pki(raftsman_pki::PkiError),
-    /// A port cannot be listened on.
-    #[error("cannot listen on {address}: {reason}; is another process using it?")]
-    Listen {
-        /// Address and port.
-        address: String,
-        reason: String,
-    },
-    /// The store cannot be opened or failed.
+    Pki(PkiError),
+    #[error("cannot listen on {address}: {cause}; is another process using it?")]
+    Listen { address: SocketAddr, cause: io::Error },
+    /// The store cannot be opened, restored or recovered.
     #[error("store: {0}")]
-    Store(String),
-    /// A server failed.
+    Store(StoreError),
+    /// The list of known peers, in the PKI directory, cannot be opened.
+    #[error("store: {0}")]
+    PeersFile(io::Error),
+    /// A file of the scheduler's configuration cannot be read. It may appear later.
     #[error("{0}")]
-    Server(String),
+    SchedulerFile(SchedulingError),
+    /// The audit policy or log cannot be opened.
+    #[error("{0}")]
+    Audit(Box<dyn Error + Send + Sync>),
+    #[error("failed to start the heartbeat relay thread: {0}")]
+    HeartbeatThread(io::Error),
+    #[error("failed to serve the peer port: {0}")]
+    PeerPort(io::Error),
+    #[error("ca.crt: {0}")]
+    CaCertificate(TlsError),
+    /// The API server cannot be set up.
+    #[error("{0}")]
+    ApiServer(ServerError),
+    /// A running master has stopped without an order.
+    #[error("{0}")]
+    Stopped(StopReason),
+    /// A backup does not fit the configuration.
+    #[error("store: {0}")]
+    Ranges(Box<RangeMismatch>),
+    /// A recovery would leave these masters running as a second cluster.
+    #[error("nothing was changed: stop the masters that still run ({}), then recover again", running.join(", "))]
+    MastersRunning { running: Vec<String> },
 }
 
-impl From<raftsman_pki::PkiError> for MasterError {
-    fn from(error: raftsman_pki::PkiError) -> Self {
+/// An error that lasts until the configuration is corrected.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error("this host is not listed as a master")]
+    NotAMaster,
+    #[error(
+        "this binary is held at level {max_level} (`levelAtMost` in its configuration, --level-at-most or RAFTSMAN_LEVEL_AT_MOST), below the cluster's level, {required}, which cannot be lowered: remove the setting"
+    )]
+    LevelTooLow { max_level: u32, required: u32 },
+    #[error("{0}")]
+    Scheduler(SchedulingError),
+    #[error("{0}")]
+    VirtualIp(NetworkError),
+}
+
+/// The part of a running master that ended, with its result.
+#[derive(Debug, thiserror::Error)]
+pub enum StopReason {
+    #[error("the store stopped: {0}")]
+    Store(StoreError),
+    #[error("the API server stopped: {0:?}")]
+    ApiServer(Result<Result<(), ServerError>, JoinError>),
+    #[error("the leader tasks stopped: {0:?}")]
+    LeaderTasks(Result<(), JoinError>),
+    #[error("failed to fetch the cluster's keys: {0}")]
+    KeyFetch(JoinError),
+    #[error("the node heartbeat relay stopped")]
+    HeartbeatRelay,
+    #[error("the virtual IP task stopped: {0:?}")]
+    VirtualIp(Result<(), JoinError>),
+    #[error("the peer server stopped: {0}")]
+    PeerServer(Box<dyn Error + Send + Sync>),
+    /// The cluster's level was raised above this binary's.
+    #[error("{0}")]
+    Level(StoreError),
+}
+
+/// A configured address range does not contain that of a backup.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "network.{field} is {configured}, but the objects in the backup have addresses in {saved}: configure that range on all \
+     hosts, then restore again"
+)]
+pub struct RangeMismatch {
+    pub field: &'static str,
+    pub configured: PerFamily<IpNet>,
+    pub saved: PerFamily<IpNet>,
+}
+
+impl From<PkiError> for MasterError {
+    fn from(error: PkiError) -> Self {
         Self::Pki(error)
+    }
+}
+
+impl From<SchedulingError> for MasterError {
+    fn from(error: SchedulingError) -> Self {
+        if error.is_permanent() { Self::Config(ConfigError::Scheduler(error)) } else { Self::SchedulerFile(error) }
     }
 }

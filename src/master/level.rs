@@ -11,7 +11,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Reports and raises the level. Returns only if this binary is too old for the cluster, with the reason.
-pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
+pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> StoreError {
     let mut revisions = store.revisions();
     let mut leadership = store.leadership();
 
@@ -22,7 +22,7 @@ pub async fn run(store: Arc<dyn Store>, member: u64, supported: u32) -> String {
 
         let required = level::cluster_level(&view);
         if required > supported {
-            return StoreError::TooOld { required, supported }.to_string();
+            return StoreError::TooOld { required, supported };
         }
 
         // A stale view may cause a redundant report, which is harmless.
@@ -63,7 +63,7 @@ mod tests {
             revisions.changed().await.unwrap();
         }
         newer.abort();
-        let reason = run(store.clone(), 1, 6).await;
+        let reason = run(store.clone(), 1, 6).await.to_string();
         assert!(reason.contains("level 6") && reason.contains("level, 7"), "{reason}");
         assert_eq!(level::member_level(&store.view(), 1), Some(7), "the older binary must not report its level");
     }

@@ -15,9 +15,10 @@ mod offline;
 mod operations;
 mod serve;
 mod standalone;
+mod store_config;
 mod tiebreaker;
 
-pub use error::MasterError;
+pub use error::{ConfigError, MasterError, RangeMismatch, StopReason};
 pub use offline::{Recovery, restore};
 pub use raftsman_master_backups::ScheduledBackups;
 pub use raftsman_pki::Pems;

@@ -15,7 +15,12 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// The HTTP operations on cluster membership.
-pub struct MemberOperations(pub JoinHandler, pub Arc<Certificates>, pub Arc<TokenKeyRotation>, pub Arc<CaRotation>);
+pub struct MemberOperations {
+    pub joins: JoinHandler,
+    pub certificates: Arc<Certificates>,
+    pub token_keys: Arc<TokenKeyRotation>,
+    pub ca_rotation: Arc<CaRotation>,
+}
 
 #[async_trait::async_trait]
 impl Operations for MemberOperations {
@@ -30,47 +35,52 @@ impl Operations for MemberOperations {
     }
 
     fn metrics(&self) -> String {
-        let status = &self.0.member_status;
-        [status.leader_status.metrics(), status.backups.metrics(), status.logs.metrics(), self.1.metrics()].concat()
+        let status = &self.joins.member_status;
+        [status.leader_status.metrics(), status.backups.metrics(), status.logs.metrics(), self.certificates.metrics()]
+            .concat()
     }
 
     async fn execute(&self, operation: Operation) -> Result<Option<(u16, Value)>, Status> {
         let response = match (&operation.method, operation.segments().as_slice()) {
             (&Method::GET, ["members"]) => {
-                let (mut all, ca_notice) = tokio::join!(self.0.member_status.describe_all(), self.3.notice());
+                let (mut all, ca_notice) =
+                    tokio::join!(self.joins.member_status.describe_all(), self.ca_rotation.notice());
                 all["caNotice"] = ca_notice.into();
-                let vip = self.0.config.vip.map(|vip| SocketAddr::new(vip, self.0.config.ports.api).to_string());
+                let vip =
+                    self.joins.config.vip.map(|vip| SocketAddr::new(vip, self.joins.config.ports.api).to_string());
                 all["virtualAddress"] = vip.into();
                 all
             }
             (&Method::POST, ["members"]) => {
                 let change = self.with_default_port(parse_body("membership change", &operation.body)?);
-                let changed = self.0.forwarder.change(&change).await.map_err(|error| to_status(&error))?;
+                let changed = self.joins.forwarder.change(&change).await.map_err(|error| to_status(&error))?;
                 json!(changed)
             }
             (&Method::POST, ["revocations"]) => {
-                revocations::handle(&*self.0.member_status.store, &operation.body).await?
+                revocations::handle(&*self.joins.member_status.store, &operation.body).await?
             }
             (&Method::GET, ["ca"]) => {
                 // A join token pins one CA. The host gets the others in the response to its join.
-                let bundle = CaBundle::parse(&self.0.member_status.credentials.current().ca);
+                let bundle = CaBundle::parse(&self.joins.member_status.credentials.current().ca);
                 let bundle = bundle.map_err(|error| Status::internal(error.to_string()))?;
                 json!(CaResponse { certificate: bundle.signer().pem.clone() })
             }
-            (&Method::POST, ["ca", "rotate"]) => self.3.rotate(&operation.body).await?,
-            (&Method::POST, ["ca", "retire"]) => self.3.retire(&operation.body).await?,
+            (&Method::POST, ["ca", "rotate"]) => self.ca_rotation.rotate(&operation.body).await?,
+            (&Method::POST, ["ca", "retire"]) => self.ca_rotation.retire(&operation.body).await?,
             (&Method::POST, ["join"]) => {
                 let token =
                     operation.bearer.ok_or_else(|| Status::new(401, "Unauthorized", "a join token is required"))?;
-                json!(self.0.join(&token, &operation.body).await?)
+                json!(self.joins.join(&token, &operation.body).await?)
             }
             (&Method::GET | &Method::POST, ["encryption"]) => {
-                let kinds = self.0.api.kinds(&self.0.api.store().view());
-                self.0.member_status.encryption(&kinds, operation.method == Method::POST).await
+                let kinds = self.joins.api.kinds(&self.joins.api.store().view());
+                self.joins.member_status.encryption(&kinds, operation.method == Method::POST).await
             }
-            (&Method::POST, ["token-keys", "rotate"]) => self.2.rotate().await?,
-            (&Method::POST, ["token-keys", "retire"]) => self.2.retire(&operation.body).await?,
-            (_, ["certificates", ..]) => return Ok(self.1.execute(&operation).await?.map(|response| (200, response))),
+            (&Method::POST, ["token-keys", "rotate"]) => self.token_keys.rotate().await?,
+            (&Method::POST, ["token-keys", "retire"]) => self.token_keys.retire(&operation.body).await?,
+            (_, ["certificates", ..]) => {
+                return Ok(self.certificates.execute(&operation).await?.map(|response| (200, response)));
+            }
             (_, ["members" | "ca" | "join" | "encryption"]) => {
                 return Err(Status::new(
                     405,
@@ -88,7 +98,7 @@ impl Operations for MemberOperations {
 impl MemberOperations {
     /// Adds the peer port to addresses that have none.
     fn with_default_port(&self, change: MemberChange) -> MemberChange {
-        let port = self.0.config.ports.peer;
+        let port = self.joins.config.ports.peer;
         let with_port = |address: String| match address.parse::<IpAddr>() {
             Ok(ip) => SocketAddr::new(ip, port).to_string(),
             Err(_) => address,

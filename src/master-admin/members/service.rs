@@ -22,7 +22,10 @@ pub(super) fn request_with_timeout<T>(message: T, timeout: Duration) -> Request<
 }
 
 /// The gRPC service `Membership`.
-pub struct MembershipService(pub Arc<MemberStatus>, pub Arc<Certificates>);
+pub struct MembershipService {
+    pub status: Arc<MemberStatus>,
+    pub certificates: Arc<Certificates>,
+}
 
 #[tonic::async_trait]
 impl Membership for MembershipService {
@@ -34,7 +37,7 @@ impl Membership for MembershipService {
 
         let json =
             |value: Result<Vec<u8>, serde_json::Error>| value.map_err(|error| Status::internal(error.to_string()));
-        let response = match self.0.store.change_members(change).await {
+        let response = match self.status.store.change_members(change).await {
             Ok(changed) => {
                 ChangeResponse { changed: json(serde_json::to_vec(&changed))?.into(), ..ChangeResponse::default() }
             }
@@ -48,19 +51,20 @@ impl Membership for MembershipService {
 
     async fn describe(&self, request: Request<DescribeRequest>) -> Result<Response<DescribeResponse>, Status> {
         self.authorize(&request)?;
-        Ok(Response::new(self.0.describe_local()))
+        Ok(Response::new(self.status.describe_local()))
     }
 
     async fn encryption(&self, request: Request<EncryptionRequest>) -> Result<Response<EncryptionResponse>, Status> {
         self.authorize(&request)?;
-        let status = self.0.local_encryption(request.get_ref().rotate).await.map_err(Status::failed_precondition)?;
+        let status =
+            self.status.local_encryption(request.get_ref().rotate).await.map_err(Status::failed_precondition)?;
         let status = serde_json::to_vec(&status).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(EncryptionResponse { status: status.into() }))
     }
 
     async fn ca_status(&self, request: Request<CaStatusRequest>) -> Result<Response<CaStatusResponse>, Status> {
         self.authorize(&request)?;
-        let report = self.1.ca_report().map_err(Status::internal)?;
+        let report = self.certificates.ca_report().map_err(Status::internal)?;
         let report = serde_json::to_vec(&report).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(CaStatusResponse { report: report.into() }))
     }
@@ -68,11 +72,11 @@ impl Membership for MembershipService {
     async fn keys(&self, request: Request<KeysRequest>) -> Result<Response<KeysResponse>, Status> {
         let name = self.authorize(&request)?;
         let id = request.get_ref().member;
-        let known = self.0.store.members().borrow().get(id).is_some_and(|member| member.name == name);
+        let known = self.status.store.members().borrow().get(id).is_some_and(|member| member.name == name);
         if !known {
             return Err(Status::permission_denied(format!("{name} is not member {id} of this cluster")));
         }
-        let read = |file: &str| std::fs::read_to_string(self.0.pki.join(file)).unwrap_or_default();
+        let read = |file: &str| std::fs::read_to_string(self.status.pki.join(file)).unwrap_or_default();
         tracing::info!(name, id, "sending the cluster's keys to a master");
         Ok(Response::new(KeysResponse { ca_key: read("ca.key"), sa_key: read("sa.key") }))
     }
@@ -85,9 +89,9 @@ impl MembershipService {
         let identity = Identity::from_request(request)?;
         identity.require_group(MASTERS_GROUP)?;
         // The name may belong to a successor by now.
-        identity.require_current(&Store::view(&*self.0.store), Role::Master)?;
+        identity.require_current(&Store::view(&*self.status.store), Role::Master)?;
         let name = identity.host().to_owned();
-        if self.0.store.members().borrow().all.iter().any(|member| member.name == name) {
+        if self.status.store.members().borrow().all.iter().any(|member| member.name == name) {
             return Ok(name);
         }
         Err(Status::permission_denied(format!("{name} is not a current master of this cluster")))

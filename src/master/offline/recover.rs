@@ -1,7 +1,7 @@
 //! Disaster recovery: forms a single-voter cluster from this host's data directory.
 
 use crate::MasterError;
-use crate::serve::own_store;
+use crate::store_config::store_config;
 use raftsman_config::HostConfig;
 use raftsman_pki::Pems;
 use raftsman_store::RecoveryPlan;
@@ -10,10 +10,6 @@ use std::fmt::Write as _;
 /// A planned recovery that has not been executed yet.
 pub struct Recovery(raftsman_store::Recovery);
 
-fn store_error(error: raftsman_state::store::StoreError) -> MasterError {
-    MasterError::Store(error.to_string())
-}
-
 impl Recovery {
     /// Inspects the data directory and the other members without changing anything.
     ///
@@ -21,7 +17,9 @@ impl Recovery {
     /// The master is running, the directory is empty, or the cluster still has quorum.
     pub async fn plan(config: &HostConfig) -> Result<Self, MasterError> {
         let pems = Pems::read(&config.pki)?;
-        raftsman_store::Recovery::plan(&own_store(config, &pems)?).await.map(Self).map_err(store_error)
+        let store = store_config(config, pems.into())?;
+
+        raftsman_store::Recovery::plan(&store).await.map(Self).map_err(MasterError::Store)
     }
 
     /// Describes the plan and the possible data loss for the user.
@@ -38,7 +36,7 @@ impl Recovery {
             self.close().await?;
             return Err(error);
         }
-        self.0.execute().await.map_err(store_error)
+        self.0.execute().await.map_err(MasterError::Store)
     }
 
     /// Closes the store without recovering.
@@ -46,7 +44,7 @@ impl Recovery {
     /// # Errors
     /// Disk I/O fails.
     pub async fn close(self) -> Result<(), MasterError> {
-        self.0.close().await.map_err(store_error)
+        self.0.close().await.map_err(MasterError::Store)
     }
 }
 
@@ -55,10 +53,7 @@ fn require_others_stopped(plan: &RecoveryPlan) -> Result<(), MasterError> {
     if plan.reachable.is_empty() {
         return Ok(());
     }
-    let running = plan.reachable.join(", ");
-    Err(MasterError::Server(format!(
-        "nothing was changed: stop the masters that still run ({running}), then recover again"
-    )))
+    Err(MasterError::MastersRunning { running: plan.reachable.clone() })
 }
 
 fn describe(plan: &RecoveryPlan) -> String {

@@ -1,7 +1,7 @@
 //! Restores a backup into this host's data directory.
 
-use crate::MasterError;
-use crate::serve::own_store;
+use crate::store_config::store_config;
+use crate::{MasterError, RangeMismatch};
 use ipnet::IpNet;
 use raftsman_backup::Reader;
 use raftsman_config::{HostConfig, NetworkConfig, PerFamily};
@@ -19,14 +19,16 @@ use std::io::Read;
 /// # Errors
 /// The backup cannot be restored; nothing is changed in that case.
 pub async fn restore<R: Read>(config: &HostConfig, reader: &mut Reader<R>) -> Result<RestoreSummary, MasterError> {
-    check_ranges(&reader.manifest().network, &config.network).map_err(MasterError::Store)?;
+    check_ranges(&reader.manifest().network, &config.network).map_err(MasterError::Ranges)?;
+
     let pems = Pems::read(&config.pki)?;
-    let store = own_store(config, &pems)?;
-    raftsman_store::restore(&store, reader).await.map_err(|error| MasterError::Store(error.to_string()))
+    let store = store_config(config, pems.into())?;
+
+    raftsman_store::restore(&store, reader).await.map_err(MasterError::Store)
 }
 
 /// The configured ranges must contain those of the backup: its Services and Nodes keep their addresses.
-fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
+fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), Box<RangeMismatch>> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Ranges {
@@ -41,10 +43,7 @@ fn check_ranges(saved: &str, configured: &NetworkConfig) -> Result<(), String> {
         ("serviceCidr", ranges.service_cidr, configured.service_cidr),
     ] {
         if !saved.iter().all(|saved| configured.iter().any(|range| range.contains(saved))) {
-            return Err(format!(
-                "network.{field} is {configured}, but the objects in the backup have addresses in {saved}: configure that \
-                 range on all hosts, then restore again"
-            ));
+            return Err(Box::new(RangeMismatch { field, configured, saved }));
         }
     }
 
@@ -75,7 +74,7 @@ mod tests {
 
         assert!(check_ranges(&saved("10.244.0.0/16,fd00::/56", "10.96.0.0/16"), &config.network).is_err());
         for accepted in [json!(config.network).to_string(), saved("10.244.0.0/17", "10.96.0.0/24"), String::new()] {
-            assert_eq!(check_ranges(&accepted, &config.network), Ok(()));
+            check_ranges(&accepted, &config.network).unwrap();
         }
     }
 }
