@@ -4,6 +4,7 @@ use crate::catalog::{Catalog, content_key};
 use crate::inventory::{self, Applied};
 use crate::plan::{Manifest, plan};
 use crate::records::{self, RecordError};
+use raftsman_apimachinery::manifest::DocumentError;
 use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
 use raftsman_apiserver::write::{
@@ -14,7 +15,7 @@ use raftsman_master_base::{LeaderStatus, tables};
 use raftsman_registry::crd::CRDS;
 use raftsman_state::store::Members;
 use raftsman_state::{Compare, Key, Op, View};
-use raftsman_util::panic_guard::try_catch_blocking;
+use raftsman_util::panic_guard::{Panicked, try_catch_blocking};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,6 +46,35 @@ pub struct AddonApplier {
     warnings: Vec<String>,
 }
 
+/// Why a pass cannot begin.
+#[derive(Debug, thiserror::Error)]
+enum SyncError {
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    #[error("{path}: its stored content is missing; change or delete the file")]
+    MissingContent { path: String },
+    #[error(transparent)]
+    InvalidManifest(#[from] DocumentError),
+    #[error(transparent)]
+    Panicked(#[from] Panicked),
+}
+
+/// Why one object cannot be applied or pruned.
+#[derive(Debug, thiserror::Error)]
+enum ObjectError {
+    #[error("{manifest}: {source}")]
+    Apply { manifest: String, source: Box<Status> },
+    #[error("{manifest}: rejected with {code}{fields}; `kubectl apply --server-side --dry-run=server` shows why")]
+    ApplySecret {
+        manifest: String,
+        code: u16,
+        /// The invalid fields, each after a space.
+        fields: String,
+    },
+    #[error("{file}: pruning {target:?}: {source}")]
+    Prune { file: String, target: Box<Target>, source: Box<Status> },
+}
+
 struct Failure {
     message: String,
     delay: Duration,
@@ -61,15 +91,24 @@ struct Synced {
 
 impl AddonApplier {
     pub fn new(api: Arc<Api>, term: u64, members: watch::Receiver<Arc<Members>>, status: Arc<LeaderStatus>) -> Self {
-        let (catalog, manifests, failures, warnings) = Default::default();
-        Self { api, term, members, status, catalog, catalog_changed: Instant::now(), manifests, failures, warnings }
+        Self {
+            api,
+            term,
+            members,
+            status,
+            catalog: Catalog::default(),
+            catalog_changed: Instant::now(),
+            manifests: Arc::default(),
+            failures: BTreeMap::new(),
+            warnings: Vec::new(),
+        }
     }
 
     pub async fn run(mut self) {
         loop {
             let view = self.api.store().view();
             let synced = self.sync(&view).await.unwrap_or_else(|error| Synced {
-                warnings: vec![error],
+                warnings: vec![error.to_string()],
                 next_sync: Some(Instant::now() + MAX_RETRY_DELAY),
                 ..Synced::default()
             });
@@ -88,10 +127,10 @@ impl AddonApplier {
         }
     }
 
-    async fn sync(&mut self, view: &View) -> Result<Synced, String> {
+    async fn sync(&mut self, view: &View) -> Result<Synced, SyncError> {
         let members = self.members.borrow_and_update().clone();
-        self.load(view, Catalog::read(view, &members).map_err(|error| error.to_string())?).await?;
-        let inventory = inventory::read(view).map_err(|error| error.to_string())?;
+        self.load(view, Catalog::read(view, &members)?).await?;
+        let inventory = inventory::read(view)?;
         let manifests = self.manifests.clone();
         let plan = plan(view, &self.api.kinds(view), &manifests, &inventory);
         let mut earlier_failures = std::mem::take(&mut self.failures);
@@ -135,12 +174,12 @@ impl AddonApplier {
         Ok(Synced { warnings, resources: plan.resources, next_sync })
     }
 
-    async fn load(&mut self, view: &View, catalog: Catalog) -> Result<(), String> {
+    async fn load(&mut self, view: &View, catalog: Catalog) -> Result<(), SyncError> {
         if catalog.files != self.catalog.files {
             let view = view.clone();
             let catalog = catalog.clone();
             let parsed = try_catch_blocking(move || parse(&view, &catalog)).await;
-            self.manifests = Arc::new(parsed.map_err(|panic| panic.record("addons", "parsing").to_string())??);
+            self.manifests = Arc::new(parsed.map_err(|panic| panic.record("addons", "parsing"))??);
             self.failures.clear();
         }
 
@@ -152,7 +191,7 @@ impl AddonApplier {
         Ok(())
     }
 
-    async fn apply(&self, target: &Target, manifest: &Manifest, before: Option<&Applied>) -> Result<(), String> {
+    async fn apply(&self, target: &Target, manifest: &Manifest, before: Option<&Applied>) -> Result<(), ObjectError> {
         let options = WriteOptions {
             manager: Some(FIELD_MANAGER.to_owned()),
             force: true,
@@ -161,8 +200,7 @@ impl AddonApplier {
         };
 
         let result = self.api.apply(&Caller::leader(self.term), target, &manifest.document.value, &options).await;
-        let (object, created) =
-            result.map_err(|status| format!("{}: {}", manifest.describe(), failure_message(target, status)))?;
+        let (object, created) = result.map_err(|status| apply_error(target, manifest, status))?;
 
         let uid = object.meta.uid.to_string();
         let applied = Applied {
@@ -181,7 +219,7 @@ impl AddonApplier {
     }
 
     /// Deletes an object, unless the catalog has changed since the plan was made.
-    async fn prune(&self, planned_on: &View, target: &Target, applied: &Applied) -> Result<(), String> {
+    async fn prune(&self, planned_on: &View, target: &Target, applied: &Applied) -> Result<(), ObjectError> {
         if Catalog::unchanged_since(&self.api.store().view()) != Catalog::unchanged_since(planned_on) {
             return Ok(());
         }
@@ -197,7 +235,10 @@ impl AddonApplier {
             Ok(_) => tracing::info!(object = %target.key(), file = applied.file, "pruned an add-on object"),
             // Someone else has deleted or replaced it.
             Err(status) if matches!(status.code, 404 | 409) => return Ok(()),
-            Err(status) => return Err(format!("{}: pruning {target:?}: {status}", applied.file)),
+            Err(status) => {
+                let target = Box::new(target.clone());
+                return Err(ObjectError::Prune { file: applied.file.clone(), target, source: Box::new(status) });
+            }
         }
 
         self.record(applied.delete()).await;
@@ -235,33 +276,35 @@ impl Drop for AddonApplier {
     }
 }
 
-fn parse(view: &View, catalog: &Catalog) -> Result<Vec<Manifest>, String> {
+fn parse(view: &View, catalog: &Catalog) -> Result<Vec<Manifest>, SyncError> {
     let mut manifests = Vec::new();
     for (path, hash) in catalog.accepted() {
         let text =
             view.get(&content_key(hash)).and_then(|content| serde_json::from_slice::<String>(&content.json()).ok());
-        let text = text.ok_or_else(|| format!("{path}: its stored content is missing; change or delete the file"))?;
-        manifests.extend(Manifest::parse_file(path, &text).map_err(|error| error.to_string())?);
+        let text = text.ok_or_else(|| SyncError::MissingContent { path: path.to_owned() })?;
+        manifests.extend(Manifest::parse_file(path, &text)?);
     }
     Ok(manifests)
 }
 
 /// Runs `work` unless it has failed too recently. Returns the failure that stands afterwards.
-async fn attempt(earlier: Option<Failure>, work: impl Future<Output = Result<(), String>>) -> Option<Failure> {
+async fn attempt(earlier: Option<Failure>, work: impl Future<Output = Result<(), ObjectError>>) -> Option<Failure> {
     if earlier.as_ref().is_some_and(|earlier| Instant::now() < earlier.retry_at) {
         return earlier;
     }
-    let message = work.await.err()?;
+    let message = work.await.err()?.to_string();
     let delay = earlier.map_or(FIRST_RETRY_DELAY, |earlier| (earlier.delay * 2).min(MAX_RETRY_DELAY));
     Some(Failure { message, delay, retry_at: Instant::now() + delay })
 }
 
 /// Errors may quote values, which for a Secret must reach neither the log nor the status.
-fn failure_message(target: &Target, status: Status) -> String {
+fn apply_error(target: &Target, manifest: &Manifest, status: Status) -> ObjectError {
+    let manifest = manifest.describe();
     if !target.is_core("secrets") || status.code == 404 {
-        return status.message;
+        return ObjectError::Apply { manifest, source: Box::new(status) };
     }
+
     let details = status.details.unwrap_or_default();
-    let fields: String = details.list("causes").iter().map(|cause| format!(" {}", cause.text("field"))).collect();
-    format!("rejected with {}{fields}; `kubectl apply --server-side --dry-run=server` shows why", status.code)
+    let fields = details.list("causes").iter().map(|cause| format!(" {}", cause.text("field"))).collect();
+    ObjectError::ApplySecret { manifest, code: status.code, fields }
 }

@@ -1,6 +1,7 @@
 //! The contents and encryption of a scheduled backup.
 
 use crate::blocking;
+use crate::error::{FileError, KeyError};
 use crate::key_file::KeyFile;
 use raftsman_apiserver::BackupSource;
 use raftsman_backup::{Item, Passphrase, Reader};
@@ -40,7 +41,7 @@ impl KeyMaterial {
 }
 
 impl Content {
-    pub(crate) async fn key_material(&self) -> Result<KeyMaterial, String> {
+    pub(crate) async fn key_material(&self) -> Result<KeyMaterial, KeyError> {
         let this = self.clone();
         blocking(move || Ok(KeyMaterial { passphrase: this.passphrase()?, keys: this.keys()? })).await
     }
@@ -58,7 +59,7 @@ impl Content {
     }
 
     /// Blocks.
-    pub(crate) fn passphrase(&self) -> Result<Option<Passphrase>, String> {
+    pub(crate) fn passphrase(&self) -> Result<Option<Passphrase>, KeyError> {
         match &self.encryption {
             Encryption::None => Ok(None),
             Encryption::PassphraseFile(path) => read_passphrase(path).map(Some),
@@ -67,19 +68,19 @@ impl Content {
     }
 
     /// The cluster's keys to include. Blocks.
-    fn keys(&self) -> Result<Vec<raftsman_backup::KeyFile>, String> {
+    fn keys(&self) -> Result<Vec<raftsman_backup::KeyFile>, KeyError> {
         match &self.encryption {
             // Every copy of the file would expose them.
             Encryption::None => Ok(Vec::new()),
-            Encryption::PassphraseFile(_) => self.source.keys(),
+            Encryption::PassphraseFile(_) => self.source.keys().map_err(|error| KeyError::ClusterKeys(error.into())),
             // A master that has just joined does not have them yet.
             Encryption::MasterKey(_) => Ok(self.source.keys().unwrap_or_default()),
         }
     }
 }
 
-pub(crate) fn read_passphrase(path: &Path) -> Result<Passphrase, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("backup.passphraseFile {}: {error}", path.display());
-    let text = std::fs::read(path).map_err(|error| failed(&error))?;
-    Passphrase::new(text).map_err(|error| failed(&error))
+pub(crate) fn read_passphrase(path: &Path) -> Result<Passphrase, KeyError> {
+    let text =
+        std::fs::read(path).map_err(|source| KeyError::ReadPassphrase(FileError { path: path.into(), source }))?;
+    Passphrase::new(text).map_err(|source| KeyError::InvalidPassphrase { path: path.into(), source })
 }

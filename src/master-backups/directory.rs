@@ -1,5 +1,6 @@
 //! The directory of a master's scheduled backups, and the disk space that they may take. All methods block.
 
+use crate::error::{FileError, LocalError};
 use raftsman_config::HostConfig;
 use raftsman_master_quota::{DiskSpace, Limits};
 use std::fs::{DirBuilder, File};
@@ -49,17 +50,17 @@ impl Directory {
         File::open(self.path.join(name)).and_then(raftsman_backup::is_backup).unwrap_or(true)
     }
 
-    pub(crate) fn delete(&self, names: &[String]) -> Result<(), String> {
+    pub(crate) fn delete(&self, names: &[String]) -> Result<(), LocalError> {
         let mut failed = Vec::new();
         for path in names.iter().map(|name| self.path.join(name)) {
             match std::fs::remove_file(&path) {
                 Ok(()) => tracing::info!(file = %path.display(), "removed an old scheduled backup"),
                 // Another master that shares the directory removed it first.
                 Err(error) if error.kind() == ErrorKind::NotFound => {}
-                Err(error) => failed.push(format!("{}: {error}", path.display())),
+                Err(source) => failed.push(FileError { path, source }),
             }
         }
-        if failed.is_empty() { Ok(()) } else { Err(failed.join("; ")) }
+        if failed.is_empty() { Ok(()) } else { Err(LocalError::Delete(failed)) }
     }
 
     /// The limit on the total size of the backups.

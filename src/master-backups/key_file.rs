@@ -2,6 +2,7 @@
 //!
 //! It lies beside the key for encryption at rest, so a copy of the disk reveals no more with these backups than without.
 
+use crate::error::{FileError, KeyError};
 use raftsman_backup::{Keyring, Passphrase};
 use raftsman_config::HostConfig;
 use raftsman_master_base::DiskKeys;
@@ -23,17 +24,17 @@ impl KeyFile {
     }
 
     /// Returns the key for a new backup, and saves it if it is new. Blocks.
-    pub(crate) fn current(&self) -> Result<Passphrase, String> {
+    pub(crate) fn current(&self) -> Result<Passphrase, KeyError> {
         let saved = Keyring::parse(&read(&self.path)?);
         let mut keyring = saved.clone();
         let disk_keys = read(&self.disk_key)?;
         keyring.follow(&disk_keys);
-        let key = keyring.current().map_err(|error| error.to_string())?;
+        let key = keyring.current().map_err(KeyError::Generate)?;
 
         if keyring != saved {
             match write_private(&self.path, &keyring.to_text()) {
                 Ok(()) => {}
-                Err(error) if disk_keys.is_empty() => return Err(error.to_string()),
+                Err(error) if disk_keys.is_empty() => return Err(KeyError::SaveKeyFile(error)),
                 // The directory may be read-only. The key can be derived again.
                 Err(error) => tracing::debug!(%error, "failed to save the backup key; a restore needs the disk key"),
             }
@@ -58,9 +59,9 @@ impl KeyFile {
 }
 
 /// A missing file reads as empty.
-fn read(path: &Path) -> Result<String, String> {
+fn read(path: &Path) -> Result<String, FileError> {
     match std::fs::read_to_string(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(String::new()),
-        other => other.map_err(|error| format!("{}: {error}", path.display())),
+        other => other.map_err(|source| FileError { path: path.into(), source }),
     }
 }

@@ -6,6 +6,7 @@
 
 mod content;
 mod directory;
+mod error;
 mod key_file;
 mod local;
 mod plan;
@@ -34,7 +35,7 @@ use raftsman_util::task::SpawnBoxed;
 use s3::S3Backups;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
 
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -136,6 +137,10 @@ impl Context {
     }
 }
 
-async fn blocking<T: Send + 'static>(work: impl FnOnce() -> Result<T, String> + Send + 'static) -> Result<T, String> {
-    tokio::task::spawn_blocking(work).await.map_err(|error| error.to_string())?
+async fn blocking<T, E>(work: impl FnOnce() -> Result<T, E> + Send + 'static) -> Result<T, E>
+where
+    T: Send + 'static,
+    E: From<JoinError> + Send + 'static,
+{
+    tokio::task::spawn_blocking(work).await?
 }

@@ -2,6 +2,7 @@
 
 use crate::content::{Content, KeyMaterial};
 use crate::directory::{Directory, GuardedWriter};
+use crate::error::{FileError, LocalError};
 use crate::plan::{Plan, Policy, Stored, elapsed, plan};
 use crate::status::Destination;
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
@@ -9,6 +10,7 @@ use raftsman_backup::{BackupFile, BackupNames, write_file, write_view};
 use raftsman_master_base::ClusterIdentity;
 use raftsman_state::View;
 use std::collections::BTreeMap;
+use std::io;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -74,17 +76,18 @@ impl LocalBackups {
 
         loop {
             let result = self.run_once().await;
-            if let Err(reason) = &result {
+            let failure = result.as_ref().err().map(ToString::to_string);
+            if let Some(reason) = &failure {
                 tracing::error!(directory = %self.directory.path.display(), reason, "scheduled backup failed; retrying");
             }
 
-            self.context.tasks.report("the scheduled backup", result.as_ref().err().cloned());
+            self.context.tasks.report("the scheduled backup", failure);
             tokio::time::sleep(result.unwrap_or(POLL_INTERVAL).min(POLL_INTERVAL)).await;
         }
     }
 
     /// Writes a backup if one is due, then applies retention. Returns the time until the next call.
-    pub(crate) async fn run_once(&mut self) -> Result<Duration, String> {
+    pub(crate) async fn run_once(&mut self) -> Result<Duration, LocalError> {
         let Some(identity) = ClusterIdentity::of(&self.context.store.view()) else { return Ok(QUORUM_RETRY_DELAY) };
         let mut scan = self.scan(&identity).await?;
         if let Some(wait) = self.yield_to_leader(&scan) {
@@ -120,7 +123,7 @@ impl LocalBackups {
 
     /// Whether the newest backup was written with other key material. A configured directory may hold the backups of
     /// other masters, so there only a change while this master runs counts.
-    async fn keys_have_changed(&self, plan: &Plan, material: &KeyMaterial) -> Result<bool, String> {
+    async fn keys_have_changed(&self, plan: &Plan, material: &KeyMaterial) -> Result<bool, LocalError> {
         match (&self.key_material, &plan.newest) {
             (Some(previous), _) => Ok(previous != material),
             (None, Some(newest)) if !self.directory.is_configured => {
@@ -159,17 +162,17 @@ impl LocalBackups {
         left
     }
 
-    async fn scan(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
+    async fn scan(&mut self, cluster: &ClusterIdentity) -> Result<Scan, LocalError> {
         let mut this = self.clone();
         let cluster = cluster.clone();
-        let (scan, is_own) = blocking(move || Ok((this.scan_blocking(&cluster)?, this.is_own))).await?;
+        let (scan, is_own) = blocking(move || this.scan_blocking(&cluster).map(|scan| (scan, this.is_own))).await?;
         self.is_own = is_own;
         self.context.status.record(Destination::Local, scan.plan.newest.as_ref().map(|newest| newest.time));
         Ok(scan)
     }
 
-    fn scan_blocking(&mut self, cluster: &ClusterIdentity) -> Result<Scan, String> {
-        let files = self.directory.list().map_err(|error| format!("{}: {error}", self.directory.path.display()))?;
+    fn scan_blocking(&mut self, cluster: &ClusterIdentity) -> Result<Scan, LocalError> {
+        let files = self.directory.list().map_err(|error| self.directory_error(error))?;
         self.is_own.retain(|known, _| files.iter().any(|(name, _)| name == known));
 
         let now = self.context.clock.time();
@@ -237,10 +240,9 @@ impl LocalBackups {
         material: &KeyMaterial,
         expected_bytes: u64,
         cancel: CancellationToken,
-    ) -> Result<(), String> {
-        let failed = |error: &dyn std::fmt::Display| format!("{}: {error}", self.directory.path.display());
+    ) -> Result<(), LocalError> {
         let floor = self.directory.free_space_floor(view.object_bytes() + view.history_bytes());
-        floor.check(expected_bytes).map_err(|error| failed(&error))?;
+        floor.check(expected_bytes).map_err(|error| self.directory_error(error))?;
 
         let KeyMaterial { passphrase, keys } = material;
         let manifest = self.content.source.manifest(&*self.context.store);
@@ -249,7 +251,7 @@ impl LocalBackups {
             let out = GuardedWriter::new(out, floor, cancel);
             write_view(out, manifest, view, keys, passphrase.as_ref()).map(|(out, totals)| (out.inner, totals))
         });
-        let written = written.map_err(|error| failed(&error))?;
+        let written = written.map_err(|source| LocalError::Write { directory: self.directory.path.clone(), source })?;
 
         tracing::info!(
             file = %path.display(),
@@ -261,7 +263,11 @@ impl LocalBackups {
         Ok(())
     }
 
-    async fn delete(&self, names: Vec<String>) -> Result<(), String> {
+    fn directory_error(&self, source: io::Error) -> LocalError {
+        LocalError::Directory(FileError { path: self.directory.path.clone(), source })
+    }
+
+    async fn delete(&self, names: Vec<String>) -> Result<(), LocalError> {
         let directory = self.directory.clone();
         blocking(move || directory.delete(&names)).await
     }

@@ -4,6 +4,7 @@
 //! verified, and only then does retention delete older ones of the same series.
 
 use crate::content::{Content, KeyMaterial};
+use crate::error::{BucketError, Defect, VerifyError};
 use crate::plan::{Plan, Policy, Stored, plan};
 use crate::status::Destination;
 use crate::{Context, QUORUM_RETRY_DELAY, blocking};
@@ -47,14 +48,6 @@ pub(crate) struct S3Backups {
     damaged: BTreeSet<String>,
 }
 
-/// The result of verifying an object.
-enum Verdict {
-    Good,
-    Damaged(String),
-    /// It may be intact, but was written with other settings, such as an earlier passphrase.
-    Outdated(String),
-}
-
 impl S3Backups {
     pub(crate) fn new(context: Context, content: Content, config: S3Config, policy: Policy) -> Self {
         let names = BackupNames::new(&content.source.cluster);
@@ -72,14 +65,15 @@ impl S3Backups {
             self.context.status.watch(Destination::S3);
             let location = format!("s3://{}/{}", self.config.bucket, self.config.key_prefix());
             let result = self.run_once().await;
-            self.context.tasks.report(TASK, result.as_ref().err().map(|reason| format!("{location}: {reason}")));
+            self.context.tasks.report(TASK, result.as_ref().err().map(|error| format!("{location}: {error}")));
 
             let wait = match result {
                 Ok(wait) => {
                     retry_delay = FIRST_RETRY_DELAY;
                     wait.min(POLL_INTERVAL)
                 }
-                Err(reason) => {
+                Err(error) => {
+                    let reason = error.to_string();
                     tracing::error!(location, reason, ?retry_delay, "backup to S3 failed; retrying");
                     let next = (retry_delay * 2).min(POLL_INTERVAL);
                     std::mem::replace(&mut retry_delay, next)
@@ -96,20 +90,20 @@ impl S3Backups {
     }
 
     /// Uploads a backup if one is due, then applies retention. Returns the time until the next call.
-    pub(crate) async fn run_once(&mut self) -> Result<Duration, String> {
+    pub(crate) async fn run_once(&mut self) -> Result<Duration, BucketError> {
         let Some((directory, created)) = self.series().await else { return Ok(QUORUM_RETRY_DELAY) };
         let config = self.config.clone();
-        let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(|e| e.to_string())).await?;
+        let bucket = blocking(move || Bucket::open(&config, Timeouts::default()).map_err(BucketError::Open)).await?;
 
         let mut plan = self.plan(&bucket, &directory, created).await?;
         let is_due = match &plan.newest {
             Some(newest) if self.verified.as_ref() == Some(&newest.name) => plan.wait.is_zero(),
             // Another leader uploaded it, and may have stopped before it verified it.
             Some(newest) => match self.verify(&bucket, &newest.name, newest.time).await {
-                Ok(problem) => problem.is_some() || plan.wait.is_zero(),
+                Ok(defect) => defect.is_some() || plan.wait.is_zero(),
                 // An unreadable object, such as an archived one, must not block further backups.
                 Err(_) if plan.wait.is_zero() => true,
-                Err(reason) => return Err(reason),
+                Err(error) => return Err(error),
             },
             None => {
                 self.context.status.record(Destination::S3, None);
@@ -126,11 +120,11 @@ impl S3Backups {
 
             // If the download fails, the next call must verify this upload rather than add another.
             let previous = self.key_material.take();
-            if let Some(reason) = self.verify(&bucket, &key, now).await? {
+            if let Some(defect) = self.verify(&bucket, &key, now).await? {
                 self.key_material = previous;
                 // Should this fail, the next successful backup deletes it.
                 let _ = bucket.delete(&key).await;
-                return Err(format!("the uploaded backup read back differently: {reason}"));
+                return Err(BucketError::ReadBack(defect));
             }
 
             tracing::info!(bucket = self.config.bucket, key, "uploaded and verified a scheduled backup");
@@ -139,7 +133,8 @@ impl S3Backups {
 
         self.key_material = Some(material);
         for key in plan.delete.iter().chain(&self.damaged).filter(|key| self.verified.as_ref() != Some(*key)) {
-            bucket.delete(key).await.map_err(|error| format!("failed to delete {key}: {error}"))?;
+            let deleted = bucket.delete(key).await;
+            deleted.map_err(|source| BucketError::Delete { key: key.clone(), source: Box::new(source) })?;
             tracing::info!(bucket = self.config.bucket, key, "removed an old scheduled backup");
         }
         self.damaged.clear();
@@ -162,8 +157,8 @@ impl S3Backups {
         Some((format!("{}{}", self.config.key_prefix(), series.directory()), identity.created))
     }
 
-    async fn plan(&mut self, bucket: &Bucket, directory: &str, created: Timestamp) -> Result<Plan, String> {
-        let objects = bucket.list(directory).await.map_err(|error| format!("failed to list backups: {error}"))?;
+    async fn plan(&mut self, bucket: &Bucket, directory: &str, created: Timestamp) -> Result<Plan, BucketError> {
+        let objects = bucket.list(directory).await.map_err(BucketError::List)?;
         self.damaged.retain(|key| objects.iter().any(|object| object.key == *key));
         let backups = objects.into_iter().filter(|object| !self.damaged.contains(&object.key)).filter_map(|object| {
             let BackupFile::Complete(time) = self.names.parse(object.key.strip_prefix(directory)?)? else {
@@ -174,42 +169,45 @@ impl S3Backups {
         Ok(plan(backups.collect(), created, self.context.clock.time(), self.policy))
     }
 
-    async fn upload(&self, bucket: &Bucket, key: &str, view: View, material: KeyMaterial) -> Result<(), String> {
+    async fn upload(&self, bucket: &Bucket, key: &str, view: View, material: KeyMaterial) -> Result<(), BucketError> {
         let (sender, parts) = mpsc::channel(1);
         let manifest = self.content.source.manifest(&*self.context.store);
         let write = blocking(move || {
             let out = PartWriter { parts: sender, pending: Vec::new(), started: Instant::now() };
             let written = write_view(out, manifest, &view, &material.keys, material.passphrase.as_ref());
-            written.map_err(|error| error.to_string())?.0.send().map_err(|error| error.to_string())
+            let (mut out, _) = written.map_err(BucketError::Write)?;
+            out.send().map_err(BucketError::LastPart)
         });
         match tokio::join!(write, bucket.upload(key, parts)) {
             (written, Ok(())) | (written @ Err(_), Err(S3Error::Cancelled)) => written,
-            (_, Err(error)) => Err(format!("failed to upload: {error}")),
+            (_, Err(error)) => Err(BucketError::Upload(error)),
         }
     }
 
     /// Verifies an object and records the result. Returns what is wrong with it, if anything.
-    async fn verify(&mut self, bucket: &Bucket, key: &str, time: Timestamp) -> Result<Option<String>, String> {
+    async fn verify(&mut self, bucket: &Bucket, key: &str, time: Timestamp) -> Result<Option<Defect>, BucketError> {
         let verdict = tokio::time::timeout(TRANSFER_TIMEOUT, self.read_back(bucket, key)).await;
-        let verdict = verdict.unwrap_or_else(|_| Err("the download took too long".to_owned()));
+        let verdict = verdict.unwrap_or(Err(VerifyError::TimedOut));
+        let defect = verdict.map_err(|source| BucketError::Verify { key: key.to_owned(), source: Box::new(source) })?;
 
-        match verdict.map_err(|reason| format!("failed to verify {key}: {reason}"))? {
-            Verdict::Good => {
+        match &defect {
+            None => {
                 self.damaged.remove(key);
                 self.verified = Some(key.to_owned());
                 self.context.status.record(Destination::S3, Some(time));
-                Ok(None)
             }
-            Verdict::Damaged(reason) => {
+            Some(Defect::Damaged(error)) => {
+                let reason = error.to_string();
                 tracing::warn!(bucket = self.config.bucket, key, reason, "a backup in the bucket is damaged");
                 self.damaged.insert(key.to_owned());
-                Ok(Some(reason))
             }
-            Verdict::Outdated(reason) => Ok(Some(reason)),
+            Some(Defect::Outdated(_) | Defect::NotEncrypted) => {}
         }
+
+        Ok(defect)
     }
 
-    async fn read_back(&self, bucket: &Bucket, key: &str) -> Result<Verdict, String> {
+    async fn read_back(&self, bucket: &Bucket, key: &str) -> Result<Option<Defect>, VerifyError> {
         let (mut pipe, input) = tokio::io::duplex(DOWNLOAD_BUFFER_BYTES);
         let content = self.content.clone();
         let input = BufReader::new(SyncIoBridge::new(input));
@@ -218,13 +216,13 @@ impl S3Backups {
             let passphrase = content.passphrase()?;
             let result = Reader::open(input, passphrase.as_ref())
                 .and_then(|mut reader| reader.drain().map(|_| reader.is_encrypted() == passphrase.is_some()));
-            Ok(match result {
-                Ok(true) => Verdict::Good,
-                Ok(false) => Verdict::Outdated("it is not encrypted".to_owned()),
-                Err(error) if error.is_damage() => Verdict::Damaged(error.to_string()),
-                Err(error @ BackupError::Io { .. }) => return Err(error.to_string()),
-                Err(error) => Verdict::Outdated(error.to_string()),
-            })
+            match result {
+                Ok(true) => Ok(None),
+                Ok(false) => Ok(Some(Defect::NotEncrypted)),
+                Err(error) if error.is_damage() => Ok(Some(Defect::Damaged(error))),
+                Err(error @ BackupError::Io { .. }) => Err(VerifyError::Read(error)),
+                Err(error) => Ok(Some(Defect::Outdated(error))),
+            }
         });
 
         let download = async move {
@@ -238,7 +236,7 @@ impl S3Backups {
 
         let (verdict, downloaded) = tokio::join!(read, download);
         // A failed download looks like a truncated backup to the reader.
-        downloaded.map_err(|error| error.to_string()).and(verdict)
+        downloaded.map_err(VerifyError::Download).and(verdict)
     }
 }
 

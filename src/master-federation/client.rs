@@ -2,11 +2,12 @@
 
 use http::Method;
 use http::header::CONTENT_TYPE;
+use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At as _;
 use raftsman_federation::membership::api::{Connection, PATH};
-use raftsman_util::tls::{Trust, client_config};
+use raftsman_util::error::root_cause;
+use raftsman_util::tls::{TlsError, Trust, client_config};
 use serde_json::Value;
-use std::error::Error;
 use std::time::Duration;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -20,17 +21,47 @@ const MAX_MESSAGE_CHARS: usize = 600;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum HubError {
-    #[error("{0}")]
-    Transport(String),
+    #[error(transparent)]
+    InvalidServer(#[from] InvalidServerUrl),
+    #[error("the hub's CA certificate is invalid: {0}")]
+    InvalidCa(#[source] TlsError),
+    #[error("no address of the hub is known")]
+    NoServers,
+    #[error("{server}: {}", root_cause(source))]
+    Transport { server: String, source: reqwest::Error },
+    #[error("{server}: the watch did not start")]
+    WatchTimedOut { server: String },
+    #[error("{server}: the response is too large")]
+    ResponseTooLarge { server: String },
+    #[error("{server}: {source}")]
+    InvalidJson { server: String, source: serde_json::Error },
+    /// The response is JSON, but not of the expected type.
+    #[error("{server}: invalid response: {source}")]
+    InvalidResponse { server: String, source: serde_json::Error },
     #[error("the hub responded: {message}")]
     Status { code: u16, message: String },
+    /// The failure of each server.
+    #[error("this cluster's masters cannot use the hub: {}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))]
+    Unavailable(Vec<HubError>),
+    /// The hub cannot issue credentials to itself.
+    #[error(transparent)]
+    IssueCredentials(Status),
+    #[error("storing the credentials: {0}")]
+    StoreCredentials(#[source] Status),
+}
+
+#[derive(Debug, thiserror::Error)]
+#[error("invalid server {url:?}: use https://HOST:PORT")]
+pub(crate) struct InvalidServerUrl {
+    url: String,
 }
 
 impl HubError {
+    /// The status code of the hub's response, if there was one.
     pub fn code(&self) -> Option<u16> {
         match self {
             Self::Status { code, .. } => Some(*code),
-            Self::Transport(_) => None,
+            _ => None,
         }
     }
 
@@ -46,19 +77,11 @@ impl HubError {
     }
 }
 
-/// Names the server and the root cause.
-fn transport(server: &str, mut error: &(dyn Error + 'static)) -> HubError {
-    while let Some(source) = error.source() {
-        error = source;
-    }
-    HubError::Transport(format!("{server}: {error}"))
-}
-
 /// Normalizes a server's URL. It has no path, so a hub cannot choose what a member's master requests.
-pub(crate) fn server_url(text: &str) -> Result<String, String> {
+pub(crate) fn server_url(text: &str) -> Result<String, InvalidServerUrl> {
     let url = url::Url::parse(text).ok().filter(|url| url.scheme() == "https" && url.path() == "/");
     let origin = url.map(|url| url.origin().ascii_serialization());
-    origin.ok_or_else(|| format!("invalid server {text:?}: use https://HOST:PORT"))
+    origin.ok_or_else(|| InvalidServerUrl { url: text.to_owned() })
 }
 
 pub(crate) struct Endpoint {
@@ -69,9 +92,8 @@ pub(crate) struct Endpoint {
 
 impl Endpoint {
     pub fn new(connection: &Connection, server: &str) -> Result<Self, HubError> {
-        let server = server_url(server).map_err(HubError::Transport)?;
-        let tls = client_config(Trust::CaBundle(connection.ca.as_bytes()), None, &[])
-            .map_err(|error| HubError::Transport(format!("the hub's CA certificate is invalid: {error}")))?;
+        let server = server_url(server)?;
+        let tls = client_config(Trust::CaBundle(connection.ca.as_bytes()), None, &[]).map_err(HubError::InvalidCa)?;
 
         let http = reqwest::Client::builder()
             .user_agent(concat!("raftsman-federation/", env!("CARGO_PKG_VERSION")))
@@ -83,7 +105,7 @@ impl Endpoint {
             .redirect(reqwest::redirect::Policy::none())
             .tls_backend_preconfigured(tls)
             .build()
-            .map_err(|error| transport(&server, &error))?;
+            .map_err(|source| HubError::Transport { server: server.clone(), source })?;
 
         Ok(Self { server, bearer: connection.bearer.clone(), http })
     }
@@ -106,7 +128,7 @@ impl Endpoint {
         let query = [("watch", "true"), ("allowWatchBookmarks", "true"), ("resourceVersion", resource_version)];
         let started =
             tokio::time::timeout(WATCH_START_TIMEOUT, self.send(self.request(Method::GET, path).query(&query)));
-        started.await.map_err(|_| HubError::Transport(format!("{}: the watch did not start", self.server)))?
+        started.await.map_err(|_| HubError::WatchTimedOut { server: self.server.clone() })?
     }
 
     fn request(&self, method: Method, path: &str) -> reqwest::RequestBuilder {
@@ -114,7 +136,8 @@ impl Endpoint {
     }
 
     async fn send(&self, request: reqwest::RequestBuilder) -> Result<Body, HubError> {
-        let response = request.send().await.map_err(|error| transport(&self.server, &error))?;
+        let response = request.send().await;
+        let response = response.map_err(|source| HubError::Transport { server: self.server.clone(), source })?;
         let code = response.status();
         let body = Body { server: self.server.clone(), response, buffer: Vec::new(), scanned: 0 };
         if code.is_success() {
@@ -136,10 +159,11 @@ pub(crate) struct Body {
 impl Body {
     /// Returns `false` at the end.
     async fn fill(&mut self) -> Result<bool, HubError> {
-        let chunk = self.response.chunk().await.map_err(|error| transport(&self.server, &error))?;
+        let chunk = self.response.chunk().await;
+        let chunk = chunk.map_err(|source| HubError::Transport { server: self.server.clone(), source })?;
         let Some(chunk) = chunk else { return Ok(false) };
         if self.buffer.len() + chunk.len() > MAX_RESPONSE_BYTES {
-            return Err(HubError::Transport(format!("{}: the response is too large", self.server)));
+            return Err(HubError::ResponseTooLarge { server: self.server.clone() });
         }
         self.buffer.extend_from_slice(&chunk);
         Ok(true)
@@ -147,7 +171,11 @@ impl Body {
 
     async fn json(mut self) -> Result<Value, HubError> {
         while self.fill().await? {}
-        serde_json::from_slice(&self.buffer).map_err(|error| transport(&self.server, &error))
+        self.parse(&self.buffer)
+    }
+
+    fn parse(&self, json: &[u8]) -> Result<Value, HubError> {
+        serde_json::from_slice(json).map_err(|source| HubError::InvalidJson { server: self.server.clone(), source })
     }
 
     /// The next watch event; `None` when the hub ends the watch. Cancel safe.
@@ -157,7 +185,7 @@ impl Body {
                 let line: Vec<u8> = self.buffer.drain(..=self.scanned + offset).collect();
                 self.scanned = 0;
 
-                let event: Value = serde_json::from_slice(&line).map_err(|error| transport(&self.server, &error))?;
+                let event = self.parse(&line)?;
                 if event["type"] == "ERROR" {
                     let code = event.int("object.code").and_then(|code| u16::try_from(code).ok());
                     return Err(HubError::from_status(code.unwrap_or(500), &event["object"]));

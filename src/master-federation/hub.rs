@@ -50,8 +50,8 @@ impl Federation {
             return Err(conflict(RegistrationError::NameTaken(name.clone())));
         }
 
-        let fixed: Result<Vec<String>, String> = request.servers.iter().map(|url| server_url(url)).collect();
-        let fixed = fixed.map_err(Status::bad_request)?;
+        let fixed: Result<Vec<String>, _> = request.servers.iter().map(|url| server_url(url)).collect();
+        let fixed = fixed.map_err(|error| Status::bad_request(error.to_string()))?;
 
         let mut labels = existing.map(|member| member.labels).unwrap_or_default();
         labels.extend(request.cluster.labels.clone());

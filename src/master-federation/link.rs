@@ -89,7 +89,7 @@ impl<'a> Link<'a> {
     async fn load(&self) -> Result<Connection, HubError> {
         if self.local.is_hub {
             let issued = self.federation.issue_connection(&self.local.name).await;
-            return issued.map_err(|status| HubError::Transport(status.message));
+            return issued.map_err(HubError::IssueCredentials);
         }
         let missing = || HubError::Status { code: 401, message: format!("the Secret {CONNECTION_SECRET} is missing") };
         stored_connection(&self.objects.api.store().view()).ok_or_else(missing)
@@ -104,7 +104,7 @@ impl<'a> Link<'a> {
         self.connection = Some(connection.clone());
 
         let server = connection.servers.get(self.server % connection.servers.len().max(1));
-        let server = server.ok_or_else(|| HubError::Transport("no address of the hub is known".to_owned()))?;
+        let server = server.ok_or(HubError::NoServers)?;
         let endpoint = match self.endpoint.clone() {
             Some(endpoint) => endpoint,
             None => Arc::new(Endpoint::new(&connection, server)?),
@@ -117,12 +117,12 @@ impl<'a> Link<'a> {
             self.failed_at.insert(server.clone(), Instant::now());
         }
         let response: HeartbeatResponse = serde_json::from_value(response?)
-            .map_err(|error| HubError::Transport(format!("{server}: invalid response: {error}")))?;
+            .map_err(|source| HubError::InvalidResponse { server: server.clone(), source })?;
 
         let updated = connection.updated(&response);
         if updated != connection && !self.local.is_hub {
             let stored = self.objects.apply(&secret(CONNECTION_SECRET, &updated)).await;
-            stored.map_err(|status| HubError::Transport(format!("storing the credentials: {}", status.message)))?;
+            stored.map_err(HubError::StoreCredentials)?;
         }
 
         if response.bearer.is_some() {

@@ -282,9 +282,9 @@ async fn call_hub(connection: &Connection, route: &str, body: &Value, timeout: D
     let mut failures = Vec::new();
     for server in &connection.servers {
         match Endpoint::new(connection, server)?.call(route, body, timeout).await {
-            Err(error) if error.code().is_none_or(|code| code >= 500) => failures.push(error.to_string()),
+            Err(error) if error.code().is_none_or(|code| code >= 500) => failures.push(error),
             result => return result,
         }
     }
-    Err(HubError::Transport(format!("this cluster's masters cannot use the hub: {}", failures.join("; "))))
+    Err(HubError::Unavailable(failures))
 }

@@ -7,6 +7,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use http::Method;
 use raftsman_apimachinery::format;
+use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::{At as _, remove};
 use raftsman_federation::membership::json_of;
 use raftsman_federation::membership::mirror::{Collection, Step};
@@ -42,6 +43,30 @@ pub(crate) struct Mirror<'a> {
     pub status: &'a LeaderStatus,
     pub cluster: &'a str,
     pub collection: Collection,
+}
+
+/// Why a step of a plan failed.
+#[derive(Debug, thiserror::Error)]
+enum StepError {
+    #[error(transparent)]
+    Hub(#[from] HubError),
+    #[error(transparent)]
+    Local(#[from] Status),
+    #[error("the hub sent an object of another kind")]
+    OtherKind,
+    /// The plan's own [`Step::Warn`].
+    #[error("{warning}")]
+    Warned { warning: String },
+}
+
+impl StepError {
+    fn is_conflict(&self) -> bool {
+        match self {
+            Self::Hub(error) => error.code() == Some(409),
+            Self::Local(status) => status.code == 409,
+            Self::OtherKind | Self::Warned { .. } => false,
+        }
+    }
 }
 
 /// The state of one list and watch. No resource version outlives it, so a restored hub needs no special handling.
@@ -131,7 +156,7 @@ impl Mirror<'_> {
         let mut cursor = None;
         let mut retry_at = Instant::now();
         let mut last_event = Instant::now();
-        let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), String>)>> = FuturesUnordered::new();
+        let mut writes: FuturesUnordered<BoxFuture<'_, (String, Result<(), StepError>)>> = FuturesUnordered::new();
 
         loop {
             {
@@ -173,7 +198,7 @@ impl Mirror<'_> {
                         }
                         progress.failed.insert(name.clone());
                     }
-                    self.set_warning(&mut progress, name, result.err());
+                    self.set_warning(&mut progress, name, result.err().map(|error| error.to_string()));
                 }
                 () = sleep_until(retry_at), if !progress.failed.is_empty() => {
                     let mut failed = std::mem::take(&mut progress.failed);
@@ -224,46 +249,37 @@ impl Mirror<'_> {
         path: &str,
         name: String,
         steps: Vec<Step>,
-    ) -> (String, Result<(), String>) {
+    ) -> (String, Result<(), StepError>) {
         let mut outcome = Ok(());
         for step in steps {
-            if let Err((code, message)) = self.write(endpoint, path, &name, step).await
-                && code != Some(409)
+            if let Err(error) = self.write(endpoint, path, &name, step).await
+                && !error.is_conflict()
             {
-                outcome = Err(message);
+                outcome = Err(error);
             }
         }
 
         (name, outcome)
     }
 
-    async fn write(
-        &self,
-        endpoint: &Endpoint,
-        path: &str,
-        name: &str,
-        step: Step,
-    ) -> Result<(), (Option<u16>, String)> {
+    async fn write(&self, endpoint: &Endpoint, path: &str, name: &str, step: Step) -> Result<(), StepError> {
         let (method, url, object) = match step {
             Step::PutHub(object) if !object.has("metadata.resourceVersion") => (Method::POST, path.to_owned(), object),
             Step::PutHub(object) => (Method::PUT, format!("{path}/{name}"), object),
             Step::PutHubStatus(object) => (Method::PUT, format!("{path}/{name}/status"), object),
             // The kind decides where an object is stored, and it comes from the hub.
             Step::PutLocal(object) if key_of(&object).resource != *self.collection.resource() => {
-                return Err((None, "the hub sent an object of another kind".to_owned()));
+                return Err(StepError::OtherKind);
             }
-            Step::PutLocal(object) => {
-                return self.objects.put(object).await.map_err(|status| (Some(status.code), status.message));
-            }
+            Step::PutLocal(object) => return Ok(self.objects.put(object).await?),
             Step::DeleteLocal(object) => {
                 let version = Some(object.text("metadata.resourceVersion").to_owned());
-                let deleted = self.objects.delete(&key_of(&object), version).await;
-                return deleted.map_err(|status| (Some(status.code), status.message));
+                return Ok(self.objects.delete(&key_of(&object), version).await?);
             }
-            Step::Warn(warning) => return Err((None, warning)),
+            Step::Warn(warning) => return Err(StepError::Warned { warning }),
         };
 
-        let written = endpoint.write(method, &url, &object, REQUEST_TIMEOUT).await;
-        written.map(drop).map_err(|error| (error.code(), error.to_string()))
+        endpoint.write(method, &url, &object, REQUEST_TIMEOUT).await?;
+        Ok(())
     }
 }

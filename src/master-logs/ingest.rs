@@ -49,11 +49,21 @@ impl LogCopies for CopyService {
         let view = current.unwrap_or_else(|| self.store.view());
         let stored = self.runtime.spawn_blocking(move || {
             request.copies.iter().for_each(|copy| sender.complete(&view, &logs, &copy.key));
-            ingest.append(&sender.host, &request, &|source| sender.admit(&view, source))
+            let admit = |source| sender.admit(&view, source).map_err(|error| error.to_string());
+            ingest.append(&sender.host, &request, &admit)
         });
 
         stored.await.map_err(|error| Status::unavailable(error.to_string()))?.map(Response::new)
     }
+}
+
+/// Why a stream is not the sender's to copy.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(crate) enum ClaimError {
+    #[error("only masters collect Events")]
+    EventsFromNode,
+    #[error("pod {uid} is not {name:?} on node {node}")]
+    OtherPod { uid: String, name: String, node: String },
 }
 
 pub(crate) struct Sender {
@@ -74,10 +84,10 @@ impl Sender {
     }
 
     /// Returns the source to store for a new stream.
-    pub fn admit(&self, view: &View, source: Source) -> Result<Source, String> {
+    pub fn admit(&self, view: &View, source: Source) -> Result<Source, ClaimError> {
         match source {
             Source::Container(container) => self.admit_container(view, container).map(Source::Container),
-            Source::Events(_) if !self.is_master => Err("only masters collect Events".to_owned()),
+            Source::Events(_) if !self.is_master => Err(ClaimError::EventsFromNode),
             Source::Events(_) | Source::Host => Ok(source),
         }
     }
@@ -99,7 +109,11 @@ impl Sender {
 
     /// A stream whose pod cannot be traced to the sender loses its namespace's UID, which hides it from that namespace's
     /// users. It is kept, because the pod may only have left the history.
-    fn admit_container(&self, view: &View, mut claimed: Box<ContainerSource>) -> Result<Box<ContainerSource>, String> {
+    fn admit_container(
+        &self,
+        view: &View,
+        mut claimed: Box<ContainerSource>,
+    ) -> Result<Box<ContainerSource>, ClaimError> {
         let pods = Resource::from("pods");
         let key = Key::new(&pods, &claimed.namespace.name, &claimed.pod);
         let is_own = |pod: &Object| pod.key == key && pod.meta.field("spec.nodeName") == Some(self.host.as_str());
@@ -107,7 +121,7 @@ impl Sender {
 
         if let Some(pod) = view.by_uid(&claimed.pod_uid) {
             if !is_own(pod) {
-                return Err(format!("pod {} is not {:?} on node {}", claimed.pod_uid, claimed.pod, self.host));
+                return Err(ClaimError::OtherPod { uid: claimed.pod_uid, name: claimed.pod, node: self.host.clone() });
             }
             claimed.namespace = current;
             return Ok(claimed);

@@ -7,6 +7,7 @@ use raftsman_master_base::backend::{effective_settings, settings_key, stored_set
 use raftsman_master_base::tables;
 use raftsman_state::store::Store;
 use raftsman_state::{Body, Compare, Meta, Op, Outcome, Txn, View};
+use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -69,7 +70,7 @@ impl BackendTask {
             for (route, result) in gone.iter().zip(cloud.remove(&gone).await) {
                 match result {
                     Ok(()) => ops.push(Op::Delete { key: cloud::key(&route.pods) }),
-                    Err(error) => succeeded = log_failure(route, &error),
+                    Err(error) => succeeded = log_failure(route, &*error),
                 }
             }
         }
@@ -82,7 +83,7 @@ impl BackendTask {
                 match result {
                     Ok(()) if recorded => {}
                     Ok(()) => ops.push(Op::Put { key, meta: Arc::new(Meta::default()), body: Body::plain(json) }),
-                    Err(error) => succeeded = log_failure(route, &error),
+                    Err(error) => succeeded = log_failure(route, &*error),
                 }
             }
         }
@@ -120,7 +121,8 @@ impl BackendTask {
     }
 }
 
-fn log_failure(route: &NodeRoute, error: &str) -> bool {
+fn log_failure(route: &NodeRoute, error: &dyn Error) -> bool {
+    let error = error.to_string();
     tracing::error!(node = route.node, pods = %route.pods, error, "failed to update the cloud route for a node's pods");
     false
 }

@@ -19,6 +19,16 @@ const SIGNER_TIMEOUT: Duration = Duration::from_secs(2);
 const GROUP: &str = "certificates.k8s.io";
 const PLURAL: &str = "podcertificaterequests";
 
+/// The state of a PodCertificateRequest that has no certificate.
+#[derive(Debug, thiserror::Error)]
+enum NotIssued {
+    #[error("is still pending")]
+    Pending,
+    /// The signer's condition, whose type is `Denied` or `Failed`.
+    #[error("is {kind} ({reason}): {message}")]
+    Refused { kind: String, reason: String, message: String },
+}
+
 /// Creates the PodCertificateRequest if needed and waits for the signer.
 ///
 /// # Errors
@@ -52,9 +62,7 @@ pub(crate) async fn certificate(api: &Api, call: &PodCertificateRequest) -> Resu
     };
 
     let signer = request.text("spec.signerName");
-    let outcome = tokio::time::timeout(SIGNER_TIMEOUT, wait_for_signer)
-        .await
-        .unwrap_or_else(|_| Err("is still pending".to_owned()));
+    let outcome = tokio::time::timeout(SIGNER_TIMEOUT, wait_for_signer).await.unwrap_or(Err(NotIssued::Pending));
     outcome
         .map_err(|reason| Status::bad_request(format!("PodCertificateRequest {name} to the signer {signer} {reason}")))
 }
@@ -104,13 +112,13 @@ fn build_request(view: &View, call: &PodCertificateRequest) -> Result<Value, Sta
 }
 
 /// `None` while the request is pending.
-fn signer_response(request: &Value) -> Option<Result<PodCertificateResponse, String>> {
+fn signer_response(request: &Value) -> Option<Result<PodCertificateResponse, NotIssued>> {
     let condition = request.list("status.conditions").first()?;
     let kind = condition.text("type");
-    let reason = condition.text("reason");
-    let message = condition.text("message");
     if kind != "Issued" {
-        return Some(Err(format!("is {kind} ({reason}): {message}")));
+        let reason = condition.text("reason").to_owned();
+        let message = condition.text("message").to_owned();
+        return Some(Err(NotIssued::Refused { kind: kind.to_owned(), reason, message }));
     }
     let refresh_at = time::parse(request.text("status.beginRefreshAt"))?.as_second();
     Some(Ok(PodCertificateResponse { chain: request.text("status.certificateChain").to_owned(), refresh_at }))

@@ -8,6 +8,19 @@ use raftsman_proto::v1::{Answer, PodMirror};
 use raftsman_state::{Key, Resource};
 use serde_json::{Value, json};
 
+/// Why a node's mirror pod is rejected.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum MirrorError {
+    #[error(transparent)]
+    Invalid(serde_json::Error),
+    #[error("another pod has this name; rename the pod in the manifest")]
+    NameTaken,
+    #[error("a node may create mirrors only for its own static pods")]
+    NotOwn,
+    #[error("node {node} is not registered yet")]
+    NodeNotRegistered { node: String },
+}
+
 fn mirror_hash(pod: &Value) -> Option<&str> {
     pod.map("metadata.annotations")?.get(MIRROR_ANNOTATION)?.as_str()
 }
@@ -20,8 +33,10 @@ impl Reports {
     }
 
     async fn sync_mirror(&self, mirror: &PodMirror) -> Result<(), ReportError> {
-        let context = format!("mirror of pod {}/{}", mirror.namespace, mirror.name);
-        let invalid = |error: serde_json::Error| ReportError::Other(format!("{context}: {error}"));
+        let rejected =
+            |source| ReportError::Mirror { namespace: mirror.namespace.clone(), name: mirror.name.clone(), source };
+        let invalid = |error| rejected(MirrorError::Invalid(error));
+
         let desired: Option<Value> = match mirror.json.is_empty() {
             true => None,
             false => Some(serde_json::from_slice(&mirror.json).map_err(invalid)?),
@@ -34,9 +49,7 @@ impl Reports {
             let existing: Value = serde_json::from_slice(&existing.json()).map_err(invalid)?;
             let is_own_mirror = existing.text("spec.nodeName") == self.node && mirror_hash(&existing).is_some();
             if !is_own_mirror && desired.is_some() {
-                return Err(ReportError::Other(format!(
-                    "{context}: another pod has this name; rename the pod in the manifest"
-                )));
+                return Err(rejected(MirrorError::NameTaken));
             }
 
             let same = desired.as_ref().is_some_and(|desired| mirror_hash(desired) == mirror_hash(&existing));
@@ -53,13 +66,11 @@ impl Reports {
 
         let Some(mut pod) = desired else { return Ok(()) };
         if mirror_hash(&pod).is_none() || pod.text("spec.nodeName") != self.node {
-            return Err(ReportError::Other(format!(
-                "{context}: a node may create mirrors only for its own static pods"
-            )));
+            return Err(rejected(MirrorError::NotOwn));
         }
 
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
-            return Err(ReportError::Other(format!("{context}: node {} is not registered yet", self.node)));
+            return Err(rejected(MirrorError::NodeNotRegistered { node: self.node.clone() }));
         };
         // The mirror is garbage collected with its Node.
         let owner = json!([{

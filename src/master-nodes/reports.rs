@@ -1,6 +1,7 @@
 //! Applies node reports (pod and node status, Events) through the API write path.
 
 use crate::feed::POD_NODE;
+use crate::mirrors::MirrorError;
 use crate::{merge, registration};
 use parking_lot::Mutex;
 use raftsman_api::fencing::FENCED_VOLUMES_ANNOTATION;
@@ -14,6 +15,7 @@ use raftsman_master_base::Identity;
 use raftsman_pki::MASTERS_GROUP;
 use raftsman_proto::v1::{Answer, EventReport, NodeReport, PodAdmission, PodGone, PodReport, VolumeReport};
 use raftsman_registry::kind::Subresource;
+use raftsman_state::store::StoreError;
 use raftsman_state::{Key, Meta, View};
 use serde::Deserialize;
 use serde_json::Value;
@@ -58,16 +60,15 @@ impl Reports {
     }
 
     async fn apply_pod_status(&self, report: &PodReport) -> Result<(), ReportError> {
-        let reported: Value = serde_json::from_slice(&report.status)
-            .map_err(|e| ReportError::Other(format!("status of pod {}/{}: {e}", report.namespace, report.name)))?;
+        let PodReport { namespace, name, .. } = report;
+        let reported: Value = serde_json::from_slice(&report.status).map_err(|source| {
+            ReportError::InvalidPodStatus { namespace: namespace.clone(), name: name.clone(), source }
+        })?;
         if !reported.is_object() {
-            return Err(ReportError::Other(format!(
-                "status of pod {}/{}: not an object",
-                report.namespace, report.name
-            )));
+            return Err(ReportError::PodStatusNotAnObject { namespace: namespace.clone(), name: name.clone() });
         }
 
-        let target = pod_target(&report.namespace, &report.name)?.with_subresource(Subresource::Status);
+        let target = pod_target(namespace, name)?.with_subresource(Subresource::Status);
         let mut is_other_pod = false;
         let modified = self.api.modify_status(&self.caller, &target, |pod| {
             let merged =
@@ -120,8 +121,8 @@ impl Reports {
         match view.get(&key) {
             Some(pod) if *pod.meta.uid != *report.uid || !is_on_node(&pod.meta) => return Err(ReportError::Gone),
             Some(pod) if !pod.meta.deleting => {
-                let name = format!("{}/{}", report.namespace, report.name);
-                return Err(ReportError::Other(format!("cannot remove pod {name}: it is not being deleted")));
+                let PodGone { namespace, name, .. } = report.clone();
+                return Err(ReportError::PodNotDeleting { namespace, name });
             }
             _ => {}
         }
@@ -205,7 +206,7 @@ impl Reports {
         match is_own {
             Ok(true) => self.volume(report).await,
             Ok(false) => to_response(report.sequence, Err(ReportError::Gone)),
-            Err(error) => to_response(report.sequence, Err(ReportError::Other(error.to_string()))),
+            Err(error) => to_response(report.sequence, Err(ReportError::Store(error))),
         }
     }
 
@@ -248,17 +249,34 @@ struct Regarding {
     uid: String,
 }
 
-/// The reason a report was not applied.
+/// The reason a report was not applied. Except after `Gone`, the node retries.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum ReportError {
-    /// The object is gone, or was replaced by another with the same name.
+    #[error("the object is gone, or was replaced by another with the same name")]
     Gone,
-    /// Any other error; the node retries.
-    Other(String),
+    #[error(transparent)]
+    Api(Status),
+    #[error(transparent)]
+    Store(StoreError),
+    #[error("status of pod {namespace}/{name}: {source}")]
+    InvalidPodStatus { namespace: String, name: String, source: serde_json::Error },
+    #[error("status of pod {namespace}/{name}: not an object")]
+    PodStatusNotAnObject { namespace: String, name: String },
+    #[error("cannot remove pod {namespace}/{name}: it is not being deleted")]
+    PodNotDeleting { namespace: String, name: String },
+    #[error("mirror of pod {namespace}/{name}: {source}")]
+    Mirror { namespace: String, name: String, source: MirrorError },
+    #[error("drivers of node {node}: {source}")]
+    InvalidDrivers { node: String, source: serde_json::Error },
+    #[error("node {node} is not in the cluster yet")]
+    NodeNotRegistered { node: String },
+    #[error("persistentvolume {name}: {source}")]
+    InvalidVolume { name: String, source: serde_json::Error },
 }
 
 impl From<Status> for ReportError {
     fn from(status: Status) -> Self {
-        if status.code == 404 { Self::Gone } else { Self::Other(status.message) }
+        if status.code == 404 { Self::Gone } else { Self::Api(status) }
     }
 }
 
@@ -266,7 +284,7 @@ pub(crate) fn to_response(sequence: u64, result: Result<(), ReportError>) -> Ans
     match result {
         Ok(()) => Answer { sequence, error: String::new(), gone: false },
         Err(ReportError::Gone) => Answer { sequence, error: String::new(), gone: true },
-        Err(ReportError::Other(error)) => Answer { sequence, error, gone: false },
+        Err(error) => Answer { sequence, error: error.to_string(), gone: false },
     }
 }
 

@@ -22,8 +22,7 @@ impl Reports {
     }
 
     async fn apply_drivers(&self, report: &DriversReport) -> Result<(), ReportError> {
-        let parse_error =
-            |error: serde_json::Error| ReportError::Other(format!("drivers of node {}: {error}", self.node));
+        let parse_error = |source| ReportError::InvalidDrivers { node: self.node.clone(), source };
         let mut desired: Value = serde_json::from_slice(&report.json).map_err(parse_error)?;
         let target = target("storage.k8s.io", "csinodes", "", &self.node)?;
         let drivers = desired.list("spec.drivers").to_vec();
@@ -47,7 +46,7 @@ impl Reports {
             return Ok(());
         }
         let Some(node) = view.get(&Key::new(&Resource::from("nodes"), "", &self.node)) else {
-            return Err(ReportError::Other(format!("node {} is not in the cluster yet", self.node)));
+            return Err(ReportError::NodeNotRegistered { node: self.node.clone() });
         };
 
         let owner =
@@ -70,7 +69,7 @@ impl Reports {
         let stored = view.get(&Key::new(&Resource::from("persistentvolumes"), "", &report.name));
         let stored = stored.filter(|stored| *stored.meta.uid == *report.uid).ok_or(ReportError::Gone)?;
         let json: Value = serde_json::from_slice(&stored.json())
-            .map_err(|error| ReportError::Other(format!("persistentvolume {}: {error}", report.name)))?;
+            .map_err(|source| ReportError::InvalidVolume { name: report.name.clone(), source })?;
         if report.scrubbed || !report.error.is_empty() {
             return match json.text("spec.csi.driver") {
                 LOCAL_PATH => self.record_directory_deletion(report, &volume).await,

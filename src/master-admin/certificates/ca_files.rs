@@ -2,6 +2,7 @@
 
 use super::{CaRotation, Certificates, records};
 use crate::members::request_keys;
+use raftsman_apimachinery::status::Status;
 use raftsman_master_base::tables;
 use raftsman_pki::{CA_RECORDS, CaBundle, CaKeys, CaRecord, CertificateAuthority, PkiError};
 use raftsman_state::{Key, View};
@@ -22,8 +23,8 @@ pub(super) enum SyncError {
     OtherCa,
     #[error("no reachable master has the key of CA {0}; if it is lost, run `raftsman pki rotate-ca`")]
     MissingKey(u32),
-    #[error("{0}")]
-    Store(String),
+    #[error(transparent)]
+    WriteRecord(Status),
     #[error(transparent)]
     Pki(#[from] PkiError),
 }
@@ -84,7 +85,7 @@ impl CaRotation {
             };
 
             credentials.mark_unchanged();
-            let result = self.sync(&view).await.map_err(|error| error.to_string());
+            let result = self.sync(&view).await;
             drop(locked);
             let is_synced = self.certificates.problems.record("update the CA", result);
 
@@ -133,7 +134,7 @@ impl CaRotation {
 
         if published.as_ref() != Some(&wanted) {
             let written = self.write_record(view, &with_bundle(record, &wanted)).await;
-            written.map_err(|status| SyncError::Store(status.message))?;
+            written.map_err(SyncError::WriteRecord)?;
         }
 
         if !keys.contains(wanted.newest()) {

@@ -13,7 +13,6 @@ const ROOT_CA_CONFIG_MAP: &str = "kube-root-ca.crt";
 /// The most names in a message.
 const MAX_LISTED: usize = 10;
 const RECENT_USE_MS: i64 = 3_600_000;
-pub(super) const OLDER_VERSION: &str = "runs an older version";
 
 /// A master's response to `Membership.CaStatus`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -32,8 +31,18 @@ pub(super) struct Host {
     pub is_master: bool,
     /// A master responds, or a node is ready.
     pub is_up: bool,
-    /// Otherwise why it is not known.
-    pub trust: Result<HostTrust, String>,
+    pub trust: Result<HostTrust, UnknownTrust>,
+}
+
+/// Why it is not known which CAs a host trusts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum UnknownTrust {
+    OlderVersion,
+    LacksKey,
+    /// The request for a master's report failed.
+    NoReport {
+        message: String,
+    },
 }
 
 impl Host {
@@ -44,7 +53,7 @@ impl Host {
             name: node.key.name().to_owned(),
             is_master: false,
             is_up: meta::condition_is_true(&json, "Ready"),
-            trust: trust.ok_or_else(|| OLDER_VERSION.to_owned()),
+            trust: trust.ok_or(UnknownTrust::OlderVersion),
         }
     }
 
@@ -56,14 +65,16 @@ impl Host {
 
     /// Whether it runs a version that can rotate, as far as is known.
     pub fn is_ready_to_rotate(&self) -> bool {
-        self.is_up && self.trust.as_ref().err().is_none_or(|reason| reason != OLDER_VERSION)
+        self.is_up && self.trust != Err(UnknownTrust::OlderVersion)
     }
 
     fn reason(&self) -> &str {
         match &self.trust {
             _ if !self.is_up && self.is_master => "unreachable",
             _ if !self.is_up => "not ready",
-            Err(reason) => reason,
+            Err(UnknownTrust::OlderVersion) => "runs an older version",
+            Err(UnknownTrust::LacksKey) => "lacks the CA's key",
+            Err(UnknownTrust::NoReport { message }) => message,
             Ok(_) => "see its log",
         }
     }
@@ -238,7 +249,12 @@ mod tests {
     fn a_majority_of_the_voters_must_switch() {
         let member = |id: u64| MemberInfo { id, name: format!("m{id}"), address: String::new(), voter: id <= 3 };
         let members = Members { all: (1..=4).map(member).collect() };
-        let off = |name: &str| Host { name: name.to_owned(), is_master: true, is_up: false, trust: Err(String::new()) };
+        let off = |name: &str| Host {
+            name: name.to_owned(),
+            is_master: true,
+            is_up: false,
+            trust: Err(UnknownTrust::NoReport { message: String::new() }),
+        };
         assert!(keeps_quorum(&members, &[off("m1"), off("m4")]));
         assert!(!keeps_quorum(&members, &[off("m1"), off("m2")]));
     }

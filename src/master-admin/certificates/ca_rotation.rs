@@ -10,8 +10,8 @@
 //! that: Go counts it against the CA's `pathlen:0`, also if it is self-issued.
 
 use super::ca_files::{SyncError, record, record_key, with_bundle};
-use super::ca_plan::{self, Host, MasterReport, OLDER_VERSION};
-use super::{Certificates, conflict, records};
+use super::ca_plan::{self, Host, MasterReport, UnknownTrust};
+use super::{Certificates, conflict, internal, records};
 use futures::future::join_all;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
@@ -24,7 +24,6 @@ use raftsman_state::{Resource, View};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -61,11 +60,13 @@ pub struct CaRotation {
     api: Arc<Api>,
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error("its certificates are malformed")]
+pub(crate) struct MalformedCertificates;
+
 impl Certificates {
-    /// # Errors
-    /// This master's certificates are malformed.
-    pub fn ca_report(&self) -> Result<MasterReport, String> {
-        let trust = HostTrust::of(&self.directory.credentials().current()).ok_or("its certificates are malformed")?;
+    pub(crate) fn ca_report(&self) -> Result<MasterReport, MalformedCertificates> {
+        let trust = HostTrust::of(&self.directory.credentials().current()).ok_or(MalformedCertificates)?;
         let keys = CaKeys::read(&self.config.pki.dir).unwrap_or_default();
         let has_key = self.own_bundle().is_ok_and(|bundle| keys.contains(bundle.newest()));
         let clients = (trust.bundle.phase != Phase::Complete).then(|| self.server_tls.user_connections());
@@ -306,9 +307,12 @@ impl CaRotation {
         for (member, response) in members.all.iter().zip(responses) {
             let (is_up, trust) = match &response {
                 Ok(report) if report.has_key => (true, Ok(report.trust)),
-                Ok(_) => (true, Err("lacks the CA's key".to_owned())),
-                Err(status) if status.code() == tonic::Code::Unimplemented => (true, Err(OLDER_VERSION.to_owned())),
-                Err(status) => (status.code() == tonic::Code::Internal, Err(status.message().to_owned())),
+                Ok(_) => (true, Err(UnknownTrust::LacksKey)),
+                Err(status) if status.code() == tonic::Code::Unimplemented => (true, Err(UnknownTrust::OlderVersion)),
+                Err(status) => {
+                    let message = status.message().to_owned();
+                    (status.code() == tonic::Code::Internal, Err(UnknownTrust::NoReport { message }))
+                }
             };
             hosts.push(Host { name: member.name.clone(), is_master: true, is_up, trust });
             reports.extend(response.ok());
@@ -322,7 +326,7 @@ impl CaRotation {
 
     async fn report_of(&self, member: &MemberInfo) -> Result<MasterReport, tonic::Status> {
         if member.id == self.member_id {
-            return self.certificates.ca_report().map_err(tonic::Status::internal);
+            return self.certificates.ca_report().map_err(|error| tonic::Status::internal(error.to_string()));
         }
         let unreachable = || tonic::Status::unavailable("unreachable");
         let mut client = MembershipClient::new(self.peers.channel(member.id).ok_or_else(unreachable)?);
@@ -376,8 +380,4 @@ fn check_clients(pods: &[String], users: &[String]) -> Result<(), Status> {
 
 fn names(hosts: &[Host]) -> BTreeSet<&str> {
     hosts.iter().map(|host| host.name.as_str()).collect()
-}
-
-fn internal(error: impl Display) -> Status {
-    Status::internal(error.to_string())
 }

@@ -31,6 +31,7 @@ use raftsman_config::{HostConfig, Role};
 use raftsman_pki::{CertificateAuthority, HostCredentials, Pems, PkiDirectory, PkiError};
 use raftsman_state::View;
 use raftsman_state::store::{Members, Store};
+use std::fmt::Display;
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -79,4 +80,8 @@ impl Certificates {
 
 fn conflict(message: impl Into<String>) -> Status {
     Status::new(409, "Conflict", message.into())
+}
+
+fn internal(error: impl Display) -> Status {
+    Status::internal(error.to_string())
 }

@@ -6,10 +6,13 @@
 use super::names::ApiNames;
 use super::orders::open_order;
 use super::{Certificates, SETTINGS};
+use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::auth::check_host;
 use raftsman_config::{HostConfig, Role};
 use raftsman_master_base::tables;
-use raftsman_pki::{CertificateInfo, HostProfile, MASTERS_GROUP, Pems, RENEWAL_ORDERS, VerifiedHost};
+use raftsman_pki::{
+    CertificateInfo, HostProfile, MASTERS_GROUP, Pems, PkiError, RENEWAL_ORDERS, Rejection, VerifiedHost,
+};
 use raftsman_state::View;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -20,7 +23,19 @@ use std::time::Duration;
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+#[derive(Debug, thiserror::Error)]
+pub(super) enum RenewError {
+    #[error("host.crt is not a host certificate of raftsman")]
+    NotAHostCertificate,
+    /// This master cannot load the CA.
+    #[error(transparent)]
+    NoCa(Status),
+    /// This master was removed or replaced.
+    #[error(transparent)]
+    Rejected(#[from] Rejection),
+    #[error(transparent)]
+    Pki(#[from] PkiError),
+}
 
 impl Certificates {
     /// Loads replaced files and renews the certificates, until it is dropped.
@@ -38,14 +53,14 @@ impl Certificates {
 
         loop {
             let extended = self.extend_ca(jiff::Timestamp::now().as_second()).await;
-            self.problems.record("extend the CA", extended.map_err(|error| error.to_string()));
+            self.problems.record("extend the CA", extended);
 
             let view = self.store.view();
             let order = open_order(&view, &self.config.name).map(|(_, revision)| revision);
             let renewed = self.renew_own(&view, order.is_some() && order != handled).await;
-            let is_renewed = self.problems.record("renew the certificate", renewed.map_err(|error| error.to_string()));
+            let is_renewed = self.problems.record("renew the certificate", renewed);
 
-            let front_proxy = self.renew_front_proxy(order.is_some()).map_err(|error| error.to_string());
+            let front_proxy = self.renew_front_proxy(order.is_some());
             let mut is_done = self.problems.record("issue the front proxy certificate", front_proxy) && is_renewed;
 
             if let Some(revision) = order.filter(|_| is_renewed) {
@@ -71,11 +86,11 @@ impl Certificates {
     }
 
     /// Renews the certificate if that is ordered or due, or if its names are outdated.
-    pub(super) async fn renew_own(&self, view: &View, is_ordered: bool) -> Result<(), BoxError> {
+    pub(super) async fn renew_own(&self, view: &View, is_ordered: bool) -> Result<(), RenewError> {
         let pems = self.directory.credentials().current();
         let current = CertificateInfo::parse(&pems.certificate)?;
         let is_due = current.is_due(&CertificateInfo::parse(&pems.ca)?, jiff::Timestamp::now().as_second());
-        let identity = current.host.ok_or("host.crt is not a host certificate of raftsman")?;
+        let identity = current.host.ok_or(RenewError::NotAHostCertificate)?;
 
         let names = wanted_names(&self.config, &current.names, &ApiNames::from_view(view));
         let profile = HostProfile {
@@ -94,7 +109,7 @@ impl Certificates {
             return Ok(());
         }
 
-        let ca = self.ca().map_err(|status| status.message)?;
+        let ca = self.ca().map_err(RenewError::NoCa)?;
         let host = VerifiedHost::own(&pems)?;
         check_host(view, &host.identity, Role::Master)?;
         self.directory.install(&pems, ca.renew_host(&host, &profile)?).await?;
@@ -103,7 +118,7 @@ impl Certificates {
         Ok(())
     }
 
-    pub(super) fn renew_front_proxy(&self, is_ordered: bool) -> Result<(), BoxError> {
+    pub(super) fn renew_front_proxy(&self, is_ordered: bool) -> Result<(), RenewError> {
         if !self.config.has_role(Role::Node) {
             return Ok(());
         }
@@ -116,7 +131,7 @@ impl Certificates {
         let is_usable = current.common_name == name && pems.ca == ca_pem && current.not_before <= now;
 
         if is_ordered || !is_usable || current.is_due(&CertificateInfo::parse(&ca_pem)?, now) {
-            let issued = self.ca().map_err(|status| status.message)?.issue_client(&name, &[MASTERS_GROUP])?;
+            let issued = self.ca().map_err(RenewError::NoCa)?.issue_client(&name, &[MASTERS_GROUP])?;
             self.front_proxy.replace(Pems { ca: ca_pem, certificate: issued.certificate, key: issued.key });
         }
 

@@ -2,6 +2,7 @@
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::error::Error;
 
 /// Shown by `raftsman status`.
 #[derive(Default)]
@@ -9,7 +10,9 @@ pub struct Problems(Mutex<BTreeMap<&'static str, String>>);
 
 impl Problems {
     /// Records the latest result of an attempt to do `action`, logs a new error, and returns whether it succeeded.
-    pub(super) fn record(&self, action: &'static str, result: Result<(), String>) -> bool {
+    pub(super) fn record(&self, action: &'static str, result: Result<(), impl Error>) -> bool {
+        let result = result.map_err(|error| error.to_string());
+
         let mut problems = self.0.lock();
         let Err(error) = result else {
             problems.remove(action);

@@ -4,7 +4,7 @@
 //! without keys contain none. Each master makes its file match that record, and fetches missing keys from the other
 //! members. A rotation adds a key, waits until every master verifies with it, and only then makes it the signing key.
 
-use super::{Certificates, SETTINGS, conflict, records};
+use super::{Certificates, SETTINGS, conflict, internal, records};
 use crate::members::{MemberStatus, request_keys};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,14 +13,19 @@ use raftsman_apimachinery::status::Status;
 use raftsman_apimachinery::value::At;
 use raftsman_apiserver::auth::{TokenKey, token_key_id};
 use raftsman_master_base::{parse_body, tables};
+use raftsman_pki::PkiError;
 use raftsman_state::{Key, Resource, View};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::error::Error;
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex;
+use tokio::task::JoinError;
 use tokio::time::Instant;
 
 /// How long each phase waits for the masters.
@@ -71,6 +76,25 @@ impl KeyRecord {
 #[serde(deny_unknown_fields, default)]
 struct RetireRequest {
     force: bool,
+}
+
+/// Why `sa.key` cannot be brought to the wanted state.
+#[derive(Debug, thiserror::Error)]
+enum KeyFileError {
+    #[error("{}: {source}", path.display())]
+    Read { path: PathBuf, source: io::Error },
+    #[error("{}: {source}", path.display())]
+    Parse { path: PathBuf, source: Box<dyn Error + Send + Sync> },
+    #[error(transparent)]
+    Write(PkiError),
+    #[error(transparent)]
+    Task(#[from] JoinError),
+    #[error("no reachable master has key {id}; if it is lost, run `raftsman pki rotate-token-key`")]
+    MissingKey { id: String },
+    #[error(transparent)]
+    Generate(Box<dyn Error + Send + Sync>),
+    #[error("no key was generated")]
+    NothingGenerated,
 }
 
 pub struct TokenKeyRotation {
@@ -139,7 +163,7 @@ impl TokenKeyRotation {
         }
     }
 
-    async fn sync(&self, record: &KeyRecord) -> Result<(), String> {
+    async fn sync(&self, record: &KeyRecord) -> Result<(), KeyFileError> {
         if record.verifying.is_empty() {
             return Ok(());
         }
@@ -158,21 +182,24 @@ impl TokenKeyRotation {
 
         let keys = self.update_file(|own| record.arrange([own, fetched].concat())).await?;
         match record.missing(&keys) {
-            Some(id) => {
-                Err(format!("no reachable master has key {id}; if it is lost, run `raftsman pki rotate-token-key`"))
-            }
+            Some(id) => Err(KeyFileError::MissingKey { id: id.clone() }),
             None => Ok(()),
         }
     }
 
-    fn read_file(&self) -> Result<Vec<TokenKey>, String> {
+    fn read_file(&self) -> Result<Vec<TokenKey>, KeyFileError> {
         let path = self.status.pki.join("sa.key");
-        let text = std::fs::read_to_string(&path).map_err(|error| error.to_string());
-        text.and_then(|text| TokenKey::parse_all(&text)).map_err(|error| format!("{}: {error}", path.display()))
+        let text =
+            std::fs::read_to_string(&path).map_err(|source| KeyFileError::Read { path: path.clone(), source })?;
+
+        TokenKey::parse_all(&text).map_err(|error| KeyFileError::Parse { path, source: error.into() })
     }
 
     /// Rewrites the file, unless that would leave it empty, and has the API server load it.
-    async fn update_file(&self, change: impl FnOnce(Vec<TokenKey>) -> Vec<TokenKey>) -> Result<Vec<TokenKey>, String> {
+    async fn update_file(
+        &self,
+        change: impl FnOnce(Vec<TokenKey>) -> Vec<TokenKey>,
+    ) -> Result<Vec<TokenKey>, KeyFileError> {
         let _locked = self.file.lock().await;
         let before = self.read_file()?;
         let keys = change(before.clone());
@@ -181,7 +208,7 @@ impl TokenKeyRotation {
             let path = self.status.pki.join("sa.key");
             let text = keys.iter().map(|key| &*key.pem).collect::<String>();
             let written = tokio::task::spawn_blocking(move || raftsman_pki::write_private(&path, &text)).await;
-            written.map_err(|error| error.to_string())?.map_err(|error| error.to_string())?;
+            written?.map_err(KeyFileError::Write)?;
             tracing::info!(keys = ?keys.iter().map(|key| &key.id).collect::<Vec<_>>(), "updated the service account keys");
         }
 
@@ -199,10 +226,10 @@ impl TokenKeyRotation {
         let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());
         // Keys that are still missing after this are lost, for example in a restore, and leave the record.
         let _ = self.sync(&record).await;
-        let own = record.arrange(self.read_file().map_err(Status::internal)?);
+        let own = record.arrange(self.read_file().map_err(internal)?);
         let next = match record.next.clone().filter(|next| own.iter().any(|key| key.id == *next)) {
             Some(next) => next,
-            None => self.add_key().await.map_err(Status::internal)?,
+            None => self.add_key().await.map_err(internal)?,
         };
         let verifying = own.into_iter().map(|key| key.id).chain([next.clone()]).collect();
         let added = KeyRecord { verifying, next: Some(next.clone()), ..record };
@@ -222,10 +249,12 @@ impl TokenKeyRotation {
     }
 
     /// Appends a new key to this master's file, and returns its ID.
-    async fn add_key(&self) -> Result<String, String> {
-        let new = TokenKey::parse_all(&raftsman_pki::generate_token_key().map_err(|error| error.to_string())?)?;
+    async fn add_key(&self) -> Result<String, KeyFileError> {
+        let pem = raftsman_pki::generate_token_key().map_err(|error| KeyFileError::Generate(error.into()))?;
+        let new = TokenKey::parse_all(&pem).map_err(|error| KeyFileError::Generate(error.into()))?;
+
         let keys = self.update_file(|own| [own, new].concat()).await?;
-        keys.last().map(|key| key.id.clone()).ok_or_else(|| "no key was generated".to_owned())
+        keys.last().map(|key| key.id.clone()).ok_or(KeyFileError::NothingGenerated)
     }
 
     /// Handles `POST /raftsman/v1/token-keys/retire`: deletes every key but the signing key.
@@ -288,7 +317,7 @@ impl TokenKeyRotation {
                         continue;
                     }
                     Ok(_) => "see `raftsman status`".to_owned(),
-                    Err(error) => error,
+                    Err(error) => error.to_string(),
                 };
                 waiting.push(format!("{} ({reason})", member.name));
             }

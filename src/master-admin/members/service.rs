@@ -56,15 +56,15 @@ impl Membership for MembershipService {
 
     async fn encryption(&self, request: Request<EncryptionRequest>) -> Result<Response<EncryptionResponse>, Status> {
         self.authorize(&request)?;
-        let status =
-            self.status.local_encryption(request.get_ref().rotate).await.map_err(Status::failed_precondition)?;
+        let status = self.status.local_encryption(request.get_ref().rotate).await;
+        let status = status.map_err(|error| Status::failed_precondition(error.to_string()))?;
         let status = serde_json::to_vec(&status).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(EncryptionResponse { status: status.into() }))
     }
 
     async fn ca_status(&self, request: Request<CaStatusRequest>) -> Result<Response<CaStatusResponse>, Status> {
         self.authorize(&request)?;
-        let report = self.certificates.ca_report().map_err(Status::internal)?;
+        let report = self.certificates.ca_report().map_err(|error| Status::internal(error.to_string()))?;
         let report = serde_json::to_vec(&report).map_err(|error| Status::internal(error.to_string()))?;
         Ok(Response::new(CaStatusResponse { report: report.into() }))
     }

@@ -3,7 +3,7 @@
 use crate::certificates::Problems;
 use crate::members::keys::has_keys;
 use crate::members::service::request_with_timeout;
-use crate::members::unreachable::root_cause;
+use crate::members::unreachable::describe_cause;
 use futures::future::join_all;
 use raftsman_apiserver::write::Api;
 use raftsman_master_backups::BackupStatus;
@@ -25,6 +25,31 @@ use std::time::{Duration, Instant};
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// A request that fails within this time is sent once more.
 const RETRY_WINDOW: Duration = Duration::from_millis(400);
+
+/// Why another master's status is not known.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum DescribeError {
+    #[error("the master is unreachable")]
+    NoChannel,
+    #[error("{reporter} cannot reach {name} at {address}: {source}")]
+    Unreachable { reporter: String, name: String, address: String, source: TransportError },
+    /// The master was removed during the request.
+    #[error(transparent)]
+    Removed(TransportError),
+    /// The other master sent this error, so it is reachable.
+    #[error("{}", .0.message())]
+    Rejected(#[source] tonic::Status),
+    #[error("member {member} has this master's address")]
+    OtherMember { member: u64 },
+}
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum TransportError {
+    #[error("{}", describe_cause(.0))]
+    Failed(#[source] tonic::Status),
+    #[error("no response within {} s", DESCRIBE_TIMEOUT.as_secs())]
+    TimedOut,
+}
 
 /// The sources of member status.
 pub struct MemberStatus {
@@ -82,12 +107,12 @@ impl MemberStatus {
         self.store.status().member
     }
 
-    pub async fn describe(&self, member: u64) -> Result<DescribeResponse, String> {
+    pub(crate) async fn describe(&self, member: u64) -> Result<DescribeResponse, DescribeError> {
         if member == self.store.status().member {
             return Ok(self.describe_local());
         }
 
-        let channel = self.peers.channel_without_timeout(member).ok_or("the master is unreachable")?;
+        let channel = self.peers.channel_without_timeout(member).ok_or(DescribeError::NoChannel)?;
         let mut client = MembershipClient::new(channel);
         let request = || request_with_timeout(DescribeRequest {}, DESCRIBE_TIMEOUT);
 
@@ -98,22 +123,26 @@ impl MemberStatus {
             if first.is_err() && started.elapsed() < RETRY_WINDOW { client.describe(request()).await } else { first }
         };
 
-        let cause = match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
+        let source = match tokio::time::timeout(DESCRIBE_TIMEOUT, call).await {
             Ok(Ok(response)) => return check_responder(member, response.into_inner()),
             Ok(Err(status)) if started.elapsed() < DESCRIBE_TIMEOUT => match status.source() {
-                Some(source) => root_cause(source),
-                // The other master sent this error, so it is reachable.
-                None => return Err(status.message().to_owned()),
+                Some(_) => TransportError::Failed(status),
+                None => return Err(DescribeError::Rejected(status)),
             },
             // Either timer may fire first: the request's or the one above.
-            Ok(Err(_)) | Err(_) => format!("no response within {} s", DESCRIBE_TIMEOUT.as_secs()),
+            Ok(Err(_)) | Err(_) => TransportError::TimedOut,
         };
 
         let members = self.store.members().borrow().clone();
         let reporter = members.get(self.member_id()).map_or("this master", |own| own.name.as_str());
         Err(match members.get(member) {
-            Some(other) => format!("{reporter} cannot reach {} at {}: {cause}", other.name, other.address),
-            None => cause,
+            Some(other) => DescribeError::Unreachable {
+                reporter: reporter.to_owned(),
+                name: other.name.clone(),
+                address: other.address.clone(),
+                source,
+            },
+            None => DescribeError::Removed(source),
         })
     }
 
@@ -176,7 +205,7 @@ impl MemberStatus {
                         row["controllersDown"] = response.controllers_down.into();
                         row["backups"] = serde_json::from_slice(&response.backups).unwrap_or_default();
                     }
-                    Err(reason) => row["error"] = reason.as_str().into(),
+                    Err(error) => row["error"] = error.to_string().into(),
                 }
 
                 if let Some(status) = status {
@@ -201,9 +230,9 @@ impl MemberStatus {
 
 /// Rejects the response of another member. A replacement may have the name and address of `member`, which must not
 /// appear ready because of it.
-fn check_responder(member: u64, response: DescribeResponse) -> Result<DescribeResponse, String> {
+fn check_responder(member: u64, response: DescribeResponse) -> Result<DescribeResponse, DescribeError> {
     match serde_json::from_slice::<StoreStatus>(&response.store) {
-        Ok(status) if status.member != member => Err(format!("member {} has this master's address", status.member)),
+        Ok(status) if status.member != member => Err(DescribeError::OtherMember { member: status.member }),
         _ => Ok(response),
     }
 }
@@ -217,6 +246,6 @@ mod tests {
         let store = serde_json::to_vec(&StoreStatus { member: 4, ..StoreStatus::default() }).unwrap();
         let response = DescribeResponse { store: store.into(), ready: true, ..DescribeResponse::default() };
         assert!(check_responder(4, response.clone()).unwrap().ready);
-        assert_eq!(check_responder(1, response).unwrap_err(), "member 4 has this master's address");
+        assert_eq!(check_responder(1, response).unwrap_err().to_string(), "member 4 has this master's address");
     }
 }

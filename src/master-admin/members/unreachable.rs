@@ -3,6 +3,7 @@
 use crate::members::MemberStatus;
 use futures::future::join_all;
 use raftsman_state::store::Store;
+use raftsman_util::error::{causes, root_cause};
 use std::error::Error;
 use std::io;
 use std::sync::Arc;
@@ -12,18 +13,16 @@ use std::time::Duration;
 const WARNING_DELAY: Duration = Duration::from_secs(3);
 const WARNING_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The root cause of a transport failure. The outer errors only name a layer, such as `transport error`.
-pub(super) fn root_cause(error: &(dyn Error + 'static)) -> String {
-    let mut current = error;
-    loop {
-        match (current.downcast_ref::<io::Error>().map(io::Error::kind), current.source()) {
-            (Some(io::ErrorKind::ConnectionRefused), _) => return "connection refused".to_owned(),
-            (Some(io::ErrorKind::TimedOut), _) => return "connection timed out".to_owned(),
-            (Some(io::ErrorKind::UnexpectedEof), _) => return "connection closed unexpectedly".to_owned(),
-            (_, Some(source)) => current = source,
-            (_, None) => return current.to_string(),
-        }
-    }
+/// The cause of a transport failure. The outer errors only name a layer, such as `transport error`.
+pub(super) fn describe_cause(error: &(dyn Error + 'static)) -> String {
+    let common_cause = causes(error).find_map(|cause| match cause.downcast_ref::<io::Error>()?.kind() {
+        io::ErrorKind::ConnectionRefused => Some("connection refused"),
+        io::ErrorKind::TimedOut => Some("connection timed out"),
+        io::ErrorKind::UnexpectedEof => Some("connection closed unexpectedly"),
+        _ => None,
+    });
+
+    common_cause.map_or_else(|| root_cause(error).to_string(), str::to_owned)
 }
 
 /// While this master is not ready, periodically logs the members that it cannot reach.
@@ -43,7 +42,8 @@ pub async fn warn_while_isolated(status: Arc<MemberStatus>) {
 
         let members = status.store.members().borrow().clone();
         let responses = join_all(members.all.iter().map(|member| status.describe(member.id))).await;
-        let failures: Vec<String> = responses.into_iter().filter_map(Result::err).collect();
+        let failures: Vec<String> =
+            responses.into_iter().filter_map(Result::err).map(|error| error.to_string()).collect();
         if !failures.is_empty() {
             let reason = health.borrow().reason.clone();
             tracing::warn!(
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn reports_the_innermost_error() {
-        let cause = |error: io::Error| root_cause(&tonic::Status::from_error(Box::new(Transport(error))));
+        let cause = |error: io::Error| describe_cause(&tonic::Status::from_error(Box::new(Transport(error))));
         assert_eq!(cause(io::Error::from_raw_os_error(libc::ECONNREFUSED)), "connection refused");
         assert_eq!(cause(io::Error::new(io::ErrorKind::TimedOut, "deadline has elapsed")), "connection timed out");
         assert_eq!(cause(io::Error::other("invalid peer certificate")), "invalid peer certificate");

@@ -252,7 +252,7 @@ async fn backup_that_would_take_the_space_of_the_store_is_not_written() {
     f.advance(HOUR);
 
     for config in [Value::Null, json!({ "dir": f.path("backups") })] {
-        let error = f.backups(config).local.unwrap().run_once().await.unwrap_err();
+        let error = f.backups(config).local.unwrap().run_once().await.unwrap_err().to_string();
         assert!(error.contains("MiB for the store"), "{error}");
     }
     assert_eq!(f.files(), [name("0000")]);

@@ -59,12 +59,12 @@ async fn unverified_upload_displaces_nothing() {
     run_hourly(&f, &mut s3, 2).await;
 
     mock.inject(Some(Fault::TruncateUploads));
-    assert!(s3.run_once().await.unwrap_err().contains("read back differently"));
+    assert!(s3.run_once().await.unwrap_err().to_string().contains("read back differently"));
     assert_eq!(names(&mock), [name("0000"), name("0100")]);
 
     // An upload that cannot be read back may be intact. It stays, and is verified later.
     mock.inject(Some(Fault::InterruptDownloads));
-    assert!(s3.run_once().await.unwrap_err().contains("failed to verify"));
+    assert!(s3.run_once().await.unwrap_err().to_string().contains("failed to verify"));
     assert_eq!(names(&mock).len(), 3);
 
     mock.inject(None);
@@ -96,7 +96,7 @@ async fn uploads_nothing_without_its_passphrase_and_a_large_backup_in_parts() {
 
     config["passphraseFile"] = json!(f.path("later"));
     let mut s3 = f.backups(config).s3.unwrap();
-    assert!(s3.run_once().await.unwrap_err().contains("backup.passphraseFile") && mock.keys().is_empty());
+    assert!(s3.run_once().await.unwrap_err().to_string().contains("backup.passphraseFile") && mock.keys().is_empty());
 
     f.write("later", "secret");
     s3.run_once().await.unwrap();

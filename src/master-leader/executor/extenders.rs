@@ -13,6 +13,7 @@ use raftsman_scheduler::{
 use raftsman_state::{Key, Object, View};
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
+use std::error::Error;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -70,6 +71,27 @@ pub enum PemError {
     Read { path: PathBuf, source: io::Error },
 }
 
+/// A failed call to an extender.
+#[derive(Debug, thiserror::Error)]
+#[error("extender {url}: {source}")]
+struct ExtenderError {
+    url: String,
+    source: CallError,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error("request timed out")]
+    TimedOut,
+    #[error(transparent)]
+    Request(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    InvalidResponse(serde_json::Error),
+    /// The `error` field of the response.
+    #[error("{message}")]
+    Reported { message: String },
+}
+
 /// Loads the scheduler configuration; the defaults if the host has none.
 fn load_config(configured: Option<&SchedulerConfig>) -> Result<Configuration, SchedulingError> {
     match configured.map(|configured| &configured.config) {
@@ -121,23 +143,25 @@ impl ExtenderClient {
     }
 
     /// Calls one verb and returns its response.
-    async fn post(&self, webhooks: &HttpWebhookClient, verb: &str, body: &Value) -> Result<Value, String> {
+    async fn post(&self, webhooks: &HttpWebhookClient, verb: &str, body: &Value) -> Result<Value, ExtenderError> {
         let url = format!("{}/{verb}", self.extender.url_prefix.trim_end_matches('/'));
+        self.post_to(webhooks, &url, body).await.map_err(|source| ExtenderError { url, source })
+    }
+
+    async fn post_to(&self, webhooks: &HttpWebhookClient, url: &str, body: &Value) -> Result<Value, CallError> {
         let server_name = self.extender.tls_config.as_ref().map(|tls| tls.server_name.as_str());
         let server_name = server_name.filter(|server_name| !server_name.is_empty());
         let trust = self.trust();
-        let server = Destination { url: &url, server_name, trust, identity: self.identity.as_ref(), token: None };
+        let server = Destination { url, server_name, trust, identity: self.identity.as_ref(), token: None };
 
         let call = tokio::time::timeout(self.timeout, webhooks.post(&server, Bytes::from(body.to_string())));
-        let response = call.await.unwrap_or_else(|_| Err("request timed out".to_owned()));
-        let response =
-            response.and_then(|response| serde_json::from_slice(&response).map_err(|error| error.to_string()));
+        let bytes = call.await.map_err(|_| CallError::TimedOut)?.map_err(|error| CallError::Request(error.into()))?;
+        let response: Value = serde_json::from_slice(&bytes).map_err(CallError::InvalidResponse)?;
 
-        let check_error = |response: Value| match field(&response, "error").as_str().filter(|error| !error.is_empty()) {
-            Some(error) => Err(error.to_owned()),
+        match field(&response, "error").as_str().filter(|message| !message.is_empty()) {
+            Some(message) => Err(CallError::Reported { message: message.to_owned() }),
             None => Ok(response),
-        };
-        response.and_then(check_error).map_err(|reason| format!("extender {url}: {reason}"))
+        }
     }
 }
 
@@ -194,7 +218,8 @@ impl Scheduling {
             ExtenderCall::Bind(node) => return self.bind(pod_key, &request.uid, &servers, node).await,
         };
 
-        self.extender_results.put(pod_key, request.uid, response.unwrap_or_else(ExtenderResponse::Failed));
+        let response = response.unwrap_or_else(|error| ExtenderResponse::Failed(error.to_string()));
+        self.extender_results.put(pod_key, request.uid, response);
         Ok(())
     }
 
@@ -205,7 +230,7 @@ impl Scheduling {
         pod: &Value,
         servers: &[&ExtenderClient],
         nodes: &[Arc<str>],
-    ) -> Result<NodeResults, String> {
+    ) -> Result<NodeResults, ExtenderError> {
         let mut remaining = nodes.to_vec();
         let mut results = NodeResults::default();
 
@@ -217,11 +242,12 @@ impl Scheduling {
             let body = extender_args(view, pod, server, &remaining);
             let response = match server.post(&self.webhooks, &server.extender.filter_verb, &body).await {
                 Ok(response) => response,
-                Err(reason) if server.extender.ignorable => {
+                Err(error) if server.extender.ignorable => {
+                    let reason = error.to_string();
                     tracing::warn!(namespace, pod = name, reason, "skipping an ignorable extender that failed");
                     continue;
                 }
-                Err(reason) => return Err(reason),
+                Err(error) => return Err(error),
             };
 
             let allowed = feasible_names(&response);
@@ -255,10 +281,10 @@ impl Scheduling {
 
             // An extender that fails to prioritize adds no score.
             match server.post(&self.webhooks, &server.extender.prioritize_verb, &body).await {
-                Err(reason) => tracing::warn!(
+                Err(error) => tracing::warn!(
                     namespace,
                     pod = name,
-                    reason,
+                    reason = error.to_string(),
                     "extender failed to prioritize nodes; ignoring its scores"
                 ),
                 Ok(response) => {
@@ -283,7 +309,7 @@ impl Scheduling {
         pod: &Value,
         servers: &[&ExtenderClient],
         mut remaining: Vec<NodeVictims>,
-    ) -> Result<HashMap<Arc<str>, Vec<Arc<str>>>, String> {
+    ) -> Result<HashMap<Arc<str>, Vec<Arc<str>>>, ExtenderError> {
         for server in servers.iter().filter(|server| !server.extender.preempt_verb.is_empty()) {
             let cached = server.extender.node_cache_capable;
             let pod_of = |victim: &Victim| {
@@ -304,7 +330,7 @@ impl Scheduling {
             let response = match server.post(&self.webhooks, &server.extender.preempt_verb, &body).await {
                 Ok(response) => response,
                 Err(_) if server.extender.ignorable => continue,
-                Err(reason) => return Err(reason),
+                Err(error) => return Err(error),
             };
 
             let accepted = field(&response, "nodeNameToMetaVictims");
@@ -333,7 +359,7 @@ impl Scheduling {
         let server = servers.first().ok_or_else(|| ExecuteError::Rejected("no extender binds pods".to_owned()))?;
         let body = json!({ "PodName": pod.name(), "PodNamespace": pod.namespace(), "PodUID": uid, "Node": node });
         let bound = server.post(&self.webhooks, &server.extender.bind_verb, &body).await;
-        bound.map(drop).map_err(ExecuteError::Unavailable)
+        bound.map(drop).map_err(|error| ExecuteError::Unavailable(error.to_string()))
     }
 }
 

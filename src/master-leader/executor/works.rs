@@ -14,7 +14,7 @@ use serde_json::Value;
 
 pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Result<(), ExecuteError> {
     let request = WorkRequest::deserialize(request).map_err(|error| ExecuteError::Rejected(error.to_string()))?;
-    let target = resolve(api, &request).map_err(ExecuteError::Rejected)?;
+    let target = resolve(api, &request)?;
 
     let user = UserInfo::named(user_name(&request.target_namespace));
     let verb = match (&request.operation, &request.uid) {
@@ -48,7 +48,7 @@ pub(super) async fn execute(api: &Api, term: Option<u64>, request: &Value) -> Re
     result.map_err(|status| execute_error(&target, status))
 }
 
-fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, String> {
+fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, ExecuteError> {
     let key = &request.key;
     let kinds = api.kinds(&api.store().view());
     let group = key.resource.group();
@@ -61,12 +61,14 @@ fn resolve(api: &Api, request: &WorkRequest) -> Result<Target, String> {
         }
         Operation::Delete => kinds.stored(group, plural),
     };
-    let kind =
-        kind.ok_or_else(|| format!("this member does not serve {} in this version; add its CRD", key.resource))?;
+    let kind = kind.ok_or_else(|| {
+        ExecuteError::Rejected(format!("this member does not serve {} in this version; add its CRD", key.resource))
+    })?;
 
     let target = Target::new(kind.clone(), key.namespace(), key.name());
     if target.key() != *key || target.info().namespaced == key.namespace().is_empty() {
-        return Err(format!("{} have another scope on this member than on the hub", key.resource));
+        let message = format!("{} have another scope on this member than on the hub", key.resource);
+        return Err(ExecuteError::Rejected(message));
     }
 
     Ok(target)

@@ -1,15 +1,18 @@
 //! AWS provider: EC2 route table entries that target the network interface with the node's address.
 
-use super::{CloudRoutes, NodeRoute};
-use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningSettings, sign};
+use super::{CloudRoutes, NodeRoute, RouteResult};
+use aws_sigv4::http_request::{SignableBody, SignableRequest, SigningError, SigningSettings, sign};
 use aws_sigv4::sign::v4;
 use ipnet::IpNet;
 use raftsman_config::AwsConfig;
-use raftsman_util::tls::{Trust, client_config};
+use raftsman_util::tls::{TlsError, Trust, client_config};
+use reqwest::StatusCode;
 use roxmltree::{Document, Node};
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
+use std::error::Error;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use url::form_urlencoded::Serializer;
 
@@ -30,6 +33,38 @@ enum Change {
     Replace(IpNet, String),
 }
 
+#[derive(Debug, thiserror::Error)]
+enum AwsError {
+    #[error("{action} at {endpoint}: {source}")]
+    Call { action: &'static str, endpoint: String, source: Box<CallError> },
+    #[error("invalid XML response: {0}")]
+    InvalidResponse(#[from] Box<roxmltree::Error>),
+    #[error("no network interface in {vpc}, the VPC of {table}, has address {address}")]
+    NoInterface { vpc: String, table: String, address: IpAddr },
+}
+
+/// Why a request to EC2 failed.
+#[derive(Debug, thiserror::Error)]
+enum CallError {
+    #[error(transparent)]
+    Endpoint(#[from] url::ParseError),
+    #[error(transparent)]
+    Credentials(Box<dyn Error + Send + Sync>),
+    #[error(transparent)]
+    SigningParameters(#[from] v4::signing_params::BuildError),
+    #[error(transparent)]
+    Signing(#[from] SigningError),
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    #[error(transparent)]
+    Http(#[from] reqwest::Error),
+    #[error("{code}: {message}")]
+    Rejected { code: String, message: String },
+    /// An error response without EC2's details.
+    #[error("{0}")]
+    Status(StatusCode),
+}
+
 impl Aws {
     pub fn new(config: AwsConfig) -> Self {
         Self { config }
@@ -39,60 +74,57 @@ impl Aws {
         self.config.endpoint.clone().unwrap_or_else(|| format!("https://ec2.{}.amazonaws.com/", self.config.region))
     }
 
-    async fn call(&self, action: &str, parameters: &[(String, String)]) -> Result<String, String> {
-        let with_context = |reason: String| format!("{action} at {}: {reason}", self.endpoint());
-
+    /// Returns the body of the response.
+    async fn call(&self, action: &'static str, parameters: &[(String, String)]) -> Result<String, AwsError> {
         let fixed = [("Action", action), ("Version", VERSION)];
         let body = Serializer::new(String::new()).extend_pairs(fixed).extend_pairs(parameters).finish();
-        let uri = url::Url::parse(&self.endpoint()).map_err(|error| with_context(error.to_string()))?;
-        let headers = self.signature_headers(uri.as_str(), &body).map_err(with_context)?;
 
-        let tls = client_config(Trust::System, None, &[]).map_err(|error| with_context(error.to_string()))?;
-        let client = reqwest::Client::builder()
-            .tls_backend_preconfigured(tls)
-            .timeout(REQUEST_TIMEOUT)
-            .build()
-            .map_err(|error| with_context(error.to_string()))?;
+        let response = self.post(body).await;
+        response.map_err(|source| AwsError::Call { action, endpoint: self.endpoint(), source: Box::new(source) })
+    }
+
+    async fn post(&self, body: String) -> Result<String, CallError> {
+        let uri = url::Url::parse(&self.endpoint())?;
+        let headers = self.signature_headers(uri.as_str(), &body)?;
+
+        let tls = client_config(Trust::System, None, &[])?;
+        let client = reqwest::Client::builder().tls_backend_preconfigured(tls).timeout(REQUEST_TIMEOUT).build()?;
 
         let mut request = client.post(uri).header("content-type", FORM_CONTENT_TYPE).body(body);
         for (name, value) in headers {
             request = request.header(name, value);
         }
 
-        let response = request.send().await.map_err(|error| with_context(error.without_url().to_string()))?;
+        let response = request.send().await.map_err(reqwest::Error::without_url)?;
         let status = response.status();
-        let text = response.text().await.map_err(|error| with_context(error.without_url().to_string()))?;
+        let text = response.text().await.map_err(reqwest::Error::without_url)?;
 
-        if status.is_success() {
-            Ok(text)
-        } else {
-            Err(with_context(parse_error(&text).unwrap_or_else(|| status.to_string())))
-        }
+        if status.is_success() { Ok(text) } else { Err(parse_error(&text).unwrap_or(CallError::Status(status))) }
     }
 
     /// The SigV4 headers. Credentials are read for every request, because they are rotated externally.
-    fn signature_headers(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, String> {
-        let identity = raftsman_s3::read_credentials(&self.config.credentials_file, None)?.into();
+    fn signature_headers(&self, uri: &str, body: &str) -> Result<Vec<(String, String)>, CallError> {
+        let credentials = raftsman_s3::read_credentials(&self.config.credentials_file, None);
+        let identity = credentials.map_err(|error| CallError::Credentials(error.into()))?.into();
         let parameters = v4::SigningParams::builder()
             .identity(&identity)
             .region(&self.config.region)
             .name("ec2")
             .time(SystemTime::now())
             .settings(SigningSettings::default())
-            .build()
-            .map_err(|error| error.to_string())?
+            .build()?
             .into();
 
         let headers = std::iter::once(("content-type", FORM_CONTENT_TYPE));
         let request = SignableRequest::new("POST", uri, headers, SignableBody::Bytes(body.as_bytes()));
-        let signed = request.and_then(|request| sign(request, &parameters)).map_err(|error| error.to_string())?;
+        let signed = request.and_then(|request| sign(request, &parameters))?;
 
         let (headers, _) = signed.into_parts().0.into_parts();
         Ok(headers.iter().map(|header| (header.name().to_owned(), header.value().to_owned())).collect())
     }
 
     /// The network interfaces of a VPC that have these addresses. Other VPCs of the account may use the same addresses.
-    async fn interfaces(&self, vpc: &str, addresses: &[IpAddr]) -> Result<HashMap<IpAddr, String>, String> {
+    async fn interfaces(&self, vpc: &str, addresses: &[IpAddr]) -> Result<HashMap<IpAddr, String>, AwsError> {
         let mut interface_ids = HashMap::new();
         for (v4, filter) in [(true, "addresses.private-ip-address"), (false, "ipv6-addresses.ipv6-address")] {
             let family: Vec<&IpAddr> = addresses.iter().filter(|ip| ip.is_ipv4() == v4).collect();
@@ -109,9 +141,9 @@ impl Aws {
         Ok(interface_ids)
     }
 
-    async fn set_all(&self, routes: &[NodeRoute]) -> Result<Vec<Result<(), String>>, String> {
+    async fn set_all(&self, routes: &[NodeRoute]) -> Result<Vec<RouteResult>, AwsError> {
         let addresses: Vec<IpAddr> = routes.iter().map(|route| route.address).collect();
-        let mut errors: BTreeMap<IpNet, String> = BTreeMap::new();
+        let mut failures: BTreeMap<IpNet, RouteResult> = BTreeMap::new();
         let mut by_vpc: HashMap<String, HashMap<IpAddr, String>> = HashMap::new();
 
         for table in self.tables().await? {
@@ -125,10 +157,9 @@ impl Aws {
                 match interfaces.get(&route.address) {
                     Some(interface) => desired.push((route.pods, interface.clone())),
                     None => {
-                        let Table { id, vpc, .. } = &table;
-                        let reason =
-                            format!("no network interface in {vpc}, the VPC of {id}, has address {}", route.address);
-                        errors.insert(route.pods, reason);
+                        let vpc = table.vpc.clone();
+                        let error = AwsError::NoInterface { vpc, table: table.id.clone(), address: route.address };
+                        failures.insert(route.pods, Err(Arc::new(error)));
                     }
                 }
             }
@@ -140,22 +171,22 @@ impl Aws {
                 };
                 let mut parameters = route(&table.id, &pods);
                 parameters.push(("NetworkInterfaceId".to_owned(), interface));
-                if let Err(reason) = self.call(action, &parameters).await {
-                    errors.insert(pods, reason);
+                if let Err(error) = self.call(action, &parameters).await {
+                    failures.insert(pods, Err(Arc::new(error)));
                 }
             }
         }
 
-        Ok(routes.iter().map(|route| errors.get(&route.pods).map_or(Ok(()), |reason| Err(reason.clone()))).collect())
+        Ok(routes.iter().map(|route| failures.get(&route.pods).cloned().unwrap_or(Ok(()))).collect())
     }
 
     /// The configured route tables and their routes.
-    async fn tables(&self) -> Result<Vec<Table>, String> {
+    async fn tables(&self) -> Result<Vec<Table>, AwsError> {
         let ids = self.config.route_tables.iter().zip(1..).map(|(id, n)| (format!("RouteTableId.{n}"), id.clone()));
         tables(&self.call("DescribeRouteTables", &ids.collect::<Vec<_>>()).await?)
     }
 
-    async fn remove_all(&self, routes: &[NodeRoute]) -> Result<Vec<Result<(), String>>, String> {
+    async fn remove_all(&self, routes: &[NodeRoute]) -> Result<Vec<RouteResult>, AwsError> {
         let tables = self.tables().await?;
         let mut results = Vec::new();
         for NodeRoute { pods, .. } in routes {
@@ -163,7 +194,7 @@ impl Aws {
             for table in tables.iter().filter(|table| table.routes.contains_key(pods)) {
                 removed = removed.and(self.call("DeleteRoute", &route(&table.id, pods)).await.map(drop));
             }
-            results.push(removed);
+            results.push(removed.map_err(|error| Arc::new(error) as _));
         }
         Ok(results)
     }
@@ -171,17 +202,21 @@ impl Aws {
 
 #[async_trait::async_trait]
 impl CloudRoutes for Aws {
-    async fn set(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.set_all(routes).await.unwrap_or_else(|reason| routes.iter().map(|_| Err(reason.clone())).collect())
+    async fn set(&self, routes: &[NodeRoute]) -> Vec<RouteResult> {
+        self.set_all(routes).await.unwrap_or_else(|error| fail_all(routes, error))
     }
 
-    async fn remove(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
-        self.remove_all(routes).await.unwrap_or_else(|reason| routes.iter().map(|_| Err(reason.clone())).collect())
+    async fn remove(&self, routes: &[NodeRoute]) -> Vec<RouteResult> {
+        self.remove_all(routes).await.unwrap_or_else(|error| fail_all(routes, error))
     }
 
     fn needs_resync(&self) -> bool {
         true
     }
+}
+
+fn fail_all(routes: &[NodeRoute], error: AwsError) -> Vec<RouteResult> {
+    vec![Err(Arc::new(error)); routes.len()]
 }
 
 /// The changes that bring a table to the desired state. Assumes that nothing else routes the pod CIDRs.
@@ -199,8 +234,8 @@ fn route(table: &str, pods: &IpNet) -> Vec<(String, String)> {
     vec![("RouteTableId".to_owned(), table.to_owned()), (range.to_owned(), pods.to_string())]
 }
 
-fn parse(text: &str) -> Result<Document<'_>, String> {
-    Document::parse(text).map_err(|error| format!("invalid XML response: {error}"))
+fn parse(text: &str) -> Result<Document<'_>, AwsError> {
+    Ok(Document::parse(text).map_err(Box::new)?)
 }
 
 /// The items of the lists of this name below an element.
@@ -213,7 +248,7 @@ fn text<'a, 'i: 'a>(element: Node<'a, 'i>, name: &str) -> Option<&'a str> {
     element.children().find(|child| child.has_tag_name(name))?.text()
 }
 
-fn interfaces(response: &str) -> Result<HashMap<IpAddr, String>, String> {
+fn interfaces(response: &str) -> Result<HashMap<IpAddr, String>, AwsError> {
     let document = parse(response)?;
     let mut interface_ids = HashMap::new();
     for interface in items(document.root_element(), "networkInterfaceSet") {
@@ -233,7 +268,7 @@ struct Table {
     routes: HashMap<IpNet, String>,
 }
 
-fn tables(response: &str) -> Result<Vec<Table>, String> {
+fn tables(response: &str) -> Result<Vec<Table>, AwsError> {
     let document = parse(response)?;
     let tables = items(document.root_element(), "routeTableSet").filter_map(|table| {
         let routes = items(table, "routeSet").filter_map(|route| {
@@ -247,9 +282,8 @@ fn tables(response: &str) -> Result<Vec<Table>, String> {
     Ok(tables.collect())
 }
 
-/// Code and message of an error.
-fn parse_error(response: &str) -> Option<String> {
+fn parse_error(response: &str) -> Option<CallError> {
     let document = parse(response).ok()?;
     let error = document.descendants().find(|element| element.has_tag_name("Error"))?;
-    Some(format!("{}: {}", text(error, "Code")?, text(error, "Message")?))
+    Some(CallError::Rejected { code: text(error, "Code")?.to_owned(), message: text(error, "Message")?.to_owned() })
 }

@@ -1,8 +1,10 @@
 //! Exec provider: runs a user-supplied program to manage routes.
 
-use super::{CloudRoutes, NodeRoute};
+use super::{CloudRoutes, NodeRoute, RouteResult};
+use std::io;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::process::Command;
 
@@ -13,32 +15,44 @@ pub struct Exec {
     pub program: PathBuf,
 }
 
+#[derive(Debug, thiserror::Error)]
+enum ExecError {
+    #[error("{command_line}: timed out")]
+    TimedOut { command_line: String },
+    #[error("{command_line}: {source}")]
+    Run { command_line: String, source: io::Error },
+    #[error("{command_line}: {status}: {last_line}")]
+    Failed {
+        command_line: String,
+        status: ExitStatus,
+        /// Of its standard error.
+        last_line: String,
+    },
+}
+
 impl Exec {
-    async fn call_each(&self, verb: &str, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
+    async fn call_each(&self, verb: &str, routes: &[NodeRoute]) -> Vec<RouteResult> {
         let mut results = Vec::new();
         for route in routes {
-            results.push(self.call(verb, route).await);
+            results.push(self.call(verb, route).await.map_err(|error| Arc::new(error) as _));
         }
         results
     }
 
-    async fn call(&self, verb: &str, route: &NodeRoute) -> Result<(), String> {
+    async fn call(&self, verb: &str, route: &NodeRoute) -> Result<(), ExecError> {
         let NodeRoute { node, pods, address } = route;
         let command_line = format!("{} {verb} {node} {pods} {address}", self.program.display());
         let mut command = Command::new(&self.program);
         command.args([verb, node, &pods.to_string(), &address.to_string()]).stdin(Stdio::null()).kill_on_drop(true);
 
         match tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await {
-            Err(_) => Err(format!("{command_line}: timed out")),
-            Ok(Err(error)) => Err(format!("{command_line}: {error}")),
+            Err(_) => Err(ExecError::TimedOut { command_line }),
+            Ok(Err(source)) => Err(ExecError::Run { command_line, source }),
             Ok(Ok(output)) if output.status.success() => Ok(()),
             Ok(Ok(output)) => {
                 let stderr = String::from_utf8_lossy(&output.stderr);
-                Err(format!(
-                    "{command_line}: {}: {}",
-                    output.status,
-                    stderr.trim().lines().last().unwrap_or("no output")
-                ))
+                let last_line = stderr.trim().lines().last().unwrap_or("no output").to_owned();
+                Err(ExecError::Failed { command_line, status: output.status, last_line })
             }
         }
     }
@@ -46,11 +60,11 @@ impl Exec {
 
 #[async_trait::async_trait]
 impl CloudRoutes for Exec {
-    async fn set(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
+    async fn set(&self, routes: &[NodeRoute]) -> Vec<RouteResult> {
         self.call_each("add", routes).await
     }
 
-    async fn remove(&self, routes: &[NodeRoute]) -> Vec<Result<(), String>> {
+    async fn remove(&self, routes: &[NodeRoute]) -> Vec<RouteResult> {
         self.call_each("remove", routes).await
     }
 
@@ -83,7 +97,7 @@ mod tests {
         let exec = Exec { program };
 
         let results = exec.set(&[route(1), route(2)]).await;
-        assert!(results[0].is_ok() && results[1].as_ref().unwrap_err().ends_with("3: no"), "{results:?}");
+        assert!(results[0].is_ok() && results[1].as_ref().unwrap_err().to_string().ends_with("3: no"), "{results:?}");
         assert!(exec.remove(&[route(1)]).await[0].is_ok());
 
         let calls = std::fs::read_to_string(calls).unwrap();
@@ -93,6 +107,6 @@ mod tests {
         );
 
         let none = Exec { program: "/nosuch/program".into() };
-        assert!(none.set(&[route(1)]).await[0].as_ref().unwrap_err().contains("/nosuch/program add n1"));
+        assert!(none.set(&[route(1)]).await[0].as_ref().unwrap_err().to_string().contains("/nosuch/program add n1"));
     }
 }

@@ -178,7 +178,7 @@ async fn routes_target_the_network_interfaces_of_nodes() {
     all.push(route(9, "10.244.9.0/24", "10.0.0.9"));
     let results = aws.set(&all).await;
     assert!(
-        results[..3].iter().all(Result::is_ok) && results[3].as_ref().unwrap_err().contains("10.0.0.9"),
+        results[..3].iter().all(Result::is_ok) && results[3].as_ref().unwrap_err().to_string().contains("10.0.0.9"),
         "{results:?}"
     );
 
@@ -196,10 +196,10 @@ async fn errors_include_the_ec2_code_and_message() {
     let dir = tempfile::tempdir().unwrap();
     let (_, aws) = cloud(dir.path(), &CREDENTIALS.replace("AKID", "OTHER")).await;
     let one = [route(1, "10.244.1.0/24", "10.0.0.1")];
-    let reason = aws.set(&one).await.remove(0).unwrap_err();
+    let reason = aws.set(&one).await.remove(0).unwrap_err().to_string();
     assert!(reason.contains("AuthFailure: who?") && reason.starts_with("DescribeRouteTables at http://"), "{reason}");
     std::fs::write(dir.path().join("credentials"), "[default]\n").unwrap();
-    let reason = aws.set(&one).await.remove(0).unwrap_err();
+    let reason = aws.set(&one).await.remove(0).unwrap_err().to_string();
     assert!(reason.ends_with("has no aws_access_key_id"), "{reason}");
 }
 
@@ -213,5 +213,5 @@ async fn fields_of_different_profiles_are_not_mixed() {
     // The mock insists on the session token, which now belongs to the second profile.
     let split = CREDENTIALS.replace("aws_session_token", "[other]\naws_session_token");
     std::fs::write(dir.path().join("credentials"), split).unwrap();
-    assert!(aws.set(&one).await.remove(0).unwrap_err().contains("AuthFailure"));
+    assert!(aws.set(&one).await.remove(0).unwrap_err().to_string().contains("AuthFailure"));
 }

@@ -12,8 +12,9 @@ use futures::FutureExt as _;
 pub use gate::SynGate;
 pub use listener::{ServeFn, Server, VipListener};
 use raftsman_network::announcer::{ADDRESS_TTL, Announcer, CONFIRMATION_TTL, Ownership, VipAction};
-use raftsman_network::interface::VirtualAddress;
+use raftsman_network::interface::{NetworkError, VirtualAddress};
 use raftsman_state::store::Store;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, timeout};
@@ -21,6 +22,14 @@ use tokio_util::sync::CancellationToken;
 
 /// Time for a new leader that serves reads to take the address, even when CPU is scarce.
 const TAKEOVER_DELAY: Duration = Duration::from_millis(200);
+
+#[derive(Debug, thiserror::Error)]
+enum VipError {
+    #[error("failed to start the server: {0}")]
+    Server(#[source] io::Error),
+    #[error(transparent)]
+    Address(#[from] NetworkError),
+}
 
 /// Holds the VIP and serves its clients while this member leads. Releases the address on `shutdown`.
 pub async fn hold_while_leader(
@@ -54,32 +63,15 @@ pub async fn hold_while_leader(
         let actions = announcer.next(ownership);
         for action in actions {
             let result = match action {
-                VipAction::Hold => match listener.open(&serve) {
-                    Ok(()) => address.hold(ADDRESS_TTL).await.map_err(|error| error.to_string()),
-                    Err(error) => Err(format!("failed to start the server: {error}")),
-                },
-                VipAction::Announce => address.announce().await.map_err(|error| error.to_string()),
+                VipAction::Hold => hold(&*address, &listener, &serve).await,
+                VipAction::Announce => address.announce().await.map_err(VipError::from),
                 VipAction::Release => {
-                    let mut later = store.leadership();
-                    let reelected = later.wait_for(|now| now.leading.is_some()).map(drop);
-                    let drained = async {
-                        listener.drain().await;
-                        // If this member still leads at shutdown, there is no successor to wait for.
-                        if !(is_last && store.leadership().borrow().leading.is_some()) {
-                            wait_for_successor(&*store).await;
-                        }
-                    };
-
-                    tokio::select! {
-                        biased;
-                        () = drained => {}
-                        () = reelected, if !is_last => {
-                            announcer.on_failure(action);
-                            continue 'look;
-                        }
+                    if drain(&*store, &listener, is_last).await == Drain::Reelected {
+                        announcer.on_failure(action);
+                        continue 'look;
                     }
 
-                    address.release().await.map_err(|error| error.to_string())
+                    address.release().await.map_err(VipError::from)
                 }
             };
 
@@ -103,17 +95,51 @@ pub async fn hold_while_leader(
         }
 
         let wake = announcer.next_wakeup(Ownership { now: epoch.elapsed(), ..ownership });
-        let pause = async {
-            match wake {
-                Some(wake) => sleep(wake).await,
-                None => std::future::pending().await,
-            }
-        };
         tokio::select! {
-            () = pause => {}
+            () = sleep_or_wait_forever(wake) => {}
             () = shutdown.cancelled() => {}
             changed = leadership.changed() => if changed.is_err() { shutdown.cancel() },
         }
+    }
+}
+
+async fn hold(address: &dyn VirtualAddress, listener: &VipListener, serve: &ServeFn) -> Result<(), VipError> {
+    listener.open(serve).map_err(VipError::Server)?;
+    Ok(address.hold(ADDRESS_TTL).await?)
+}
+
+#[derive(PartialEq, Eq)]
+enum Drain {
+    /// The address may be released.
+    Finished,
+    /// This member leads again, and keeps the address.
+    Reelected,
+}
+
+/// Drains the clients, and waits for the next holder.
+async fn drain(store: &dyn Store, listener: &VipListener, is_shutting_down: bool) -> Drain {
+    let mut leadership = store.leadership();
+    let reelected = leadership.wait_for(|now| now.leading.is_some()).map(drop);
+
+    let drained = async {
+        listener.drain().await;
+        // If this member still leads at shutdown, there is no successor to wait for.
+        if !(is_shutting_down && store.leadership().borrow().leading.is_some()) {
+            wait_for_successor(store).await;
+        }
+    };
+
+    tokio::select! {
+        biased;
+        () = drained => Drain::Finished,
+        () = reelected, if !is_shutting_down => Drain::Reelected,
+    }
+}
+
+async fn sleep_or_wait_forever(duration: Option<Duration>) {
+    match duration {
+        Some(duration) => sleep(duration).await,
+        None => std::future::pending().await,
     }
 }
 
@@ -133,7 +159,7 @@ async fn wait_for_successor(store: &dyn Store) {
 mod tests {
     use super::*;
     use raftsman_apiserver::ConnectedClients;
-    use raftsman_network::interface::{NetworkError, TcpConnection};
+    use raftsman_network::interface::TcpConnection;
     use raftsman_state::memory::MemoryStore;
     use raftsman_state::store::Leadership;
     use std::sync::Mutex;
