@@ -34,6 +34,15 @@ const TOKEN_TTL_SECONDS: RangeInclusive<i64> = 60..=30 * 86_400;
 /// Members renew their credentials every hour, so this is how long one may be without its hub.
 const CREDENTIAL_TTL_SECONDS: i64 = 365 * 86_400;
 
+/// What a member's removal does about replicas that must not run twice.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PinnedReplicas {
+    /// They fail the removal.
+    Refuse,
+    /// The administrator has stopped them.
+    Ignore,
+}
+
 impl Federation {
     pub(crate) async fn create_token(&self, request: TokenRequest) -> Result<TokenResponse, Status> {
         let view = self.objects.read().await?;
@@ -198,7 +207,7 @@ impl Federation {
     }
 
     /// Removes a member, or revokes the token of a cluster that has not joined yet.
-    pub(crate) async fn remove_member(&self, name: &str, force: bool) -> Result<(), Status> {
+    pub(crate) async fn remove_member(&self, name: &str, pinned: PinnedReplicas) -> Result<(), Status> {
         let view = self.objects.read().await?;
         if require_hub(&view)?.name == name {
             return Err(conflict(format!("{name:?} is the hub; `raftsman federation leave` ends the federation")));
@@ -209,7 +218,9 @@ impl Federation {
             return Err(Status::new(404, "NotFound", message));
         }
 
-        if !force && let Some(template) = pinned_templates(&view, name).first() {
+        if pinned == PinnedReplicas::Refuse
+            && let Some(template) = pinned_templates(&view, name).first()
+        {
             return Err(conflict(format!(
                 "{name} has replicas of {template}, which would then run twice; on the hub, move them with \
                  `raftsman federation move`, or stop them and run `raftsman federation remove {name} --force`"

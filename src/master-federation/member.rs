@@ -34,7 +34,7 @@ const CLUSTER_SET_PROPERTY: &str = "clusterset.k8s.io";
 impl Federation {
     pub(crate) async fn init(&self, cluster: NewCluster) -> Result<(), Status> {
         check_cluster(&cluster).map_err(|error| Status::bad_request(error.to_string()))?;
-        let local = self.describe(&cluster.name, true);
+        let local = LocalCluster { is_hub: true, ..self.as_member(&cluster.name) };
         self.check_can_become(&local).await?;
         self.check_admissible(&cluster.name, &self.registration).await?;
 
@@ -55,7 +55,7 @@ impl Federation {
         check_cluster(&NewCluster { name: token.cluster.clone(), ..NewCluster::default() })
             .map_err(|error| Status::bad_request(error.to_string()))?;
 
-        let local = self.describe(&token.cluster, false);
+        let local = self.as_member(&token.cluster);
         self.check_can_become(&local).await?;
 
         let request = RegisterRequest { name: token.cluster, registration: self.registration.clone() };
@@ -111,7 +111,7 @@ impl Federation {
         }
 
         // The leader now stops the mirror and deletes the reports. The controllers then remove the imports.
-        self.objects.apply(&membership(&local, true)).await?;
+        self.objects.apply(&membership(&local, Stage::Leaving)).await?;
 
         let networks = Resource::new(GROUP, "clusternetworks");
         let is_clean = |view: &View| {
@@ -150,10 +150,11 @@ impl Federation {
         Ok(())
     }
 
-    fn describe(&self, name: &str, is_hub: bool) -> LocalCluster {
+    /// This cluster as a member of that name.
+    fn as_member(&self, name: &str) -> LocalCluster {
         let pod_cidrs = self.registration.pod_cidrs.clone();
         let service_cidrs = self.registration.service_cidrs.clone();
-        LocalCluster { name: name.to_owned(), is_hub, pod_cidrs, service_cidrs }
+        LocalCluster { name: name.to_owned(), is_hub: false, pod_cidrs, service_cidrs }
     }
 
     /// A cluster may repeat its `init` or `join`, but not change its name or role.
@@ -201,14 +202,20 @@ impl Federation {
     async fn activate(&self, local: &LocalCluster, cluster_set: &str) -> Result<(), Status> {
         self.objects.apply(&property(ID_PROPERTY, &local.name)).await?;
         self.objects.apply(&property(CLUSTER_SET_PROPERTY, cluster_set)).await?;
-        self.objects.apply(&membership(local, false)).await
+        self.objects.apply(&membership(local, Stage::Active)).await
     }
 }
 
-fn membership(local: &LocalCluster, leaving: bool) -> Value {
+#[derive(PartialEq, Eq)]
+enum Stage {
+    Active,
+    Leaving,
+}
+
+fn membership(local: &LocalCluster, stage: Stage) -> Value {
     let data = json!({
         "cluster": json!(local).to_string(),
-        "leaving": leaving.to_string(),
+        "leaving": (stage == Stage::Leaving).to_string(),
         "changed": Timestamp::now().to_string(),
     });
     config_map(membership_key().name(), data)

@@ -82,19 +82,19 @@ struct Progress {
 }
 
 impl Progress {
-    fn observe(&mut self, mut object: Value, deleted: bool) {
-        let name = object.text("metadata.name").to_owned();
-        // The name becomes part of URLs.
-        if !format::dns_subdomain(&name).is_empty() {
-            return;
-        }
+    /// Records an object that the hub has listed, added or modified.
+    fn observe(&mut self, mut object: Value) {
+        let Some(name) = valid_name(&object) else { return };
 
         remove(&mut object, "metadata.managedFields");
-        if deleted {
-            self.hub.remove(&name);
-        } else {
-            self.hub.insert(name.clone(), object);
-        }
+        self.hub.insert(name.clone(), object);
+        self.dirty.insert(name);
+    }
+
+    fn observe_deletion(&mut self, object: &Value) {
+        let Some(name) = valid_name(object) else { return };
+
+        self.hub.remove(&name);
         self.dirty.insert(name);
     }
 
@@ -102,6 +102,12 @@ impl Progress {
         let name = self.dirty.iter().find(|name| !self.in_flight.contains(*name))?.clone();
         self.dirty.take(&name)
     }
+}
+
+/// The name becomes part of URLs, so an object with an invalid one is ignored.
+fn valid_name(object: &Value) -> Option<String> {
+    let name = object.text("metadata.name");
+    format::dns_subdomain(name).is_empty().then(|| name.to_owned())
 }
 
 impl Mirror<'_> {
@@ -133,7 +139,7 @@ impl Mirror<'_> {
             let page = endpoint.get(path, query, REQUEST_TIMEOUT).await?;
 
             for item in page.list("items") {
-                progress.observe(item.clone(), false);
+                progress.observe(item.clone());
             }
 
             next = page.text("metadata.continue").to_owned();
@@ -183,9 +189,10 @@ impl Mirror<'_> {
                 event = events.next_event() => {
                     let Some(mut event) = event? else { return Ok(()) };
                     last_event = Instant::now();
-                    if event["type"] != "BOOKMARK" {
-                        let deleted = event["type"] == "DELETED";
-                        progress.observe(remove(&mut event, "object").unwrap_or_default(), deleted);
+                    if event["type"] == "DELETED" {
+                        progress.observe_deletion(event.at("object"));
+                    } else if event["type"] != "BOOKMARK" {
+                        progress.observe(remove(&mut event, "object").unwrap_or_default());
                     }
                 }
                 () = sleep_until(last_event + WATCH_IDLE_TIMEOUT) => return Ok(()),

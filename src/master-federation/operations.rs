@@ -1,5 +1,6 @@
 //! Dispatches the routes of [`raftsman_federation::membership::api`].
 
+use crate::hub::PinnedReplicas;
 use crate::{Federation, member};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -32,7 +33,8 @@ impl Federation {
             ("POST", ["leave"]) => self.leave(parse_body::<LeaveRequest>("leave request", body)?.force).await?,
             ("DELETE", ["members", name]) => {
                 let force = !body.is_empty() && parse_body::<RemoveRequest>("remove request", body)?.force;
-                self.remove_member(name, force).await?;
+                let pinned = if force { PinnedReplicas::Ignore } else { PinnedReplicas::Refuse };
+                self.remove_member(name, pinned).await?;
             }
             ("POST", ["tokens"]) => {
                 let response = self.create_token(parse_body("token request", body)?).await?;
@@ -48,7 +50,7 @@ impl Federation {
                 return Ok(Some(json!(response)));
             }
             ("POST", ["unregister"]) => {
-                self.remove_member(calling_member(operation)?, false).await?;
+                self.remove_member(calling_member(operation)?, PinnedReplicas::Refuse).await?;
                 return Ok(Some(json!({})));
             }
             _ => return Ok(None),

@@ -25,6 +25,14 @@ thread_local! {
     static PASSES: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }
 
+/// The cloud routes that a pass sets.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pass {
+    Changes,
+    /// Also the recorded ones, if others may have changed them.
+    Resync,
+}
+
 pub struct BackendTask {
     pub store: Arc<dyn Store>,
     pub network: NetworkConfig,
@@ -38,31 +46,37 @@ impl BackendTask {
         let Some(routes) = routes.and_then(cloud::provider) else { return self.publish().await };
 
         // Set up the cloud routes before nodes rely on them.
-        while !self.sync_routes(&*routes, true).await {
+        while !self.sync_routes(&*routes, Pass::Resync).await {
             tokio::time::sleep(CLOUD_RETRY_DELAY).await;
         }
         self.publish().await;
 
-        let mut resync = false;
+        let mut pass = Pass::Changes;
         loop {
             let changed = tables::changed(&*self.store, &["nodes"], &self.store.view());
-            while !self.sync_routes(&*routes, resync).await {
+            while !self.sync_routes(&*routes, pass).await {
                 tokio::time::sleep(CLOUD_RETRY_DELAY).await;
             }
             tokio::time::sleep(MIN_SYNC_INTERVAL).await;
-            resync = tokio::time::timeout(RESYNC_INTERVAL, changed).await.is_err();
+            pass = match tokio::time::timeout(RESYNC_INTERVAL, changed).await {
+                Ok(()) => Pass::Changes,
+                Err(_) => Pass::Resync,
+            };
         }
     }
 
-    /// Reconciles the cloud's routes; with `resync`, also reapplies recorded ones. Returns `false` if any failed.
-    async fn sync_routes(&self, cloud: &dyn CloudRoutes, resync: bool) -> bool {
+    /// Reconciles the cloud's routes. Returns `false` if any failed.
+    async fn sync_routes(&self, cloud: &dyn CloudRoutes, pass: Pass) -> bool {
         #[cfg(test)]
         PASSES.set(PASSES.get() + 1);
 
         let view = self.store.view();
-        let (new, gone) = cloud::plan(&view);
-        let set: Vec<NodeRoute> =
-            if resync && cloud.needs_resync() { cloud::routes(&view).into_values().collect() } else { new };
+        let cloud::Plan { set: new, remove: gone } = cloud::plan(&view);
+        let set: Vec<NodeRoute> = if pass == Pass::Resync && cloud.needs_resync() {
+            cloud::routes(&view).into_values().collect()
+        } else {
+            new
+        };
 
         let mut ops = Vec::new();
         let mut succeeded = true;

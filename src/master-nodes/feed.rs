@@ -105,6 +105,20 @@ impl Offer {
     }
 }
 
+/// The keys that were added to and removed from those whose changes wake a feed.
+pub struct WatchChanges {
+    pub gained: Vec<Key>,
+    pub lost: Vec<Key>,
+}
+
+/// The objects that a node's pods depend on.
+struct References {
+    /// The keys to send.
+    needed: BTreeSet<Key>,
+    /// These, and the volumes that claims name but are not bound to.
+    watched: BTreeSet<Key>,
+}
+
 struct PodChanges {
     messages: Vec<MasterMessage>,
     /// False if the node has the same pods as before, with the same references, as after a status report.
@@ -244,9 +258,9 @@ impl Feed {
         self.cursor = self.cursor.max(revision);
     }
 
-    /// The keys added to and removed from the watched set since the last call.
-    pub fn take_watch_changes(&mut self) -> (Vec<Key>, Vec<Key>) {
-        (std::mem::take(&mut self.gained), std::mem::take(&mut self.lost))
+    /// The changes to the watched set since the last call.
+    pub fn take_watch_changes(&mut self) -> WatchChanges {
+        WatchChanges { gained: std::mem::take(&mut self.gained), lost: std::mem::take(&mut self.lost) }
     }
 
     /// The changes since the last call, ending with `Synced`; empty if none concerns this node.
@@ -309,7 +323,7 @@ impl Feed {
 
     /// Appends the changes to the objects that the node needs, and returns the keys that it no longer needs.
     fn reference_changes(&mut self, view: &View, out: &mut Vec<MasterMessage>) -> Vec<Key> {
-        let (needed, watched) = self.needed(view);
+        let References { needed, watched } = self.references(view);
         let mut before = std::mem::take(&mut self.sent);
 
         for key in needed {
@@ -335,9 +349,7 @@ impl Feed {
     /// The objects that the node's pods reference, their claims' volumes with those volumes' Secrets, the node's local
     /// volumes, the DNS ConfigMap, and the pods' namespaces, whose UIDs are stored with their logs. Also the node's own
     /// Node, of which batches carry only a part.
-    ///
-    /// Returns the keys to send and the keys to watch.
-    fn needed(&self, view: &View) -> (BTreeSet<Key>, BTreeSet<Key>) {
+    fn references(&self, view: &View) -> References {
         let mut needed: BTreeSet<Key> =
             self.pods.values().flat_map(|pod| pod.digest.references.iter()).cloned().collect();
 
@@ -360,7 +372,7 @@ impl Feed {
         needed.extend(self.supports_batches.then(|| node_key(&self.node)));
 
         let watched = needed.iter().cloned().chain(named.into_iter().map(|(key, _)| key)).collect();
-        (needed, watched)
+        References { needed, watched }
     }
 }
 

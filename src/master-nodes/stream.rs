@@ -127,8 +127,8 @@ async fn send_state(
             return closed();
         }
 
-        let (gained, lost) = feed.take_watch_changes();
-        route.update_keys(gained, lost, feed.cursor());
+        let watch_changes = feed.take_watch_changes();
+        route.update_keys(watch_changes.gained, watch_changes.lost, feed.cursor());
 
         let unchanged = tokio::select! {
             Ok(()) = masters.changed() => {

@@ -1,6 +1,6 @@
 //! Extra DNS names and IP addresses of the API, which every master adds to its certificate.
 
-use super::orders::order_ops;
+use super::orders::{Selection, order_ops};
 use super::{Certificates, SETTINGS, records};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Status;
@@ -91,7 +91,7 @@ impl Certificates {
 
         // The orders make the masters confirm the change.
         let masters = self.master_names();
-        let mut ops = order_ops(&view, &masters, &[], false);
+        let mut ops = order_ops(&view, &masters, &[], Selection::All);
         ops.push(records::put(ApiNames::key(), &names));
         records::commit(&*self.store, vec![records::unchanged(&view, &ApiNames::key())], ops).await?;
 

@@ -27,6 +27,13 @@ pub(super) struct OrderRequest {
     addresses: Vec<IpAddr>,
 }
 
+/// How an order's hosts were chosen. Only an order that names a host readmits its certificate from a retired CA.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Selection {
+    ByName,
+    All,
+}
+
 /// The host's open order and its revision.
 pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)> {
     let now = jiff::Timestamp::now().as_millisecond();
@@ -36,7 +43,8 @@ pub(super) fn open_order(view: &View, host: &str) -> Option<(RenewalOrder, u64)>
 }
 
 /// The writes that order these hosts to renew, and that delete lapsed orders.
-pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAddr], is_named: bool) -> Vec<Op> {
+pub(super) fn order_ops(view: &View, hosts: &BTreeSet<String>, addresses: &[IpAddr], selection: Selection) -> Vec<Op> {
+    let is_named = selection == Selection::ByName;
     let ordered_at = jiff::Timestamp::now().as_millisecond();
     let table = Resource::from(RENEWAL_ORDERS);
     let others = view.list(&table, None).filter(|order| !hosts.contains(order.key.name()));
@@ -81,7 +89,8 @@ impl Certificates {
             }
         }
 
-        records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses, !request.all)).await?;
+        let selection = if request.all { Selection::All } else { Selection::ByName };
+        records::commit(&*self.store, Vec::new(), order_ops(&view, &hosts, &request.addresses, selection)).await?;
         self.wait_for_orders(&hosts).await
     }
 

@@ -3,7 +3,7 @@
 
 use crate::members::address;
 use crate::members::address::conflict;
-use crate::members::token::{self, Grant, TokenError};
+use crate::members::token::{self, Grant, JoiningHost, TokenError};
 use crate::members::{ChangeForwarder, MemberStatus};
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller, Target};
@@ -153,7 +153,7 @@ impl JoinHandler {
         request: &JoinRequest,
         key: &str,
     ) -> Result<Grant, Status> {
-        let host = (request.role, request.name.as_str(), key);
+        let host = JoiningHost { role: request.role, name: &request.name, key };
         let validate = |stored: Option<&Value>| token::validate(stored, presented.proof, host, jiff::Timestamp::now());
         let grant = validate(token_secret(view, &presented.secret).as_ref()).map_err(unauthorized)?;
 

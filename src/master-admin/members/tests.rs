@@ -22,7 +22,9 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
     let at = |text: &str| text.parse::<jiff::Timestamp>().unwrap();
     let before = at("2029-12-31T23:59:59Z");
     let after = at("2030-01-01T00:00:00Z");
-    let validated = |secret: &Value, proof: &str, role, now| validate(Some(secret), proof, (role, "m4", "key"), now);
+    let host = JoiningHost { role: Role::Master, name: "m4", key: "key" };
+    let validated =
+        |secret: &Value, proof: &str, role, now| validate(Some(secret), proof, JoiningHost { role, ..host }, now);
 
     let fresh = secret(&[]);
     assert_eq!(
@@ -36,15 +38,15 @@ fn token_is_limited_to_one_host_one_role_and_its_lifetime() {
     assert_eq!(validated(&fresh, "secret", Role::Master, before), Err(TokenError::Invalid));
     assert_eq!(validated(&fresh, "", Role::Master, before), Err(TokenError::Invalid));
     assert_eq!(validated(&fresh, "s3cret", Role::Node, before), Err(TokenError::WrongRole("master".into(), " --node")));
-    assert_eq!(validate(None, "s3cret", (Role::Master, "m4", "key"), before), Err(TokenError::Invalid));
+    assert_eq!(validate(None, "s3cret", host, before), Err(TokenError::Invalid));
 
     let used = secret(&[("used-by", "m4"), ("used-key", "key")]);
     assert_eq!(
         validated(&used, "s3cret", Role::Master, before),
         Ok(Grant { is_repeat: true, last_member_id: 0, replaces: None })
     );
-    for other in [("m4", "other"), ("m5", "key")] {
-        let validated = validate(Some(&used), "s3cret", (Role::Master, other.0, other.1), before);
+    for other in [JoiningHost { key: "other", ..host }, JoiningHost { name: "m5", ..host }] {
+        let validated = validate(Some(&used), "s3cret", other, before);
         assert_eq!(validated, Err(TokenError::Used("m4".into())), "{other:?}");
     }
 

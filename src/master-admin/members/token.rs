@@ -28,6 +28,15 @@ pub fn hash(secret: &str) -> String {
     Sha256::digest(secret.as_bytes()).iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// A host that presents a token.
+#[derive(Debug, Clone, Copy)]
+pub struct JoiningHost<'a> {
+    pub role: Role,
+    pub name: &'a str,
+    /// The hash of its public key.
+    pub key: &'a str,
+}
+
 /// The permission that a token grants.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Grant {
@@ -85,14 +94,14 @@ pub fn authenticate<'a>(secret: Option<&'a Value>, proof: &str, now: jiff::Times
     Ok(stored)
 }
 
-/// Validates a token against its Secret for a host with this role, name and key.
+/// Validates a token against its Secret for a host.
 ///
 /// # Errors
 /// [`TokenError`].
 pub fn validate(
     secret: Option<&Value>,
     proof: &str,
-    (role, name, key): (Role, &str, &str),
+    JoiningHost { role, name, key }: JoiningHost<'_>,
     now: jiff::Timestamp,
 ) -> Result<Grant, TokenError> {
     let stored = authenticate(secret, proof, now)?;

@@ -59,8 +59,14 @@ fn recorded_route(object: &Object) -> Option<&NodeRoute> {
     object.summary(|json| serde_json::from_slice::<NodeRoute>(json).ok()).as_ref()
 }
 
-/// Returns the routes to set and the routes to remove.
-pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
+#[derive(Debug, PartialEq, Eq)]
+pub struct Plan {
+    /// New and changed routes.
+    pub set: Vec<NodeRoute>,
+    pub remove: Vec<NodeRoute>,
+}
+
+pub fn plan(view: &View) -> Plan {
     let mut missing = routes(view);
     let mut gone = Vec::new();
     for route in view.list(&Resource::from(ROUTES), None).filter_map(|object| recorded_route(object)) {
@@ -70,7 +76,7 @@ pub fn plan(view: &View) -> (Vec<NodeRoute>, Vec<NodeRoute>) {
             None => gone.push(route.clone()),
         }
     }
-    (missing.into_values().collect(), gone)
+    Plan { set: missing.into_values().collect(), remove: gone }
 }
 
 #[cfg(test)]
@@ -106,7 +112,7 @@ mod tests {
     #[test]
     fn new_and_changed_routes_are_set_and_others_removed() {
         let view = view(&[route(1, 1), route(2, 2), route(3, 3)], &[route(1, 1), route(2, 9), route(4, 4)]);
-        assert_eq!(plan(&view), (vec![route(2, 2), route(3, 3)], vec![route(4, 4)]));
+        assert_eq!(plan(&view), Plan { set: vec![route(2, 2), route(3, 3)], remove: vec![route(4, 4)] });
     }
 
     #[test]
@@ -114,7 +120,7 @@ mod tests {
         let routes: Vec<_> = (0..100).map(|node| route(node, node)).collect();
         let view = view(&routes, &routes);
         COMPARISONS.set(0);
-        let (set, remove) = plan(&view);
+        let Plan { set, remove } = plan(&view);
         assert_eq!((set.len(), remove.len(), COMPARISONS.get()), (0, 0, 100));
         assert!(!view.list(&Resource::from("nodes"), None).any(|node| was_decoded::<Node>(node)));
     }

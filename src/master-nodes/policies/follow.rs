@@ -1,7 +1,7 @@
 //! Keeps the NetworkPolicy index in sync with this master's store.
 
 use super::facts::PodFacts;
-use super::index::{Index, Kind};
+use super::index::{Index, Kind, StaleEntry};
 use super::tenant;
 use super::translate::{TranslatedPolicy, translate};
 use super::update::PolicyUpdates;
@@ -122,7 +122,7 @@ impl Policies {
     fn replay_changes(&mut self, view: &View, from: u64) -> Result<(), Compacted> {
         for kind in KINDS {
             for change in view.changes_after(&resource(kind), from)? {
-                self.apply_object(kind, &change.object, change.deleted);
+                self.apply_object(kind, &change.object.key, (!change.deleted).then_some(&*change.object));
             }
         }
         Ok(())
@@ -131,14 +131,14 @@ impl Policies {
     /// Rebuilds the index from a full list, when history does not reach back to the cursor.
     fn relist(&mut self, view: &View) {
         for kind in KINDS {
-            view.list(&resource(kind), None).for_each(|object| self.apply_object(kind, object, false));
+            view.list(&resource(kind), None).for_each(|object| self.apply_object(kind, &object.key, Some(object)));
         }
 
         let exists = |kind: Kind, namespace: &str, name: &str| {
             let (namespace, name) = if kind == Kind::Namespace { ("", namespace) } else { (namespace, name) };
             view.get(&Key::new(&resource(kind), namespace, name)).is_some()
         };
-        for (kind, namespace, name) in self.index.stale_entries(exists) {
+        for StaleEntry { kind, namespace, name } in self.index.stale_entries(exists) {
             match kind {
                 Kind::Namespace => self.set_namespace(&namespace, None),
                 Kind::Policy if &*name == TENANT_POLICY => {}
@@ -158,15 +158,16 @@ impl Policies {
         }
     }
 
-    fn apply_object(&mut self, kind: Kind, object: &Object, deleted: bool) {
-        let namespace = object.key.namespace();
-        let name = object.key.name();
+    /// `object` is `None` after its deletion.
+    fn apply_object(&mut self, kind: Kind, key: &Key, object: Option<&Object>) {
+        let namespace = key.namespace();
+        let name = key.name();
 
         match kind {
-            Kind::Namespace => self.set_namespace(name, (!deleted).then_some(object)),
-            Kind::Policy => self.index.set_policy(namespace, name, (!deleted).then(|| parse_policy(object))),
+            Kind::Namespace => self.set_namespace(name, object),
+            Kind::Policy => self.index.set_policy(namespace, name, object.map(parse_policy)),
             Kind::Pod => {
-                let pod = if deleted { Ok(None) } else { PodFacts::from_object(object) };
+                let pod = object.map_or(Ok(None), PodFacts::from_object);
                 let pod = pod.unwrap_or_else(|error| {
                     tracing::error!(namespace, name, %error, "failed to parse pod; it matches no network policy peer");
                     None

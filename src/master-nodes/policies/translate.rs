@@ -43,7 +43,7 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
             let peers = rule.from.as_deref().unwrap_or_default();
             let ports = rule.ports.as_deref().unwrap_or_default();
             let Some(peers) = out.parse_peers(namespace, peers) else { continue };
-            out.add_port_rule(&peers, ports, true, &mut allowed);
+            out.add_port_rule(&peers, ports, Direction::Ingress, &mut allowed);
         }
         out.policy.ingress = Some(allowed);
     }
@@ -54,7 +54,7 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
             let peers = rule.to.as_deref().unwrap_or_default();
             let ports = rule.ports.as_deref().unwrap_or_default();
             let Some(peers) = out.parse_peers(namespace, peers) else { continue };
-            out.add_port_rule(&peers, ports, false, &mut allowed);
+            out.add_port_rule(&peers, ports, Direction::Egress, &mut allowed);
             out.add_named_port_rules(&peers, ports, &mut allowed);
         }
         out.policy.egress = Some(allowed);
@@ -68,6 +68,12 @@ pub fn translate(namespace: &Arc<str>, object: &NetworkPolicy) -> TranslatedPoli
 struct Peers {
     selections: Vec<Selection>,
     blocks: Vec<Peer>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Direction {
+    Ingress,
+    Egress,
 }
 
 enum RulePort {
@@ -113,14 +119,16 @@ impl TranslatedPolicy {
         &mut self,
         peers: &Peers,
         ports: &[NetworkPolicyPort],
-        include_named: bool,
+        direction: Direction,
         allowed: &mut Vec<AllowRule>,
     ) {
         let mut numbers = Vec::new();
         for port in ports {
             match parse_port(port) {
                 Some(RulePort::Range(protocol, first, last)) => numbers.push(Port::Range(protocol, first, last)),
-                Some(RulePort::Named(protocol, name)) if include_named => numbers.push(Port::Named(protocol, name)),
+                Some(RulePort::Named(protocol, name)) if direction == Direction::Ingress => {
+                    numbers.push(Port::Named(protocol, name))
+                }
                 Some(RulePort::Named(..)) => {}
                 None => self.problems.push(format!("invalid port: {port:?}")),
             }

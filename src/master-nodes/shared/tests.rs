@@ -6,6 +6,7 @@ use raftsman_proto::v1::master_message::Message;
 use raftsman_proto::v1::{Synced, Welcome};
 use raftsman_state::memory::MemoryStore;
 use raftsman_state::{Body, Key, Meta, Op, State, Txn};
+use raftsman_util::splitmix::SplitMix64;
 use serde_json::{Value, json};
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
@@ -98,11 +99,9 @@ fn node_matches_its_master_after_any_changes_and_interruptions() {
     let pool: Vec<String> = candidates.filter(|name| bucket_of("services", "x", name) < 3).take(12).collect();
     let values = [String::new(), "a".to_owned(), "b".repeat(40_000)];
 
-    for mut seed in 0..8_u64 {
-        let mut below = |end: usize| {
-            seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-            usize::try_from(seed >> 33).unwrap() % end
-        };
+    for seed in 0..8 {
+        let mut rng = SplitMix64::new(seed);
+        let mut below = |end: usize| rng.below(end as u64) as usize;
 
         let mut masters: [(State, SharedObjects); 2] = Default::default();
         let mut node = Node::default();

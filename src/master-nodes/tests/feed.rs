@@ -96,7 +96,7 @@ fn node_always_gets_the_dns_config_map() {
     let map = Key::new(&Resource::from("configmaps"), namespace, name);
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["synced"]);
-    assert_eq!(feed.take_watch_changes().0, std::slice::from_ref(&map), "changes to it must wake the feed");
+    assert_eq!(feed.take_watch_changes().gained, std::slice::from_ref(&map), "changes to it must wake the feed");
 
     let body = Body::plain(Bytes::from("{}"));
     let put = Op::Put { key: map.clone(), meta: Arc::new(Meta::default()), body };
@@ -296,7 +296,7 @@ fn a_claim_that_names_a_foreign_volume_gets_neither_the_volume_nor_its_secrets()
     let mut feed = Feed::new("n1");
     assert_eq!(texts(feed.full(&state.view())), ["put pods a", "put persistentvolumeclaims data", "synced"]);
     assert!(
-        feed.take_watch_changes().0.contains(&key("persistentvolumes", "pv")),
+        feed.take_watch_changes().gained.contains(&key("persistentvolumes", "pv")),
         "binding the volume must wake the feed"
     );
 
@@ -312,7 +312,7 @@ fn feed_with_batches_sends_only_the_nodes_own_node() {
     put(&mut state, "services", "s", json!({}));
     let mut feed = Feed::new("n1").with_batches();
     assert_eq!(texts(feed.full(&state.view())), ["put nodes n1", "synced"]);
-    assert!(feed.take_watch_changes().0.contains(&key("nodes", "n1")));
+    assert!(feed.take_watch_changes().gained.contains(&key("nodes", "n1")));
     ["n1", "n2"].iter().for_each(|name| put(&mut state, "nodes", name, json!({"spec": {}})));
     assert_eq!(texts(feed.step(&state.view()).unwrap()), ["put nodes n1", "synced"]);
     delete(&mut state, "nodes", "n1");
@@ -430,7 +430,7 @@ fn resumed_feed_follows_the_objects_that_it_did_not_send() {
     reconnect(&state, "n1", &mut held);
     let mut feed = Feed::new("n1").with_held_objects(held.offer());
     feed.full(&state.view());
-    assert!(feed.take_watch_changes().0.contains(&key("secrets", "mine")));
+    assert!(feed.take_watch_changes().gained.contains(&key("secrets", "mine")));
     delete(&mut state, "pods", "a");
     assert_eq!(
         texts(feed.step(&state.view()).unwrap()),

@@ -7,6 +7,7 @@ use raftsman_pki::{CertificateAuthority, HostProfile};
 use raftsman_state::store::{Store, StoreError};
 use raftsman_state::{Body, Key, Op, Resource, Txn};
 use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
+use raftsman_util::splitmix::SplitMix64;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -99,8 +100,8 @@ fn key(n: u64) -> Key {
 
 /// An object of 900 kB that does not compress.
 fn put(n: u64) -> Op {
-    let noise = std::iter::successors(Some(n + 1), |x| Some(x.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1)));
-    let words: Vec<[u8; 8]> = noise.take(112_500).map(u64::to_le_bytes).collect();
+    let mut noise = SplitMix64::new(n);
+    let words: Vec<[u8; 8]> = (0..112_500).map(|_| noise.next_u64().to_le_bytes()).collect();
     Op::Put { key: key(n), meta: Arc::default(), body: Body::plain(words.concat()) }
 }
 

@@ -129,7 +129,7 @@ impl Index {
         let name: Name = name.into();
         if let Some(before) = before.as_ref().filter(|_| !same_endpoints) {
             for set in std::mem::take(&mut sets) {
-                self.update_membership(&set, (&namespace, &name), before, false);
+                self.update_membership(&set, &namespace, &name, before, Change::Remove);
             }
         }
 
@@ -141,8 +141,8 @@ impl Index {
 
         let [old_node, new_node] = nodes;
         if old_node != new_node {
-            self.update_pod_count(&namespace, new_node, true);
-            self.update_pod_count(&namespace, old_node, false);
+            self.update_pod_count(&namespace, new_node, Change::Add);
+            self.update_pod_count(&namespace, old_node, Change::Remove);
         }
 
         self.remove_if_empty(&namespace);
@@ -175,14 +175,14 @@ impl Index {
     }
 
     /// Returns the indexed objects that no longer exist, for a relist.
-    pub fn stale_entries(&self, exists: impl Fn(Kind, &str, &str) -> bool) -> Vec<(Kind, Name, Name)> {
+    pub fn stale_entries(&self, exists: impl Fn(Kind, &str, &str) -> bool) -> Vec<StaleEntry> {
         let mut stale_entries = Vec::new();
         for (namespace, ns) in &self.namespaces {
             let pods = ns.pods.keys().map(|name| (Kind::Pod, name.clone()));
             let policies = ns.policies.keys().map(|name| (Kind::Policy, name.clone()));
             let itself = ns.labels.iter().map(|_| (Kind::Namespace, Name::from("")));
             let all = pods.chain(policies).chain(itself).filter(|(kind, name)| !exists(*kind, namespace, name));
-            stale_entries.extend(all.map(|(kind, name)| (kind, namespace.clone(), name)));
+            stale_entries.extend(all.map(|(kind, name)| StaleEntry { kind, namespace: namespace.clone(), name }));
         }
         stale_entries
     }
@@ -204,6 +204,22 @@ impl Index {
             self.namespaces.remove(name);
         }
     }
+}
+
+/// Whether a pod enters or leaves a set or a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Change {
+    Add,
+    Remove,
+}
+
+/// An indexed object that no longer exists.
+#[derive(Debug)]
+pub struct StaleEntry {
+    pub kind: Kind,
+    pub namespace: Name,
+    /// Empty for the namespace itself.
+    pub name: Name,
 }
 
 /// The kinds of indexed objects.

@@ -1,6 +1,6 @@
 //! Maintains the address sets that policies reference, and their member pods.
 
-use super::{Index, Name, NamespaceEntry, ScopeEntry, SetEntry};
+use super::{Change, Index, Name, NamespaceEntry, ScopeEntry, SetEntry};
 use crate::policies::addresses::{Member, SetChange};
 use crate::policies::facts::{PodFacts, label};
 use crate::policies::selection::{Scope, Selection};
@@ -31,10 +31,10 @@ impl Index {
         let now: BTreeSet<Name> = candidates.filter(selects).cloned().collect();
 
         for set in before.difference(&now) {
-            self.update_membership(set, (namespace, name), &facts, false);
+            self.update_membership(set, namespace, name, &facts, Change::Remove);
         }
         for set in now.difference(&before) {
-            self.update_membership(set, (namespace, name), &facts, true);
+            self.update_membership(set, namespace, name, &facts, Change::Add);
         }
 
         if let Some(entry) = self.namespaces.get_mut(namespace).and_then(|ns| ns.pods.get_mut(name)) {
@@ -43,20 +43,30 @@ impl Index {
     }
 
     /// Adds a pod's addresses to a set, or removes them.
-    pub(super) fn update_membership(&mut self, name: &Name, pod: (&Name, &Name), facts: &PodFacts, add: bool) {
+    pub(super) fn update_membership(
+        &mut self,
+        name: &Name,
+        namespace: &Name,
+        pod: &Name,
+        facts: &PodFacts,
+        change: Change,
+    ) {
         let Some(set) = self.sets.get_mut(name) else { return };
 
-        let pod = (pod.0.clone(), pod.1.clone());
-        match add {
-            true => set.pods.insert(pod),
-            false => set.pods.remove(&pod),
+        let pod = (namespace.clone(), pod.clone());
+        match change {
+            Change::Add => set.pods.insert(pod),
+            Change::Remove => set.pods.remove(&pod),
         };
 
         let mut changed = Vec::new();
         for member in members(&set.selection, facts) {
-            let change = if add { set.addresses.add(member) } else { set.addresses.remove(member) };
+            let set_change = match change {
+                Change::Add => set.addresses.add(member),
+                Change::Remove => set.addresses.remove(member),
+            };
             let chunks = set.addresses.chunk_count();
-            match change {
+            match set_change {
                 SetChange::Nothing => {}
                 SetChange::Chunk(chunk) => changed.push(Item::Addresses { set: name.clone(), chunks, chunk }),
                 SetChange::All(before) => {
@@ -108,7 +118,9 @@ impl Index {
                 }
             }
 
-            selected_pods.iter().for_each(|(pod, facts)| self.update_membership(name, (&namespace, pod), facts, true));
+            for (pod, facts) in &selected_pods {
+                self.update_membership(name, &namespace, pod, facts, Change::Add);
+            }
         }
     }
 

@@ -1,6 +1,6 @@
 //! Tracks node streams and the pending updates of each.
 
-use super::{Index, Name, NamespaceEntry, StreamState};
+use super::{Change, Index, Name, NamespaceEntry, StreamState};
 use crate::policies::update::{Item, PolicyUpdates};
 use bytes::Bytes;
 use std::collections::BTreeSet;
@@ -104,13 +104,16 @@ impl Index {
     }
 
     /// Increments or decrements the number of a namespace's pods on a node.
-    pub(super) fn update_pod_count(&mut self, namespace: &Name, node: Option<String>, add: bool) {
+    pub(super) fn update_pod_count(&mut self, namespace: &Name, node: Option<String>, change: Change) {
         let (Some(node), Some(ns)) = (node, self.namespaces.get_mut(namespace)) else { return };
 
         let pods = ns.nodes.entry(node.clone()).or_default();
         let before = *pods;
-        *pods = if add { before.saturating_add(1) } else { before.saturating_sub(1) };
-        let first = before == 0 && add;
+        *pods = match change {
+            Change::Add => before.saturating_add(1),
+            Change::Remove => before.saturating_sub(1),
+        };
+        let first = before == 0 && change == Change::Add;
         let last = *pods == 0;
         if last {
             ns.nodes.remove(&node);
