@@ -1,5 +1,8 @@
 //! Creates the built-in objects and default roles that are missing. Admission or the store quota may refuse them, so nothing
 //! else may depend on their success.
+//!
+//! Mirrors Kubernetes' `pkg/controlplane/controller/systemnamespaces/system_namespaces_controller.go` and
+//! `pkg/registry/rbac/rest/storage_rbac.go`.
 
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::write::{Api, Caller};

@@ -1,4 +1,6 @@
 //! Pod certificates. The node supplies only the key; the master derives the identity and the request from the pod.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/podcertificate/podcertificatemanager.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

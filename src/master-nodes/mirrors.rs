@@ -1,4 +1,6 @@
 //! Mirror pods: the API objects that represent a node's static pods. Only the node decides whether these run.
+//!
+//! Mirrors Kubernetes' `pkg/kubelet/pod/mirror_client.go`.
 
 use crate::reports::{ReportError, Reports, pod_target, to_response};
 use raftsman_apimachinery::value::{At, remove, set};

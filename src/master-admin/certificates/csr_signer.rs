@@ -1,4 +1,7 @@
 //! Signs approved CertificateSigningRequests, and deletes old ones and old PodCertificateRequests.
+//!
+//! Mirrors Kubernetes' `pkg/controller/certificates/signer/signer.go`, `pkg/controller/certificates/cleaner/cleaner.go`
+//! and `pkg/controller/certificates/cleaner/pcrcleaner.go`.
 
 use super::client_ca;
 use base64::Engine as _;

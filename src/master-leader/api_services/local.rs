@@ -1,5 +1,6 @@
-//! Registers a local APIService for each group version that the masters serve, as tools expect (upstream's autoregister
-//! controller).
+//! Registers a local APIService for each group version that the masters serve, as tools expect.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/kube-aggregator/pkg/controllers/autoregister/autoregister_controller.go`.
 
 use raftsman_controller::Action;
 use raftsman_registry::registry::Kinds;

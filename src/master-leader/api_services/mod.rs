@@ -1,4 +1,8 @@
 //! API aggregation: APIService availability checks and the `extension-apiserver-authentication` ConfigMap.
+//!
+//! Mirrors Kubernetes'
+//! `staging/src/k8s.io/kube-aggregator/pkg/controllers/status/remote/remote_available_controller.go` and
+//! `pkg/controlplane/controller/clusterauthenticationtrust/cluster_authentication_trust_controller.go`.
 
 mod local;
 

@@ -1,4 +1,6 @@
 //! HTTP client for scheduler extenders (`k8s.io/kube-scheduler/extender/v1`).
+//!
+//! Mirrors Kubernetes' `pkg/scheduler/extender.go`.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

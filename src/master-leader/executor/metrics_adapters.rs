@@ -1,4 +1,6 @@
 //! Sends the HPA controller's queries to custom and external metrics adapters, through their APIServices.
+//!
+//! Mirrors Kubernetes' `pkg/controller/podautoscaler/metrics/client.go`.
 
 use crate::metrics;
 use futures::StreamExt as _;

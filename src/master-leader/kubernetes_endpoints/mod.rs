@@ -1,4 +1,6 @@
 //! Keeps the endpoints of the `kubernetes` Service pointing at live masters, by probing each one's `/readyz`.
+//!
+//! Replaces Kubernetes' `pkg/controlplane/reconcilers/lease.go`.
 
 mod ready;
 

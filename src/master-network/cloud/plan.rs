@@ -1,4 +1,6 @@
 //! Computes the difference between the desired and the recorded cloud routes. Pure.
+//!
+//! Mirrors Kubernetes' `staging/src/k8s.io/cloud-provider/controllers/route/route_controller.go`.
 
 use ipnet::IpNet;
 use raftsman_controllers::NodeSummary;
