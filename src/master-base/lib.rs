@@ -1,7 +1,7 @@
 //! What the other parts of a master share: connections to peers and their identity, the health of background tasks, and
 //! the cluster settings that several parts read.
 //!
-//! An item belongs here only if two `raftsman-master-*` crates use it. This crate runs no task and serves nothing.
+//! A module belongs here only if several `raftsman-master-*` crates use it. This crate runs no task and serves nothing.
 
 pub mod backend;
 mod cluster_identity;

@@ -19,7 +19,7 @@ pub struct NodeRedirects(Mutex<HashMap<String, Instant>>);
 
 impl NodeRedirects {
     /// Whether to reject this attempt to open a stream. `interval` is the nodes' heartbeat interval.
-    pub fn should_redirect(&self, node: &str, interval: Duration, now: Instant) -> bool {
+    pub(crate) fn should_redirect(&self, node: &str, interval: Duration, now: Instant) -> bool {
         let window = MIN_RETURN_WINDOW.max(interval * RETURN_WINDOW_INTERVALS);
         let is_recent = |at: &Instant| now.saturating_duration_since(*at) < window;
 

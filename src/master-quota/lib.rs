@@ -17,6 +17,7 @@ mod tenants;
 mod tests;
 mod throttle;
 
+pub use capacity::Usage;
 pub use limits::Limits;
 pub use machine::DiskSpace;
 pub use monitor::Monitor;

@@ -83,7 +83,7 @@ impl CaRotation {
     ///
     /// # Errors
     /// 409 if hosts have not stored the new CA, 503 without a quorum.
-    pub async fn rotate(&self, body: &[u8]) -> Result<Value, Status> {
+    pub(crate) async fn rotate(&self, body: &[u8]) -> Result<Value, Status> {
         let RotateRequest { force } = parse_body("rotation", body)?;
 
         if self.certificates.own_bundle().map_err(internal)?.position().phase == Phase::Complete {
@@ -141,7 +141,7 @@ impl CaRotation {
     ///
     /// # Errors
     /// 409 if hosts, pods or users still depend on a previous CA, 503 without a quorum.
-    pub async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
+    pub(crate) async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
         let RetireRequest { force, ignore_clients } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
         let stored = record(&view);
@@ -193,7 +193,7 @@ impl CaRotation {
     }
 
     /// Advice on an unfinished rotation or a recent extension, for `raftsman status`.
-    pub async fn notice(&self) -> Option<String> {
+    pub(crate) async fn notice(&self) -> Option<String> {
         let view = self.certificates.store.view();
         let bundle = self.certificates.own_bundle().ok()?;
         let position = bundle.position();

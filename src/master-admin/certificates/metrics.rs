@@ -7,7 +7,7 @@ use raftsman_state::Resource;
 use raftsman_util::metrics::Registry;
 
 impl Certificates {
-    pub fn metrics(&self) -> String {
+    pub(crate) fn metrics(&self) -> String {
         let own = self.directory.credentials().current();
         let front_proxy = self.front_proxy.current();
         let cluster = &self.config.cluster;

@@ -9,12 +9,12 @@ use serde_json::{Value, json};
 
 impl Certificates {
     /// Whether the request authenticates by its body.
-    pub fn is_open(path: &[&str]) -> bool {
+    pub(crate) fn is_open(path: &[&str]) -> bool {
         path == ["certificates", "node"]
     }
 
     /// Returns `None` for a path of another operation.
-    pub async fn execute(&self, operation: &Operation) -> Result<Option<Value>, Status> {
+    pub(crate) async fn execute(&self, operation: &Operation) -> Result<Option<Value>, Status> {
         let body = &operation.body;
         Ok(Some(match (&operation.method, operation.segments().as_slice()) {
             (&Method::POST, ["certificates", "node"]) => json!(self.renew_node(&parse_body("renewal", body)?).await?),

@@ -24,7 +24,7 @@ impl Problems {
         false
     }
 
-    pub fn warnings(&self) -> Vec<String> {
+    pub(crate) fn warnings(&self) -> Vec<String> {
         self.0.lock().iter().map(|(action, error)| format!("failed to {action}: {error}")).collect()
     }
 }

@@ -220,7 +220,7 @@ impl TokenKeyRotation {
     ///
     /// # Errors
     /// 409 if a master is unreachable or too old, 503 without a quorum.
-    pub async fn rotate(&self) -> Result<Value, Status> {
+    pub(crate) async fn rotate(&self) -> Result<Value, Status> {
         self.wait_for_masters("is ready to rotate", Duration::ZERO, |_| true).await?;
         let view = self.certificates.read().await?;
         let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());
@@ -261,7 +261,7 @@ impl TokenKeyRotation {
     ///
     /// # Errors
     /// 409 if tokens of the previous keys may be in use, or a master does not sign with the current key.
-    pub async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
+    pub(crate) async fn retire(&self, body: &[u8]) -> Result<Value, Status> {
         let RetireRequest { force } = parse_body("retirement", body)?;
         let view = self.certificates.read().await?;
         let record: KeyRecord = records::get_or_default(&view, &KeyRecord::key());

@@ -27,7 +27,7 @@ impl ChangeForwarder {
     ///
     /// # Errors
     /// [`ChangeError`]; [`ChangeError::NotLeader`] if there is no leader.
-    pub async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
+    pub(crate) async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome, ChangeError> {
         let deadline = Instant::now() + CHANGE_TIMEOUT;
         let mut leadership = self.store.leadership();
         let mut attempts = TransferAttempts::default();

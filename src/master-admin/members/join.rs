@@ -44,7 +44,7 @@ impl JoinHandler {
     /// # Errors
     /// 400 for an invalid request, 401 for an unusable token, 409 for a name or address in use, 503 if temporarily
     /// unavailable.
-    pub async fn join(&self, bearer: &str, body: &[u8]) -> Result<JoinResponse, Status> {
+    pub(crate) async fn join(&self, bearer: &str, body: &[u8]) -> Result<JoinResponse, Status> {
         let (view, presented) = self.authenticate(bearer).await?;
         let request: &JoinRequest = &parse_body("join request", body)?;
         let key = self.check(request)?;

@@ -15,6 +15,7 @@ mod join;
 mod keys;
 mod names;
 mod operations;
+mod revocation;
 mod service;
 mod status;
 #[cfg(test)]

@@ -3,11 +3,12 @@
 
 use crate::certificates::{CaRotation, Certificates, TokenKeyRotation};
 use crate::members::join::JoinHandler;
+use crate::members::revocation;
 use http::Method;
 use raftsman_apimachinery::status::Status;
 use raftsman_apiserver::{Operation, Operations};
 use raftsman_config::CaResponse;
-use raftsman_master_base::{parse_body, revocations};
+use raftsman_master_base::parse_body;
 use raftsman_pki::CaBundle;
 use raftsman_state::store::{ChangeError, MemberChange};
 use serde_json::{Value, json};
@@ -57,7 +58,7 @@ impl Operations for MemberOperations {
                 json!(changed)
             }
             (&Method::POST, ["revocations"]) => {
-                revocations::handle(&*self.joins.member_status.store, &operation.body).await?
+                revocation::handle(&*self.joins.member_status.store, &operation.body).await?
             }
             (&Method::GET, ["ca"]) => {
                 // A join token pins one CA. The host gets the others in the response to its join.

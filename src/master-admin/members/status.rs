@@ -71,7 +71,7 @@ pub struct MemberStatus {
 }
 
 impl MemberStatus {
-    pub fn describe_local(&self) -> DescribeResponse {
+    pub(crate) fn describe_local(&self) -> DescribeResponse {
         let health = self.store.health().borrow().clone();
         let now = jiff::Timestamp::now().as_second();
         let days = |certificate: &str| days_left(certificate, now).unwrap_or_default();
@@ -103,7 +103,7 @@ impl MemberStatus {
         }
     }
 
-    pub fn member_id(&self) -> u64 {
+    pub(crate) fn member_id(&self) -> u64 {
         self.store.status().member
     }
 
@@ -147,7 +147,7 @@ impl MemberStatus {
     }
 
     /// All masters, combining the leader's view of each with its own report.
-    pub async fn describe_all(&self) -> Value {
+    pub(crate) async fn describe_all(&self) -> Value {
         // A linearizable read catches up with acknowledged changes; without quorum, local state is used.
         let _ = tokio::time::timeout(DESCRIBE_TIMEOUT, self.store.read()).await;
 

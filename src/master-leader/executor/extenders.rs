@@ -199,7 +199,7 @@ impl Scheduling {
     ///
     /// # Errors
     /// The pod no longer exists, or binding failed.
-    pub async fn call(&self, pod_key: &Key, request: &Value) -> Result<(), ExecuteError> {
+    pub(crate) async fn call(&self, pod_key: &Key, request: &Value) -> Result<(), ExecuteError> {
         let request: ExtenderRequest = serde_json::from_value(request.clone())
             .map_err(|error| ExecuteError::Rejected(format!("invalid extender request: {error}")))?;
 

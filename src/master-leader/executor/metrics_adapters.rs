@@ -31,7 +31,7 @@ impl MetricsAdapters {
     ///
     /// # Errors
     /// `request` is not a list of queries.
-    pub fn query_in_background(
+    pub(crate) fn query_in_background(
         self: &Arc<Self>,
         user: UserInfo,
         autoscaler: &Key,

@@ -30,7 +30,7 @@ impl ReadyClient {
         Ok(Self { http: Arc::new(http) })
     }
 
-    pub async fn probe(&self, master: SocketAddr, timeout: Duration) -> Readiness {
+    pub(crate) async fn probe(&self, master: SocketAddr, timeout: Duration) -> Readiness {
         let Ok(uri) = format!("https://{master}/readyz").parse() else { return Readiness::NotReady };
         let Ok(http) = self.http.get(https_client) else { return Readiness::NotReady };
         match tokio::time::timeout(timeout, http.get(uri)).await {

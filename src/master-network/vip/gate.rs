@@ -51,7 +51,7 @@ impl SynGate {
     }
 
     /// Resumes accepting connections and returns a listener for them.
-    pub fn open(&self) -> io::Result<TcpListener> {
+    pub(crate) fn open(&self) -> io::Result<TcpListener> {
         match SockRef::from(&self.0).detach_filter() {
             Err(error) if error.raw_os_error() != Some(libc::ENOENT) => return Err(error),
             _ => {} // It was open.
@@ -61,7 +61,7 @@ impl SynGate {
 
     /// Makes the kernel drop the SYN of new connections: the client retransmits it a second later and reaches the next
     /// holder. Existing connections are unaffected.
-    pub fn close(&self) -> io::Result<()> {
+    pub(crate) fn close(&self) -> io::Result<()> {
         SockRef::from(&self.0).attach_filter(&NO_SYN)
     }
 }

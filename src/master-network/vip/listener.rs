@@ -66,7 +66,7 @@ impl VipListener {
     ///
     /// # Errors
     /// The server cannot be started.
-    pub fn open(&self, serve: &ServeFn) -> io::Result<()> {
+    pub(crate) fn open(&self, serve: &ServeFn) -> io::Result<()> {
         let mut state = self.state.lock();
         let is_serving = |handle: &ServerHandle| !handle.closing.is_cancelled() && !handle.running.is_empty();
         if state.transferring || state.handle.as_ref().is_some_and(is_serving) {
@@ -101,7 +101,7 @@ impl VipListener {
 
     /// Drains clients after leadership is lost, before the address is released. Aborts those that do not finish in
     /// time.
-    pub async fn drain(&self) {
+    pub(crate) async fn drain(&self) {
         let Some(handle) = self.close().await else { return };
         if timeout(RELEASE_DRAIN_TIMEOUT, handle.running.wait()).await.is_err() {
             tracing::info!("the virtual address has moved; aborting unfinished requests");
