@@ -119,3 +119,29 @@ impl From<SchedulingError> for MasterError {
         if error.is_permanent() { Self::Config(ConfigError::Scheduler(error)) } else { Self::SchedulerFile(error) }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use raftsman_util::error::causes;
+
+    #[test]
+    fn chain_of_sources_does_not_repeat_the_cause() {
+        let listener_error = ServerError::Listener(io::Error::other("no descriptors"));
+        let error: Box<dyn Error + Send + Sync> = Box::new(MasterError::ApiServer(listener_error));
+
+        let chain: Vec<String> = causes(&*error).map(ToString::to_string).collect();
+        assert_eq!(chain, ["listener: no descriptors"]);
+    }
+
+    #[test]
+    fn unreadable_scheduler_file_does_not_end_the_restarts() {
+        let unreadable = SchedulingError::Read { path: "/s.yaml".into(), source: io::Error::other("missing") };
+        let error = MasterError::from(unreadable);
+        assert!(!matches!(error, MasterError::Config(_)));
+        assert_eq!(error.to_string(), "scheduler.config /s.yaml: missing");
+
+        let error = MasterError::from(SchedulingError::InvalidInline { problems: vec!["a".into(), "b".into()] });
+        assert_eq!(error.to_string(), "configuration: scheduler.config: a; b");
+    }
+}
