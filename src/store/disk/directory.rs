@@ -30,7 +30,7 @@ pub(crate) struct DataDir {
     tree: Arc<dyn Tree>,
     engines: Arc<dyn EngineFactory>,
     counter: AtomicU64,
-    sealer: Arc<Encryptor>,
+    encryptor: Arc<Encryptor>,
 }
 
 impl DataDir {
@@ -45,15 +45,15 @@ impl DataDir {
         tree.remove(OLD_STATE)?;
         tree.remove(SNAPSHOTS)?;
         tree.directory(SNAPSHOTS)?;
-        Ok(Self { tree, engines, counter: AtomicU64::new(0), sealer: Encryptor::disabled() })
+        Ok(Self { tree, engines, counter: AtomicU64::new(0), encryptor: Encryptor::disabled() })
     }
 
     pub(crate) fn with_encryptor(self, encryptor: Arc<Encryptor>) -> Self {
-        Self { sealer: encryptor, ..self }
+        Self { encryptor, ..self }
     }
 
-    pub(crate) fn sealer(&self) -> &Arc<Encryptor> {
-        &self.sealer
+    pub(crate) fn encryptor(&self) -> &Arc<Encryptor> {
+        &self.encryptor
     }
 
     /// Opens the state's database, or creates it.
@@ -91,7 +91,7 @@ impl DataDir {
     /// Reads a whole snapshot before it may replace a good state, because it may have been corrupted on the sender's
     /// disk.
     pub(crate) fn verify(&self, snapshot: &SnapshotDir) -> io::Result<()> {
-        load::verify(&StateDb::new(self.engines.open_read_only(snapshot.name())?), &self.sealer)
+        load::verify(&StateDb::new(self.engines.open_read_only(snapshot.name())?), &self.encryptor)
     }
 
     /// Re-encrypts with this member's key the records that the sender encrypted with its `keys` or had yet to encrypt.
@@ -100,7 +100,7 @@ impl DataDir {
             return Ok(());
         }
 
-        let (encryptor, settled) = self.sealer.with_peer_keys(keys)?;
+        let (encryptor, settled) = self.encryptor.with_peer_keys(keys)?;
         let mut db = StateDb::new(self.engines.open(snapshot.name())?);
 
         let mut from = Some(0);
@@ -111,7 +111,7 @@ impl DataDir {
 
         if !settled {
             // Superseded plaintext may remain in the SST files.
-            self.sealer.mark_plaintext();
+            self.encryptor.mark_plaintext();
         }
         Ok(())
     }

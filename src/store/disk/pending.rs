@@ -34,7 +34,7 @@ pub(super) struct Pending {
     sessions_ended: bool,
     /// The progress including all pending changes; `None` if nothing is pending.
     progress: Option<Progress>,
-    sealer: Arc<Encryptor>,
+    encryptor: Arc<Encryptor>,
     /// The cluster level including all pending changes. Below [`level::ENCRYPTION`], an older binary may have to read
     /// what is written.
     level: u32,
@@ -46,7 +46,7 @@ impl Pending {
         let level = level::cluster_level(&state.view());
         encryptor.observe_level(level);
         Self {
-            sealer: encryptor.clone(),
+            encryptor: encryptor.clone(),
             level,
             changes: BTreeMap::new(),
             bytes: 0,
@@ -71,7 +71,7 @@ impl Pending {
                     && let Some(level) = level::from_object(change.key(), &change.object.json())
                 {
                     self.level = level;
-                    self.sealer.observe_level(level);
+                    self.encryptor.observe_level(level);
                 }
             }
 
@@ -111,12 +111,12 @@ impl Pending {
             Record::encode(change, &mut encoded)?;
             let key = record::change_key(*revision);
 
-            if change.deleted || !self.sealer.encrypts(&change.object.key.resource) {
+            if change.deleted || !self.encryptor.encrypts(&change.object.key.resource) {
                 batch.put(&key, &encoded);
             } else if self.can_encrypt() {
-                batch.put(&key, &encrypted::encrypt_record(&self.sealer, *revision, change.previous, &encoded)?);
+                batch.put(&key, &encrypted::encrypt_record(&self.encryptor, *revision, change.previous, &encoded)?);
             } else {
-                self.sealer.mark_plaintext();
+                self.encryptor.mark_plaintext();
                 batch.put(&key, &encoded);
             }
         }

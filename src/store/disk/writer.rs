@@ -64,7 +64,7 @@ impl OpenState {
     /// Opens or creates the database, and loads it.
     pub(crate) fn open(directory: &DataDir) -> io::Result<Self> {
         let db = directory.open_state()?;
-        let loaded = load::load(&db, directory.sealer())?;
+        let loaded = load::load(&db, directory.encryptor())?;
         Ok(Self { db, loaded })
     }
 }
@@ -80,7 +80,7 @@ pub(crate) fn start(
 
     let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
     let checkpointer = Arc::new(Checkpointer::new(directory.clone(), db.maintenance()));
-    let pending = Pending::new(&loaded.state, directory.sealer());
+    let pending = Pending::new(&loaded.state, directory.encryptor());
     let writer = Writer { directory, db: Some(db), pending, checkpointer: checkpointer.clone(), alarm: alarm.clone() };
     let thread = runner.spawn_thread("raft-state", writer.run(queue))?;
 
@@ -205,7 +205,7 @@ impl Writer {
                         }
 
                         let result = match &mut self.db {
-                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.sealer(), from),
+                            Some(db) if self.pending.can_encrypt() => db.reencrypt(self.directory.encryptor(), from),
                             Some(_) => Ok(Some(from)),
                             None => Err(io::Error::other("the state database is closed")),
                         };
@@ -254,7 +254,7 @@ impl Writer {
         self.db = None;
         self.directory.swap_state(snapshot)?;
         let OpenState { db, loaded } = OpenState::open(&self.directory)?;
-        self.pending = Pending::new(&loaded.state, self.directory.sealer());
+        self.pending = Pending::new(&loaded.state, self.directory.encryptor());
         *maintenance = db.maintenance();
         drop(maintenance);
         self.db = Some(db);

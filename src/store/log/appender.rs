@@ -3,7 +3,7 @@
 use crate::files::Lock;
 use crate::log::encryption;
 use crate::log::frame::{self, BLOCK, Stamp};
-use crate::log::group::{self, HardState, Head};
+use crate::log::group::{self, GroupHeader, HardState};
 use crate::log::index::GroupLocation;
 use crate::log::pool::Pool;
 use crate::log::recover::Recovered;
@@ -117,7 +117,7 @@ impl Appender {
             self.first = index;
         }
 
-        let encrypted = encryption::encrypt(&self.options.sealer, entry)?;
+        let encrypted = encryption::encrypt(&self.options.encryptor, entry)?;
         group::push_entry(encrypted.as_ref().unwrap_or(entry), &mut self.records)?;
         self.count += 1;
         self.last = Some(index);
@@ -203,12 +203,16 @@ impl Appender {
     }
 
     fn commit(&mut self) -> io::Result<()> {
-        let mut head =
-            Head { memory: self.hard_state.clone(), truncate: self.truncate, first: self.first, count: self.count };
+        let mut header = GroupHeader {
+            hard_state: self.hard_state.clone(),
+            truncate: self.truncate,
+            first: self.first,
+            count: self.count,
+        };
         // The oldest needed segment is known only after a segment is chosen; assume the longest encoding.
-        head.memory.first_segment = u64::MAX;
+        header.hard_state.first_segment = u64::MAX;
 
-        let length = frame::framed_len(group::encode_head(&head)?.len() + self.records.len()) as u64;
+        let length = frame::framed_len(group::encode_header(&header)?.len() + self.records.len()) as u64;
         if self.segments.back().is_none_or(|segment| self.end + length > segment.size) {
             self.next_segment(length)?;
         }
@@ -219,16 +223,16 @@ impl Appender {
         let purged = self.hard_state.purged.map(|id| id.index());
         let oldest = self.log.index.lock().oldest_above(purged).map(|group| group.location.segment.number);
         self.hard_state.first_segment = oldest.unwrap_or(segment.number);
-        head.memory.first_segment = self.hard_state.first_segment;
+        header.hard_state.first_segment = self.hard_state.first_segment;
 
         let stamp = Stamp { number: self.next_group, incarnation: self.incarnation };
         // Align the buffer to a block, as direct I/O requires.
         self.frame.clear();
-        let head_bytes = group::encode_head(&head)?;
-        self.frame.reserve(BLOCK + frame::framed_len(head_bytes.len() + self.records.len()));
+        let header_bytes = group::encode_header(&header)?;
+        self.frame.reserve(BLOCK + frame::framed_len(header_bytes.len() + self.records.len()));
         let begin = self.frame.as_ptr().align_offset(BLOCK).min(BLOCK);
         self.frame.resize(begin, 0);
-        frame::encode(stamp, &[&head_bytes, &self.records], &mut self.frame);
+        frame::encode(stamp, &[&header_bytes, &self.records], &mut self.frame);
 
         let started = Instant::now();
         segment.file.write_durably(&self.frame[begin..], self.end)?;
@@ -236,7 +240,7 @@ impl Appender {
         self.metrics.appended.inc_by(self.count);
 
         let length = self.frame.len() - begin;
-        self.log.index.lock().add(&head, GroupLocation { segment, offset: self.end, length, stamp });
+        self.log.index.lock().add(&header, GroupLocation { segment, offset: self.end, length, stamp });
         self.end += length as u64;
         self.next_group += 1;
 

@@ -18,10 +18,10 @@ pub(crate) struct HardState {
     pub(crate) first_segment: u64,
 }
 
-/// The group header, which precedes the entries.
+/// Precedes the entries of a group.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Head {
-    pub(crate) memory: HardState,
+pub(crate) struct GroupHeader {
+    pub(crate) hard_state: HardState,
     /// Before this group's entries are appended, entries after this index are removed (`Some(None)`: all of them).
     pub(crate) truncate: Option<Option<u64>>,
     /// Index of the group's first entry.
@@ -31,8 +31,8 @@ pub(crate) struct Head {
 }
 
 /// Encodes the header with a length prefix.
-pub(crate) fn encode_head(head: &Head) -> io::Result<Vec<u8>> {
-    let bytes = encode(head)?;
+pub(crate) fn encode_header(header: &GroupHeader) -> io::Result<Vec<u8>> {
+    let bytes = encode(header)?;
     let mut out = length(bytes.len())?.to_vec();
     out.extend_from_slice(&bytes);
     Ok(out)
@@ -49,9 +49,9 @@ pub(crate) fn push_entry(entry: &Entry, out: &mut Vec<u8>) -> io::Result<()> {
 }
 
 /// Splits a group into its header and its still encoded entries.
-pub(crate) fn split(contents: &[u8]) -> io::Result<(Head, Vec<&[u8]>)> {
-    let (head, mut rest) = split_record(contents)?;
-    let head: Head = decode(head)?;
+pub(crate) fn split(contents: &[u8]) -> io::Result<(GroupHeader, Vec<&[u8]>)> {
+    let (header, mut rest) = split_record(contents)?;
+    let header: GroupHeader = decode(header)?;
 
     let mut entries = Vec::new();
     while !rest.is_empty() {
@@ -60,11 +60,11 @@ pub(crate) fn split(contents: &[u8]) -> io::Result<(Head, Vec<&[u8]>)> {
         rest = after;
     }
 
-    if entries.len() as u64 != head.count {
-        return Err(invalid(&format!("{} entries, but its header says {}", entries.len(), head.count)));
+    if entries.len() as u64 != header.count {
+        return Err(invalid(&format!("{} entries, but its header says {}", entries.len(), header.count)));
     }
 
-    Ok((head, entries))
+    Ok((header, entries))
 }
 
 fn split_record(bytes: &[u8]) -> io::Result<(&[u8], &[u8])> {

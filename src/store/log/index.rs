@@ -1,7 +1,7 @@
 //! In-memory index from log entries to the groups that hold them.
 
 use crate::log::frame::Stamp;
-use crate::log::group::Head;
+use crate::log::group::GroupHeader;
 use crate::log::segment::Segment;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -33,15 +33,15 @@ pub(crate) struct Index {
 
 impl Index {
     /// Records a written group.
-    pub(crate) fn add(&mut self, head: &Head, location: GroupLocation) {
-        if let Some(after) = head.truncate {
+    pub(crate) fn add(&mut self, header: &GroupHeader, location: GroupLocation) {
+        if let Some(after) = header.truncate {
             self.truncate(after);
         }
-        if head.count > 0 {
-            let last = head.first + head.count - 1;
-            self.groups.push_back(IndexedGroup { location, base: head.first, first: head.first, last });
+        if header.count > 0 {
+            let last = header.first + header.count - 1;
+            self.groups.push_back(IndexedGroup { location, base: header.first, first: header.first, last });
         }
-        if let Some(purged) = &head.memory.purged {
+        if let Some(purged) = &header.hard_state.purged {
             self.purge(purged.index());
         }
     }

@@ -19,8 +19,8 @@ mod frame;
 mod group;
 mod index;
 mod manifest;
+mod operation_counter;
 mod pool;
-mod progress;
 mod reader;
 mod recover;
 mod segment;
@@ -28,7 +28,7 @@ mod segment_log;
 mod storage;
 mod writer;
 
-pub(crate) use progress::Progress;
+pub(crate) use operation_counter::OperationCounter;
 pub(crate) use reader::LogReader;
 pub(crate) use segment_log::{LogOptions, OpenLog, SegmentLog};
 pub(crate) use storage::LogStorage;

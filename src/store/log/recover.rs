@@ -200,12 +200,12 @@ impl Scan<'_> {
         length: usize,
     ) -> io::Result<()> {
         let offset = at as u64;
-        let (head, _) = group::split(contents)
+        let (header, _) = group::split(contents)
             .map_err(|error| Corruption::error(self.directory, &segment.name, offset, error.to_string()))?;
 
         let location = GroupLocation { segment: segment.clone(), offset, length, stamp };
-        self.recovered.index.add(&head, location.clone());
-        self.recovered.hard_state = head.memory;
+        self.recovered.index.add(&header, location.clone());
+        self.recovered.hard_state = header.hard_state;
         self.recovered.next_group = stamp.number + 1;
         self.tail = Some(Tail { location, end: offset + length as u64 });
         Ok(())

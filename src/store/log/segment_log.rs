@@ -3,7 +3,7 @@
 use crate::codec::decode;
 use crate::encryption::Encryptor;
 use crate::files::Files;
-use crate::log::Progress;
+use crate::log::OperationCounter;
 use crate::log::appender::Appender;
 use crate::log::corruption::Corruption;
 use crate::log::encryption;
@@ -30,16 +30,16 @@ pub(crate) struct LogOptions {
     /// Runs the jobs that prepare segment files.
     pub(crate) background: Background,
     /// Encrypts entries before they are written.
-    pub(crate) sealer: Arc<Encryptor>,
+    pub(crate) encryptor: Arc<Encryptor>,
 }
 
 /// Runs a job in the background, or inline.
 pub(crate) type Background = Arc<dyn Fn(Box<dyn FnOnce() + Send>) + Send + Sync>;
 
 impl LogOptions {
-    pub(crate) fn new(runner: Arc<Runner>, segment_bytes: u64, sealer: Arc<Encryptor>) -> Self {
+    pub(crate) fn new(runner: Arc<Runner>, segment_bytes: u64, encryptor: Arc<Encryptor>) -> Self {
         let background: Background = Arc::new(move |job| runner.spawn_background("raft-log-files", job));
-        Self { segment_bytes, group_bytes: 4 << 20, background, sealer }
+        Self { segment_bytes, group_bytes: 4 << 20, background, encryptor }
     }
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct SegmentLog {
     pub(crate) directory: String,
     pub(crate) index: Mutex<Index>,
     manifest: Arc<Mutex<Manifest>>,
-    sealer: Arc<Encryptor>,
+    encryptor: Arc<Encryptor>,
     /// Number of files that predate the last [`Appender::renew`].
     old_files: AtomicU64,
 }
@@ -61,7 +61,7 @@ pub(crate) struct OpenLog {
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
     /// Counts operations on the log's files.
-    pub(crate) progress: Progress,
+    pub(crate) operations: OperationCounter,
 }
 
 impl OpenLog {
@@ -70,8 +70,8 @@ impl OpenLog {
     /// # Errors
     /// The files cannot be read or written, are damaged, or belong to another member or cluster.
     pub(crate) fn open(files: Arc<dyn Files>, cluster: &str, member: u64, options: LogOptions) -> io::Result<Self> {
-        let progress = Progress::default();
-        let files = progress.track(files);
+        let operations = OperationCounter::default();
+        let files = operations.track(files);
         let lock = files.lock()?;
 
         let names = files.list()?;
@@ -101,13 +101,13 @@ impl OpenLog {
 
         let manifest = Arc::new(Mutex::new(manifest));
         let index = Mutex::new(std::mem::take(&mut recovered.index));
-        let sealer = options.sealer.clone();
+        let encryptor = options.encryptor.clone();
         let old_files = AtomicU64::new(0);
         let log = Arc::new(SegmentLog {
             directory: files.display_path(),
             index,
             manifest: manifest.clone(),
-            sealer,
+            encryptor,
             old_files,
         });
 
@@ -118,7 +118,7 @@ impl OpenLog {
         let last = recovered.last;
 
         let appender = Appender::new(lock, log.clone(), pool, options, recovered, newest, incarnation)?;
-        Ok(Self { log, appender, vote, committed, purged, last, progress })
+        Ok(Self { log, appender, vote, committed, purged, last, operations })
     }
 }
 
@@ -173,7 +173,7 @@ impl SegmentLog {
                 }
 
                 bytes += encoded.len();
-                out.push(encryption::decrypt(&self.sealer, entry)?);
+                out.push(encryption::decrypt(&self.encryptor, entry)?);
             }
         }
 

@@ -4,7 +4,7 @@ use crate::alarm::Alarm;
 use crate::log::cache::Cache;
 use crate::log::reader;
 use crate::log::writer::{self, Write};
-use crate::log::{LogReader, OpenLog, Progress, SegmentLog};
+use crate::log::{LogReader, OpenLog, OperationCounter, SegmentLog};
 use crate::metrics::Metrics;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 use crate::rt::{Instant, Runner, Worker};
@@ -33,7 +33,7 @@ pub(crate) struct Shared {
     pub(crate) queued_bytes: AtomicUsize,
     /// The writer thread is writing a group.
     pub(crate) writing: AtomicBool,
-    pub(crate) progress: Progress,
+    pub(crate) operations: OperationCounter,
     pub(crate) metrics: Arc<Metrics>,
 }
 
@@ -65,7 +65,7 @@ impl LogStorage {
         runner: &Runner,
         alarm: &Alarm,
     ) -> io::Result<(Self, Worker)> {
-        let OpenLog { log, appender, vote, committed, purged, last, progress } = opened;
+        let OpenLog { log, appender, vote, committed, purged, last, operations } = opened;
 
         let mut cache = Cache::new(cache_bytes);
         cache.set_written(last.map(|last| last.index()));
@@ -73,7 +73,7 @@ impl LogStorage {
         let queued_bytes = AtomicUsize::new(0);
         let writing = AtomicBool::new(false);
         let metrics = appender.metrics();
-        let shared = Arc::new(Shared { cache: Mutex::new(cache), state, queued_bytes, writing, progress, metrics });
+        let shared = Arc::new(Shared { cache: Mutex::new(cache), state, queued_bytes, writing, operations, metrics });
 
         let (writes, queue) = mpsc::unbounded_channel();
         let thread = runner.spawn_thread("raft-log", writer::run(appender, shared.clone(), queue, alarm.clone()))?;
@@ -122,7 +122,7 @@ impl LogStorage {
 
     /// While a write is in progress, returns a counter of completed file operations.
     pub(crate) fn write_progress(&self) -> Option<u64> {
-        self.shared.writing.load(Ordering::Acquire).then(|| self.shared.progress.count())
+        self.shared.writing.load(Ordering::Acquire).then(|| self.shared.operations.count())
     }
 
     /// Stores a vote while Raft does not run yet.

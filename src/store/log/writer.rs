@@ -94,7 +94,7 @@ pub(crate) async fn run(
         } else {
             let mut written = shared.cache.lock().written_mark();
 
-            shared.progress.increment();
+            shared.operations.increment();
             shared.writing.store(true, Ordering::Release);
             let result = write(&mut log, batch.drain(..), &mut waiters, &mut written);
             rt::step().await;

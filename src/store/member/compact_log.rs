@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The files are measured this often even without [`Progress`], because RocksDB changes them in the background.
+/// The files are measured this often even if the [`LogExtent`] is unchanged, because RocksDB changes them in the background.
 const MAX_SIZES_AGE: Duration = Duration::from_secs(5);
 
 /// Once the newest snapshot has this age, a fraction of the usual bytes is enough for the next. A restart then replays
@@ -100,15 +100,16 @@ fn mul_div(value: u64, numerator: u64, denominator: u64) -> u64 {
     u64::try_from(u128::from(value) * u128::from(numerator) / u128::from(denominator.max(1))).unwrap_or(u64::MAX)
 }
 
-/// What changes the sizes of the files. Measuring them takes another thread and a system call per file.
+/// The positions in the log that determine the sizes of the files. Measuring those takes another thread and a system
+/// call per file.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Progress {
+struct LogExtent {
     last_index: Option<u64>,
     snapshot: Option<LogId>,
     purged: Option<LogId>,
 }
 
-impl Progress {
+impl LogExtent {
     fn of(core: &Core) -> Self {
         let Some(raft) = core.raft.get() else { return Self::default() };
         let metrics = raft.metrics();
@@ -121,7 +122,7 @@ impl Progress {
 /// Compacts the log periodically until the store is dropped.
 pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_bytes: u64, schedule: Schedule) {
     let mut newest_snapshot = (0, Instant::now());
-    let mut measured: Option<(Progress, Instant)> = None;
+    let mut measured: Option<(LogExtent, Instant)> = None;
     loop {
         schedule.next(CHECK_INTERVAL).await;
         let Some(core) = core.upgrade() else { break };
@@ -129,8 +130,8 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
             break;
         }
 
-        let progress = Progress::of(&core);
-        let is_current = measured.is_some_and(|(before, at)| before == progress && at.elapsed() < MAX_SIZES_AGE);
+        let extent = LogExtent::of(&core);
+        let is_current = measured.is_some_and(|(before, at)| before == extent && at.elapsed() < MAX_SIZES_AGE);
         if !is_current || core.short_log.load(Ordering::Relaxed) {
             let root = tree.clone();
             match rt::blocking(move || Sizes::measure(&*root)).await {
@@ -141,7 +142,7 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
                     continue;
                 }
             }
-            measured = Some((progress, Instant::now()));
+            measured = Some((extent, Instant::now()));
         }
 
         let sizes = *core.sizes.lock();

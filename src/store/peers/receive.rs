@@ -87,7 +87,7 @@ impl SnapshotReceiver {
 
     /// The keys that decrypt this member's snapshots.
     pub(crate) fn keys(&self) -> io::Result<Bytes> {
-        self.directory.sealer().export_keys()
+        self.directory.encryptor().export_keys()
     }
 
     /// Verifies the integrity of a received or local snapshot.

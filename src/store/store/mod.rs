@@ -109,7 +109,7 @@ impl RaftStore {
                 .map_err(storage_error)??;
         let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread } = opened;
 
-        let encryptor = directory.sealer().clone();
+        let encryptor = directory.encryptor().clone();
         let published = Arc::new(Published::new(&loaded));
         let metrics = log.metrics();
         let lease = Arc::new(Lease::new(Timing::from_profile(config.profile), config.lease_reads));

@@ -133,8 +133,8 @@ pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>
 }
 
 pub(crate) fn options() -> LogOptions {
-    let sealer = Encryptor::for_test(&["secrets"]);
-    LogOptions { segment_bytes: 48 << 10, group_bytes: 5000, background: Arc::new(|job| job()), sealer }
+    let encryptor = Encryptor::for_test(&["secrets"]);
+    LogOptions { segment_bytes: 48 << 10, group_bytes: 5000, background: Arc::new(|job| job()), encryptor }
 }
 
 fn open(files: &FaultyFiles) -> io::Result<OpenLog> {

@@ -30,7 +30,7 @@ fn open(path: &Path, cluster: &str, member: u64) -> std::io::Result<OpenLog> {
         segment_bytes: 64 << 10,
         group_bytes: 2000,
         background: Arc::new(|job| drop(std::thread::spawn(job))),
-        sealer: Encryptor::disabled(),
+        encryptor: Encryptor::disabled(),
     };
     OpenLog::open(files, cluster, member, options)
 }

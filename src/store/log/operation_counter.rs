@@ -7,9 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Counter of completed operations on any thread. Clones share the count.
 #[derive(Clone, Default)]
-pub(crate) struct Progress(Arc<AtomicU64>);
+pub(crate) struct OperationCounter(Arc<AtomicU64>);
 
-impl Progress {
+impl OperationCounter {
     /// Wraps `files` so that their operations are counted.
     pub(crate) fn track(&self, files: Arc<dyn Files>) -> Arc<dyn Files> {
         Arc::new(Counted(files, self.clone()))
@@ -33,7 +33,7 @@ impl Progress {
     }
 }
 
-struct Counted<T: ?Sized>(Arc<T>, Progress);
+struct Counted<T: ?Sized>(Arc<T>, OperationCounter);
 
 impl Files for Counted<dyn Files> {
     fn display_path(&self) -> String {
