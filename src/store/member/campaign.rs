@@ -34,7 +34,7 @@ struct Turn {
 
 /// Plans the turns of the follower at `position` among `count` followers.
 fn plan_turns(timing: Timing, position: usize, count: usize) -> Vec<Turn> {
-    let interval = Duration::from_millis(timing.heartbeat);
+    let interval = timing.heartbeat;
     let first_regular = timing.first_campaign();
 
     // The other followers' leases may end slightly later than this one's.
@@ -89,7 +89,7 @@ pub(crate) async fn campaign_on_silence(core: Arc<Core>) {
         take_turns(&core, &raft, timing, last_contact).await;
 
         while contacts.last_contact() == Some(last_contact) {
-            contacts.heartbeat_recorded().await;
+            contacts.next_heartbeat().await;
         }
     }
 }
@@ -100,8 +100,8 @@ async fn wait_for_silence(contacts: &LeaderContacts, duration: Duration) -> Inst
         match contacts.last_contact() {
             Some(contact) if contact.elapsed() >= duration => return contact,
             // Each heartbeat postpones the timer, so that it never wakes the thread while they arrive.
-            Some(contact) => rt::timeout_at(contact + duration, contacts.heartbeat_recorded()).await.unwrap_or(()),
-            None => contacts.heartbeat_recorded().await,
+            Some(contact) => rt::timeout_at(contact + duration, contacts.next_heartbeat()).await.unwrap_or(()),
+            None => contacts.next_heartbeat().await,
         }
     }
 }
@@ -110,7 +110,7 @@ async fn wait_for_silence(contacts: &LeaderContacts, duration: Duration) -> Inst
 async fn take_turns(core: &Core, raft: &Raft, timing: Timing, last_contact: Instant) {
     let Some(succession) = Succession::current(core, raft, timing) else { return };
     let contacts = core.peer_handler.contacts();
-    let probe_timeout = Duration::from_millis(timing.heartbeat);
+    let probe_timeout = timing.heartbeat;
 
     for turn in &succession.turns {
         rt::sleep_until(last_contact + turn.after).await;
@@ -162,8 +162,8 @@ mod tests {
     #[test]
     fn turns_are_distinct_and_keep_the_pause_tolerance_and_the_failover_bound() {
         for timing in [Profile::Lan, Profile::Wan].map(Timing::from_profile) {
-            let tolerated_pause = timing.lease() + Duration::from_millis(timing.election.0 - timing.heartbeat);
-            let bound = timing.lease() + Duration::from_millis(timing.election.1);
+            let tolerated_pause = timing.lease() + timing.election_min - timing.heartbeat;
+            let bound = timing.lease() + timing.election_max;
 
             for count in 1..=8 {
                 let plans: Vec<Vec<Turn>> = (0..count).map(|position| plan_turns(timing, position, count)).collect();

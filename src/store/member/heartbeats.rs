@@ -43,23 +43,22 @@ pub(crate) async fn send_heartbeats(core: Arc<Core>) {
 
 async fn send_rounds(core: &Core, raft: &Raft) -> Infallible {
     let timing = Timing::from_profile(core.config.profile);
-    let interval = Duration::from_millis(timing.heartbeat);
     let mut prompt_rounds: u32 = 0;
     let mut due = Instant::now();
 
     loop {
         let start = Instant::now();
-        core.peer_handler.contacts().record_heartbeat();
-        let is_acknowledged = send_round(raft, interval).await;
+        core.peer_handler.contacts().notify_heartbeat();
+        let is_acknowledged = send_round(raft, timing.heartbeat).await;
 
         // Counted from the due time, so that a delay of this thread counts too.
-        let is_prompt = is_acknowledged && due.elapsed() <= interval;
+        let is_prompt = is_acknowledged && due.elapsed() <= timing.heartbeat;
         prompt_rounds = if is_prompt { prompt_rounds.saturating_add(1) } else { 0 };
 
         let is_idle = prompt_rounds >= PROMPT_ROUNDS_UNTIL_IDLE;
         core.uses_idle_heartbeats.store(is_idle, Ordering::Relaxed);
 
-        due = start + if is_idle { timing.idle_heartbeat() } else { interval };
+        due = start + if is_idle { timing.idle_heartbeat() } else { timing.heartbeat };
         rt::sleep_until(due).await;
     }
 }

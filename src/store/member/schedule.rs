@@ -6,6 +6,12 @@ use crate::rt::{self, Instant};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How early a check may run, in percent of its period.
+///
+/// It is below half, so that the following check waits for the next multiple. It is almost half, so that even an idle
+/// leader's heartbeat falls into this window: on a LAN they are 90 ms apart, and the shortest period gives 120 ms.
+const MAX_ADVANCE_PERCENT: u32 = 48;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Schedule {
     origin: Instant,
@@ -23,7 +29,7 @@ impl Schedule {
         let due = Instant::now() + delay(self.origin.elapsed(), period);
 
         loop {
-            let is_due = rt::timeout_at(due, self.contacts.heartbeat_recorded()).await.is_err();
+            let is_due = rt::timeout_at(due, self.contacts.next_heartbeat()).await.is_err();
             if is_due || Instant::now() + max_advance(period) >= due {
                 return;
             }
@@ -32,13 +38,12 @@ impl Schedule {
 
     /// Waits for the next heartbeat, for at most `timeout`.
     pub(crate) async fn next_heartbeat(&self, timeout: Duration) {
-        let _ = rt::timeout(timeout, self.contacts.heartbeat_recorded()).await;
+        let _ = rt::timeout(timeout, self.contacts.next_heartbeat()).await;
     }
 }
 
-/// How early a check may run. It is less than half a period, so that the following check waits for the next multiple.
 fn max_advance(period: Duration) -> Duration {
-    period * 12 / 25
+    period * MAX_ADVANCE_PERCENT / 100
 }
 
 fn delay(elapsed: Duration, period: Duration) -> Duration {

@@ -29,12 +29,10 @@ enum Role {
 
 /// The time until the ticker is needed, unless the role changes first; `None` if it is never needed.
 fn time_until_ticks(role: Role, timing: Timing) -> Option<Duration> {
-    let election = Duration::from_millis(timing.election.0);
-
     match role {
         Role::Leader => None,
         Role::Follower { since_contact, has_lease: true } => Some(timing.last_campaign().saturating_sub(since_contact)),
-        Role::Follower { since_contact, has_lease: false } => Some(election.saturating_sub(since_contact)),
+        Role::Follower { since_contact, has_lease: false } => Some(timing.election_min.saturating_sub(since_contact)),
         Role::Other => Some(Duration::ZERO),
     }
 }
@@ -52,12 +50,12 @@ pub(crate) async fn pace_ticks(raft: &Raft, contacts: &LeaderContacts, timing: T
         }
 
         // Each heartbeat postpones the timer, so that it never wakes the thread while they arrive.
-        let wait = until_ticks.filter(|_| !is_ticking).unwrap_or(Duration::from_millis(timing.heartbeat));
+        let wait = until_ticks.filter(|_| !is_ticking).unwrap_or(timing.heartbeat);
         let stopped = tokio::select! {
             biased;
             changed = metrics.changed() => changed.is_err(),
             () = contacts.transfer_recorded() => false,
-            _ = rt::timeout(wait, contacts.heartbeat_recorded()), if until_ticks.is_some() => false,
+            _ = rt::timeout(wait, contacts.next_heartbeat()), if until_ticks.is_some() => false,
         };
         if stopped {
             return std::future::pending().await;

@@ -11,6 +11,8 @@
 //! which the watchdog sleeps. So while heartbeats flow, the check wakes neither thread. An idle thread wakes only for
 //! idle heartbeats, so all limits are longer until it is busy or has been starved.
 
+use crate::config::Profile;
+use crate::raft::config::Timing;
 use parking_lot::Mutex;
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
@@ -38,8 +40,12 @@ const BOOST_THRESHOLD: Duration = Duration::from_millis(50);
 /// suspends its heartbeats if its followers have not responded for 180 ms.
 const LOG_THRESHOLD: Duration = Duration::from_millis(75);
 
-/// Added to the limits above while the thread is idle: the difference between a LAN's heartbeat intervals, and a margin.
-const IDLE_ALLOWANCE: Duration = Duration::from_millis(65);
+/// Added to the limits above while the thread is idle, so that idle heartbeats arrive before a refresh is due. Like those
+/// limits, it is a LAN's value on every profile. On a WAN, the watchdog therefore wakes the thread between heartbeats.
+const IDLE_ALLOWANCE: Duration = Timing::from_profile(Profile::Lan).idle_extension().saturating_add(IDLE_MARGIN);
+
+/// By how much more than a normal heartbeat an idle one may be late.
+const IDLE_MARGIN: Duration = Duration::from_millis(5);
 
 /// The thread is busy after this many consecutive refreshes within [`REFRESH_INTERVAL`] of each other.
 const BUSY_REFRESHES: u32 = 16;

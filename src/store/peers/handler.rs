@@ -261,7 +261,7 @@ impl PeerHandler {
     pub(crate) async fn append_once(&self, request: Append) -> Result<AppendEntriesResponse<TypeConfig>, HandlerError> {
         let raft = self.raft()?;
         observe_leader(&self.announced_leader, &self.contacts, &request.vote);
-        self.contacts.record_heartbeat();
+        self.contacts.notify_heartbeat();
 
         let heartbeat = request.entries.is_empty().then_some(request.vote);
         let mut pending = pin!(raft.append_entries(request));

@@ -55,13 +55,13 @@ impl LeaderContacts {
         state.last = Some(Contact { term, leader, at: now });
     }
 
-    /// Records that this member has received a heartbeat, or is sending one as the leader.
-    pub(crate) fn record_heartbeat(&self) {
+    /// Wakes the tasks that wait for a heartbeat. Called when this member receives one, or sends one as the leader.
+    pub(crate) fn notify_heartbeat(&self) {
         self.heartbeat.notify_waiters();
     }
 
-    /// Completes at the next call of [`Self::record_heartbeat`], for which the Raft thread is awake anyway.
-    pub(crate) async fn heartbeat_recorded(&self) {
+    /// Completes at the next call of [`Self::notify_heartbeat`], for which the Raft thread is awake anyway.
+    pub(crate) async fn next_heartbeat(&self) {
         self.heartbeat.notified().await;
     }
 

@@ -40,23 +40,19 @@ impl HeartbeatGate {
     /// Makes the next [`Self::admit`] count a whole idle interval, which is not a pause. Otherwise the suspension would
     /// begin later than with the normal interval.
     pub(super) fn count_idle_interval(&mut self) {
-        self.unacknowledged = self.unacknowledged.max(self.idle_extension());
+        self.unacknowledged = self.unacknowledged.max(self.timing.idle_extension());
     }
 
     /// Whether the last heartbeat was one of the retries that an idle interval displaces into the suspension.
     pub(super) fn is_newly_suspended(&self) -> bool {
         let overdue = self.unacknowledged.checked_sub(self.timing.lease());
-        overdue.is_some_and(|overdue| overdue < self.idle_extension())
-    }
-
-    fn idle_extension(&self) -> Duration {
-        self.timing.idle_heartbeat() - Duration::from_millis(self.timing.heartbeat)
+        overdue.is_some_and(|overdue| overdue < self.timing.idle_extension())
     }
 
     /// Records that a heartbeat is due, and returns whether to send it. `acknowledged` is the send time of the last
     /// request that a quorum acknowledged.
     pub(super) fn admit(&mut self, term: u64, acknowledged: Option<Instant>, now: Instant) -> bool {
-        let interval = Duration::from_millis(self.timing.heartbeat);
+        let interval = self.timing.heartbeat;
         self.unacknowledged = match self.last_due.replace((term, now)) {
             Some((last_term, at)) if last_term == term => self.unacknowledged + (now - at).min(interval),
             _ => Duration::ZERO,

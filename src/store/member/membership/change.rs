@@ -301,7 +301,7 @@ impl Core {
 
         // A transfer ends the followers' leases, and their election timeouts count from the last heartbeat.
         if self.uses_idle_heartbeats.load(Ordering::Relaxed) {
-            let interval = Duration::from_millis(Timing::from_profile(self.config.profile).heartbeat);
+            let interval = Timing::from_profile(self.config.profile).heartbeat;
             send_round(raft, interval).await;
         }
 

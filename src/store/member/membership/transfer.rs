@@ -47,7 +47,7 @@ impl Core {
         id: u64,
         roster: &Roster,
     ) -> Result<(), ChangeError> {
-        let max_delay = Duration::from_millis(Timing::from_profile(self.config.profile).election.0);
+        let max_delay = Timing::from_profile(self.config.profile).election_min;
         let mut probe_error = None;
         let ready = async {
             loop {

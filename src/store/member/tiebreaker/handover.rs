@@ -63,7 +63,7 @@ pub(crate) async fn hand_over_leadership(core: Weak<Core>) {
 
             handover.poll(&core, &raft).await;
 
-            let heartbeat = Duration::from_millis(Timing::from_profile(core.config.profile).heartbeat);
+            let heartbeat = Timing::from_profile(core.config.profile).heartbeat;
             // Poll faster while the leader tasks wait.
             let interval = if *core.acting_term.borrow() == Some(term) { heartbeat * 2 } else { heartbeat / 2 };
             drop((core, raft));
