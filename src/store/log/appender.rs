@@ -21,6 +21,33 @@ use std::sync::mpsc;
 /// Buffers that have grown beyond this are freed.
 const MAX_BUFFER_BYTES: usize = 8 << 20;
 
+/// The changes that the next group will hold, besides the hard state.
+#[derive(Default)]
+struct StagedGroup {
+    /// See [`GroupHeader::truncate`].
+    truncate: Option<Option<u64>>,
+    /// The index of the first entry, if there is one.
+    first: u64,
+    count: u64,
+    /// The encoded entries.
+    records: Vec<u8>,
+    /// Whether anything staged, here or in the hard state, must be made durable.
+    needs_sync: bool,
+}
+
+impl StagedGroup {
+    fn header(&self, hard_state: HardState) -> GroupHeader {
+        GroupHeader { hard_state, truncate: self.truncate, first: self.first, count: self.count }
+    }
+
+    fn clear(&mut self) {
+        self.truncate = None;
+        self.count = 0;
+        self.records.clear();
+        self.needs_sync = false;
+    }
+}
+
 /// Must not be used after any error, because the state on disk is then unknown.
 pub(crate) struct Appender {
     /// Directory lock, released on drop, when nothing writes to the directory any more.
@@ -45,12 +72,8 @@ pub(crate) struct Appender {
     hard_state: HardState,
     /// The hard state in the newest written group.
     written: HardState,
-    truncate: Option<Option<u64>>,
-    first: u64,
-    count: u64,
-    records: Vec<u8>,
-    /// Whether anything staged must be made durable.
-    needs_sync: bool,
+    staged: StagedGroup,
+    /// Reused for the frame of each group.
     frame: Vec<u8>,
     metrics: Arc<Metrics>,
 }
@@ -81,11 +104,7 @@ impl Appender {
             last: last.map(|last| last.index()),
             written: hard_state.clone(),
             hard_state,
-            truncate: None,
-            first: 0,
-            count: 0,
-            records: Vec::new(),
-            needs_sync: false,
+            staged: StagedGroup::default(),
             frame: Vec::new(),
             metrics: Arc::default(),
         };
@@ -110,25 +129,25 @@ impl Appender {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
         }
 
-        if self.records.len() > self.options.group_bytes {
+        if self.staged.records.len() > self.options.group_bytes {
             self.commit()?;
         }
-        if self.count == 0 {
-            self.first = index;
+        if self.staged.count == 0 {
+            self.staged.first = index;
         }
 
         let encrypted = encryption::encrypt(&self.options.encryptor, entry)?;
-        group::push_entry(encrypted.as_ref().unwrap_or(entry), &mut self.records)?;
-        self.count += 1;
+        group::push_entry(encrypted.as_ref().unwrap_or(entry), &mut self.staged.records)?;
+        self.staged.count += 1;
         self.last = Some(index);
-        self.needs_sync = true;
+        self.staged.needs_sync = true;
 
         Ok(())
     }
 
     pub(crate) fn set_vote(&mut self, vote: Vote) {
         self.hard_state.vote = Some(vote);
-        self.needs_sync = true;
+        self.staged.needs_sync = true;
     }
 
     /// Written with the next group; the commit index need not be durable.
@@ -138,12 +157,12 @@ impl Appender {
 
     /// Removes all entries after an index.
     pub(crate) fn truncate(&mut self, after: Option<u64>) -> io::Result<()> {
-        if self.count > 0 || self.truncate.is_some() {
+        if self.staged.count > 0 || self.staged.truncate.is_some() {
             self.commit()?;
         }
-        self.truncate = Some(after);
+        self.staged.truncate = Some(after);
         self.last = after;
-        self.needs_sync = true;
+        self.staged.needs_sync = true;
         Ok(())
     }
 
@@ -155,18 +174,18 @@ impl Appender {
             self.last = Some(upto.index());
         }
         self.hard_state.purged = Some(upto);
-        self.needs_sync = true;
+        self.staged.needs_sync = true;
         Ok(())
     }
 
     /// Writes the staged changes if any of them must be durable.
     pub(crate) fn flush(&mut self) -> io::Result<()> {
-        if self.needs_sync { self.commit() } else { Ok(()) }
+        if self.staged.needs_sync { self.commit() } else { Ok(()) }
     }
 
     /// Switches to a brand-new file. Older files are deleted rather than recycled once they are no longer needed.
     pub(crate) fn renew(&mut self) -> io::Result<()> {
-        if self.count > 0 || self.needs_sync {
+        if self.staged.count > 0 || self.staged.needs_sync {
             self.commit()?;
         }
         self.pool.renew()?;
@@ -192,7 +211,7 @@ impl Appender {
 
     /// Writes everything staged and records in the manifest that it is durable.
     pub(crate) fn close(mut self) -> io::Result<()> {
-        if self.needs_sync || self.hard_state != self.written {
+        if self.staged.needs_sync || self.hard_state != self.written {
             self.commit()?;
         }
         if let Some(pending) = self.pending.take() {
@@ -202,62 +221,70 @@ impl Appender {
         self.log.set_durable(self.next_group - 1)
     }
 
+    /// Writes the staged changes and the hard state as one group, and returns once it is durable.
     fn commit(&mut self) -> io::Result<()> {
-        let mut header = GroupHeader {
-            hard_state: self.hard_state.clone(),
-            truncate: self.truncate,
-            first: self.first,
-            count: self.count,
-        };
-        // The oldest needed segment is known only after a segment is chosen; assume the longest encoding.
-        header.hard_state.first_segment = u64::MAX;
+        let segment = self.segment_with_room()?;
+        self.hard_state.first_segment = self.oldest_live_segment().unwrap_or(segment.number);
 
-        let length = frame::framed_len(group::encode_header(&header)?.len() + self.records.len()) as u64;
-        if self.segments.back().is_none_or(|segment| self.end + length > segment.size) {
-            self.next_segment(length)?;
-        }
-        let Some(segment) = self.segments.back().cloned() else {
-            return Err(io::Error::other("the log has no segment to write to"));
-        };
-
-        let purged = self.hard_state.purged.map(|id| id.index());
-        let oldest = self.log.index.lock().oldest_above(purged).map(|group| group.location.segment.number);
-        self.hard_state.first_segment = oldest.unwrap_or(segment.number);
-        header.hard_state.first_segment = self.hard_state.first_segment;
-
-        let stamp = Stamp { number: self.next_group, incarnation: self.incarnation };
-        // Align the buffer to a block, as direct I/O requires.
-        self.frame.clear();
-        let header_bytes = group::encode_header(&header)?;
-        self.frame.reserve(BLOCK + frame::framed_len(header_bytes.len() + self.records.len()));
-        let begin = self.frame.as_ptr().align_offset(BLOCK).min(BLOCK);
-        self.frame.resize(begin, 0);
-        frame::encode(stamp, &[&header_bytes, &self.records], &mut self.frame);
-
-        let started = Instant::now();
-        segment.file.write_durably(&self.frame[begin..], self.end)?;
-        self.metrics.fsync.observe_duration(started.elapsed());
-        self.metrics.appended.inc_by(self.count);
-
-        let length = self.frame.len() - begin;
-        self.log.index.lock().add(&header, GroupLocation { segment, offset: self.end, length, stamp });
-        self.end += length as u64;
-        self.next_group += 1;
+        let header = self.staged.header(self.hard_state.clone());
+        let location = self.write_group(&header, segment)?;
+        self.log.index.lock().add(&header, location);
 
         self.written = self.hard_state.clone();
-        self.truncate = None;
-        self.count = 0;
-        self.records.clear();
-        self.needs_sync = false;
-
-        if self.frame.capacity() > MAX_BUFFER_BYTES {
-            self.frame = Vec::new();
-            self.records = Vec::new();
-        }
+        self.staged.clear();
+        self.free_oversized_buffers();
 
         self.retire()?;
         self.prepare_next();
+
         Ok(())
+    }
+
+    /// The segment for the staged group: the current one if the group fits, and otherwise a later one.
+    fn segment_with_room(&mut self) -> io::Result<Arc<Segment>> {
+        // The header names the oldest needed segment, which may be the one chosen here. Assume its longest encoding.
+        let longest_header = self.staged.header(HardState { first_segment: u64::MAX, ..self.hard_state.clone() });
+        let max_contents = group::encode_header(&longest_header)?.len() + self.staged.records.len();
+        let max_length = frame::framed_len(max_contents) as u64;
+
+        let fits = self.segments.back().is_some_and(|segment| self.end + max_length <= segment.size);
+        if !fits {
+            self.next_segment(max_length)?;
+        }
+
+        self.segments.back().cloned().ok_or_else(|| io::Error::other("the log has no segment to write to"))
+    }
+
+    /// The number of the oldest segment with a written entry that is not purged.
+    fn oldest_live_segment(&self) -> Option<u64> {
+        let purged = self.hard_state.purged.map(|id| id.index());
+
+        self.log.index.lock().oldest_above(purged).map(|group| group.location.segment.number)
+    }
+
+    /// Durably appends the header and the staged entries to `segment`, with one write.
+    fn write_group(&mut self, header: &GroupHeader, segment: Arc<Segment>) -> io::Result<GroupLocation> {
+        let stamp = Stamp { number: self.next_group, incarnation: self.incarnation };
+        let header = group::encode_header(header)?;
+        let frame = encode_aligned(stamp, &[&header, &self.staged.records], &mut self.frame);
+
+        let started = Instant::now();
+        segment.file.write_durably(frame, self.end)?;
+        self.metrics.fsync.observe_duration(started.elapsed());
+        self.metrics.appended.inc_by(self.staged.count);
+
+        let location = GroupLocation { segment, offset: self.end, length: frame.len(), stamp };
+        self.end += frame.len() as u64;
+        self.next_group += 1;
+
+        Ok(location)
+    }
+
+    fn free_oversized_buffers(&mut self) {
+        if self.frame.capacity() > MAX_BUFFER_BYTES {
+            self.frame = Vec::new();
+            self.staged.records = Vec::new();
+        }
     }
 
     /// Returns to the pool the segments before the oldest one that the newest group needs.
@@ -317,4 +344,19 @@ impl Appender {
         }));
         self.pending = Some(pending);
     }
+}
+
+/// Encodes a frame into `buffer` at an address that is aligned to a block, as direct I/O requires.
+fn encode_aligned<'a>(stamp: Stamp, parts: &[&[u8]], buffer: &'a mut Vec<u8>) -> &'a [u8] {
+    let contents: usize = parts.iter().map(|part| part.len()).sum();
+
+    // Reserve everything first, because growing would move the buffer.
+    buffer.clear();
+    buffer.reserve(BLOCK + frame::framed_len(contents));
+
+    let padding = buffer.as_ptr().align_offset(BLOCK).min(BLOCK);
+    buffer.resize(padding, 0);
+    frame::encode(stamp, parts, buffer);
+
+    &buffer[padding..]
 }
