@@ -5,23 +5,10 @@
 
 use super::{File, Files, Lock, SECTOR};
 use parking_lot::Mutex;
+use raftsman_util::splitmix::SplitMix64;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-
-/// A seeded random number generator (splitmix64).
-#[derive(Debug, Clone)]
-pub(crate) struct Rng(pub(crate) u64);
-
-impl Rng {
-    pub(crate) fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (z ^ (z >> 31)) % bound.max(1)
-    }
-}
 
 /// How a crash treats unsynced data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,7 +64,7 @@ impl Content {
         self.durable.clone_from(&self.live);
     }
 
-    fn crash(&mut self, loss: Loss, rng: &mut Rng) {
+    fn crash(&mut self, loss: Loss, rng: &mut SplitMix64) {
         match loss {
             Loss::Nothing => return,
             Loss::All => {}
@@ -159,7 +146,7 @@ impl FaultyFiles {
     }
 
     /// Returns a copy of the directory as a crash now would leave it. `self` is unaffected.
-    pub(crate) fn after_crash(&self, loss: Loss, rng: &mut Rng) -> Self {
+    pub(crate) fn after_crash(&self, loss: Loss, rng: &mut SplitMix64) -> Self {
         let mut disk = self.0.lock().clone();
         disk.crashed = false;
         disk.fault = None;

@@ -3,6 +3,7 @@
 use super::executor::Executor;
 use super::join::AbortHandle;
 use parking_lot::Mutex;
+use raftsman_util::splitmix::SplitMix64;
 use std::cell::RefCell;
 use std::sync::Arc;
 use std::task::Waker;
@@ -45,7 +46,7 @@ struct Inner {
     suspended_since: Option<Instant>,
     /// Total time suspended.
     suspended: Duration,
-    rng_state: u64,
+    rng: SplitMix64,
     io_time: Duration,
 }
 
@@ -91,7 +92,7 @@ impl Context {
             clock,
             suspended_since: None,
             suspended: Duration::ZERO,
-            rng_state: seed,
+            rng: SplitMix64::new(seed),
             io_time: Duration::ZERO,
         };
 
@@ -201,7 +202,7 @@ impl Context {
 
     /// Returns the member's next random number (SplitMix64).
     pub(crate) fn next_random(&self) -> u64 {
-        super::random::splitmix(&mut self.inner.lock().rng_state)
+        self.inner.lock().rng.next_u64()
     }
 
     /// Records time spent on simulated I/O; the next [`super::step`] waits for it.

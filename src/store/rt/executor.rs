@@ -1,8 +1,8 @@
 //! The deterministic simulation executor: one thread, a task order drawn from the seed, and virtual time that advances
 //! only when no task is ready.
 
-use super::random::splitmix;
 use parking_lot::Mutex;
+use raftsman_util::splitmix::SplitMix64;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -42,10 +42,9 @@ pub(crate) struct Executor {
     inner: Mutex<Inner>,
 }
 
-#[derive(Default)]
 struct Inner {
     now: Duration,
-    rng_state: u64,
+    rng: SplitMix64,
     /// Sorted, because tasks woken together are woken in no defined order (`tokio::sync::watch` randomizes it).
     ready: Vec<u64>,
     tasks: BTreeMap<u64, Slot>,
@@ -56,6 +55,18 @@ struct Inner {
 }
 
 impl Inner {
+    fn new(seed: u64) -> Self {
+        Self {
+            now: Duration::ZERO,
+            rng: SplitMix64::new(seed),
+            ready: Vec::new(),
+            tasks: BTreeMap::new(),
+            timers: BTreeMap::new(),
+            last_id: 0,
+            ended: Vec::new(),
+        }
+    }
+
     fn mark_ready(&mut self, id: u64) {
         if let Err(at) = self.ready.binary_search(&id) {
             self.ready.insert(at, id);
@@ -90,7 +101,7 @@ impl Wake for TaskWaker {
 
 impl Executor {
     pub(crate) fn new(seed: u64) -> Arc<Self> {
-        Arc::new(Self { start: Instant::now(), inner: Mutex::new(Inner { rng_state: seed, ..Inner::default() }) })
+        Arc::new(Self { start: Instant::now(), inner: Mutex::new(Inner::new(seed)) })
     }
 
     /// Simulated time since the start.
@@ -201,8 +212,10 @@ impl Executor {
     fn next_ready(&self) -> Option<(u64, Option<Task>, Waker)> {
         let mut inner = self.inner.lock();
         while !inner.ready.is_empty() {
-            let at = (splitmix(&mut inner.rng_state) % inner.ready.len() as u64) as usize;
+            let count = inner.ready.len() as u64;
+            let at = inner.rng.below(count) as usize;
             let id = inner.ready.remove(at);
+
             if let Some(slot) = inner.tasks.get_mut(&id) {
                 slot.queued = false;
                 return Some((id, slot.task.take(), slot.waker.clone()));

@@ -21,7 +21,7 @@ pub use executor::Stuck;
 pub(crate) use executor::{Executor, current_executor};
 pub(crate) use join::{AbortHandle, JoinError, JoinHandle};
 pub(crate) use pipeline::{in_parallel, pipeline};
-pub(crate) use random::{MemberRng, random, splitmix};
+pub(crate) use random::{MemberRng, random};
 pub(crate) use runner::{Runner, Worker, blocking, spawn, spawn_global, spawn_in, step, thread_sleep};
 pub(crate) use suspended::suspended_time;
 pub(crate) use time::{

@@ -1,35 +1,34 @@
 //! The simulation's random number generator.
 
-use crate::rt::splitmix;
+use raftsman_util::splitmix::SplitMix64;
 use std::ops::Range;
 
 /// A deterministic, seeded random number generator.
 #[derive(Debug, Clone)]
-pub struct SimRng(u64);
+pub struct SimRng(SplitMix64);
 
 impl SimRng {
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::new(seed))
     }
 
     pub fn next_u64(&mut self) -> u64 {
-        splitmix(&mut self.0)
+        self.0.next_u64()
     }
 
     /// Derives an independent generator.
     pub fn fork(&mut self) -> Self {
-        Self(self.next_u64())
+        Self::new(self.next_u64())
     }
 
     /// Returns a number in `range`, or its start if it is empty.
     pub fn range(&mut self, range: Range<u64>) -> u64 {
-        let width = range.end.saturating_sub(range.start).max(1);
-        range.start + self.next_u64() % width
+        range.start + self.0.below(range.end.saturating_sub(range.start))
     }
 
     /// Returns `true` with a probability in millionths.
     pub fn millionths(&mut self, millionths: u64) -> bool {
-        self.next_u64() % 1_000_000 < millionths
+        self.0.below(1_000_000) < millionths
     }
 
     /// Returns `true` with a probability in percent.

@@ -3,12 +3,13 @@
 use super::critical_tasks::CriticalTasks;
 use crate::config::{MemberAddress, StoreConfig};
 use crate::environment::Environment;
-use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
+use crate::files::faulty::{Fault, FaultyFiles, Loss};
 use crate::files::{Files, RealTree, Tree};
 use crate::store::RaftStore;
 use raftsman_pki::Pems;
 use raftsman_state::store::{ChangeError, MemberChange, Store, StoreError};
 use raftsman_state::{Body, Key, Meta, Op, Outcome, Resource, Txn};
+use raftsman_util::splitmix::SplitMix64;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use std::io;
 use std::path::Path;
@@ -122,7 +123,7 @@ async fn log_write_error_stops_member_and_loses_no_acknowledged_write() {
         assert!(matches!(write(&store, acknowledged).await, Err(StoreError::Storage(_))));
         crash(store).await;
 
-        let log = log.after_crash(loss, &mut Rng(after));
+        let log = log.after_crash(loss, &mut SplitMix64::new(after));
         let store = open(directory.path(), &log).await;
         let view = store.read().await.unwrap();
         for n in 0..acknowledged {

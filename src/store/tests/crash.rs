@@ -4,6 +4,7 @@
 
 use crate::harness::{certificate, committed, create, key, test_ca};
 use raftsman_state::store::Store;
+use raftsman_store::sim::SimRng;
 use raftsman_store::{MemberAddress, RaftStore, StoreConfig};
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::process::ExitStatusExt;
@@ -54,15 +55,6 @@ async fn writes_until_killed() {
     }
 }
 
-/// Returns a pseudo-random number below `bound` (splitmix64).
-fn random_below(state: &mut u64, bound: u64) -> u64 {
-    *state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
-    let mut z = *state;
-    z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-    z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-    (z ^ (z >> 31)) % bound
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn killed_member_keeps_acknowledged_writes() {
     let seconds = std::env::var(SECONDS_ENV).map_or(20, |seconds| seconds.parse().unwrap());
@@ -70,7 +62,7 @@ async fn killed_member_keeps_acknowledged_writes() {
     let directory = tempfile::tempdir().unwrap();
 
     let mut acknowledged: Vec<String> = Vec::new();
-    let mut rng = seconds;
+    let mut rng = SimRng::new(seconds);
     let mut kills = 0u64;
 
     // The store is checked after every fifth kill, so the run ends with one of those.
@@ -104,7 +96,7 @@ async fn killed_member_keeps_acknowledged_writes() {
         if !kills.is_multiple_of(4) {
             first_ack_rx.recv_timeout(Duration::from_secs(30)).expect("nothing was acknowledged");
         }
-        std::thread::sleep(Duration::from_micros(random_below(&mut rng, 150_000)));
+        std::thread::sleep(Duration::from_micros(rng.range(0..150_000)));
         child.kill().unwrap();
         assert_eq!(child.wait().unwrap().signal(), Some(SIGKILL), "the writer failed before kill {kills}");
         acknowledged.extend(reader.join().unwrap());

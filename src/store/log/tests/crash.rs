@@ -3,7 +3,7 @@
 //! After recovery the log must hold what was acknowledged, plus at most a prefix of what was being written.
 
 use crate::encryption::Encryptor;
-use crate::files::faulty::{Fault, FaultyFiles, Loss, Rng};
+use crate::files::faulty::{Fault, FaultyFiles, Loss};
 use crate::files::{File, Files, Lock};
 use crate::log::appender::Appender;
 use crate::log::{LogOptions, OpenLog};
@@ -11,6 +11,7 @@ use crate::raft::types::{Command, Entry, LogId, Vote};
 use openraft::EntryPayload::Normal;
 use openraft::entry::RaftEntry;
 use openraft::vote::RaftLeaderId;
+use raftsman_util::splitmix::SplitMix64;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -81,7 +82,7 @@ impl Model {
 
 /// Generates batches of steps as Raft might issue them, covering every log operation.
 pub(crate) fn workload(seed: u64, from: &Model, batches: usize) -> Vec<Vec<Step>> {
-    let mut rng = Rng(seed);
+    let mut rng = SplitMix64::new(seed);
     let mut model = from.clone();
     let mut term = from.vote.map_or(1, |vote| vote.leader_id.term() + 100);
 
@@ -194,7 +195,7 @@ fn run(files: &FaultyFiles, from: &Model, batches: &[Vec<Step>]) -> (Model, Vec<
 }
 
 /// Checks the invariants that must hold after a crash.
-fn check(files: &FaultyFiles, candidates: &[Model], rng: &mut Rng, context: &str) {
+fn check(files: &FaultyFiles, candidates: &[Model], rng: &mut SplitMix64, context: &str) {
     // Recovery itself may crash, repeatedly.
     let mut files = files.clone();
     for _ in 0..rng.below(3) {
@@ -239,7 +240,7 @@ fn fail_at_each_operation(seed: u64, batches: usize, samples: u64, fault: Fault)
         let (_, candidates) = run(&files, &Model::default(), &work);
 
         for sample in 0..samples {
-            let mut rng = Rng(seed ^ at << 20 ^ sample << 40);
+            let mut rng = SplitMix64::new(seed ^ at << 20 ^ sample << 40);
             let loss = if sample == 0 {
                 Loss::All
             } else if sample == 1 {
@@ -358,7 +359,7 @@ fn detects_bit_flips_in_live_data() {
     let mut rejected = 0;
     for seed in 0..4 {
         let (files, model) = closed_log(seed);
-        let mut rng = Rng(seed);
+        let mut rng = SplitMix64::new(seed);
         for name in files.list().unwrap() {
             let size = files.open(&name).unwrap().size().unwrap();
             for _ in 0..300 {
@@ -380,7 +381,7 @@ fn detects_bit_flips_in_live_data() {
 fn detects_truncated_zeroed_and_missing_files() {
     for seed in 0..8 {
         let (files, model) = closed_log(seed);
-        let mut rng = Rng(seed);
+        let mut rng = SplitMix64::new(seed);
         let mut rejected = 0;
         for name in files.list().unwrap() {
             let size = files.open(&name).unwrap().size().unwrap();
@@ -426,7 +427,7 @@ fn recovery_makes_unsynced_tail_durable() {
     assert!(opened.appender.flush().is_err());
     drop(opened);
 
-    let mut rng = Rng(1);
+    let mut rng = SplitMix64::new(1);
     let crashed = files.after_crash(Loss::Nothing, &mut rng);
     let opened = open(&crashed).unwrap();
     let seen = read_model(&opened);
@@ -442,7 +443,7 @@ fn two_torn_groups_are_never_read_as_one() {
     // Two torn groups with the same offset and length may together cover all sectors.
     let entry = |fill: u8| Entry::new_normal(id(1, 0), Command(vec![fill; 1200].into()));
     for seed in 0..400 {
-        let mut rng = Rng(seed);
+        let mut rng = SplitMix64::new(seed);
         let mut files = FaultyFiles::default();
         let (_, _) = run(&files, &Model::default(), &[]);
 
@@ -535,7 +536,7 @@ fn full_disk_fails_the_log_only_if_still_full_when_a_segment_is_needed() {
         if freed {
             written.unwrap();
             drop(opened);
-            let files = disk.files.after_crash(Loss::All, &mut Rng(1));
+            let files = disk.files.after_crash(Loss::All, &mut SplitMix64::new(1));
             assert_eq!(read_model(&open(&files).unwrap()).entries, entries);
         } else {
             assert_eq!(written.unwrap_err().kind(), io::ErrorKind::StorageFull);

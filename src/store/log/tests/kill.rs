@@ -3,9 +3,9 @@
 //! `RAFTSMAN_TEST_KILL_SECONDS` sets the duration (default 10).
 
 use crate::files::RealFiles;
-use crate::files::faulty::Rng;
 use crate::log::OpenLog;
 use crate::log::tests::crash::{Model, Step, options, read_model, stage, workload};
+use raftsman_util::splitmix::SplitMix64;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
@@ -64,7 +64,7 @@ fn synced_batches_survive_sigkill() {
     let seconds = std::env::var(SECONDS_ENV).map_or(10, |seconds| seconds.parse().unwrap());
     let directory = tempfile::tempdir().unwrap();
     let deadline = Instant::now() + Duration::from_secs(seconds);
-    let mut rng = Rng(seconds);
+    let mut rng = SplitMix64::new(seconds);
 
     let mut model = read_model(&open(directory.path()));
     let mut round = 0u64;
