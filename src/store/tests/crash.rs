@@ -26,12 +26,12 @@ async fn open(directory: &Path) -> Arc<RaftStore> {
     RaftStore::open(config).await.unwrap()
 }
 
-/// Not a real test: the child process that gets killed. Prints each name once its write is acknowledged.
+/// Prints each name once its write is acknowledged.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "child process of killed_member_keeps_acknowledged_writes"]
 async fn writes_until_killed() {
-    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
-        return;
-    };
+    let directory = std::env::var(DIRECTORY_ENV).expect(DIRECTORY_ENV);
+    let round = std::env::var(ROUND_ENV).expect(ROUND_ENV);
 
     let store = open(Path::new(&directory)).await;
     let mut writers = Vec::new();
@@ -69,7 +69,7 @@ async fn killed_member_keeps_acknowledged_writes() {
     while kills == 0 || !kills.is_multiple_of(5) || Instant::now() < deadline {
         kills += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "crash::writes_until_killed", "--nocapture"])
+            .args(["--exact", "crash::writes_until_killed", "--ignored", "--nocapture"])
             .env(DIRECTORY_ENV, directory.path())
             .env(ROUND_ENV, kills.to_string())
             .stdout(Stdio::piped())

@@ -38,12 +38,11 @@ fn work(round: u64, from: &Model) -> Vec<Vec<Step>> {
     workload(round, from, BATCHES)
 }
 
-/// Not a real test: the child process that gets killed.
 #[test]
+#[ignore = "child process of synced_batches_survive_sigkill"]
 fn writes_until_killed() {
-    let (Ok(directory), Ok(round)) = (std::env::var(DIRECTORY_ENV), std::env::var(ROUND_ENV)) else {
-        return;
-    };
+    let directory = std::env::var(DIRECTORY_ENV).expect(DIRECTORY_ENV);
+    let round = std::env::var(ROUND_ENV).expect(ROUND_ENV);
 
     println!("{OPENING}");
     let mut opened = open(Path::new(&directory));
@@ -73,7 +72,7 @@ fn synced_batches_survive_sigkill() {
     while round < MIN_ROUNDS || Instant::now() < deadline {
         round += 1;
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", "log::tests::kill::writes_until_killed", "--nocapture"])
+            .args(["--exact", "log::tests::kill::writes_until_killed", "--ignored", "--nocapture"])
             .env(DIRECTORY_ENV, directory.path())
             .env(ROUND_ENV, round.to_string())
             .stdout(Stdio::piped())
