@@ -10,8 +10,7 @@
 //!    discovery) continues in the background. Other components get the store as `Arc<dyn Store>`.
 //!
 //! 2. Call [`RaftStore::serve_peers`] immediately, because members with empty disks wait for each other. The service
-//!    accepts only certificates of the organization [`MASTERS`] and checks the cluster ID; [`require_organisation`]
-//!    does the same for other services on that port.
+//!    accepts only certificates of the organization [`MASTERS`] and checks the cluster ID.
 //!
 //! 3. Start and stop leader tasks by [`raftsman_state::store::Store::leadership`].
 //!    [`raftsman_state::store::Store::status`] lists the members and their addresses.
@@ -56,7 +55,7 @@ pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};
 pub use encryption::MemoryKeyStore;
 pub use encryption::{EncryptionConfig, EncryptionStatus, KeyStore, PendingReencryption};
 pub use member::{is_tiebreaker, last_member_id, raise_priority, was_removed};
-pub use peers::{MASTERS, PeerPort, PeersService, require_organisation};
+pub use peers::{MASTERS, PeerPort, PeersService};
 pub use peers_file::PeersFile;
 pub use store::RaftStore;
 pub use transfer_hook::LeaderTransferHook;

@@ -18,7 +18,7 @@ mod transport;
 
 pub(crate) use admission::{Caller, RequestKind};
 pub(crate) use foreign::{ForeignCaller, ForeignCallers};
-pub use grpc::{MASTERS, PeerPort, PeersService, require_organisation};
+pub use grpc::{MASTERS, PeerPort, PeersService};
 pub(crate) use handler::{HandlerError, PeerHandler};
 pub(crate) use leader_contact::{FormerLeader, LeaderContacts};
 pub(crate) use network::NetworkFactory;

@@ -5,18 +5,11 @@ use raftsman_pki::HostIdentity;
 use tonic::{Request, Status};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-/// Rejects a request whose client certificate lacks this organisation (`O`). Masters are in `raftsman:masters`.
+/// Returns the caller, if its client certificate has this organisation (`O`).
 ///
 /// # Errors
 ///
 /// `UNAUTHENTICATED` without a certificate, `PERMISSION_DENIED` with another organisation.
-// The error is what tonic hands on.
-#[allow(clippy::result_large_err)]
-pub fn require_organisation<T>(request: &Request<T>, organisation: &str) -> Result<(), Status> {
-    names(request, organisation).map(drop)
-}
-
-/// Returns the caller, if it belongs to `organisation`.
 #[allow(clippy::result_large_err)]
 pub(super) fn caller<T>(request: &Request<T>, organisation: &str) -> Result<Caller, Status> {
     let names = names(request, organisation)?;

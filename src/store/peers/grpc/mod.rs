@@ -11,7 +11,6 @@ mod port;
 mod service;
 
 pub(crate) use clients::PeerClients;
-pub use identity::require_organisation;
 pub use port::PeerPort;
 use port::WINDOWS;
 pub use service::PeersService;
