@@ -3,12 +3,16 @@
 use crate::encryption::EncryptionConfig;
 use crate::peers_file::PeersFile;
 use crate::transfer_hook::LeaderTransferHook;
+use openraft::errors::MembershipError;
 use raftsman_pki::HostCredentials;
+use raftsman_state::store::StoreError;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
+
+const MIN_SNAPSHOT_EVERY: u64 = 16;
 
 /// Settings of one member.
 #[derive(Debug, Clone)]
@@ -114,29 +118,54 @@ impl StoreConfig {
         self.snapshot_every = self.snapshot_every.min(10_000);
     }
 
-    pub(crate) fn validate(&self) -> Result<(), String> {
-        let invalid = |reason: String| Err(format!("invalid store configuration: {reason}"));
-
+    pub(crate) fn validate(&self) -> Result<(), ConfigError> {
         if self.member == 0 {
-            return invalid("member id 0 is not allowed".into());
+            return Err(ConfigError::ZeroMemberId);
         }
         if !self.members.iter().any(|member| member.id == self.member) {
-            return invalid(format!("member {} is not in its own list of members", self.member));
+            return Err(ConfigError::NotListed { member: self.member });
         }
 
         let ids: BTreeSet<u64> = self.members.iter().map(|member| member.id).collect();
         if ids.len() != self.members.len() || ids.contains(&0) {
-            return invalid("member ids must be unique and not 0".into());
+            return Err(ConfigError::InvalidMemberIds);
         }
 
-        if self.snapshot_every < 16 {
-            return invalid(format!("snapshot_every {} is below 16", self.snapshot_every));
+        if self.snapshot_every < MIN_SNAPSHOT_EVERY {
+            return Err(ConfigError::FrequentSnapshots { snapshot_every: self.snapshot_every });
         }
         if self.snapshot_bytes == 0 || self.log_bytes < self.snapshot_bytes {
-            return invalid(format!("log_bytes {} is below snapshot_bytes {}", self.log_bytes, self.snapshot_bytes));
+            return Err(ConfigError::ShortLog { log_bytes: self.log_bytes, snapshot_bytes: self.snapshot_bytes });
         }
 
         Ok(())
+    }
+}
+
+/// Why a [`StoreConfig`] is unusable.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ConfigError {
+    #[error("invalid store configuration: member id 0 is not allowed")]
+    ZeroMemberId,
+    #[error("invalid store configuration: member {member} is not in its own list of members")]
+    NotListed { member: u64 },
+    #[error("invalid store configuration: member ids must be unique and not 0")]
+    InvalidMemberIds,
+    #[error("invalid store configuration: snapshot_every {snapshot_every} is below {MIN_SNAPSHOT_EVERY}")]
+    FrequentSnapshots { snapshot_every: u64 },
+    #[error("invalid store configuration: log_bytes {log_bytes} is below snapshot_bytes {snapshot_bytes}")]
+    ShortLog { log_bytes: u64, snapshot_bytes: u64 },
+    /// Raft rejects the configured masters.
+    #[error("invalid store configuration: {0}")]
+    Membership(#[source] MembershipError<u64>),
+    /// The ID cannot be sent as gRPC metadata.
+    #[error("cluster id {id:?}: use ASCII letters, digits, - and .")]
+    ClusterId { id: String },
+}
+
+impl From<ConfigError> for StoreError {
+    fn from(error: ConfigError) -> Self {
+        Self::storage(error)
     }
 }
 

@@ -24,14 +24,12 @@ pub(crate) struct Environment {
 impl Environment {
     /// The local disk and threads, with gRPC to the other members.
     pub(crate) fn real(config: &StoreConfig) -> Result<Self, StoreError> {
-        let storage_error = |error: std::io::Error| StoreError::Storage(error.to_string());
-        let tree = RealTree::open(&config.data_dir).map_err(storage_error)?;
-        let thread = RaftThread::start(config.set_thread_priority).map_err(storage_error)?;
+        let tree = RealTree::open(&config.data_dir).map_err(StoreError::storage)?;
+        let thread = RaftThread::start(config.set_thread_priority).map_err(StoreError::storage)?;
 
         let timing = Timing::from_profile(config.profile);
         let clients =
-            PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())
-                .map_err(StoreError::Storage)?;
+            PeerClients::new(&config.cluster_id, config.member, config.tls.clone(), timing, thread.handle().clone())?;
 
         Ok(Self {
             runner: Runner::Threads(thread),

@@ -1,5 +1,7 @@
 //! Store errors, distinguished by what the caller may assume about the write.
 
+use std::error::Error;
+use std::sync::Arc;
 use std::time::Duration;
 
 #[derive(Debug, Clone, thiserror::Error)]
@@ -23,8 +25,11 @@ pub enum StoreError {
     #[error("{0}")]
     Full(String),
     /// This member's storage failed. It does not serve until it is repaired.
+    ///
+    /// The cause is the implementation's own error, shared by all requests that it fails. The message quotes it, so it is
+    /// not also the [`Error::source`], which `anyhow` would print again.
     #[error("storage failed: {0}")]
-    Storage(String),
+    Storage(Arc<dyn Error + Send + Sync>),
     /// The stored data needs a higher feature level than this binary has.
     #[error(
         "this binary is older (level {supported}) than the cluster's level, {required}: install the version that the other masters run and restart it"
@@ -49,4 +54,27 @@ pub enum StoreError {
     /// The member is shutting down.
     #[error("this master is shutting down")]
     Closed,
+}
+
+impl StoreError {
+    /// Wraps a cause in [`Self::Storage`].
+    pub fn storage(cause: impl Into<Box<dyn Error + Send + Sync>>) -> Self {
+        Self::Storage(cause.into().into())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::io;
+
+    #[test]
+    fn storage_error_keeps_its_cause_and_reports_it_once() {
+        let error = StoreError::storage(io::Error::new(io::ErrorKind::StorageFull, "disk full"));
+        assert_eq!(error.to_string(), "storage failed: disk full");
+        assert!(error.source().is_none());
+
+        let StoreError::Storage(cause) = error else { panic!("{error:?}") };
+        assert_eq!(cause.downcast_ref::<io::Error>().map(io::Error::kind), Some(io::ErrorKind::StorageFull));
+    }
 }

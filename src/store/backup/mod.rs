@@ -2,6 +2,7 @@
 //! `--force-new-cluster`).
 
 mod epoch;
+mod error;
 mod offline;
 mod recover;
 mod restore;

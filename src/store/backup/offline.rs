@@ -26,7 +26,7 @@ pub(super) struct Offline {
 impl Offline {
     /// Opens and loads the data directory. Fails if it is in use.
     pub(super) async fn open(config: &StoreConfig) -> Result<(Self, Loaded), StoreError> {
-        let lock = DirectoryLock::acquire(&config.data_dir).map_err(storage_error)?;
+        let lock = DirectoryLock::acquire(&config.data_dir).map_err(StoreError::storage)?;
         Self::open_in(config, Environment::real(config)?, Some(lock)).await
     }
 
@@ -45,7 +45,8 @@ impl Offline {
         let opened =
             rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new()))
                 .await;
-        let OpenedStorage { log, log_thread, disk, loaded, disk_thread, .. } = opened.map_err(storage_error)??;
+        let OpenedStorage { log, log_thread, disk, loaded, disk_thread, .. } =
+            opened.map_err(StoreError::storage)??;
 
         let workers = vec![log_thread, disk_thread];
         Ok((Self { tree, transport, log, disk, runner, workers, _lock: lock }, loaded))
@@ -58,10 +59,6 @@ impl Offline {
         for worker in workers {
             worker.wait().await;
         }
-        rt::blocking(runner.stop()).await.map_err(storage_error)
+        rt::blocking(runner.stop()).await.map_err(StoreError::storage)
     }
-}
-
-pub(super) fn storage_error(error: std::io::Error) -> StoreError {
-    StoreError::Storage(error.to_string())
 }

@@ -6,9 +6,10 @@
 //! the new history.
 
 use super::epoch::EpochStart;
-use super::offline::{Offline, storage_error};
+use super::error::RecoveryError;
+use super::offline::Offline;
 use crate::config::StoreConfig;
-use crate::disk::{AppliedEntry, Progress};
+use crate::disk::{AppliedEntry, Loaded, Progress};
 use crate::environment::Environment;
 use crate::files::DirectoryLock;
 use crate::lineage;
@@ -64,6 +65,14 @@ pub struct Recovery {
     nodes: BTreeMap<u64, Member>,
 }
 
+/// The state after every entry of the log.
+struct ReplayedLog {
+    machine: StateMachine,
+    /// The entries that the state on disk does not include.
+    entries: Vec<AppliedEntry>,
+    last: LogId,
+}
+
 impl Recovery {
     /// Opens the data directory of a stopped member and plans the recovery without changing anything.
     ///
@@ -72,9 +81,9 @@ impl Recovery {
     /// The directory is in use, empty or corrupt, or enough voters are reachable that no recovery is needed.
     pub async fn plan(config: &StoreConfig) -> Result<Self, StoreError> {
         if !config.data_dir.exists() {
-            return Err(empty_directory_error(config));
+            return Err(RecoveryError::Empty { directory: config.data_dir.clone() }.into());
         }
-        let lock = DirectoryLock::acquire(&config.data_dir).map_err(storage_error)?;
+        let lock = DirectoryLock::acquire(&config.data_dir).map_err(StoreError::storage)?;
         Self::plan_in(config, Environment::real(config)?, Some(lock)).await
     }
 
@@ -95,14 +104,8 @@ impl Recovery {
         let (mut offline, loaded) = Offline::open_in(config, environment, lock).await?;
         let applied = loaded.progress.applied.map_or(0, |id| id.index());
 
-        let replayed = Self::replay_log(&mut offline, loaded).await;
-        let opened = match replayed {
-            Ok(Some((machine, entries, last))) => Ok((machine, entries, last)),
-            Ok(None) => Err(empty_directory_error(config)),
-            Err(error) => Err(error),
-        };
-        let (machine, entries, last) = match opened {
-            Ok(opened) => opened,
+        let ReplayedLog { machine, entries, last } = match Self::replay_log(config, &mut offline, loaded).await {
+            Ok(replayed) => replayed,
             Err(error) => {
                 offline.close().await?;
                 return Err(error);
@@ -110,7 +113,7 @@ impl Recovery {
         };
 
         let nodes = machine.membership().nodes().map(|(id, member)| (*id, member.clone())).collect();
-        let committed = offline.log.read_committed().await.map_err(storage_error)?;
+        let committed = offline.log.read_committed().await.map_err(StoreError::storage)?;
         let revision = machine.state().revision();
         let start = EpochStart::now(revision, machine.state().epoch());
 
@@ -137,9 +140,10 @@ impl Recovery {
     }
 
     async fn replay_log(
+        config: &StoreConfig,
         offline: &mut Offline,
-        loaded: crate::disk::Loaded,
-    ) -> Result<Option<(StateMachine, Vec<AppliedEntry>, LogId)>, StoreError> {
+        loaded: Loaded,
+    ) -> Result<ReplayedLog, StoreError> {
         let published = Arc::new(Published::new(&loaded));
         let mut next = loaded.progress.applied.map_or(0, |id| id.index() + 1);
         let mut last = loaded.progress.applied;
@@ -150,27 +154,26 @@ impl Recovery {
         let end = offline.log.last_index().map_or(0, |index| index + 1);
 
         while next < end {
-            let read = reader.limited_get_log_entries(next, end).await.map_err(storage_error)?;
+            let read = reader.limited_get_log_entries(next, end).await.map_err(StoreError::storage)?;
             if read.is_empty() {
-                return Err(StoreError::Storage(format!(
-                    "the log does not hold entry {next}, which the state needs: cannot recover from this member"
-                )));
+                return Err(RecoveryError::MissingEntry { index: next }.into());
             }
 
             for entry in read {
                 last = Some(entry.log_id);
                 next = entry.log_id.index() + 1;
-                entries.push(machine.execute(entry).map_err(storage_error)?);
+                entries.push(machine.execute(entry).map_err(StoreError::storage)?);
             }
         }
 
-        Ok(last.map(|last| (machine, entries, last)))
+        let last = last.ok_or_else(|| RecoveryError::Empty { directory: config.data_dir.clone() })?;
+        Ok(ReplayedLog { machine, entries, last })
     }
 
     /// Fails if the reachable voters form a quorum, alone or with this member.
     async fn probe_peers(&mut self, config: &StoreConfig) -> Result<(), StoreError> {
         let voters: Vec<u64> = self.machine.membership().voter_ids().collect();
-        let lineage = lineage::read(&*self.offline.tree).map_err(storage_error)?;
+        let lineage = lineage::read(&*self.offline.tree).map_err(StoreError::storage)?;
         let transport = &*self.offline.transport;
 
         let others = voters.iter().filter(|id| **id != config.member);
@@ -193,20 +196,14 @@ impl Recovery {
             identity.is_other_member
                 && identity.members.as_ref().is_some_and(|members| members.get_joint_config() == own_voters)
         };
-        let reachable: Vec<&str> =
-            responders().filter(|(_, identity)| !is_learner(identity)).map(|(name, _)| name.as_str()).collect();
+        let reachable: Vec<String> =
+            responders().filter(|(_, identity)| !is_learner(identity)).map(|(name, _)| name.clone()).collect();
 
-        let needed = voters.len() / 2 + 1;
+        let quorum = voters.len() / 2 + 1;
         // A learner adds nothing to a quorum, and must not split off from a single voter that still runs.
-        let own_vote = usize::from(voters.contains(&config.member));
-        if !reachable.is_empty() && reachable.len() + own_vote >= needed {
-            let with = if own_vote > 0 { " with this one" } else { "" };
-            return Err(StoreError::Storage(format!(
-                "{} of {} voters answer ({}), and {needed} are a quorum{with}: no recovery is needed; start this master instead",
-                reachable.len(),
-                voters.len(),
-                reachable.join(", ")
-            )));
+        let is_voter = voters.contains(&config.member);
+        if !reachable.is_empty() && reachable.len() + usize::from(is_voter) >= quorum {
+            return Err(RecoveryError::QuorumReachable { reachable, voters: voters.len(), quorum, is_voter }.into());
         }
 
         Ok(())
@@ -246,12 +243,11 @@ impl Recovery {
 
     async fn write(&mut self) -> Result<(), StoreError> {
         // Write the new lineage first, so that no old member talks to this one even if a later step fails.
-        lineage::write(&*self.offline.tree, lineage::generate()).map_err(storage_error)?;
+        lineage::write(&*self.offline.tree, lineage::generate()).map_err(StoreError::storage)?;
 
         let membership = self.sole_voter_membership()?;
         let lost_voters = self.plan.lost_voters.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
-        let records = voter_record_ops(lost_voters)
-            .map_err(|error| StoreError::Storage(format!("failed to build the member records: {error}")))?;
+        let records = voter_record_ops(lost_voters).map_err(RecoveryError::MemberRecords)?;
 
         let revision = self.plan.next_revision;
         let epoch = self.plan.next_epoch;
@@ -260,20 +256,15 @@ impl Recovery {
         entries.push(epoch_entry);
 
         let progress: Progress = self.machine.progress();
-        self.offline.disk.enqueue(entries, progress).await.map_err(storage_error)?;
-        drop(self.offline.disk.snapshot().await.map_err(storage_error)?);
-        self.offline.log.purge_durably(self.last).await.map_err(storage_error)
+        self.offline.disk.enqueue(entries, progress).await.map_err(StoreError::storage)?;
+        drop(self.offline.disk.snapshot().await.map_err(StoreError::storage)?);
+        self.offline.log.purge_durably(self.last).await.map_err(StoreError::storage)
     }
 
     /// This member is the only voter; all others are learners.
     fn sole_voter_membership(&self) -> Result<Membership, StoreError> {
         let voters = vec![[self.plan.member].into()];
-        let membership = openraft::Membership::new(voters, self.nodes.clone())
-            .map_err(|error| StoreError::Storage(format!("invalid membership: {error}")))?;
+        let membership = openraft::Membership::new(voters, self.nodes.clone()).map_err(RecoveryError::Membership)?;
         Ok(Membership::new(Some(self.last), membership))
     }
-}
-
-fn empty_directory_error(config: &StoreConfig) -> StoreError {
-    StoreError::Storage(format!("data directory {} holds nothing to recover", config.data_dir.display()))
 }

@@ -5,15 +5,16 @@
 //! snapshot.
 
 use super::epoch::EpochStart;
-use super::offline::{Offline, storage_error};
-use crate::config::StoreConfig;
+use super::error::RestoreError;
+use super::offline::Offline;
+use crate::config::{ConfigError, StoreConfig};
 use crate::disk::{AppliedEntry, Progress};
 use crate::files::DirectoryLock;
 use crate::lineage;
 use crate::member::MEMBERS;
 use crate::peers::{PeerIdentity, Transport};
 use crate::raft::types::{LogId, Member, Membership};
-use raftsman_backup::{BackupError, Item, Reader};
+use raftsman_backup::{Item, Reader};
 use raftsman_state::store::StoreError;
 use raftsman_state::{Applied, Change, Object, Resource};
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,19 +51,19 @@ pub async fn restore<R: Read>(config: &StoreConfig, reader: &mut Reader<R>) -> R
 
     // A directory that exists may be a mount point or a symbolic link, which a rename cannot replace.
     let exists = config.data_dir.is_dir();
-    let _lock = exists.then(|| DirectoryLock::acquire(&config.data_dir)).transpose().map_err(storage_error)?;
+    let _lock = exists.then(|| DirectoryLock::acquire(&config.data_dir)).transpose().map_err(StoreError::storage)?;
     let staging = if exists { config.data_dir.join(STAGING_DIR) } else { sibling_staging_dir(&config.data_dir) };
     remove_staging(&staging)?;
 
     let result = populate(&StoreConfig { data_dir: staging.clone(), ..config.clone() }, reader).await;
     // Report the original error, not a cleanup error.
-    let discard = |_: &StoreError| drop(remove_staging(&staging));
-    let restored = result.inspect_err(discard)?;
+    let discard = || drop(remove_staging(&staging));
+    let restored = result.inspect_err(|_| discard())?;
 
     if exists {
         move_up(&staging, &config.data_dir)?;
     } else {
-        rename_into_place(&staging, &config.data_dir).inspect_err(discard)?;
+        rename_into_place(&staging, &config.data_dir).inspect_err(|_| discard())?;
     }
 
     Ok(restored)
@@ -73,10 +74,8 @@ pub(crate) fn check_complete(path: &Path) -> Result<(), StoreError> {
     if !path.join(STAGING_DIR).exists() {
         return Ok(());
     }
-    Err(StoreError::Storage(format!(
-        "a restore into {} was interrupted: empty that directory and restore again",
-        path.display()
-    )))
+
+    Err(RestoreError::Interrupted { directory: path.to_owned() }.into())
 }
 
 async fn populate<R: Read>(config: &StoreConfig, reader: &mut Reader<R>) -> Result<RestoreSummary, StoreError> {
@@ -99,16 +98,9 @@ async fn check_peers_empty(config: &StoreConfig, transport: &dyn Transport) -> R
         let probe = async { transport.peer(other.id, &other.into())?.identity(config.member, PROBE_TIMEOUT).await };
         matches!(probe.await, Ok(PeerIdentity { last_log: Some(_), .. })).then_some(other.name.as_str())
     }));
-    let non_empty: Vec<&str> = probe.await.into_iter().flatten().collect();
+    let masters: Vec<String> = probe.await.into_iter().flatten().map(str::to_owned).collect();
 
-    if non_empty.is_empty() {
-        return Ok(());
-    }
-
-    Err(StoreError::Storage(format!(
-        "{} of this cluster answer and hold data: a backup can only be restored into a new cluster; stop them and empty DATA_DIR/store on each first",
-        non_empty.join(" and ")
-    )))
+    if masters.is_empty() { Ok(()) } else { Err(RestoreError::PeersHaveData { masters }.into()) }
 }
 
 async fn write<R: Read>(
@@ -123,7 +115,7 @@ async fn write<R: Read>(
     let mut seen = BTreeSet::new();
     let mut batch = Applied::default();
 
-    while let Some(item) = reader.next_item().map_err(backup_error)? {
+    while let Some(item) = reader.next_item().map_err(StoreError::storage)? {
         let record = match item {
             Item::Key(_) => continue,
             // The restored cluster has its own members.
@@ -132,8 +124,7 @@ async fn write<R: Read>(
         };
 
         if record.revision > revision || !seen.insert(record.revision) {
-            let reason = format!("{} has the invalid revision {}", record.key, record.revision);
-            return Err(StoreError::Storage(format!("the backup is corrupt: {reason}")));
+            return Err(RestoreError::InvalidRevision { key: record.key, revision: record.revision }.into());
         }
 
         resources.insert(record.key.resource.clone());
@@ -144,7 +135,7 @@ async fn write<R: Read>(
         if batch.changes.len() == BATCH_SIZE {
             let full = std::mem::take(&mut batch);
             // The state is not valid until the last batch writes its progress.
-            offline.disk.enqueue(vec![entry(full)], Progress::default()).await.map_err(storage_error)?;
+            offline.disk.enqueue(vec![entry(full)], Progress::default()).await.map_err(StoreError::storage)?;
         }
     }
 
@@ -159,12 +150,12 @@ async fn write<R: Read>(
         epoch: start.epoch,
         base_floor: floor,
     };
-    offline.disk.enqueue(vec![entry(batch)], progress).await.map_err(storage_error)?;
+    offline.disk.enqueue(vec![entry(batch)], progress).await.map_err(StoreError::storage)?;
 
     // Taking a snapshot verifies that everything reached the disk.
-    drop(offline.disk.snapshot().await.map_err(storage_error)?);
-    offline.log.purge_durably(first).await.map_err(storage_error)?;
-    lineage::write(&*offline.tree, lineage::generate()).map_err(storage_error)?;
+    drop(offline.disk.snapshot().await.map_err(StoreError::storage)?);
+    offline.log.purge_durably(first).await.map_err(StoreError::storage)?;
+    lineage::write(&*offline.tree, lineage::generate()).map_err(StoreError::storage)?;
 
     Ok(objects)
 }
@@ -177,30 +168,23 @@ fn entry(applied: Applied) -> AppliedEntry {
 fn initial_membership(config: &StoreConfig, at: LogId) -> Result<Membership, StoreError> {
     let nodes: BTreeMap<u64, Member> = config.members.iter().map(|member| (member.id, member.into())).collect();
     let voters = nodes.keys().copied().collect();
-    let membership = openraft::Membership::new(vec![voters], nodes);
-    let membership =
-        membership.map_err(|error| StoreError::Storage(format!("invalid store configuration: {error}")))?;
+    let membership = openraft::Membership::new(vec![voters], nodes).map_err(ConfigError::Membership)?;
+
     Ok(Membership::new(Some(at), membership))
 }
 
-fn backup_error(error: BackupError) -> StoreError {
-    StoreError::Storage(error.to_string())
-}
-
-fn check_empty(path: &Path) -> Result<(), StoreError> {
+fn check_empty(path: &Path) -> Result<(), RestoreError> {
     let first_entry = match std::fs::read_dir(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(()),
         listed => {
             listed.and_then(|mut entries| entries.find(|entry| !entry.as_ref().is_ok_and(holds_no_data)).transpose())
         }
     };
+
     match first_entry {
         Ok(None) => Ok(()),
-        Ok(Some(_)) => Err(StoreError::Storage(format!(
-            "data directory {} holds data already: a backup can only be restored into an empty one; move it away first",
-            path.display()
-        ))),
-        Err(error) => Err(StoreError::Storage(format!("data directory {}: {error}", path.display()))),
+        Ok(Some(_)) => Err(RestoreError::NotEmpty { directory: path.to_owned() }),
+        Err(source) => Err(RestoreError::List { directory: path.to_owned(), source }),
     }
 }
 
@@ -215,17 +199,17 @@ fn sibling_staging_dir(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
-fn remove_staging(path: &Path) -> Result<(), StoreError> {
+fn remove_staging(path: &Path) -> Result<(), RestoreError> {
     match std::fs::remove_dir_all(path) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(StoreError::Storage(format!("{}: {error}", path.display())))
+        Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+            Err(RestoreError::RemoveStaging { staging: path.to_owned(), source })
         }
         _ => Ok(()),
     }
 }
 
 /// Moves the contents of `staging` into its parent. `staging` goes last, so that [`check_complete`] detects an interruption.
-fn move_up(staging: &Path, path: &Path) -> Result<(), StoreError> {
+fn move_up(staging: &Path, path: &Path) -> Result<(), RestoreError> {
     let moved = || -> std::io::Result<()> {
         for entry in std::fs::read_dir(staging)?.collect::<Result<Vec<_>, _>>()? {
             std::fs::rename(entry.path(), path.join(entry.file_name()))?;
@@ -235,12 +219,13 @@ fn move_up(staging: &Path, path: &Path) -> Result<(), StoreError> {
         std::fs::remove_dir(staging)?;
         directory.sync_all()
     };
-    moved().map_err(|error| StoreError::Storage(format!("{}: {error}; empty it and restore again", path.display())))
+
+    moved().map_err(|source| RestoreError::MoveContents { directory: path.to_owned(), source })
 }
 
-fn rename_into_place(staging: &Path, path: &Path) -> Result<(), StoreError> {
+fn rename_into_place(staging: &Path, path: &Path) -> Result<(), RestoreError> {
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     std::fs::rename(staging, path)
         .and_then(|()| std::fs::File::open(parent)?.sync_all())
-        .map_err(|error| StoreError::Storage(format!("{}: {error}", path.display())))
+        .map_err(|source| RestoreError::Rename { directory: path.to_owned(), source })
 }

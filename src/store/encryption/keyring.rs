@@ -9,6 +9,15 @@ use std::sync::Arc;
 const HEADER: &str =
     "# Disk encryption keys of this master, 32 bytes each, newest first. Encrypted data cannot be read without them.\n";
 
+/// Why a key file is unusable. It quotes nothing of the file, whose lines are secret.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum KeyFileError {
+    #[error("line {number} is not a key of {KEY_LEN} bytes in base64")]
+    InvalidLine { number: usize },
+    #[error("it holds no key")]
+    NoKey,
+}
+
 /// Keys, newest first. The first one encrypts; all decrypt.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Keyring(Vec<Arc<Key>>);
@@ -46,17 +55,19 @@ impl Keyring {
     }
 
     /// Parses a key file, as written by [`Keyring::to_text`] or by hand: one base64 key per line.
-    pub(crate) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, KeyFileError> {
         let mut keys = Vec::new();
         for (line, number) in text.lines().map(str::trim).zip(1..) {
             if line.is_empty() || line.starts_with('#') {
                 continue;
             }
+
             let secret = STANDARD.decode(line).ok().and_then(|bytes| <[u8; KEY_LEN]>::try_from(bytes).ok());
-            let secret = secret.ok_or_else(|| format!("line {number} is not a key of {KEY_LEN} bytes in base64"))?;
+            let secret = secret.ok_or(KeyFileError::InvalidLine { number })?;
             keys.push(Arc::new(Key::new(secret)));
         }
-        if keys.is_empty() { Err("it holds no key".to_owned()) } else { Ok(Self(keys)) }
+
+        if keys.is_empty() { Err(KeyFileError::NoKey) } else { Ok(Self(keys)) }
     }
 
     pub(crate) fn to_text(&self) -> String {

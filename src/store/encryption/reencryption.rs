@@ -86,7 +86,7 @@ impl Reencryptor {
         let start = Instant::now();
 
         // Switch the log to new files. The old ones can be deleted only when the state includes all their entries.
-        self.log.renew(true).await.map_err(storage_error)?;
+        self.log.renew(true).await.map_err(StoreError::storage)?;
         let last = self.log.last_index().unwrap_or(0);
         let applied = |core: &Core| core.published.applied.index().unwrap_or(0);
         // Some of those entries may be replaced instead of committed.
@@ -98,10 +98,10 @@ impl Reencryptor {
         let mut from = Some(0);
         while let Some(at) = from {
             self.encryptor.set_progress(Some((at, upto)));
-            from = self.disk.reencrypt(at).await.map_err(storage_error)?;
+            from = self.disk.reencrypt(at).await.map_err(StoreError::storage)?;
         }
         self.encryptor.set_progress(Some((upto + 1, upto)));
-        let number = self.disk.compact().await.map_err(storage_error)?;
+        let number = self.disk.compact().await.map_err(StoreError::storage)?;
         self.replace_snapshot(last, number).await?;
 
         let deadline = Instant::now() + FOLLOWER_GRACE_PERIOD;
@@ -112,9 +112,9 @@ impl Reencryptor {
                 let _ = raft.trigger().purge_log(last).await;
             }
             rt::sleep(POLL_INTERVAL).await;
-            self.log.renew(false).await.map_err(storage_error)?;
+            self.log.renew(false).await.map_err(StoreError::storage)?;
         }
-        self.encryptor.finish_reencryption(key).map_err(storage_error)?;
+        self.encryptor.finish_reencryption(key).map_err(StoreError::storage)?;
         self.encryptor.set_progress(None);
         tracing::info!(%key, seconds = start.elapsed().as_secs(), "re-encryption finished");
         Ok(())
@@ -153,8 +153,4 @@ fn is_replicated(raft: &Raft, last: u64) -> bool {
     let metrics = metrics.borrow_watched();
     let mut others = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
     others.all(|(_, matched)| matched.as_ref().is_some_and(|matched| matched.index() >= last))
-}
-
-fn storage_error(error: std::io::Error) -> StoreError {
-    StoreError::Storage(error.to_string())
 }

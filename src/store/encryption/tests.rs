@@ -54,7 +54,7 @@ fn parses_hand_written_key_file() {
     let line = keyring.to_text().lines().nth(1).unwrap().to_owned();
     assert_eq!(Keyring::parse(&format!("\n  {line}\t\n")).unwrap().secrets(), [[2; 32]]);
     for (text, expected) in [("# nothing\n", "no key"), ("\nabc\n", "line 2"), (&line[..40], "line 1")] {
-        let error = Keyring::parse(text).unwrap_err();
+        let error = Keyring::parse(text).unwrap_err().to_string();
         assert!(error.contains(expected), "{error}");
     }
 }

@@ -144,7 +144,7 @@ impl Core {
     pub(crate) fn end(&self, error: StoreError) {
         // Raft reports storage failures too, but the alarm has the more precise reason.
         let error = match (error, self.alarm.reason()) {
-            (StoreError::Storage(_), Some(reason)) => StoreError::Storage(reason),
+            (StoreError::Storage(_), Some(reason)) => StoreError::storage(reason),
             (error, _) => error,
         };
 

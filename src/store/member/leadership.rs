@@ -115,8 +115,8 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
     core.end(match reason {
         Err(Fatal::Stopped) => StoreError::Closed,
         // Raft exited without an error. A requested shutdown would have been recorded first, so this is a panic.
-        Ok(()) => StoreError::Storage("Raft stopped because of a panic; see the log".into()),
-        Err(fatal) => StoreError::Storage(fatal.to_string()),
+        Ok(()) => StoreError::storage("Raft stopped because of a panic; see the log"),
+        Err(fatal) => StoreError::storage(fatal),
     });
 }
 

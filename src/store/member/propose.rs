@@ -91,7 +91,7 @@ impl Core {
 
     /// Gets a transaction applied by any leader, and returns its outcome and log index.
     async fn commit(&self, txn: &Txn, deadline: Instant) -> Result<(Outcome, u64), StoreError> {
-        let bytes = encode_bytes(txn).map_err(|error| StoreError::Storage(error.to_string()))?;
+        let bytes = encode_bytes(txn).map_err(StoreError::storage)?;
         if bytes.len() > MAX_TXN_BYTES {
             return Err(StoreError::TooLarge { bytes: bytes.len(), limit: MAX_TXN_BYTES });
         }

@@ -1,12 +1,13 @@
 //! Linearizable reads (ReadIndex): concurrent readers share one request to the leader.
 
-use crate::member::Core;
+use crate::member::{Core, RaftState};
 use crate::metrics::Queue;
 use crate::peers::PeerError;
 use crate::raft::config::Timing;
-use crate::raft::types::term_of;
+use crate::raft::types::{TypeConfig, term_of};
 use crate::rt::{self, Instant};
 use openraft::ReadPolicy;
+use openraft::errors::{LinearizableReadError, RaftError};
 use raftsman_state::View;
 use raftsman_state::store::StoreError;
 use std::sync::Arc;
@@ -20,6 +21,26 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_PENDING_READS: usize = 16_384;
 
 type Responder = oneshot::Sender<Result<u64, StoreError>>;
+
+/// Why one attempt to get a read index failed.
+#[derive(Debug, thiserror::Error)]
+enum ReadIndexError {
+    /// This member is starting or stopping.
+    #[error(transparent)]
+    NotRunning(#[from] StoreError),
+    /// This member's own Raft could not confirm that it leads.
+    #[error(transparent)]
+    Raft(Box<RaftError<TypeConfig, LinearizableReadError<TypeConfig>>>),
+    #[error("no response from a quorum")]
+    NoQuorum,
+    #[error("leader {leader} is not a known member")]
+    UnknownLeader { leader: u64 },
+    #[error("{leader}: {source}")]
+    Peer { leader: String, source: PeerError },
+    /// The leader responded with this message.
+    #[error("{leader}: {reason}")]
+    Rejected { leader: String, reason: String },
+}
 
 /// The sending end of the read queue. A reader holds a permit from its request until it has its view.
 pub(crate) struct ReadGate {
@@ -114,7 +135,7 @@ impl Core {
                 };
                 match result {
                     Ok(index) => return Ok(index),
-                    Err(cause) => reason = cause,
+                    Err(error) => reason = error.to_string(),
                 }
             }
 
@@ -124,28 +145,31 @@ impl Core {
         Err(StoreError::NoLeader(reason))
     }
 
-    async fn request_read_index(&self, leader: u64, state: &super::RaftState) -> Result<u64, String> {
+    async fn request_read_index(&self, leader: u64, state: &RaftState) -> Result<u64, ReadIndexError> {
         let read_timeout = Timing::from_profile(self.config.profile).read;
         self.metrics.read_rounds.inc();
 
         if leader == self.config.member {
-            let raft = self.raft().map_err(|error| error.to_string())?;
-            let request = rt::timeout(read_timeout, raft.get_read_log_id(ReadPolicy::ReadIndex)).await;
-            return match request {
+            let request = self.raft()?.get_read_log_id(ReadPolicy::ReadIndex);
+            return match rt::timeout(read_timeout, request).await {
                 Ok(Ok((read, _))) => Ok(read.index()),
-                Ok(Err(error)) => Err(error.to_string()),
-                Err(_) => Err("no response from a quorum".into()),
+                Ok(Err(error)) => Err(ReadIndexError::Raft(Box::new(error))),
+                Err(_) => Err(ReadIndexError::NoQuorum),
             };
         }
 
-        let node = state.members.get_node(&leader).ok_or_else(|| format!("leader {leader} is not a known member"))?;
+        let node = state.members.get_node(&leader).ok_or(ReadIndexError::UnknownLeader { leader })?;
         let request = async { self.transport.peer(leader, node)?.read_index(read_timeout).await };
-        let response = request.await.map_err(|error: PeerError| {
-            self.handle_peer_error(&error);
-            format!("{}: {error}", node.name)
+        let response = request.await.map_err(|source| {
+            self.handle_peer_error(&source);
+            ReadIndexError::Peer { leader: node.name.clone(), source }
         })?;
 
-        if response.error.is_empty() { Ok(response.index) } else { Err(format!("{}: {}", node.name, response.error)) }
+        if response.error.is_empty() {
+            Ok(response.index)
+        } else {
+            Err(ReadIndexError::Rejected { leader: node.name.clone(), reason: response.error })
+        }
     }
 }
 

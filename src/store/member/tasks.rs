@@ -125,7 +125,7 @@ async fn check_removed(core: &Core) {
 
     let requests = others.iter().map(|(id, node)| bootstrap::query_identity(&*core.transport, me, *id, node));
     for response in join_all(requests).await {
-        if let Err((_, error)) = response {
+        if let Err(error) = response {
             core.handle_peer_error(&error);
         }
     }

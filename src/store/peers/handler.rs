@@ -20,6 +20,8 @@ use openraft::raft::{
 };
 use parking_lot::RwLock;
 use raftsman_proto::v1::{Proposed, ReadIndexResponse, SnapshotChunk, SnapshotFile};
+use std::error::Error;
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -27,13 +29,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 /// Why a peer's request was rejected.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum HandlerError {
     /// Temporarily unavailable.
     #[error("{0}")]
     Unavailable(String),
-    #[error("{0}")]
-    Invalid(String),
+    /// A snapshot could not be received.
+    #[error(transparent)]
+    Invalid(io::Error),
     #[error("{0}")]
     Denied(String),
     /// The caller's data is of another lineage ([`crate::lineage`]).
@@ -42,12 +45,12 @@ pub(crate) enum HandlerError {
     /// The caller was permanently removed from the cluster.
     #[error("{0}")]
     Removed(String),
-    /// The data arrived as sent, but is corrupt.
-    #[error("{0}")]
-    Corrupt(String),
+    /// A snapshot arrived as sent, but is corrupt.
+    #[error("the snapshot came damaged: {0}")]
+    Corrupt(#[source] io::Error),
     /// This member failed to execute the request.
-    #[error("{0}")]
-    Failed(String),
+    #[error(transparent)]
+    Failed(Box<dyn Error + Send + Sync>),
 }
 
 /// How long a heartbeat response may wait for the disk; shorter than the leader's timeout for it.
@@ -72,12 +75,8 @@ fn observe_leader(announced_leader: &watch::Sender<AnnouncedLeader>, contacts: &
     });
 }
 
-fn invalid(error: impl std::fmt::Display) -> HandlerError {
-    HandlerError::Invalid(error.to_string())
-}
-
-fn failed(error: impl std::fmt::Display) -> HandlerError {
-    HandlerError::Failed(error.to_string())
+fn failed(error: impl Error + Send + Sync + 'static) -> HandlerError {
+    HandlerError::Failed(Box::new(error))
 }
 
 /// Exists before Raft starts and after it stops. Each transport authorizes the caller, then calls this handler.
@@ -324,7 +323,7 @@ impl PeerHandler {
         chunks: impl Stream<Item = SnapshotChunk> + Send + Unpin,
     ) -> Result<SnapshotResponse<TypeConfig>, HandlerError> {
         let raft = self.raft()?;
-        let (header, snapshot, keys) = self.incoming.receive(chunks).await.map_err(invalid)?;
+        let (header, snapshot, keys) = self.incoming.receive(chunks).await.map_err(HandlerError::Invalid)?;
 
         let adopted = self.incoming.adopt(&snapshot.snapshot, keys).await;
         let checked = match adopted {
@@ -335,19 +334,19 @@ impl PeerHandler {
         // Verify before passing it to Raft, for which a failed install is fatal.
         checked.map_err(|error| {
             tracing::warn!(%error, "a damaged snapshot was received: the leader's disk or memory may be failing");
-            HandlerError::Corrupt(format!("the snapshot came damaged: {error}"))
+            HandlerError::Corrupt(error)
         })?;
 
         raft.install_full_snapshot(header.vote, snapshot).await.map_err(failed)
     }
 
     /// The keys that decrypt this member's snapshots.
-    pub(crate) fn keys(&self) -> std::io::Result<Bytes> {
+    pub(crate) fn keys(&self) -> io::Result<Bytes> {
         self.incoming.keys()
     }
 
     /// Verifies a local snapshot that another member reported as corrupt.
-    pub(crate) async fn verify_own_snapshot(&self, snapshot: &SnapshotDir) -> std::io::Result<()> {
+    pub(crate) async fn verify_own_snapshot(&self, snapshot: &SnapshotDir) -> io::Result<()> {
         self.incoming.verify(snapshot).await
     }
 

@@ -27,7 +27,8 @@ pub fn plan(me: u64, master: EmptyMaster, peers: impl Iterator<Item = (u64, Peer
     let may_form = BootstrapInfo::check_founding(master, "the peers file");
 
     match (lineage_of(&responses), decide(me, &may_form, &responses, None)) {
-        (Err(reason), _) | (_, Err(reason) | Ok(Start::Removed(reason))) => Decision::Wait { reason },
+        (Err(reason), _) | (_, Err(reason)) => Decision::Wait { reason: reason.to_string() },
+        (Ok(_), Ok(Start::Removed(reason))) => Decision::Wait { reason },
         (Ok(_), Ok(Start::Initialize)) => Decision::Found,
         (Ok(lineage), Ok(Start::Join(_) | Start::Rejoin(_))) => Decision::Join { lineage },
     }

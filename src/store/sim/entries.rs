@@ -11,17 +11,16 @@ use std::io;
 
 /// Returns the index, term and FNV-1a digest of each applied entry in the log, starting at `from`.
 pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, u64, u64)>, StoreError> {
-    let failed = |error: io::Error| StoreError::Storage(error.to_string());
     let mut log = store.peer_handler().log().ok_or(StoreError::Closed)?;
 
-    let purged = log.get_log_state().await.map_err(failed)?.last_purged_log_id;
+    let purged = log.get_log_state().await.map_err(StoreError::storage)?.last_purged_log_id;
     let first = purged.map_or(0, |purged| purged.index() + 1).max(from);
     let end = store.status().applied + 1;
     if first >= end {
         return Ok(Vec::new());
     }
 
-    let entries = log.get_log_reader().await.try_get_log_entries(first..end).await.map_err(failed)?;
+    let entries = log.get_log_reader().await.try_get_log_entries(first..end).await.map_err(StoreError::storage)?;
     // An installed snapshot is applied before the log is purged. Until then the log ends below the applied index, and may
     // hold entries that were never committed.
     if entries.last().is_none_or(|last| last.index() + 1 < end) {
@@ -34,5 +33,5 @@ pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, 
             .fold(0xcbf2_9ce4_8422_2325, |digest: u64, byte| (digest ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
     };
     let digests = entries.iter().map(|entry| Ok((entry.index(), term_of(&entry.log_id()), digest(encode(entry)?))));
-    digests.collect::<io::Result<_>>().map_err(failed)
+    digests.collect::<io::Result<_>>().map_err(StoreError::storage)
 }

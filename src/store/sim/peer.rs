@@ -67,7 +67,7 @@ impl Credentials {
 fn to_peer_error(error: HandlerError) -> PeerError {
     match error {
         HandlerError::Removed(reason) => PeerError::Removed(reason),
-        HandlerError::Corrupt(message) => PeerError::Corrupt(message),
+        HandlerError::Corrupt(_) => PeerError::Corrupt(error.to_string()),
         other => PeerError::Unreachable(other.to_string()),
     }
 }

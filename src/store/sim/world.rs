@@ -460,8 +460,7 @@ impl Client {
     ///
     /// Also [`StoreError::Unknown`] if the member crashes.
     pub async fn rotate_key(&self) -> Result<(), StoreError> {
-        self.request(|store| async move { store.rotate_key().map_err(|error| StoreError::Storage(error.to_string())) })
-            .await
+        self.request(|store| async move { store.rotate_key().map_err(StoreError::storage) }).await
     }
 
     /// See [`Store::leadership`].

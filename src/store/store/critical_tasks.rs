@@ -1,10 +1,19 @@
 //! A member's critical tasks, all of which must run as long as it serves.
 
 use crate::member::Core;
-use crate::rt::Runner;
+use crate::rt::{JoinError, Runner};
 use raftsman_state::store::StoreError;
 use std::future::Future;
 use std::sync::Arc;
+
+/// How a critical task ended while its member served.
+#[derive(Debug, thiserror::Error)]
+enum TaskExit {
+    #[error("{name} ended early")]
+    Returned { name: &'static str },
+    #[error("{name} ended: {source}")]
+    Failed { name: &'static str, source: JoinError },
+}
 
 pub(super) struct CriticalTasks<'a> {
     pub(super) runner: &'a Runner,
@@ -19,18 +28,17 @@ impl CriticalTasks<'_> {
         let core = Arc::downgrade(self.core);
 
         self.runner.spawn(async move {
-            let outcome = match task.await {
-                Ok(()) => "ended early".to_owned(),
-                Err(error) => format!("ended: {error}"),
+            let exit = match task.await {
+                Ok(()) => TaskExit::Returned { name },
+                Err(source) => TaskExit::Failed { name, source },
             };
 
             // On a regular shutdown the member is marked as stopped before its tasks exit.
             if let Some(core) = core.upgrade()
                 && core.check_running().is_ok()
             {
-                let reason = format!("{name} {outcome}");
-                tracing::error!("{reason}; stopping this member");
-                core.end(StoreError::Storage(reason));
+                tracing::error!("{exit}; stopping this member");
+                core.end(StoreError::storage(exit));
             }
         });
     }

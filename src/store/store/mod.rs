@@ -67,8 +67,8 @@ impl RaftStore {
     ///
     /// The configuration is invalid, or the data directory is unreadable or belongs to another member.
     pub async fn open(config: StoreConfig) -> Result<Arc<Self>, StoreError> {
-        config.validate().map_err(StoreError::Storage)?;
-        let lock = DirectoryLock::acquire(&config.data_dir).map_err(storage_error)?;
+        config.validate()?;
+        let lock = DirectoryLock::acquire(&config.data_dir).map_err(StoreError::storage)?;
         crate::backup::check_complete(&config.data_dir)?;
         let environment = Environment::real(&config)?;
         let store = Self::open_in(config, environment).await?;
@@ -86,16 +86,18 @@ impl RaftStore {
     }
 
     async fn open_inner(config: StoreConfig, environment: Environment) -> Result<Arc<Self>, StoreError> {
-        config.validate().map_err(StoreError::Storage)?;
-        let cluster = grpc::cluster_metadata(&config.cluster_id).map_err(StoreError::Storage)?;
-        let raft_config = raft_config(&config).map_err(|error| StoreError::Storage(error.to_string()))?;
+        config.validate()?;
+        let cluster = grpc::cluster_metadata(&config.cluster_id)?;
+        let raft_config = raft_config(&config).map_err(StoreError::storage)?;
 
         let Environment { runner, transport, tree, engines, segment_bytes } = environment;
         let runner = Arc::new(runner);
 
         let root = tree.clone();
-        let lineage =
-            rt::blocking(move || lineage::read(&*root)).await.map_err(storage_error)?.map_err(storage_error)?;
+        let lineage = rt::blocking(move || lineage::read(&*root))
+            .await
+            .map_err(StoreError::storage)?
+            .map_err(StoreError::storage)?;
         transport.set_lineage(lineage);
 
         let settings = config.clone();
@@ -106,7 +108,7 @@ impl RaftStore {
         let opened =
             rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &alarm))
                 .await
-                .map_err(storage_error)??;
+                .map_err(StoreError::storage)??;
         let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread } = opened;
 
         let encryptor = directory.encryptor().clone();
@@ -326,10 +328,6 @@ impl RaftStore {
 async fn stop_on_alarm(core: Weak<Core>, alarm: Alarm) {
     let reason = alarm.raised().await;
     if let Some(core) = core.upgrade() {
-        core.end(StoreError::Storage(reason));
+        core.end(StoreError::storage(reason));
     }
-}
-
-fn storage_error(error: std::io::Error) -> StoreError {
-    StoreError::Storage(error.to_string())
 }

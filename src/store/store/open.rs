@@ -1,6 +1,5 @@
 //! Opens the data directory, and checks that log and state are consistent and that this binary can read them.
 
-use super::storage_error;
 use crate::alarm::Alarm;
 use crate::config::StoreConfig;
 use crate::disk::{self, DataDir, Disk, EngineFactory, OpenState};
@@ -30,31 +29,32 @@ impl OpenedStorage {
         segment_bytes: u64,
         alarm: &Alarm,
     ) -> Result<Self, StoreError> {
-        let encryptor = Encryptor::open(tree.clone(), config.encryption.as_ref()).map_err(storage_error)?;
-        let directory = DataDir::open(tree.clone(), engines).map_err(storage_error)?.with_encryptor(encryptor.clone());
+        let encryptor = Encryptor::open(tree.clone(), config.encryption.as_ref()).map_err(StoreError::storage)?;
+        let directory =
+            DataDir::open(tree.clone(), engines).map_err(StoreError::storage)?.with_encryptor(encryptor.clone());
         let directory = Arc::new(directory);
 
-        let files = tree.directory("log").map_err(storage_error)?;
+        let files = tree.directory("log").map_err(StoreError::storage)?;
         let options = LogOptions::new(runner.clone(), segment_bytes, encryptor.clone());
         let open_log = || OpenLog::open(files, &config.cluster_id, config.member, options);
 
-        let has_state = tree.exists("state").map_err(storage_error)?;
+        let has_state = tree.exists("state").map_err(StoreError::storage)?;
         let (opened, state) = if has_state {
             // The log is written past the page cache, so scanning it mostly waits for the disk.
-            rt::in_parallel("raft-log-scan", open_log, || OpenState::open(&directory)).map_err(storage_error)?
+            rt::in_parallel("raft-log-scan", open_log, || OpenState::open(&directory)).map_err(StoreError::storage)?
         } else {
             // The state is created last, so that the directory still counts as new if creating the log fails.
-            (open_log().map_err(storage_error)?, OpenState::open(&directory).map_err(storage_error)?)
+            (open_log().map_err(StoreError::storage)?, OpenState::open(&directory).map_err(StoreError::storage)?)
         };
 
         let (log, log_thread) =
-            LogStorage::start(opened, config.log_cache_bytes, runner, alarm).map_err(storage_error)?;
+            LogStorage::start(opened, config.log_cache_bytes, runner, alarm).map_err(StoreError::storage)?;
         if log.is_new() && !has_state {
             encryptor.mark_new();
         }
 
         let (disk, loaded, disk_thread) =
-            disk::start(directory.clone(), state, runner, alarm).map_err(storage_error)?;
+            disk::start(directory.clone(), state, runner, alarm).map_err(StoreError::storage)?;
 
         let checked =
             check_consistent(&tree.display_path(), &log, &loaded).and_then(|()| check_level(&loaded, config.level));
@@ -71,22 +71,36 @@ impl OpenedStorage {
     }
 }
 
+/// The log lacks entries that follow the state.
+#[derive(Debug, thiserror::Error)]
+#[error("{directory} is damaged: {gap}. {REPAIR_HINT}")]
+struct InconsistentDirectory {
+    directory: String,
+    gap: Gap,
+}
+
+#[derive(Debug, thiserror::Error)]
+enum Gap {
+    #[error("the state is there up to log entry {applied} and the log is gone")]
+    NoLog { applied: u64 },
+    #[error("the state is gone and the log begins after entry {purged}")]
+    NoState { purged: u64 },
+    #[error("the state ends with log entry {applied} and the log begins after entry {purged}")]
+    StateBehindLog { applied: u64, purged: u64 },
+}
+
 /// Checks that the log has every entry after the state.
 fn check_consistent(path: &str, log: &LogStorage, loaded: &disk::Loaded) -> Result<(), StoreError> {
     let applied = loaded.progress.applied.map(|applied| applied.index());
-    let problem = match (log.purged(), applied) {
-        (_, Some(applied)) if log.is_new() => {
-            format!("the state is there up to log entry {applied} and the log is gone")
-        }
-        (Some(purged), applied) if applied.is_none_or(|applied| applied < purged) => {
-            let extent =
-                applied.map_or_else(|| "is gone".to_owned(), |applied| format!("ends with log entry {applied}"));
-            format!("the state {extent} and the log begins after entry {purged}")
-        }
+
+    let gap = match (log.purged(), applied) {
+        (_, Some(applied)) if log.is_new() => Gap::NoLog { applied },
+        (Some(purged), None) => Gap::NoState { purged },
+        (Some(purged), Some(applied)) if applied < purged => Gap::StateBehindLog { applied, purged },
         _ => return Ok(()),
     };
 
-    Err(StoreError::Storage(format!("{path} is damaged: {problem}. {REPAIR_HINT}")))
+    Err(StoreError::storage(InconsistentDirectory { directory: path.to_owned(), gap }))
 }
 
 /// Whether this program can read what others of its cluster have stored.

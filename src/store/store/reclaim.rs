@@ -1,6 +1,6 @@
 //! Returns disk space to the file system sooner than routine compaction would.
 
-use super::{RaftStore, storage_error};
+use super::RaftStore;
 use crate::member::Sizes;
 use crate::rt;
 use futures::FutureExt;
@@ -49,7 +49,7 @@ impl RaftStore {
             while self.snapshot_number() < Some(wanted) {
                 // Raft ignores the request while it builds an earlier snapshot.
                 let requested = self.core.raft()?.trigger().snapshot().await;
-                requested.map_err(|error| StoreError::Storage(error.to_string()))?;
+                requested.map_err(StoreError::storage)?;
                 rt::sleep(SNAPSHOT_POLL_INTERVAL).await;
             }
 
@@ -77,8 +77,8 @@ impl RaftStore {
         async move {
             self.core.raft()?;
             let disk = self.disk.lock().clone().ok_or(StoreError::Closed)?;
-            disk.wait_written().await.map_err(storage_error)?;
-            disk.defragment().await.map_err(storage_error)?;
+            disk.wait_written().await.map_err(StoreError::storage)?;
+            disk.defragment().await.map_err(StoreError::storage)?;
             drop(disk);
             // The current snapshot holds hard links to the old files.
             self.take_snapshot().await

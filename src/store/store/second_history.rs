@@ -1,6 +1,6 @@
 //! Stops a member that holds a second history of its cluster, or is a clone. Its data stays until an operator decides.
 
-use super::{RaftStore, storage_error};
+use super::RaftStore;
 use crate::files::Tree;
 use crate::member::bootstrap::{caller_as_member, query_identity};
 use crate::member::{Core, is_removed};
@@ -203,12 +203,12 @@ async fn stop_serving(core: &Core, tree: Arc<dyn Tree>, host: &str) {
         tracing::error!(%error, "failed to record that this master holds a second history");
     }
 
-    core.end(StoreError::Storage(explain_yield(host)));
+    core.end(StoreError::storage(explain_yield(host)));
 }
 
 /// Never returns if this member has yielded. It stays up without Raft, so that `raftsman status` can show why.
 pub(super) async fn hold_if_yielded(core: &Core, tree: &dyn Tree) -> Result<(), StoreError> {
-    let yielded = lineage::read_yielded(tree, core.peer_handler.lineage()).map_err(storage_error)?;
+    let yielded = lineage::read_yielded(tree, core.peer_handler.lineage()).map_err(StoreError::storage)?;
     let Some(host) = yielded else { return Ok(()) };
 
     hold(core, explain_yield(&host)).await

@@ -1,6 +1,6 @@
 //! Member startup: bootstraps if needed, starts Raft, and enables voting once that is safe.
 
-use super::{second_history, storage_error};
+use super::second_history;
 use crate::files::Tree;
 use crate::lineage;
 use crate::log::LogStorage;
@@ -55,14 +55,13 @@ async fn start(
     let mut rejoining = log.log().rejoining();
     if log.last_index().is_none() && !rejoining {
         let info = BootstrapInfo::read(&core.config).await?;
-        let own = (core.peer_handler.lineage(), log.vote());
-        let (decision, lineage) = bootstrap::discover(core, info, own).await;
+        let (decision, lineage) = bootstrap::discover(core, info, core.peer_handler.lineage(), log.vote()).await;
         if lineage != core.peer_handler.lineage() {
             // Persist the lineage before any of its data.
             rt::blocking(move || lineage::write(&*tree, lineage))
                 .await
-                .map_err(storage_error)?
-                .map_err(storage_error)?;
+                .map_err(StoreError::storage)?
+                .map_err(StoreError::storage)?;
             core.transport.set_lineage(lineage);
             core.peer_handler.set_lineage(lineage);
         }
@@ -82,9 +81,9 @@ async fn start(
         };
 
         if let Some(vote) = vote {
-            log.preset_vote(vote).await.map_err(storage_error)?;
+            log.preset_vote(vote).await.map_err(StoreError::storage)?;
         }
-        log.log().set_rejoining(rejoining).map_err(storage_error)?;
+        log.log().set_rejoining(rejoining).map_err(StoreError::storage)?;
     }
 
     // A member that has ever had entries may have granted a lease that its previous process knew of.
@@ -102,11 +101,11 @@ async fn start(
     // Raft needs a snapshot that covers the purged entries. It would otherwise take one after replaying the log, and
     // not start until everything replayed is written and flushed.
     if log.purged().is_some() {
-        machine.snapshot_loaded_state().await.map_err(storage_error)?;
+        machine.snapshot_loaded_state().await.map_err(StoreError::storage)?;
     }
 
     let raft = Raft::build(core.config.member, config, factory, log.clone(), machine).await;
-    let raft = raft.map_err(|error| StoreError::Storage(error.to_string()))?;
+    let raft = raft.map_err(StoreError::storage)?;
     raft.runtime_config().elect(no_vote_until.is_none());
     raft.run();
     let _ = core.raft.set(raft.clone());
@@ -154,7 +153,7 @@ async fn catch_up(core: &Core, log: LogStorage) -> bool {
             tracing::info!("this member has caught up and votes again");
             return true;
         }
-        Ok(Err(error)) => core.end(storage_error(error)),
+        Ok(Err(error)) => core.end(StoreError::storage(error)),
         Err(error) => tracing::error!(%error, "failed to record that this member has caught up"),
     }
     false

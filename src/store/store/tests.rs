@@ -146,7 +146,10 @@ async fn exiting_task_stops_member() {
         let mut ended = store.ended();
         let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
         let reason = reason.expect("the member did not stop").unwrap().clone();
-        assert!(matches!(&reason, Some(StoreError::Storage(why)) if why.starts_with("this part ended")), "{reason:?}");
+        assert!(
+            matches!(&reason, Some(StoreError::Storage(why)) if why.to_string().starts_with("this part ended")),
+            "{reason:?}"
+        );
         crash(store).await;
     }
 }

@@ -82,10 +82,11 @@ async fn corrupt_member_fails_to_open_and_recovers_when_wiped() {
         let root = cluster.directory(victim);
         corrupt(&root);
         let refused = RaftStore::open(cluster.config(victim)).await.err();
-        let Some(StoreError::Storage(message)) = refused else {
+        let Some(StoreError::Storage(cause)) = refused else {
             panic!("{text}: {refused:?}");
         };
 
+        let message = cause.to_string();
         println!("{message}\n");
         assert!(message.contains(text) && message.contains(&*root.to_string_lossy()), "{text}: {message}");
         assert!(message.contains("damaged") && message.contains("To repair it"), "{text}: {message}");

@@ -74,9 +74,10 @@ async fn write_until_stopped(store: &RaftStore, names: &mut Vec<String>, size: u
 
     let reason = tokio::time::timeout(Duration::from_secs(10), ended.wait_for(Option::is_some)).await;
     let reason = reason.expect("the member did not stop").unwrap().clone();
-    let Some(StoreError::Storage(reason)) = reason else {
+    let Some(StoreError::Storage(cause)) = reason else {
         panic!("the member stopped for another reason: {reason:?}");
     };
+    let reason = cause.to_string();
 
     let health = store.health().borrow().clone();
     assert!(!health.ready && health.reason.contains(&reason), "{health:?}");

@@ -42,7 +42,12 @@ fn rejects_peers_with_two_lineages() {
     let alone = members(7, &[2], &[], &[1, 3]);
     let of = |id: u64, lineage: u64| (id, at(9, 5, 1, &alone).map(|identity| PeerIdentity { lineage, ..identity }));
     assert_eq!(lineage_of(&responses([of(2, 77), (3, empty()), (4, None)])), Ok(77));
-    assert!(lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)])).unwrap_err().contains("empty DATA_DIR/store"));
+    assert!(
+        lineage_of(&responses([of(2, 77), of(3, lineage::INITIAL)]))
+            .unwrap_err()
+            .to_string()
+            .contains("empty DATA_DIR/store")
+    );
     assert_eq!(lineage_of(&responses([(2, empty()), (3, empty())])), Ok(lineage::INITIAL));
     // A recovered cluster has a single voter, whose response is enough; this member is now a learner.
     assert!(decide(1, &Ok(()), &responses([of(2, 77), (3, None)]), None).is_ok());
@@ -64,15 +69,18 @@ fn a_cluster_is_initialized_only_when_all_others_are_empty() {
     let second = super::decide(2, &Ok(()), &responses([(1, empty()), (3, empty())]), None);
     let others = BTreeMap::from([1, 3].map(|id| (id, Member { name: format!("m{id}"), ..Member::default() })));
     assert_eq!(waiting_message(second.unwrap_err(), &others, Vec::new()), "master m1 will form the cluster");
-    assert_eq!(waiting_message("a".to_owned(), &others, vec!["m3: b".to_owned()]), "a; m3: b");
+    assert_eq!(
+        waiting_message(WaitReason::PeersStarting, &others, vec!["m3: b".to_owned()]),
+        "the other masters are starting; m3: b"
+    );
     assert!(own_lineage(lineage::INITIAL) != lineage::INITIAL && own_lineage(7) == 7);
 
     // A member that joined later has a different member list than the initial members.
     assert!(super::decide(1, &may_not_form(), &responses([(2, empty()), (3, empty())]), None).is_err());
 }
 
-fn may_not_form() -> Result<(), String> {
-    Err("it may not".into())
+fn may_not_form() -> Result<(), WaitReason> {
+    Err(WaitReason::JoinedLater)
 }
 
 /// An initial member of a cluster of masters 1 to 3, whose peers file has these members and this lineage.
@@ -94,10 +102,10 @@ fn peers_file_adds_peers_and_prevents_forming_again() {
 
     let all_empty = responses([(2, empty()), (3, empty()), (4, empty()), (5, empty())]);
     assert!(!info.discard_stale_peers(&all_empty));
-    assert!(decide(1, &info.may_form(), &all_empty, None).unwrap_err().contains("FILE"));
+    assert!(decide(1, &info.may_form(), &all_empty, None).unwrap_err().to_string().contains("FILE"));
 
     // Without any peers it does not form a cluster either.
-    assert!(decide(1, &info.may_form(), &responses([]), None).unwrap_err().contains("restore a backup"));
+    assert!(decide(1, &info.may_form(), &responses([]), None).unwrap_err().to_string().contains("restore a backup"));
 
     // The replaced masters are gone; their replacements have the data.
     let now = members(9, &[1, 4, 5], &[], &[]);
@@ -114,7 +122,7 @@ fn learner_at_a_voters_address_does_not_count_as_that_voter() {
     let learner = voter.clone().map(|identity| PeerIdentity { is_other_member: true, ..identity });
     let decide_with =
         |first| decide(2, &Ok(()), &responses([(1, first), (3, voter.clone()), (4, voter.clone())]), None);
-    assert!(decide_with(learner).unwrap_err().contains("2 other voting masters with data"));
+    assert!(decide_with(learner).unwrap_err().to_string().contains("2 other voting masters with data"));
     assert_eq!(decide_with(voter.clone()), Ok(Start::Rejoin(Some(Vote::new(5, 3)))));
 }
 
@@ -182,7 +190,7 @@ fn new_learner_catches_up_and_non_member_waits() {
     let with_learner = members(7, &[1, 2, 3], &[], &[4]);
     let all = responses((1..=3).map(|id| (id, at(9, 5, 1, &with_learner))));
     assert_eq!(decide(4, &may_not_form(), &all, None), Ok(Start::Rejoin(Some(Vote::new(5, 1)))));
-    assert!(decide(5, &may_not_form(), &all, None).unwrap_err().contains("members add"));
+    assert!(decide(5, &may_not_form(), &all, None).unwrap_err().to_string().contains("members add"));
     // One response is not enough: that peer may not know this member's current role.
     assert!(
         decide(4, &may_not_form(), &responses([(1, at(9, 5, 1, &with_learner)), (2, None), (3, None)]), None).is_err()

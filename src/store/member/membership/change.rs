@@ -36,7 +36,15 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 type Result<T> = std::result::Result<T, ChangeError>;
 
-fn lost(reason: impl std::fmt::Display) -> ChangeError {
+/// A member did not respond to a pre-vote.
+#[derive(Debug, thiserror::Error)]
+#[error("{name} does not vote yet: {source}")]
+pub(crate) struct NotVoting {
+    name: String,
+    source: PeerError,
+}
+
+fn outcome_unknown(reason: impl std::fmt::Display) -> ChangeError {
     ChangeError::OutcomeUnknown(reason.to_string())
 }
 
@@ -47,7 +55,7 @@ fn retry_later(error: PlanError) -> ChangeError {
 
 fn from_store_error(error: StoreError) -> ChangeError {
     match error {
-        StoreError::Unknown { .. } => lost(error),
+        StoreError::Unknown { .. } => outcome_unknown(error),
         other => ChangeError::NotYet(other.to_string()),
     }
 }
@@ -64,7 +72,7 @@ impl Core {
             }
             changed
         });
-        work.await.unwrap_or_else(|error| Err(lost(error)))
+        work.await.unwrap_or_else(|error| Err(outcome_unknown(error)))
     }
 
     async fn change(&self, change: &MemberChange) -> Result<ChangeOutcome> {
@@ -96,7 +104,9 @@ impl Core {
 
                     match self.check_can_vote(&raft, &plan.steps, &roster).await {
                         Ok(()) => return self.execute_plan(&raft, change, plan, membership_id).await,
-                        Err(reason) if start.elapsed() >= CATCH_UP_TIMEOUT => return Err(ChangeError::NotYet(reason)),
+                        Err(error) if start.elapsed() >= CATCH_UP_TIMEOUT => {
+                            return Err(ChangeError::NotYet(error.to_string()));
+                        }
                         Err(_) => {}
                     }
                 }
@@ -157,7 +167,7 @@ impl Core {
         raft: &Raft,
         steps: &[Step],
         roster: &Roster,
-    ) -> std::result::Result<(), String> {
+    ) -> std::result::Result<(), NotVoting> {
         for step in steps {
             let Step::ChangeVoters { add, .. } = step else { continue };
             for id in add {
@@ -168,16 +178,17 @@ impl Core {
     }
 
     /// Checks that a member takes part in elections. It responds to a pre-vote only if so; the result does not matter.
-    pub(crate) async fn probe_vote(&self, raft: &Raft, id: u64, roster: &Roster) -> std::result::Result<(), String> {
+    pub(crate) async fn probe_vote(&self, raft: &Raft, id: u64, roster: &Roster) -> std::result::Result<(), NotVoting> {
         let Some(MemberStatus { member, .. }) = roster.members.get(&id) else { return Ok(()) };
         let request = {
             let metrics = raft.metrics();
             let metrics = metrics.borrow_watched();
             VoteRequest::new(metrics.vote, metrics.last_applied)
         };
+
         let read_timeout = Timing::from_profile(self.config.profile).read;
         let response = async { self.transport.peer(id, member)?.pre_vote(request, read_timeout).await };
-        response.await.map(drop).map_err(|error| format!("{} does not vote yet: {error}", member.name))
+        response.await.map(drop).map_err(|source| NotVoting { name: member.name.clone(), source })
     }
 
     async fn execute_plan(
@@ -339,8 +350,8 @@ impl Core {
             let membership = effective(raft).await?;
             let Some(member) = membership.get_node(&id) else { return Ok(()) };
             let removal_index = self.published.applied.index().unwrap_or(0);
-            let peer = self.transport.peer(id, member).map_err(lost)?;
-            peer.drain(removal_index, DRAIN_TIMEOUT).await.map_err(lost)
+            let peer = self.transport.peer(id, member).map_err(outcome_unknown)?;
+            peer.drain(removal_index, DRAIN_TIMEOUT).await.map_err(outcome_unknown)
         };
         if let Err(error) = request.await {
             tracing::warn!(%error, member = id, "failed to drain the member; removing it although client writes may be in flight");
@@ -349,7 +360,7 @@ impl Core {
 
     /// Checks that the member responds at its new address under its new name.
     async fn check_reachable(&self, id: u64, to: &Member) -> Result<()> {
-        let unreachable = |(_, reason): (String, PeerError)| {
+        let unreachable = |reason: PeerError| {
             ChangeError::Refused(format!(
                 "{} does not answer at {}: {reason}; start it there first, or force the change if it cannot be started before",
                 to.name, to.address
@@ -370,7 +381,7 @@ impl Roster {
 
 /// The newest membership in the leader's log.
 async fn effective(raft: &Raft) -> Result<Arc<Membership>> {
-    raft.with_raft_state(|state| state.membership_state.effective().clone()).await.map_err(lost)
+    raft.with_raft_state(|state| state.membership_state.effective().clone()).await.map_err(outcome_unknown)
 }
 
 /// Replicates a change of the membership at `membership_id` and waits until it is committed.
@@ -391,7 +402,7 @@ async fn apply(
             Err(ChangeError::NotLeader { leader: forward.leader_id })
         }
         Ok(Err(RaftError::APIError(error))) => Err(ChangeError::NotYet(format!("{error}; try again"))),
-        Ok(Err(error)) => Err(lost(error)),
-        Err(_) => Err(lost("no response from a quorum")),
+        Ok(Err(error)) => Err(outcome_unknown(error)),
+        Err(_) => Err(outcome_unknown("no response from a quorum")),
     }
 }

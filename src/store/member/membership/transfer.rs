@@ -71,7 +71,7 @@ impl Core {
             return result;
         }
 
-        let reason = probe_error.unwrap_or_else(|| {
+        let reason = probe_error.map(|error| error.to_string()).unwrap_or_else(|| {
             let name = roster.name(id);
             let limit = max_delay.as_millis();
             format!("{name} takes more than {limit} ms to store new log entries; check its disk, CPU and network")

@@ -1,5 +1,6 @@
 //! gRPC clients for the other members. They connect lazily and reconnect automatically.
 
+use crate::config::ConfigError;
 use crate::peers::grpc::connector::PeerConnector;
 use crate::peers::grpc::heartbeats::HeartbeatStream;
 use crate::peers::grpc::peer::GrpcPeer;
@@ -63,7 +64,7 @@ impl PeerClients {
         tls: HostCredentials,
         timing: Timing,
         runtime: tokio::runtime::Handle,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ConfigError> {
         let cluster = super::cluster_metadata(cluster)?;
         let member = MetadataValue::from(member);
 
@@ -91,12 +92,15 @@ impl PeerClients {
             .tcp_nodelay(true))
     }
 
-    fn client(&self, member: &Member, new_connector: NewConnector) -> Result<Client, String> {
-        let describe = |error: &dyn Display| format!("peer {} at {}: {error}", member.name, member.address);
+    fn client(&self, member: &Member, new_connector: NewConnector) -> Result<Client, PeerError> {
+        let unreachable = |error: &dyn Display| {
+            PeerError::Unreachable(format!("peer {} at {}: {error}", member.name, member.address))
+        };
+
         let timeouts = (self.timing.connect, self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
-        let connector = new_connector(&self.tls, member, timeouts).map_err(|error| describe(&error))?;
+        let connector = new_connector(&self.tls, member, timeouts).map_err(|error| unreachable(&error))?;
         // The connector does the TLS.
-        let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| describe(&error))?;
+        let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| unreachable(&error))?;
         let endpoint = endpoint.connect_timeout(timeouts.0 + timeouts.1);
         let _guard = self.runtime.enter();
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
@@ -117,8 +121,8 @@ impl Transport for PeerClients {
             return Ok(peer.clone());
         }
 
-        let raft = || self.client(member, PeerConnector::new).map_err(PeerError::Unreachable);
-        let snapshot = self.client(member, PeerConnector::for_snapshots).map_err(PeerError::Unreachable)?;
+        let raft = || self.client(member, PeerConnector::new);
+        let snapshot = self.client(member, PeerConnector::for_snapshots)?;
         let clients = Clients { control: raft()?, bulk: raft()?, snapshot };
 
         let cluster = self.cluster.clone();

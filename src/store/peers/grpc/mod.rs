@@ -15,6 +15,7 @@ pub use port::PeerPort;
 use port::WINDOWS;
 pub use service::PeersService;
 
+use crate::config::ConfigError;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// Metadata key that carries the cluster's id in every request.
@@ -52,6 +53,6 @@ pub const MASTERS: &str = "raftsman:masters";
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
 
 /// Encodes a cluster ID as a metadata value.
-pub(crate) fn cluster_metadata(id: &str) -> Result<MetadataValue<Ascii>, String> {
-    id.parse().map_err(|_| format!("cluster id {id:?}: use ASCII letters, digits, - and ."))
+pub(crate) fn cluster_metadata(id: &str) -> Result<MetadataValue<Ascii>, ConfigError> {
+    id.parse().map_err(|_| ConfigError::ClusterId { id: id.to_owned() })
 }

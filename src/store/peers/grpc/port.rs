@@ -33,10 +33,22 @@ const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration:
 /// Longer than any heartbeat interval, so that a node's stream needs no pings.
 const LARGE_CLUSTER_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
 
+/// Why the server failed.
+#[derive(Debug, thiserror::Error)]
+enum ServerError {
+    #[error(transparent)]
+    Listener(#[from] io::Error),
+    #[error(transparent)]
+    Transport(#[from] tonic::transport::Error),
+    /// The task that serves Raft's connections was cancelled or panicked.
+    #[error(transparent)]
+    RaftTask(#[from] tokio::task::JoinError),
+}
+
 /// A running server of the peer port.
 pub struct PeerPort {
     stop: Option<oneshot::Sender<()>>,
-    ended: Option<oneshot::Receiver<String>>,
+    ended: Option<oneshot::Receiver<Result<(), ServerError>>>,
 }
 
 impl PeerPort {
@@ -69,12 +81,12 @@ impl PeerPort {
         let (end, ended) = oneshot::channel();
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
-                let listener = TcpListener::from_std(listener).map_err(|e| e.to_string())?;
+                let listener = TcpListener::from_std(listener)?;
                 let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
                 let result = tokio::select! {
                     result = serve_clients(services, other_connections, tls, is_large_cluster) => result,
                     // Ends when the member stops.
-                    result = &mut raft => result.unwrap_or_else(|error| Err(error.to_string())),
+                    result = &mut raft => result.unwrap_or_else(|error| Err(error.into())),
                     () = acceptor.run(listener) => Ok(()),
                     // A stop message, or the sender was dropped.
                     _ = stopped => Ok(()),
@@ -85,7 +97,7 @@ impl PeerPort {
 
             // Do not wait: nodes may have open streams.
             runtime.shutdown_background();
-            let _ = end.send(result.err().unwrap_or_else(|| "it was stopped".into()));
+            let _ = end.send(result);
         });
 
         thread.map(|_| Self { stop: Some(stop), ended: Some(ended) })
@@ -94,9 +106,15 @@ impl PeerPort {
     /// Waits until the server stops, and returns the reason.
     pub async fn ended(&mut self) -> String {
         let Some(ended) = &mut self.ended else { return "it has ended".into() };
-        let reason = ended.await.unwrap_or_else(|_| "its thread panicked".into());
+
+        let result = ended.await;
         self.ended = None;
-        reason
+
+        match result {
+            Ok(Ok(())) => "it was stopped".into(),
+            Ok(Err(error)) => error.to_string(),
+            Err(_) => "its thread panicked".into(),
+        }
     }
 
     /// Stops the server and closes all connections except Raft's, which end with the store.
@@ -112,7 +130,7 @@ async fn serve_clients(
     mut connections: Accepted,
     tls: HostCredentials,
     is_large_cluster: impl Fn() -> bool,
-) -> Result<(), String> {
+) -> Result<(), ServerError> {
     let (small_queue, small_connections) = mpsc::channel(1);
     let (large_queue, large_connections) = mpsc::channel(1);
     let small = serve(services.clone(), small_connections, tls.clone(), KEEPALIVE);
@@ -139,7 +157,7 @@ async fn serve(
     connections: Accepted,
     tls: HostCredentials,
     keepalive: (Duration, Duration),
-) -> Result<(), String> {
+) -> Result<(), ServerError> {
     let server = Server::builder()
         .initial_stream_window_size(WINDOWS.0)
         .initial_connection_window_size(WINDOWS.1)
@@ -149,5 +167,6 @@ async fn serve(
 
     let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));
     let connections = ReceiverStream::new(connections).map(move |connection| connection.map(&guard));
-    server.serve_with_incoming(connections).await.map_err(|error| error.to_string())
+
+    Ok(server.serve_with_incoming(connections).await?)
 }

@@ -97,22 +97,24 @@ fn lineage_of<T>(request: &Request<T>) -> Option<u64> {
 }
 
 fn to_status(error: HandlerError) -> Status {
+    let message = error.to_string();
+
     match error {
-        HandlerError::Unavailable(message) => Status::unavailable(message),
-        HandlerError::Invalid(message) => Status::invalid_argument(message),
-        HandlerError::Denied(message) => Status::permission_denied(message),
-        HandlerError::LineageMismatch(message) => Status::failed_precondition(message),
-        HandlerError::Removed(message) => {
+        HandlerError::Unavailable(_) => Status::unavailable(message),
+        HandlerError::Invalid(_) => Status::invalid_argument(message),
+        HandlerError::Denied(_) => Status::permission_denied(message),
+        HandlerError::LineageMismatch(_) => Status::failed_precondition(message),
+        HandlerError::Removed(_) => {
             let mut status = Status::permission_denied(message);
             status.metadata_mut().insert(REMOVED_KEY, MetadataValue::from_static("true"));
             status
         }
-        HandlerError::Corrupt(message) => {
+        HandlerError::Corrupt(_) => {
             let mut status = Status::invalid_argument(message);
             status.metadata_mut().insert(CORRUPT_KEY, MetadataValue::from_static("true"));
             status
         }
-        HandlerError::Failed(message) => Status::internal(message),
+        HandlerError::Failed(_) => Status::internal(message),
     }
 }
 

@@ -241,7 +241,7 @@ fn run_hung_disk(seed: u64, on_leader: bool) -> (Duration, Duration) {
 
             if let Some(error) = victim.ended() {
                 assert!(
-                    matches!(&error, StoreError::Storage(reason) if reason.contains("no write has completed")),
+                    matches!(&error, StoreError::Storage(cause) if cause.to_string().contains("no write has completed")),
                     "{error}"
                 );
                 break since;

@@ -194,7 +194,10 @@ fn leader_with_corrupt_snapshot_stops() {
                 world.client(victim).map(|v| v.health())
             );
         };
-        assert!(matches!(&error, StoreError::Storage(reason) if reason.contains("own snapshot is damaged")), "{error}");
+        assert!(
+            matches!(&error, StoreError::Storage(cause) if cause.to_string().contains("own snapshot is damaged")),
+            "{error}"
+        );
 
         // A new leader has an intact snapshot; the old leader then recovers from it.
         world.crash(leader_client.member(), Crash::Process);

@@ -25,6 +25,10 @@
 //! both configurations. That is sufficient: a later membership would have been committed by a majority of this one, and a
 //! member of that majority would have reported it.
 
+#[cfg(test)]
+mod tests;
+mod wait;
+
 use crate::config::StoreConfig;
 use crate::lineage;
 use crate::member::Core;
@@ -39,13 +43,7 @@ use raftsman_state::store::StoreError;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
-
-/// The reason for waiting when a member with a lower ID will form the cluster.
-const NOT_FIRST: &str = "the first master will form the cluster";
-
-/// A reinstalled master's configuration may list masters that have been removed since.
-const AWAITS_ALL_MASTERS: &str = "all masters must respond before a new cluster is formed (if the cluster has run \
-    before and no master has its data, update `masters` in the configuration and run `raftsman restore`)";
+use wait::WaitReason;
 
 /// How long a host's only configured master listens for masters that joined later, before it forms a cluster.
 const FOUNDING_DELAY: Duration = Duration::from_secs(1);
@@ -98,7 +96,7 @@ impl BootstrapInfo {
                 let cluster = config.cluster_id.clone();
                 let file = peers_file.path();
                 let read = rt::blocking(move || peers_file.read(&cluster)).await.and_then(|read| read);
-                read.map_err(|error| StoreError::Storage(error.to_string()))?.map(|saved| (saved, file))
+                read.map_err(StoreError::storage)?.map(|saved| (saved, file))
             }
         };
 
@@ -115,7 +113,7 @@ impl BootstrapInfo {
     }
 
     /// Whether this member may form the cluster; `Err` holds the reason if it may not.
-    fn may_form(&self) -> Result<(), String> {
+    fn may_form(&self) -> Result<(), WaitReason> {
         let file = self.saved.as_ref().map_or("", |(_, file)| file.as_str());
 
         Self::check_founding(
@@ -124,15 +122,11 @@ impl BootstrapInfo {
         )
     }
 
-    pub(crate) fn check_founding(master: EmptyMaster, file: &str) -> Result<(), String> {
+    pub(crate) fn check_founding(master: EmptyMaster, file: &str) -> Result<(), WaitReason> {
         match may_found(master) {
-            Founding::FoundedBefore => Err(format!(
-                "{file} shows that this cluster was formed before, but no reachable master has its data: start the masters that have it, or restore a backup with `raftsman restore`; to start an empty cluster, remove that file on every master"
-            )),
             Founding::Allowed => Ok(()),
-            Founding::JoinedLater => {
-                Err("the other masters have no data, and this master joined later and cannot form the cluster; if all data is lost, run `raftsman restore`".into())
-            }
+            Founding::FoundedBefore => Err(WaitReason::FormedBefore { peers_file: file.to_owned() }),
+            Founding::JoinedLater => Err(WaitReason::JoinedLater),
         }
     }
 
@@ -153,10 +147,10 @@ impl BootstrapInfo {
 /// this member may form the cluster, or why not.
 pub(crate) fn decide(
     me: u64,
-    may_form: &Result<(), String>,
+    may_form: &Result<(), WaitReason>,
     responses: &Responses,
     own_vote: Option<Vote>,
-) -> Result<Start, String> {
+) -> Result<Start, WaitReason> {
     let all_responded = responses.values().all(Option::is_some);
     let responders = || responses.values().flatten();
     let votes = responders().filter_map(|identity| identity.vote).chain(own_vote);
@@ -165,17 +159,17 @@ pub(crate) fn decide(
     match responders().filter_map(|identity| identity.last_log).max() {
         None if all_responded || may_form.is_err() => {
             may_form.clone()?;
-            if responses.keys().any(|id| *id < me) { Err(NOT_FIRST.into()) } else { Ok(Start::Initialize) }
+            if responses.keys().any(|id| *id < me) { Err(WaitReason::NotFirst) } else { Ok(Start::Initialize) }
         }
-        None => Err(AWAITS_ALL_MASTERS.into()),
+        None => Err(WaitReason::AllMastersToForm),
         Some(0) if all_responded => may_form.clone().map(|()| Start::Join(vote)),
-        Some(0) => Err("all masters must respond before joining a cluster that is being formed".into()),
+        Some(0) => Err(WaitReason::AllMastersToJoin),
         Some(_) => {
             let Some(members) = newest_membership(responses) else {
-                return Err("the other masters are starting".into());
+                return Err(WaitReason::PeersStarting);
             };
             if members.get_node(&me).is_none() {
-                return Err("this master is not a member yet; add it with `raftsman members add`".into());
+                return Err(WaitReason::NotAMember);
             }
 
             for voters in members.get_joint_config() {
@@ -186,9 +180,7 @@ pub(crate) fn decide(
                     identity.is_some_and(|identity| identity.last_log.is_some() && !identity.is_other_member)
                 };
                 if voters.iter().filter(has_data).count() < needed {
-                    return Err(format!(
-                        "{needed} other voting masters with data must respond before this master, whose disk is empty, can join; if their data is lost, run `raftsman recover` on a master that has its own"
-                    ));
+                    return Err(WaitReason::TooFewVoters { needed });
                 }
             }
 
@@ -198,13 +190,12 @@ pub(crate) fn decide(
 }
 
 /// Returns the lineage of the existing data; see [`crate::lineage`].
-pub(crate) fn lineage_of(responses: &Responses) -> Result<u64, String> {
+pub(crate) fn lineage_of(responses: &Responses) -> Result<u64, WaitReason> {
     let with_data = responses.values().flatten().filter(|identity| identity.last_log.is_some());
     let lineages: BTreeSet<u64> = with_data.map(|identity| identity.lineage).collect();
     match lineages.len() {
         0 | 1 => Ok(lineages.first().copied().unwrap_or(lineage::INITIAL)),
-        _ => Err("the cluster was restored or recovered, and some masters still hold the old data: empty DATA_DIR/store on all masters except those whose data should be kept"
-            .into()),
+        _ => Err(WaitReason::SeveralLineages),
     }
 }
 
@@ -220,8 +211,13 @@ fn own_lineage(before: u64) -> u64 {
 }
 
 /// Polls the peers until a decision is possible, and returns it with the lineage of the data that this member will get.
-/// `own` is the lineage and vote in its data directory.
-pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Option<Vote>)) -> (Start, u64) {
+/// The stored lineage and vote are those in its data directory.
+pub(crate) async fn discover(
+    core: &Core,
+    mut info: BootstrapInfo,
+    stored_lineage: u64,
+    stored_vote: Option<Vote>,
+) -> (Start, u64) {
     let config = &core.config;
     let transport = &*core.transport;
     let mut last_message = String::new();
@@ -232,18 +228,20 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
     }
 
     loop {
-        let requests =
-            others.iter().map(async |(id, node)| (*id, query_identity(transport, config.member, *id, node).await));
+        let requests = others
+            .iter()
+            .map(async |(id, node)| (*id, node, query_identity(transport, config.member, *id, node).await));
 
         let mut errors = Vec::new();
         let mut responses = Responses::new();
-        for (id, response) in join_all(requests).await {
-            if let Err((_, PeerError::Removed(reason))) = &response {
-                return (Start::Removed(reason.clone()), lineage::INITIAL);
-            }
-            errors.extend(response.as_ref().err().map(|(name, error)| format!("{name}: {error}")));
-            if response.as_ref().is_ok_and(|identity| identity.is_other_member) {
-                errors.push(format!("member {id}: another member has its address"));
+        for (id, node, response) in join_all(requests).await {
+            match &response {
+                Err(PeerError::Removed(reason)) => return (Start::Removed(reason.clone()), lineage::INITIAL),
+                Err(error) => errors.push(format!("{}: {error}", node.name)),
+                Ok(identity) if identity.is_other_member => {
+                    errors.push(format!("member {id}: another member has its address"));
+                }
+                Ok(_) => {}
             }
             responses.insert(id, response.ok());
         }
@@ -265,13 +263,13 @@ pub(crate) async fn discover(core: &Core, mut info: BootstrapInfo, own: (u64, Op
             continue;
         }
 
-        let lineage = lineage_of(&responses);
-        let start = lineage.clone().and_then(|_| decide(config.member, &info.may_form(), &responses, own.1));
-        match start.and_then(|start| Ok((start, lineage?))) {
-            Ok((Start::Initialize, _)) => return (Start::Initialize, own_lineage(own.0)),
+        let decision = lineage_of(&responses)
+            .and_then(|lineage| Ok((decide(config.member, &info.may_form(), &responses, stored_vote)?, lineage)));
+        match decision {
+            Ok((Start::Initialize, _)) => return (Start::Initialize, own_lineage(stored_lineage)),
             Ok(decision) => return decision,
-            Err(missing) => {
-                let message = waiting_message(missing, &others, errors);
+            Err(reason) => {
+                let message = waiting_message(reason, &others, errors);
                 if message != last_message {
                     tracing::info!("waiting: {message}");
                     *core.waiting_for.lock() = Some(message.clone());
@@ -306,24 +304,21 @@ fn add_callers(core: &Core, others: &mut BTreeMap<u64, Member>) -> bool {
 }
 
 /// Joins the reason to wait and the peers' errors.
-fn waiting_message(reason: String, others: &BTreeMap<u64, Member>, errors: Vec<String>) -> String {
+fn waiting_message(reason: WaitReason, others: &BTreeMap<u64, Member>, errors: Vec<String>) -> String {
     let reason = match others.values().next() {
-        Some(first) if reason == NOT_FIRST => format!("master {} will form the cluster", first.name),
-        _ => reason,
+        Some(first) if reason == WaitReason::NotFirst => format!("master {} will form the cluster", first.name),
+        _ => reason.to_string(),
     };
+
     [vec![reason], errors].concat().join("; ")
 }
 
-/// Queries one peer's identity. An error includes the peer's name.
+/// Queries one peer's identity.
 pub(crate) async fn query_identity(
     transport: &dyn Transport,
     me: u64,
     id: u64,
     node: &Member,
-) -> Result<PeerIdentity, (String, PeerError)> {
-    let request = async { transport.peer(id, node)?.identity(me, Duration::from_secs(1)).await };
-    request.await.map_err(|error| (node.name.clone(), error))
+) -> Result<PeerIdentity, PeerError> {
+    transport.peer(id, node)?.identity(me, Duration::from_secs(1)).await
 }
-
-#[cfg(test)]
-mod tests;
