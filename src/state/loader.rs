@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The current objects of one namespace, by name. A namespace is sorted on its own, within the CPU's cache.
 type Namespace = HashMap<Arc<str>, Arc<Object>>;
 
-/// Loads stored changes with the same result as [`State::load`], at a lower cost for each.
+/// Loads stored changes with the same result as installing them one by one, at a lower cost for each.
 pub struct Loader {
     state: State,
     tables: BTreeMap<Resource, UnsortedTable>,

@@ -3,7 +3,7 @@
 use crate::compressor::Compressor;
 use crate::interner::NamespaceInterner;
 use crate::view::View;
-use crate::{Change, Compare, Key, Object, Op, Outcome, Resource, SessionRecord, Table, Txn};
+use crate::{Change, Compare, Object, Op, Outcome, Resource, SessionRecord, Table, Txn};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,6 +20,13 @@ pub struct Applied {
     pub floors: Vec<(Resource, u64)>,
     /// A new epoch began: all sessions ended and storage must delete them.
     pub sessions_ended: bool,
+}
+
+/// A change to one key, at its object's revision.
+enum Edit {
+    Put(Object),
+    /// Holds the deleted object, at the revision of the deletion.
+    Delete(Object),
 }
 
 /// The replicated state. Readers access it through [`State::view`].
@@ -112,14 +119,14 @@ impl State {
             Op::Put { key, meta, body } => {
                 let revision = self.view.revision + 1;
                 let object = Object::new(self.interner.intern_key(key), meta.clone(), body, revision);
-                self.commit(revision, object, false, applied)
+                self.commit(Edit::Put(object), applied)
             }
             Op::Delete { key } => {
                 let revision = self.view.revision + 1;
                 let Some(object) = self.view.get(key).map(|previous| previous.with_revision(revision)) else {
                     return 0;
                 };
-                self.commit(revision, object, true, applied)
+                self.commit(Edit::Delete(object), applied)
             }
             Op::Compact { resource, floor } => {
                 let floor = (*floor).min(self.view.revision);
@@ -133,34 +140,38 @@ impl State {
         }
     }
 
-    fn commit(&mut self, revision: u64, object: Object, deleted: bool, applied: &mut Applied) -> u64 {
-        let change = self.install(revision, object, deleted, true);
+    /// Installs an edit of a transaction, and returns its revision.
+    fn commit(&mut self, edit: Edit, applied: &mut Applied) -> u64 {
+        let change = self.install(edit);
+        let revision = change.revision;
+
         self.compressor.record_write(&change.object);
         if let Some(previous) = &change.previous {
             previous.typed.mark_superseded();
         }
+
         applied.changes.push(change);
         revision
     }
 
-    /// Adds a change to the table, the indexes and (above the floor) the history. For a deletion, `object` is the
-    /// deleted object with this revision.
-    fn install(&mut self, revision: u64, object: Object, deleted: bool, keep_history: bool) -> Arc<Change> {
+    /// Adds a change to the table, the indexes and, if it is above the floor as every new one is, the history.
+    fn install(&mut self, edit: Edit) -> Arc<Change> {
+        let (Edit::Put(object) | Edit::Delete(object)) = &edit;
+        let revision = object.revision;
+        let deleted = matches!(edit, Edit::Delete(_));
+
         self.view.revision = self.view.revision.max(revision);
-        let View { base_floor, tables, retired, .. } = &mut self.view;
-        let key = &object.key;
-        let table = Arc::make_mut(tables).entry(key.resource.clone()).or_insert_with(|| {
-            Arc::make_mut(retired).remove(&key.resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
-        });
-        let table = Arc::make_mut(table);
-        let (object, previous) = if deleted {
-            let previous = table.remove(&key.object);
-            (Arc::new(object), previous)
-        } else {
-            table.put(object)
+        let table = table_mut(&mut self.view, &object.key.resource);
+        let (object, previous) = match edit {
+            Edit::Put(object) => table.put(object),
+            Edit::Delete(object) => {
+                let previous = table.remove(&object.key.object);
+                (Arc::new(object), previous)
+            }
         };
+
         let change = Arc::new(Change { revision, object, previous, deleted });
-        if keep_history {
+        if revision > table.floor() {
             table.history.push(change.clone());
         }
 
@@ -211,9 +222,7 @@ impl State {
         applied.sessions_ended = true;
     }
 
-    // Restoring from storage: call `restored`, then pass every stored change to a `Loader`, in revision order.
-
-    /// An empty state to load stored changes into. `floors` holds each resource's own floor.
+    /// An empty state into which a [`crate::Loader`] loads the stored changes. `floors` holds each resource's own floor.
     pub fn restored(
         revision: u64,
         term: u64,
@@ -243,14 +252,31 @@ impl State {
 
     /// Loads one stored change: an object, or `None` for a deletion. Revisions must ascend. A deletion of an absent key
     /// (its object is below the floor) is skipped.
-    pub fn load(&mut self, key: &Key, revision: u64, object: Option<Object>) {
-        let floor = self.view.floor(&key.resource);
-        let deleted = object.is_none();
-        let object = object.or_else(|| self.view.get(key).map(|existing| existing.with_revision(revision)));
-        let Some(mut object) = object else { return };
-        object.key = self.interner.intern_key(key);
-        let change = self.install(revision, object, deleted, revision > floor);
-        // Compress at once, so that the next object reuses the memory of the plain JSON.
+    ///
+    /// This is the simple implementation against which [`crate::Loader`] is tested.
+    #[cfg(test)]
+    pub(crate) fn load(&mut self, key: &crate::Key, revision: u64, object: Option<Object>) {
+        let edit = match (object, self.view.get(key)) {
+            (Some(mut object), _) => {
+                object.key = self.interner.intern_key(key);
+                Edit::Put(object)
+            }
+            (None, Some(existing)) => Edit::Delete(existing.with_revision(revision)),
+            (None, None) => return,
+        };
+
+        let change = self.install(edit);
         self.compressor.compress(&change.object);
     }
+}
+
+/// The table of a resource, for writing. It is created, or taken from the retired ones, if necessary.
+fn table_mut<'a>(view: &'a mut View, resource: &Resource) -> &'a mut Table {
+    let View { base_floor, tables, retired, .. } = view;
+
+    let table = Arc::make_mut(tables).entry(resource.clone()).or_insert_with(|| {
+        Arc::make_mut(retired).remove(resource).unwrap_or_else(|| Arc::new(Table::starting_at(*base_floor)))
+    });
+
+    Arc::make_mut(table)
 }

@@ -108,16 +108,21 @@ mod tests {
         let encryptor = Encryptor::for_test(&["secrets"]);
         let report = level::report(&State::default().view(), 1, level::ENCRYPTION, "").unwrap();
         let mut state = State::default();
-        state.apply(1, &report);
-        state.apply(1, &level::raise(&state.view(), &[1], 1).unwrap());
+        let reported = state.apply(1, &report);
+        let raised = state.apply(1, &level::raise(&state.view(), &[1], 1).unwrap());
+
+        let mut loader = raftsman_state::Loader::new(State::default());
+        for change in reported.changes.iter().chain(&raised.changes) {
+            loader.add(change.key(), change.revision, Some(change.object.with_revision(change.revision)));
+        }
 
         for revision in 3..6 {
             let stored = reencrypt_record(&encryptor, revision, &record("secrets", "hidden")).unwrap().unwrap();
             let Record { key, content, .. } = decode(&stored).unwrap();
             let (meta, body) = content.unwrap();
-            state.load(&key, revision, Some(Object::new(key.clone(), meta, &body, revision)));
+            loader.add(&key, revision, Some(Object::new(key.clone(), meta, &body, revision)));
         }
 
-        assert_eq!(level::cluster_level(&state.view()), level::ENCRYPTION);
+        assert_eq!(level::cluster_level(&loader.finish().view()), level::ENCRYPTION);
     }
 }
