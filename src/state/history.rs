@@ -44,8 +44,17 @@ pub(crate) struct History {
     last: u64,
     /// Each chunk with the revision of its first change, oldest first.
     chunks: PersistentVec<(u64, Chunk)>,
-    /// The newest chunk: its key in `chunks`, the chunk, and the number of filled slots.
-    tail: Option<(u64, Chunk, usize)>,
+    tail: Option<Tail>,
+}
+
+/// The newest chunk of a history.
+#[derive(Clone)]
+struct Tail {
+    /// The revision of its first change.
+    first: u64,
+    chunk: Chunk,
+    /// The number of slots that this history has filled.
+    filled: usize,
 }
 
 fn size(change: &Change) -> u64 {
@@ -84,7 +93,7 @@ impl History {
         self.last = change.revision;
 
         let rest = match &mut self.tail {
-            Some((_, chunk, filled)) if *filled < CHUNK_LEN => match chunk[*filled].set(change) {
+            Some(Tail { chunk, filled, .. }) if *filled < CHUNK_LEN => match chunk[*filled].set(change) {
                 Ok(()) => {
                     *filled += 1;
                     return;
@@ -107,11 +116,12 @@ impl History {
         let filled = changes.len();
         let mut changes = changes.into_iter();
         let chunk: Chunk = Arc::new(std::array::from_fn(|_| changes.next().map_or_else(OnceLock::new, OnceLock::from)));
-        if self.tail.as_ref().is_some_and(|(start, ..)| *start == first) {
+
+        if self.tail.as_ref().is_some_and(|tail| tail.first == first) {
             self.chunks.remove(self.chunks.len() - 1);
         }
         self.chunks.insert(self.chunks.len(), (first, chunk.clone()));
-        self.tail = Some((first, chunk, filled));
+        self.tail = Some(Tail { first, chunk, filled });
     }
 
     /// Raises the floor and returns the dropped changes.

@@ -40,7 +40,7 @@ pub use fields::Fields;
 pub use history::{Compacted, Retention};
 pub use key::{Key, ObjectName, Resource};
 pub use loader::Loader;
-pub use object::{Body, Meta, Object, Owner};
+pub use object::{Body, BodyParts, Meta, Object, Owner};
 pub use sessions::SessionRecord;
 pub use shared_bytes::sharing;
 pub use state::{Applied, State};

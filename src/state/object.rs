@@ -91,18 +91,21 @@ impl Body {
         self.json.len() as u64 + OBJECT_OVERHEAD
     }
 
-    /// Returns a copy of the JSON with the revision spliced in, and the offset and length of its digits.
-    fn at_revision(&self, revision: u64) -> (Bytes, Option<(u32, u32)>) {
+    /// Returns a copy of the JSON with the revision spliced in, and where its digits are.
+    fn at_revision(&self, revision: u64) -> (Bytes, Option<Digits>) {
         let Some(at) = self.at else {
             return (self.json.clone(), None);
         };
+
         let digits = revision.to_string();
         let split = (at as usize).min(self.json.len());
+
         let mut out = Vec::with_capacity(self.json.len() + digits.len());
         out.extend_from_slice(&self.json[..split]);
         out.extend_from_slice(digits.as_bytes());
         out.extend_from_slice(&self.json[split..]);
-        (Bytes::from(out), Some((at, digits.len() as u32)))
+
+        (Bytes::from(out), Some(Digits { at, length: digits.len() as u32 }))
     }
 }
 
@@ -112,6 +115,22 @@ impl fmt::Debug for Body {
     }
 }
 
+/// A [`Body`] whose JSON is in two parts.
+pub struct BodyParts {
+    /// The JSON before the revision's digits; all of it if there are none.
+    pub before: Bytes,
+    pub after: Bytes,
+    /// See [`Body::at`].
+    pub at: Option<u32>,
+}
+
+/// Where the digits of the revision are in an object's JSON.
+#[derive(Clone, Copy)]
+struct Digits {
+    at: u32,
+    length: u32,
+}
+
 /// An immutable object at a revision, shared by `Arc`.
 pub struct Object {
     pub key: Key,
@@ -119,7 +138,7 @@ pub struct Object {
     /// `metadata.resourceVersion`.
     pub revision: u64,
     pub(crate) json: StoredJson,
-    digits: Option<(u32, u32)>,
+    digits: Option<Digits>,
     pub(crate) typed: TypedCache,
     summaries: Summaries,
 }
@@ -158,29 +177,28 @@ impl Object {
 
     /// The [`Body::footprint`] of its body. The revision's digits do not count, so a rewrite never changes it.
     pub fn footprint(&self) -> u64 {
-        let digits = self.digits.map_or(0, |(_, length)| u64::from(length));
+        let digits = self.digits.map_or(0, |digits| u64::from(digits.length));
         self.json.len() as u64 - digits + OBJECT_OVERHEAD
     }
 
     /// The body without its revision, for comparing content.
     pub fn body(&self) -> Body {
-        let (before, after, at) = self.body_parts();
+        let BodyParts { before, after, at } = self.body_parts();
         let json = if at.is_none() { before } else { Bytes::from([&before[..], &after[..]].concat()) };
         Body { json, at }
     }
 
-    /// The JSON before and after the revision digits, and the body's [`Body::at`].
-    pub fn body_parts(&self) -> (Bytes, Bytes, Option<u32>) {
+    /// [`Self::body`] without joining its parts.
+    pub fn body_parts(&self) -> BodyParts {
         let json = self.json();
         match self.digits {
-            Some((at, length)) => (json.slice(..at as usize), json.slice((at + length) as usize..), Some(at)),
-            None => (json, Bytes::new(), None),
+            Some(Digits { at, length }) => BodyParts {
+                before: json.slice(..at as usize),
+                after: json.slice((at + length) as usize..),
+                at: Some(at),
+            },
+            None => BodyParts { before: json, after: Bytes::new(), at: None },
         }
-    }
-
-    /// The offset and length of the revision digits in [`Object::json`].
-    pub fn digits(&self) -> Option<(u32, u32)> {
-        self.digits
     }
 
     /// Returns the decoded object, which is shared and cached while it is among the recently used. Only one type is

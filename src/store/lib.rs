@@ -49,7 +49,7 @@ pub mod sim;
 mod store;
 mod transfer_hook;
 
-pub use backup::{Recovery, RecoveryPlan, RestoreSummary, restore};
+pub use backup::{LostVoter, Recovery, RecoveryPlan, RestoreSummary, restore};
 pub use config::{HistoryLimits, MemberAddress, Profile, StoreConfig};
 #[cfg(any(test, feature = "sim"))]
 pub use encryption::MemoryKeyStore;

@@ -7,6 +7,6 @@ mod offline;
 mod recover;
 mod restore;
 
-pub use recover::{Recovery, RecoveryPlan};
+pub use recover::{LostVoter, Recovery, RecoveryPlan};
 pub(crate) use restore::check_complete;
 pub use restore::{RestoreSummary, restore};

@@ -48,10 +48,18 @@ pub struct RecoveryPlan {
     pub next_revision: u64,
     /// The number of the new epoch.
     pub next_epoch: u64,
-    /// The other voters, which lose their vote: ID, name and address.
-    pub lost_voters: Vec<(u64, String, String)>,
+    /// The other voters, which lose their vote.
+    pub lost_voters: Vec<LostVoter>,
     /// The names of those that are reachable now.
     pub reachable: Vec<String>,
+}
+
+/// A voter that a recovery turns into a learner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct LostVoter {
+    pub id: u64,
+    pub name: String,
+    pub address: String,
 }
 
 /// A planned recovery that has not been executed yet.
@@ -184,8 +192,10 @@ impl Recovery {
         });
         let probes = futures::future::join_all(probes).await;
 
-        self.plan.lost_voters =
-            probes.iter().map(|(id, node, _)| (*id, node.name.clone(), node.address.clone())).collect();
+        self.plan.lost_voters = probes
+            .iter()
+            .map(|(id, node, _)| LostVoter { id: *id, name: node.name.clone(), address: node.address.clone() })
+            .collect();
         let responders = || probes.iter().filter_map(|(_, node, identity)| Some((&node.name, identity.as_ref()?)));
         self.plan.reachable = responders().map(|(name, _)| name.clone()).collect();
 
@@ -246,7 +256,7 @@ impl Recovery {
         lineage::write(&*self.offline.tree, lineage::generate()).map_err(StoreError::storage)?;
 
         let membership = self.sole_voter_membership()?;
-        let lost_voters = self.plan.lost_voters.iter().filter_map(|(id, ..)| Some((*id, self.nodes.get(id)?)));
+        let lost_voters = self.plan.lost_voters.iter().filter_map(|voter| Some((voter.id, self.nodes.get(&voter.id)?)));
         let records = voter_record_ops(lost_voters).map_err(RecoveryError::MemberRecords)?;
 
         let revision = self.plan.next_revision;

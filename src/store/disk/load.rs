@@ -17,8 +17,12 @@ pub(crate) struct Loaded {
     pub(crate) progress: Progress,
 }
 
-/// A key, a revision, and the object unless it was deleted.
-type StoredChange = (Key, u64, Option<Object>);
+struct StoredChange {
+    key: Key,
+    revision: u64,
+    /// `None` for a deletion.
+    object: Option<Object>,
+}
 
 pub(crate) fn load(db: &StateDb, encryptor: &Encryptor) -> io::Result<Loaded> {
     let progress = db.progress()?;
@@ -38,7 +42,7 @@ pub(crate) fn load(db: &StateDb, encryptor: &Encryptor) -> io::Result<Loaded> {
     rt::pipeline(
         "raft-load",
         |emit| read_changes(db, encryptor, emit),
-        |(key, revision, object): StoredChange| loader.add(&key, revision, object),
+        |StoredChange { key, revision, object }| loader.add(&key, revision, object),
     )?;
 
     Ok(Loaded { state: loader.finish(), progress })
@@ -50,7 +54,7 @@ fn read_changes(db: &StateDb, encryptor: &Encryptor, emit: &mut dyn FnMut(Stored
         let revision = revision_of(key)?;
         let Record { key, content, .. } = encrypted::decrypt_record(encryptor, revision, value)?;
         let object = content.map(|(meta, body)| Object::new(key.clone(), meta, &body, revision));
-        emit((key, revision, object));
+        emit(StoredChange { key, revision, object });
         Ok(())
     })
 }

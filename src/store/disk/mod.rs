@@ -22,7 +22,7 @@ pub(crate) use load::Loaded;
 pub(crate) use record::{AppliedEntry, Progress};
 pub(crate) use rocks::Rocks;
 pub(crate) use snapshots::{SnapshotDir, is_plain_file_name};
-pub(crate) use writer::{Disk, OpenState, start};
+pub(crate) use writer::{Disk, OpenState, StartedDisk, start};
 
 #[cfg(test)]
 mod tests;

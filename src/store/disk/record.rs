@@ -2,7 +2,7 @@
 
 use crate::codec::{encode_into, encode_length};
 use crate::raft::types::{LogId, Membership};
-use raftsman_state::{Applied, Body, Change, Key, Meta, Object, Origin, State};
+use raftsman_state::{Applied, Body, BodyParts, Change, Key, Meta, Object, Origin, State};
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -70,7 +70,7 @@ impl Record {
         out.push(1);
         encode_into(&*object.meta, out)?;
 
-        let (before, after, at) = object.body_parts();
+        let BodyParts { before, after, at } = object.body_parts();
         encode_length(before.len() + after.len(), out);
         out.extend_from_slice(&before);
         out.extend_from_slice(&after);

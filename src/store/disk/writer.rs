@@ -69,13 +69,20 @@ impl OpenState {
     }
 }
 
-/// Starts the writer thread, which exits when every [`Disk`] is dropped.
+pub(crate) struct StartedDisk {
+    pub(crate) disk: Disk,
+    pub(crate) loaded: Loaded,
+    /// The writer thread, which exits when every [`Disk`] is dropped.
+    pub(crate) thread: Worker,
+}
+
+/// Starts the writer thread.
 pub(crate) fn start(
     directory: Arc<DataDir>,
     state: OpenState,
     runner: &Runner,
     alarm: &Alarm,
-) -> io::Result<(Disk, Loaded, Worker)> {
+) -> io::Result<StartedDisk> {
     let OpenState { db, loaded } = state;
 
     let (commands, queue) = mpsc::channel(QUEUE_CAPACITY);
@@ -91,7 +98,7 @@ pub(crate) fn start(
         alarm: alarm.clone(),
     };
 
-    Ok((disk, loaded, thread))
+    Ok(StartedDisk { disk, loaded, thread })
 }
 
 impl Disk {

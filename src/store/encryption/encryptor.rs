@@ -13,6 +13,7 @@ use memchr::memmem::Finder;
 use parking_lot::{Mutex, RwLock};
 use raftsman_state::{Resource, View, level};
 use std::io;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::watch;
@@ -42,7 +43,7 @@ pub(crate) struct Encryptor {
     has_plaintext: AtomicBool,
     changed: watch::Sender<()>,
     /// During re-encryption, the range of revisions that remains.
-    progress: Mutex<Option<(u64, u64)>>,
+    remaining: Mutex<Option<RangeInclusive<u64>>>,
 }
 
 impl Encryptor {
@@ -65,7 +66,7 @@ impl Encryptor {
             is_new: AtomicBool::new(false),
             has_plaintext: AtomicBool::new(false),
             changed: watch::Sender::new(()),
-            progress: Mutex::default(),
+            remaining: Mutex::default(),
         }
     }
 
@@ -346,8 +347,8 @@ impl Encryptor {
     }
 
     /// Sets the range of revisions that remains to be re-encrypted.
-    pub(super) fn set_progress(&self, progress: Option<(u64, u64)>) {
-        *self.progress.lock() = progress;
+    pub(super) fn set_remaining(&self, revisions: Option<RangeInclusive<u64>>) {
+        *self.remaining.lock() = revisions;
     }
 
     /// Starts a re-encryption; everything written from now on is encrypted correctly.
@@ -383,9 +384,9 @@ impl Encryptor {
         };
 
         let left = self.needs_reencryption().then(|| {
-            let (from, upto) = self.progress.lock().unwrap_or((0, u64::MAX));
+            let revisions = self.remaining.lock().clone().unwrap_or(0..=u64::MAX);
             PendingReencryption {
-                objects: count_objects(view, |resource| self.filter.matches(resource), from, upto),
+                objects: count_objects(view, |resource| self.filter.matches(resource), revisions),
                 files,
             }
         });

@@ -86,7 +86,7 @@ impl Reencryptor {
         let start = Instant::now();
 
         // Switch the log to new files. The old ones can be deleted only when the state includes all their entries.
-        self.log.renew(true).await.map_err(StoreError::storage)?;
+        self.log.renew().await.map_err(StoreError::storage)?;
         let last = self.log.last_index().unwrap_or(0);
         let applied = |core: &Core| core.published.applied.index().unwrap_or(0);
         // Some of those entries may be replaced instead of committed.
@@ -97,10 +97,10 @@ impl Reencryptor {
         };
         let mut from = Some(0);
         while let Some(at) = from {
-            self.encryptor.set_progress(Some((at, upto)));
+            self.encryptor.set_remaining(Some(at..=upto));
             from = self.disk.reencrypt(at).await.map_err(StoreError::storage)?;
         }
-        self.encryptor.set_progress(Some((upto + 1, upto)));
+        self.encryptor.set_remaining(Some(upto + 1..=upto));
         let number = self.disk.compact().await.map_err(StoreError::storage)?;
         self.replace_snapshot(last, number).await?;
 
@@ -112,10 +112,10 @@ impl Reencryptor {
                 let _ = raft.trigger().purge_log(last).await;
             }
             rt::sleep(POLL_INTERVAL).await;
-            self.log.renew(false).await.map_err(StoreError::storage)?;
+            self.log.remove_old_files().await.map_err(StoreError::storage)?;
         }
         self.encryptor.finish_reencryption(key).map_err(StoreError::storage)?;
-        self.encryptor.set_progress(None);
+        self.encryptor.set_remaining(None);
         tracing::info!(%key, seconds = start.elapsed().as_secs(), "re-encryption finished");
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use raftsman_state::{Resource, View};
 use serde::{Deserialize, Serialize};
+use std::ops::RangeInclusive;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -29,8 +30,12 @@ pub struct PendingReencryption {
 }
 
 /// Counts the objects to encrypt whose revision is in `from..=upto`.
-pub(super) fn count_objects(view: &View, is_encrypted: impl Fn(&Resource) -> bool, from: u64, upto: u64) -> u64 {
+pub(super) fn count_objects(
+    view: &View,
+    is_encrypted: impl Fn(&Resource) -> bool,
+    revisions: RangeInclusive<u64>,
+) -> u64 {
     let tables = view.tables().filter(|(resource, _)| is_encrypted(resource));
     let all = tables.flat_map(|(_, table)| table.list(None, None));
-    all.filter(|object| (from..=upto).contains(&object.revision)).count() as u64
+    all.filter(|object| revisions.contains(&object.revision)).count() as u64
 }

@@ -8,6 +8,7 @@ use crate::files::{File, Files};
 use crate::log::corruption::Corruption;
 use crate::log::frame::{self, BLOCK, Decoded, Stamp};
 use serde::{Deserialize, Serialize};
+use std::fmt;
 use std::io;
 use std::sync::Arc;
 
@@ -17,11 +18,23 @@ const TEMP_NAME: &str = "manifest.new";
 /// Version of the file format in this directory.
 const FORMAT_VERSION: u32 = 1;
 
+/// The member to which a log belongs. The manifest and every segment record it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Owner {
+    cluster: String,
+    member: u64,
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "member {} of cluster {}", self.member, self.cluster)
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Contents {
     form: u32,
-    /// The cluster and the member that the log belongs to.
-    pub(crate) owner: (String, u64),
+    pub(crate) owner: Owner,
     /// Incremented on every open.
     pub(crate) incarnation: u32,
     /// The newest segment that may hold data. It and all earlier ones, back to the first needed, must exist.
@@ -43,7 +56,7 @@ pub(crate) struct Manifest {
 impl Manifest {
     /// Creates the manifest in a directory that has none.
     pub(crate) fn create(files: &dyn Files, cluster: &str, member: u64) -> io::Result<Self> {
-        let owner = (cluster.to_owned(), member);
+        let owner = Owner { cluster: cluster.to_owned(), member };
         let contents =
             Contents { form: FORMAT_VERSION, owner, incarnation: 0, newest: 0, durable: 0, rejoining: false };
 
@@ -111,11 +124,10 @@ impl Manifest {
             )));
         }
 
-        let (owner, owner_member) = &contents.owner;
-        if (owner.as_str(), *owner_member) != (cluster, member) {
+        let owner = &contents.owner;
+        if owner.cluster != cluster || owner.member != member {
             return Err(io::Error::other(format!(
-                "{directory} belongs to member {owner_member} of cluster {owner}: give member {member} of cluster {cluster} its own \
-                 data directory"
+                "{directory} belongs to {owner}: give member {member} of cluster {cluster} its own data directory"
             )));
         }
 

@@ -4,6 +4,7 @@ use crate::codec::{decode, encode};
 use crate::files::{File, Files};
 use crate::log::corruption::Corruption;
 use crate::log::frame::{self, BLOCK, Decoded, Stamp};
+use crate::log::manifest::Owner;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ pub(crate) const DATA_OFFSET: u64 = BLOCK as u64;
 /// The contents of the first block.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 struct Header {
-    owner: (String, u64),
+    owner: Owner,
     /// Groups here have this number or a higher one; sectors with lower numbers are left over from an earlier use.
     floor: u64,
     size: u64,
@@ -54,7 +55,7 @@ impl Segment {
     }
 
     /// Opens a file and classifies it by its header.
-    pub(crate) fn open(files: &dyn Files, name: &str, owner: &(String, u64)) -> io::Result<Opened> {
+    pub(crate) fn open(files: &dyn Files, name: &str, owner: &Owner) -> io::Result<Opened> {
         let directory = files.display_path();
         let file = files.open(name)?;
         let size = file.size()?;
@@ -75,8 +76,7 @@ impl Segment {
         let header: Header =
             decode(&contents).map_err(|error| Corruption::error(&directory, &name, 0, error.to_string()))?;
         if header.owner != *owner {
-            let (cluster, member) = header.owner;
-            let reason = format!("it was written by member {member} of cluster {cluster}");
+            let reason = format!("it was written by {}", header.owner);
             return Err(Corruption::error(&directory, &name, 0, reason));
         }
         if header.size != size {
@@ -136,7 +136,7 @@ impl Spare {
     }
 
     /// Durably turns the file into a segment. Its previous contents must have group numbers below `floor`.
-    pub(crate) fn into_segment(self, owner: &(String, u64), stamp: Stamp, floor: u64) -> io::Result<Segment> {
+    pub(crate) fn into_segment(self, owner: &Owner, stamp: Stamp, floor: u64) -> io::Result<Segment> {
         let Self { name, size, file } = self;
         let contents = encode(&Header { owner: owner.clone(), floor, size })?;
         let mut block = Vec::new();

@@ -138,10 +138,14 @@ impl LogStorage {
         self.request(|done| Write::Purge { upto, done: Some(done) }).await
     }
 
-    /// With `begin`, switches the log to new files; otherwise deletes old files that are no longer needed. See
-    /// [`SegmentLog::old_files`].
-    pub(crate) async fn renew(&self, begin: bool) -> io::Result<()> {
-        self.request(|done| Write::Renew { begin, done }).await
+    /// Switches the log to new files; see [`SegmentLog::old_files`].
+    pub(crate) async fn renew(&self) -> io::Result<()> {
+        self.request(|done| Write::Renew { done }).await
+    }
+
+    /// Deletes old files that are no longer needed.
+    pub(crate) async fn remove_old_files(&self) -> io::Result<()> {
+        self.request(|done| Write::RemoveOldFiles { done }).await
     }
 
     /// Drops the in-memory state for entries up to `upto`.

@@ -33,9 +33,12 @@ pub(crate) enum Write {
         upto: LogId,
         done: Option<oneshot::Sender<io::Result<()>>>,
     },
-    /// With `begin`, switches to new files; otherwise deletes old files that are no longer needed.
+    /// Switches to new files.
     Renew {
-        begin: bool,
+        done: oneshot::Sender<io::Result<()>>,
+    },
+    /// Deletes old files that are no longer needed.
+    RemoveOldFiles {
         done: oneshot::Sender<io::Result<()>>,
     },
 }
@@ -62,9 +65,10 @@ impl Waiters {
                 }
                 self.flushed.push(done);
             }
-            Write::Vote { done, .. } | Write::Truncate { done, .. } | Write::Renew { done, .. } => {
-                self.responders.push(done)
-            }
+            Write::Vote { done, .. }
+            | Write::Truncate { done, .. }
+            | Write::Renew { done }
+            | Write::RemoveOldFiles { done } => self.responders.push(done),
             Write::Purge { done, .. } => self.responders.extend(done),
         }
     }
@@ -161,7 +165,7 @@ fn stage(log: &mut Appender, write: &Write, written: &mut Option<u64>) -> io::Re
             log.truncate(*after)
         }
         Write::Purge { upto, .. } => log.purge(*upto),
-        Write::Renew { begin: true, .. } => log.renew(),
-        Write::Renew { begin: false, .. } => log.remove_old_files(),
+        Write::Renew { .. } => log.renew(),
+        Write::RemoveOldFiles { .. } => log.remove_old_files(),
     }
 }

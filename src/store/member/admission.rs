@@ -17,6 +17,13 @@ pub(crate) struct Admission {
     max_bytes: u32,
 }
 
+/// What can still be admitted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Capacity {
+    pub(crate) requests: usize,
+    pub(crate) bytes: usize,
+}
+
 /// Reserved capacity, released on drop.
 #[derive(Debug)]
 pub(crate) struct AdmissionPermit {
@@ -59,9 +66,8 @@ impl Admission {
         self.count.available_permits() == self.max_count
     }
 
-    /// Remaining capacity, in requests and bytes.
-    pub(crate) fn available(&self) -> (usize, usize) {
-        (self.count.available_permits(), self.bytes.available_permits())
+    pub(crate) fn available(&self) -> Capacity {
+        Capacity { requests: self.count.available_permits(), bytes: self.bytes.available_permits() }
     }
 }
 
@@ -80,16 +86,16 @@ mod tests {
         assert!(admission.admit([1, 1, 1]).is_none(), "too many requests");
 
         let second = admission.admit([20, 20]).unwrap();
-        assert_eq!(admission.available(), (0, 0));
+        assert_eq!(admission.available(), Capacity { requests: 0, bytes: 0 });
 
         drop(first);
-        assert_eq!(admission.available(), (1, 60));
+        assert_eq!(admission.available(), Capacity { requests: 1, bytes: 60 });
         drop(second);
 
         let oversized = admission.admit([1_000]).unwrap();
         assert!(admission.admit([1]).is_none());
         drop(oversized);
-        assert_eq!(admission.available(), (3, 100));
+        assert_eq!(admission.available(), Capacity { requests: 3, bytes: 100 });
 
         assert!(admission.admit([MAX_TXN_BYTES]).is_some());
         assert!(admission.admit([MAX_TXN_BYTES + 1]).is_none(), "larger than an entry may be");

@@ -163,7 +163,7 @@ pub(crate) async fn compact_log(core: Weak<Core>, tree: Arc<dyn Tree>, segment_b
         }
         // Purged segments are otherwise removed by later writes, which may be waiting for that space.
         if let Some(log) = core.peer_handler.log().filter(|_| short && bytes > 0) {
-            let _ = log.renew(false).await;
+            let _ = log.remove_old_files().await;
         }
     }
 }

@@ -189,7 +189,7 @@ impl Core {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::member::Admission;
+    use crate::member::{Admission, Capacity};
     use futures::FutureExt;
 
     #[test]
@@ -216,8 +216,8 @@ mod tests {
             let forwarded = forwarding.forward(1, Bytes::from(vec![0; 60]), permit);
             assert!(forwarded.now_or_never().is_none(), "nothing serves the queue");
         }
-        assert_eq!(admission.available(), (1, 40));
+        assert_eq!(admission.available(), Capacity { requests: 1, bytes: 40 });
         drop(queue.0.try_recv());
-        assert_eq!(admission.available(), (2, 100));
+        assert_eq!(admission.available(), Capacity { requests: 2, bytes: 100 });
     }
 }

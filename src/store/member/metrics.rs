@@ -14,7 +14,7 @@ impl Core {
         let limit = self.config.max_proposals;
         let proposals = self.proposals.available();
         let forwarded = self.peer_handler.forwarded_capacity();
-        let waiting = [limit - proposals.0, limit - forwarded.0, self.reads.waiting()];
+        let waiting = [limit - proposals.requests, limit - forwarded.requests, self.reads.waiting()];
         registry.const_gauges(
             "raftsman_store_queue_requests",
             "Number of pending requests, by queue.",
@@ -23,7 +23,7 @@ impl Core {
         );
 
         let bytes = self.config.max_proposal_bytes;
-        let bytes = [bytes.saturating_sub(proposals.1), bytes.saturating_sub(forwarded.1)];
+        let bytes = [bytes.saturating_sub(proposals.bytes), bytes.saturating_sub(forwarded.bytes)];
         registry.const_gauges(
             "raftsman_store_queue_bytes",
             "Size of pending requests in bytes, by queue.",

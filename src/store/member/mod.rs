@@ -26,7 +26,7 @@ mod ticks;
 mod tiebreaker;
 mod watchdog;
 
-pub(crate) use admission::Admission;
+pub(crate) use admission::{Admission, Capacity};
 pub(crate) use campaign::campaign_on_silence;
 pub(crate) use compact_log::compact_log;
 pub(crate) use core::{Core, RaftState};

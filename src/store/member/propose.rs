@@ -28,7 +28,7 @@ impl Core {
         let _in_flight = self.own_write()?;
 
         // Reject early, before any work; the bytes are counted once the transaction is encoded.
-        if self.proposals.available().0 == 0 {
+        if self.proposals.available().requests == 0 {
             return Err(self.overloaded());
         }
 

@@ -3,9 +3,9 @@
 use crate::codec::encode_bytes;
 use crate::disk::{DataDir, SnapshotDir};
 use crate::log::LogStorage;
-use crate::member::{Admission, Lease, OwnWrites};
+use crate::member::{Admission, Capacity, Lease, OwnWrites};
 use crate::metrics::{Metrics, Queue};
-use crate::peers::receive::SnapshotReceiver;
+use crate::peers::receive::{ReceivedSnapshot, SnapshotReceiver};
 use crate::peers::{Append, AppendResponse, BoxedStream, ForeignCallers, LeaderContacts, PeerIdentity};
 use crate::raft::Published;
 use crate::raft::types::{Command, Raft, TypeConfig, Vote};
@@ -235,8 +235,8 @@ impl PeerHandler {
         !self.forwarded.is_idle()
     }
 
-    /// Remaining capacity for forwarded proposals, in requests and bytes.
-    pub(crate) fn forwarded_capacity(&self) -> (usize, usize) {
+    /// Remaining capacity for forwarded proposals.
+    pub(crate) fn forwarded_capacity(&self) -> Capacity {
         self.forwarded.available()
     }
 
@@ -323,7 +323,8 @@ impl PeerHandler {
         chunks: impl Stream<Item = SnapshotChunk> + Send + Unpin,
     ) -> Result<SnapshotResponse<TypeConfig>, HandlerError> {
         let raft = self.raft()?;
-        let (header, snapshot, keys) = self.incoming.receive(chunks).await.map_err(HandlerError::Invalid)?;
+        let ReceivedSnapshot { header, snapshot, keys } =
+            self.incoming.receive(chunks).await.map_err(HandlerError::Invalid)?;
 
         let adopted = self.incoming.adopt(&snapshot.snapshot, keys).await;
         let checked = match adopted {

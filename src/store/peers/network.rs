@@ -106,8 +106,8 @@ impl NetworkFactory {
         reaches_quorum(&*self.transport, core.config.member, &members).await
     }
 
-    fn network(&self, target: u64, node: &Member, heartbeats: bool) -> Network {
-        Network { factory: self.clone(), target, node: node.clone(), heartbeats }
+    fn network(&self, target: u64, node: &Member, traffic: Traffic) -> Network {
+        Network { factory: self.clone(), target, node: node.clone(), traffic }
     }
 }
 
@@ -115,12 +115,20 @@ impl RaftNetworkFactory<TypeConfig> for NetworkFactory {
     type Network = Network;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> Network {
-        self.network(target, node, false)
+        self.network(target, node, Traffic::General)
     }
 
     async fn new_heartbeat_client(&mut self, target: u64, node: &Member) -> Network {
-        self.network(target, node, true)
+        self.network(target, node, Traffic::Heartbeats)
     }
+}
+
+/// What Raft sends through a client.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Traffic {
+    Heartbeats,
+    /// Entries, snapshots, votes and leadership transfers.
+    General,
 }
 
 /// Raft's client for one peer.
@@ -129,7 +137,7 @@ pub(crate) struct Network {
     target: u64,
     /// The member as it was when Raft created this client.
     node: Member,
-    heartbeats: bool,
+    traffic: Traffic,
 }
 
 impl Network {
@@ -173,7 +181,8 @@ impl RaftNetworkV2<TypeConfig> for Network {
         request: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RpcError> {
-        let is_suspended = self.heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term());
+        let is_suspended =
+            self.traffic == Traffic::Heartbeats && !self.factory.admit_heartbeat(request.vote.leader_id.term());
         if is_suspended && !self.factory.has_quorum_returned().await {
             return Err(RPCError::Unreachable(Unreachable::from_string("heartbeats are suspended without a quorum")));
         }
@@ -192,7 +201,7 @@ impl RaftNetworkV2<TypeConfig> for Network {
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
-        if self.heartbeats {
+        if self.traffic == Traffic::Heartbeats {
             return stream_append_sequential(self, input, option);
         }
 

@@ -28,6 +28,14 @@ const READ_BYTES: usize = 1 << 20;
 /// chunk.
 const PARTIAL_TTL: Duration = Duration::from_secs(60);
 
+/// A complete snapshot on disk, not yet verified.
+pub(crate) struct ReceivedSnapshot {
+    pub(crate) header: SnapshotHeader,
+    pub(crate) snapshot: Snapshot,
+    /// The sender's keys, which decrypt it.
+    pub(crate) keys: Bytes,
+}
+
 /// Receives one snapshot at a time; a newer stream cancels the previous one.
 pub(crate) struct SnapshotReceiver {
     directory: Arc<DataDir>,
@@ -104,12 +112,11 @@ impl SnapshotReceiver {
         rt::blocking(move || directory.reencrypt_snapshot(&snapshot, &keys)).await?
     }
 
-    /// Receives a stream of chunks, and the keys that decrypt the snapshot. A stream that ends early only leaves
-    /// partial files.
+    /// Receives a stream of chunks. A stream that ends early only leaves partial files.
     pub(crate) async fn receive(
         &self,
         mut chunks: impl Stream<Item = SnapshotChunk> + Send + Unpin,
-    ) -> io::Result<(SnapshotHeader, Snapshot, Bytes)> {
+    ) -> io::Result<ReceivedSnapshot> {
         self.start_attempt();
         let mut generation = self.generation.subscribe();
         generation.mark_unchanged();
@@ -139,8 +146,8 @@ impl SnapshotReceiver {
 
             if last {
                 let directory = self.directory.clone();
-                let (description, snapshot) = rt::blocking(move || transfer.finish(&directory)).await??;
-                return Ok((description, snapshot, keys));
+                let (header, snapshot) = rt::blocking(move || transfer.finish(&directory)).await??;
+                return Ok(ReceivedSnapshot { header, snapshot, keys });
             }
             current = Some(transfer);
         }
@@ -151,9 +158,18 @@ impl SnapshotReceiver {
 struct Transfer {
     files: Arc<dyn Files>,
     description: SnapshotHeader,
-    /// The current file: its index in the description, handle, offset and running checksum.
-    open: Option<(usize, Arc<dyn File>, u64, Sha256)>,
+    open: Option<PartialFile>,
     complete: usize,
+}
+
+/// The file that is being received.
+struct PartialFile {
+    /// Its index in the description.
+    position: usize,
+    file: Arc<dyn File>,
+    /// The bytes received so far, and their checksum.
+    offset: u64,
+    sum: Sha256,
 }
 
 impl Transfer {
@@ -198,10 +214,10 @@ impl Transfer {
                 self.files.open(&announced.name)
             }?;
             let sum = digest(&*file, announced.offset)?;
-            self.open = Some((position, file, announced.offset, sum));
+            self.open = Some(PartialFile { position, file, offset: announced.offset, sum });
         }
 
-        let Some((position, file, offset, sum)) = &mut self.open else { return Err(invalid("no file")) };
+        let Some(PartialFile { position, file, offset, sum }) = &mut self.open else { return Err(invalid("no file")) };
         let announced = &self.description.files[*position];
         if announced.name != chunk.file || *offset != chunk.offset {
             return Err(invalid("a chunk is missing"));

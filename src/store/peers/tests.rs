@@ -59,7 +59,7 @@ impl Pair {
     }
 
     async fn receive(&self, chunks: Vec<SnapshotChunk>) -> std::io::Result<Snapshot> {
-        self.incoming.receive(stream::iter(chunks)).await.map(|(_, snapshot, _)| snapshot)
+        self.incoming.receive(stream::iter(chunks)).await.map(|received| received.snapshot)
     }
 }
 
@@ -148,7 +148,7 @@ async fn newer_stream_cancels_previous_one() {
         pair.receive(chunks).await
     });
 
-    assert!(old.unwrap_err().to_string().contains("superseded"));
+    assert!(old.err().unwrap().to_string().contains("superseded"));
     assert_eq!(content(&new.unwrap().snapshot), content(&sent.snapshot));
 }
 
@@ -190,7 +190,7 @@ async fn removes_partial_transfer_after_ttl() {
     let stalled = stream::iter(chunks.into_iter().take(1)).chain(stream::pending());
     tokio::select! {
         biased;
-        result = pair.incoming.receive(Box::pin(stalled)) => panic!("{result:?}"),
+        result = pair.incoming.receive(Box::pin(stalled)) => panic!("{:?}", result.err()),
         () = async {
             tokio::time::sleep(std::time::Duration::from_secs(61)).await;
             pair.incoming.remove_stale().await.unwrap();

@@ -81,6 +81,13 @@ struct Slot {
     waker: Waker,
 }
 
+/// A task that was taken from its slot to be polled.
+struct ReadyTask {
+    id: u64,
+    task: Option<Task>,
+    waker: Waker,
+}
+
 struct TaskWaker {
     id: u64,
     executor: Weak<Executor>,
@@ -176,7 +183,7 @@ impl Executor {
             let ended = std::mem::take(&mut self.inner.lock().ended);
             drop(ended);
 
-            let Some((id, task, waker)) = self.next_ready() else {
+            let Some(ReadyTask { id, task, waker }) = self.next_ready() else {
                 self.advance_time()?;
                 steps = 0;
                 continue;
@@ -209,7 +216,7 @@ impl Executor {
     }
 
     /// Picks a random ready task.
-    fn next_ready(&self) -> Option<(u64, Option<Task>, Waker)> {
+    fn next_ready(&self) -> Option<ReadyTask> {
         let mut inner = self.inner.lock();
         while !inner.ready.is_empty() {
             let count = inner.ready.len() as u64;
@@ -218,7 +225,7 @@ impl Executor {
 
             if let Some(slot) = inner.tasks.get_mut(&id) {
                 slot.queued = false;
-                return Some((id, slot.task.take(), slot.waker.clone()));
+                return Some(ReadyTask { id, task: slot.task.take(), waker: slot.waker.clone() });
             }
         }
         None

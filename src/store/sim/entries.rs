@@ -9,8 +9,17 @@ use openraft::storage::RaftLogStorage;
 use raftsman_state::store::{Store, StoreError};
 use std::io;
 
-/// Returns the index, term and FNV-1a digest of each applied entry in the log, starting at `from`.
-pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, u64, u64)>, StoreError> {
+/// Identifies a log entry and its content.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct EntryDigest {
+    pub index: u64,
+    pub term: u64,
+    /// FNV-1a of the encoded entry.
+    pub digest: u64,
+}
+
+/// Returns the applied entries in the log, starting at `from`.
+pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<EntryDigest>, StoreError> {
     let mut log = store.peer_handler().log().ok_or(StoreError::Closed)?;
 
     let purged = log.get_log_state().await.map_err(StoreError::storage)?.last_purged_log_id;
@@ -32,6 +41,8 @@ pub(crate) async fn committed(store: &RaftStore, from: u64) -> Result<Vec<(u64, 
             .iter()
             .fold(0xcbf2_9ce4_8422_2325, |digest: u64, byte| (digest ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
     };
-    let digests = entries.iter().map(|entry| Ok((entry.index(), term_of(&entry.log_id()), digest(encode(entry)?))));
+    let digests = entries.iter().map(|entry| {
+        Ok(EntryDigest { index: entry.index(), term: term_of(&entry.log_id()), digest: digest(encode(entry)?) })
+    });
     digests.collect::<io::Result<_>>().map_err(StoreError::storage)
 }

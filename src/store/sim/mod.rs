@@ -22,6 +22,7 @@ mod tree;
 mod world;
 
 pub use disk::{Crash, DiskFaults, Loss};
+pub use entries::EntryDigest;
 pub use link::NetworkFaults;
 pub use rng::SimRng;
 pub use task::{Task, elapsed, run, sleep, spawn, timeout};

@@ -7,8 +7,11 @@ use std::time::Duration;
 /// Number of recent events kept for display.
 const MAX_RECENT: usize = 60;
 
-/// An event's time, label and arguments.
-type Event = (Duration, String, Vec<u64>);
+struct Event {
+    at: Duration,
+    label: String,
+    arguments: Vec<u64>,
+}
 
 /// FNV-1a over events and their times.
 pub(crate) struct Trace {
@@ -30,7 +33,7 @@ impl Trace {
         if self.recent.len() == MAX_RECENT {
             self.recent.pop_front();
         }
-        self.recent.push_back((at, what.to_owned(), numbers.to_vec()));
+        self.recent.push_back(Event { at, label: what.to_owned(), arguments: numbers.to_vec() });
 
         let now = at.as_nanos();
         let numbers = numbers.iter().flat_map(|number| number.to_le_bytes());
@@ -42,8 +45,9 @@ impl Trace {
 
     /// The most recent events, oldest first.
     pub(crate) fn recent(&self) -> Vec<String> {
-        let format_event =
-            |(at, what, numbers): &Event| format!("{:>12.3} ms  {what} {numbers:?}", at.as_secs_f64() * 1e3);
+        let format_event = |Event { at, label, arguments }: &Event| {
+            format!("{:>12.3} ms  {label} {arguments:?}", at.as_secs_f64() * 1e3)
+        };
         self.recent.iter().map(format_event).collect()
     }
 

@@ -66,6 +66,18 @@ pub struct World {
     settings: Settings,
 }
 
+/// A machine that was just powered on, with what its member needs to open the store.
+struct BootedMachine {
+    context: Arc<Context>,
+    config: StoreConfig,
+    environment: Environment,
+}
+
+/// A member's configuration before the world's settings adjust it.
+fn base_config(id: u64, members: Vec<MemberAddress>) -> StoreConfig {
+    StoreConfig::new("simulated", id, members, format!("/m{id}"), raftsman_pki::Pems::default())
+}
+
 impl World {
     /// Creates machines 1 to `size`, powered off and with empty disks. `settings` adjusts each member's configuration.
     pub fn new(seed: u64, size: u64, settings: impl Fn(&mut StoreConfig) + Send + Sync + 'static) -> Self {
@@ -76,15 +88,12 @@ impl World {
         let members: Vec<MemberAddress> =
             (1..=size).map(|id| MemberAddress { id, name: format!("m{id}"), address: address(id) }).collect();
         for id in 1..=size {
-            world.insert_machine(id, members.clone(), false);
+            world.insert_machine(id, base_config(id, members.clone()));
         }
         world
     }
 
-    fn insert_machine(&self, id: u64, members: Vec<MemberAddress>, joined: bool) {
-        let tls = raftsman_pki::Pems::default();
-        let mut config = StoreConfig::new("simulated", id, members, format!("/m{id}"), tls);
-        config.joined = joined;
+    fn insert_machine(&self, id: u64, mut config: StoreConfig) {
         (self.settings)(&mut config);
         let disk = SimDisk::new(self.rng.lock().fork());
         self.machines.lock().insert(id, Machine { disk, config, starting: None, process: None });
@@ -94,7 +103,7 @@ impl World {
     pub fn add(&self, id: u64, name: &str) {
         self.record("add", &[id]);
         let own = MemberAddress { id, name: name.to_owned(), address: address(id) };
-        self.insert_machine(id, vec![own], true);
+        self.insert_machine(id, StoreConfig { joined: true, ..base_config(id, vec![own]) });
     }
 
     /// Removes a machine permanently.
@@ -123,7 +132,9 @@ impl World {
         let (Some(_), None) = (current_executor(), self.process(id)) else { return Ok(()) };
 
         self.record("start", &[id]);
-        let Some((context, config, environment)) = self.boot(id) else { return Err(StoreError::Closed) };
+        let Some(BootedMachine { context, config, environment }) = self.boot(id) else {
+            return Err(StoreError::Closed);
+        };
 
         let opened = spawn_in(&context, RaftStore::open_in(config, environment)).await;
         match opened.unwrap_or(Err(StoreError::Closed)) {
@@ -148,7 +159,7 @@ impl World {
     }
 
     /// Creates a new process on a machine, with its configuration and environment.
-    fn boot(&self, id: u64) -> Option<(Arc<Context>, StoreConfig, Environment)> {
+    fn boot(&self, id: u64) -> Option<BootedMachine> {
         let context = Context::new(current_executor()?, self.rng.lock().next_u64());
         let (disk, config, name) = {
             let mut machines = self.machines.lock();
@@ -172,7 +183,7 @@ impl World {
             segment_bytes: SEGMENT_BYTES,
         };
 
-        Some((context, config, environment))
+        Some(BootedMachine { context, config, environment })
     }
 
     /// Recovers a stopped machine as a single-member cluster.
@@ -182,7 +193,9 @@ impl World {
     /// Those of [`Recovery`]; [`StoreError::Closed`] on a power loss meanwhile.
     pub async fn recover(&self, id: u64) -> Result<RecoveryPlan, StoreError> {
         self.record("recover", &[id]);
-        let Some((context, config, environment)) = self.boot(id) else { return Err(StoreError::Closed) };
+        let Some(BootedMachine { context, config, environment }) = self.boot(id) else {
+            return Err(StoreError::Closed);
+        };
         let recovered =
             spawn_in(&context, async move { Recovery::plan_in(&config, environment, None).await?.execute().await });
         let recovered = recovered.await.unwrap_or(Err(StoreError::Closed));
@@ -445,7 +458,7 @@ impl Client {
     /// # Errors
     ///
     /// The log cannot be read.
-    pub async fn log(&self, from: u64) -> Result<Vec<(u64, u64, u64)>, StoreError> {
+    pub async fn log(&self, from: u64) -> Result<Vec<entries::EntryDigest>, StoreError> {
         self.request(move |store| async move { entries::committed(&store, from).await }).await
     }
 

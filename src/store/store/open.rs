@@ -2,7 +2,7 @@
 
 use crate::alarm::Alarm;
 use crate::config::StoreConfig;
-use crate::disk::{self, DataDir, Disk, EngineFactory, OpenState};
+use crate::disk::{self, DataDir, Disk, EngineFactory, OpenState, StartedDisk};
 use crate::encryption::Encryptor;
 use crate::files::{REPAIR_HINT, Tree};
 use crate::log::{LogOptions, LogStorage, OpenLog};
@@ -53,7 +53,7 @@ impl OpenedStorage {
             encryptor.mark_new();
         }
 
-        let (disk, loaded, disk_thread) =
+        let StartedDisk { disk, loaded, thread: disk_thread } =
             disk::start(directory.clone(), state, runner, alarm).map_err(StoreError::storage)?;
 
         let checked =

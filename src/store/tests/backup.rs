@@ -225,7 +225,7 @@ async fn survivor_recovers_and_other_members_rejoin() {
 
     let recovery = Recovery::plan(&cluster.config(1)).await.unwrap();
     let plan = recovery.summary().clone();
-    let lost_voters: Vec<u64> = plan.lost_voters.iter().map(|(id, ..)| *id).collect();
+    let lost_voters: Vec<u64> = plan.lost_voters.iter().map(|voter| voter.id).collect();
     assert_eq!((plan.member, lost_voters, plan.reachable.len()), (1, vec![2, 3], 0));
     assert_eq!(plan.revision, before.revision());
     assert!(plan.next_revision > before.revision() + 1_000_000_000_000 && plan.next_epoch > before.epoch());

@@ -1,7 +1,9 @@
 //! Tests that the state database mirrors the in-memory state.
 
 use crate::alarm::Alarm;
-use crate::disk::{AppliedEntry, DataDir, Disk, EngineFactory, Loaded, OpenState, Progress, Rocks, SnapshotDir, start};
+use crate::disk::{
+    AppliedEntry, DataDir, Disk, EngineFactory, Loaded, OpenState, Progress, Rocks, SnapshotDir, StartedDisk, start,
+};
 use crate::files::{RealTree, Tree};
 use crate::join_on_drop::JoinOnDrop;
 use crate::member::RaftThread;
@@ -53,7 +55,7 @@ impl Fixture {
         let directory = Arc::new(DataDir::open(tree, engines).unwrap());
         let runner = Runner::Threads(RaftThread::start(|_, _| ()).unwrap());
         let opened = OpenState::open(&directory).unwrap();
-        let (disk, Loaded { state, progress }, thread) =
+        let StartedDisk { disk, loaded: Loaded { state, progress }, thread } =
             start(directory.clone(), opened, &runner, &Alarm::new()).unwrap();
         Self { disk, state, progress, directory, _thread: JoinOnDrop(Some(thread)) }
     }

@@ -240,7 +240,7 @@ impl Core {
         step: Step,
         membership_id: Option<LogId>,
     ) -> Result<Option<LogId>> {
-        let (change, retain) = match step {
+        let change = match step {
             Step::WriteRecord(record) => {
                 self.write_record(&record).await?;
                 return Ok(membership_id);
@@ -253,16 +253,17 @@ impl Core {
                 self.drain(raft, id).await;
                 return Ok(membership_id);
             }
-            Step::AddLearner(id, member) => (ChangeMembers::AddNodes(BTreeMap::from([(id, member)])), true),
-            Step::RemoveLearner(id) => (ChangeMembers::RemoveNodes([id].into()), true),
-            Step::UpdateMember { id, to, .. } => (ChangeMembers::SetNodes(BTreeMap::from([(id, to)])), true),
+            Step::AddLearner(id, member) => ChangeMembers::AddNodes(BTreeMap::from([(id, member)])),
+            Step::RemoveLearner(id) => ChangeMembers::RemoveNodes([id].into()),
+            Step::UpdateMember { id, to, .. } => ChangeMembers::SetNodes(BTreeMap::from([(id, to)])),
             Step::ChangeVoters { add, remove, retain } => {
                 let both = vec![ChangeMembers::AddVoterIds(add), ChangeMembers::RemoveVoters(remove)];
-                (ChangeMembers::Batch(both), retain)
+                let demoted = if retain { DemotedVoters::BecomeLearners } else { DemotedVoters::Leave };
+                return apply(raft, ChangeMembers::Batch(both), demoted, membership_id).await;
             }
         };
 
-        apply(raft, change, retain, membership_id).await
+        apply(raft, change, DemotedVoters::BecomeLearners, membership_id).await
     }
 
     /// Completes a joint membership. Outgoing voters become learners; their records say whether they are to be removed.
@@ -285,7 +286,8 @@ impl Core {
         }
 
         tracing::info!("finishing a membership change that another leader started");
-        apply(raft, ChangeMembers::AddVoterIds(Default::default()), true, *membership.log_id()).await.map(drop)
+        let no_change = ChangeMembers::AddVoterIds(Default::default());
+        apply(raft, no_change, DemotedVoters::BecomeLearners, *membership.log_id()).await.map(drop)
     }
 
     async fn write_record(&self, record: &Record) -> Result<()> {
@@ -384,15 +386,24 @@ async fn effective(raft: &Raft) -> Result<Arc<Membership>> {
     raft.with_raft_state(|state| state.membership_state.effective().clone()).await.map_err(outcome_unknown)
 }
 
+/// What happens to the members that lose their vote in a change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum DemotedVoters {
+    BecomeLearners,
+    Leave,
+}
+
 /// Replicates a change of the membership at `membership_id` and waits until it is committed.
 async fn apply(
     raft: &Raft,
     change: ChangeMembers<u64, Member>,
-    retain: bool,
+    demoted: DemotedVoters,
     membership_id: Option<LogId>,
 ) -> Result<Option<LogId>> {
     let unchanged: Precondition<TypeConfig> =
         Precondition::LastMembershipLogId { last_membership_log_id: membership_id };
+    let retain = demoted == DemotedVoters::BecomeLearners;
+
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let result = timeout_at(deadline, raft.change_membership_if(change, retain, [unchanged])).await;
 

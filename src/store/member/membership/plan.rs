@@ -8,6 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 /// A learner that lags by at most this many entries may be promoted: catching up takes less time than an election.
 pub(crate) const MAX_PROMOTION_LAG: u64 = 1024;
 
+/// Whether a learner must have caught up to be promoted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Lag {
+    Check,
+    Ignore,
+}
+
 /// One member as the leader sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct MemberStatus {
@@ -80,7 +87,8 @@ type PlanResult = Result<Plan, PlanError>;
 pub(crate) fn plan(roster: &Roster, change: &MemberChange) -> PlanResult {
     match change {
         MemberChange::Add { name, address, voter, replaces, key } => roster.add(name, address, *voter, *replaces, key),
-        MemberChange::Promote { member, force } => roster.promote(*member, *force),
+        MemberChange::Promote { member, force: false } => roster.promote(*member, Lag::Check),
+        MemberChange::Promote { member, force: true } => roster.promote(*member, Lag::Ignore),
         MemberChange::Demote { member } => roster.demote(*member),
         MemberChange::Remove { member } => roster.remove(*member),
         MemberChange::Replace { member, with } => roster.replace(*member, *with),
@@ -105,7 +113,7 @@ pub(crate) fn plan_reconcile(roster: &Roster) -> Vec<Step> {
             DesiredRole::Voter if !is_voter => {
                 let planned = match record.replaces.filter(|old| roster.members.contains_key(old)) {
                     Some(old) => roster.replace(old, record.id),
-                    None => roster.promote(record.id, false),
+                    None => roster.promote(record.id, Lag::Check),
                 };
                 if let Ok(plan) = planned {
                     return plan.steps;
@@ -320,7 +328,7 @@ impl Roster {
         }
     }
 
-    fn promote(&self, id: u64, force: bool) -> PlanResult {
+    fn promote(&self, id: u64, lag: Lag) -> PlanResult {
         let name = self.status(id)?.member.name.clone();
         if self.voters.contains(&id) {
             return Ok(Plan { member: id, steps: Vec::new(), advice: String::new() });
@@ -332,7 +340,7 @@ impl Roster {
                 self.voters.len()
             ));
         }
-        if !force {
+        if lag == Lag::Check {
             self.check_caught_up(id)?;
         }
 

@@ -33,6 +33,13 @@ const BACKLOG: usize = 64;
 /// A queue of established connections.
 pub(super) type Accepted = mpsc::Receiver<io::Result<TlsStream<TcpStream>>>;
 
+/// Where a [`PeerAcceptor`] delivers its connections.
+pub(super) struct ConnectionQueues {
+    /// Those that carry Raft RPCs.
+    pub(super) peers: Accepted,
+    pub(super) others: Accepted,
+}
+
 #[derive(Clone)]
 pub(super) struct PeerAcceptor {
     config: Arc<Derived<Arc<ServerConfig>>>,
@@ -45,17 +52,16 @@ pub(super) struct PeerAcceptor {
 }
 
 impl PeerAcceptor {
-    /// Returns the acceptor, the queue of peer connections and the queue of all others.
-    pub(super) fn new(tls: &HostCredentials, runtime: Handle) -> io::Result<(Self, Accepted, Accepted)> {
-        let (peers, peers_rx) = mpsc::channel(BACKLOG);
-        let (others, others_rx) = mpsc::channel(BACKLOG);
+    pub(super) fn new(tls: &HostCredentials, runtime: Handle) -> io::Result<(Self, ConnectionQueues)> {
         let config = Arc::new(Derived::new(tls.clone()));
         config.get(Pems::grpc_server_config)?;
-        Ok((
-            Self { config, timeout: HANDSHAKE_TIMEOUT, max_handshakes: MAX_HANDSHAKES, runtime, peers, others },
-            peers_rx,
-            others_rx,
-        ))
+
+        let (peers, peers_rx) = mpsc::channel(BACKLOG);
+        let (others, others_rx) = mpsc::channel(BACKLOG);
+        let acceptor =
+            Self { config, timeout: HANDSHAKE_TIMEOUT, max_handshakes: MAX_HANDSHAKES, runtime, peers, others };
+
+        Ok((acceptor, ConnectionQueues { peers: peers_rx, others: others_rx }))
     }
 
     /// Accepts until it is dropped.
@@ -136,11 +142,13 @@ async fn move_to_runtime(mut stream: TlsStream<TcpStream>, to: &Handle) -> io::R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::peers::grpc::connector::PeerConnector;
+    use crate::peers::grpc::connector::{ConnectTimeouts, PeerConnector};
     use crate::raft::types::Member;
     use tokio::io::AsyncReadExt;
     use tokio_rustls::TlsConnector;
     use tokio_rustls::rustls::pki_types::ServerName;
+
+    const TIMEOUTS: ConnectTimeouts = ConnectTimeouts { tcp: HANDSHAKE_TIMEOUT, handshake: HANDSHAKE_TIMEOUT };
 
     fn tls() -> HostCredentials {
         let own = rcgen::generate_simple_self_signed(["m1".to_owned()]).unwrap();
@@ -167,7 +175,7 @@ mod tests {
         let warnings = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN);
         let _default = tracing::subscriber::set_default(warnings.with_writer(move || LogLines(lines.clone())).finish());
         let tls = tls();
-        let (acceptor, _peers_rx, _others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
+        let (acceptor, _queues) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
         let running = tokio::spawn(acceptor.run(listener));
@@ -178,7 +186,7 @@ mod tests {
         let certificate = params.self_signed(&key).unwrap().pem();
         let expired =
             HostCredentials::from(Pems { ca: tls.current().ca.clone(), certificate, key: key.serialize_pem() });
-        let connector = PeerConnector::new(&expired, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
+        let connector = PeerConnector::new(&expired, &member, TIMEOUTS).unwrap();
         let _connection = connector.connect().await;
         let line = tokio::time::timeout(Duration::from_secs(30), logged.recv()).await.unwrap().unwrap();
         assert!(line.contains("127.0.0.1") && line.to_lowercase().contains("expired"), "{line}");
@@ -189,18 +197,18 @@ mod tests {
     async fn new_connections_use_replaced_credentials() {
         let server = tls();
         let client = tls();
-        let (acceptor, mut peers_rx, _others_rx) = PeerAcceptor::new(&server, Handle::current()).unwrap();
+        let (acceptor, mut queues) = PeerAcceptor::new(&server, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let member = Member { name: "m1".into(), address: listener.local_addr().unwrap().to_string() };
         let running = tokio::spawn(acceptor.run(listener));
 
-        let connector = PeerConnector::new(&client, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
+        let connector = PeerConnector::new(&client, &member, TIMEOUTS).unwrap();
         assert!(connector.clone().connect().await.is_err());
 
         let next = tls().current();
         assert!(server.replace(Pems::clone(&next)) && client.replace(Pems::clone(&next)));
         let _connection = connector.connect().await.unwrap();
-        assert!(peers_rx.recv().await.unwrap().is_ok());
+        assert!(queues.peers.recv().await.unwrap().is_ok());
 
         running.abort();
     }
@@ -208,7 +216,7 @@ mod tests {
     #[tokio::test]
     async fn silent_connections_do_not_lock_out_peers() {
         let tls = tls();
-        let (acceptor, mut peers_rx, _others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
+        let (acceptor, mut queues) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
         // With this timeout, connections are closed only by eviction.
         let acceptor = PeerAcceptor { max_handshakes: 4, timeout: Duration::from_secs(3600), ..acceptor };
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -226,8 +234,8 @@ mod tests {
         }
 
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
-        let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
+        let connector = PeerConnector::new(&tls, &member, TIMEOUTS).unwrap();
+        let (peer, served) = tokio::join!(connector.connect(), queues.peers.recv());
         assert!(peer.is_ok() && served.unwrap().is_ok());
 
         running.abort();
@@ -236,24 +244,24 @@ mod tests {
     #[tokio::test]
     async fn routes_peers_and_others_despite_silent_connection() {
         let tls = tls();
-        let (acceptor, mut peers_rx, mut others_rx) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
+        let (acceptor, mut queues) = PeerAcceptor::new(&tls, Handle::current()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let running = tokio::spawn(acceptor.run(listener));
         let _silent = TcpStream::connect(address).await.unwrap();
 
         let member = Member { name: "m1".into(), address: address.to_string() };
-        let connector = PeerConnector::new(&tls, &member, (HANDSHAKE_TIMEOUT, HANDSHAKE_TIMEOUT)).unwrap();
-        let (peer, served) = tokio::join!(connector.connect(), peers_rx.recv());
+        let connector = PeerConnector::new(&tls, &member, TIMEOUTS).unwrap();
+        let (peer, served) = tokio::join!(connector.connect(), queues.peers.recv());
         assert_eq!(served.unwrap().unwrap().get_ref().1.alpn_protocol(), Some(b"h2".as_slice()));
         drop(peer.unwrap());
 
         let connection = TcpStream::connect(address).await.unwrap();
         let connector = TlsConnector::from(tls.current().client_config(&[]).unwrap());
         let connecting = connector.connect(ServerName::try_from("m1").unwrap(), connection);
-        let (other, served) = tokio::join!(connecting, others_rx.recv());
+        let (other, served) = tokio::join!(connecting, queues.others.recv());
         assert!(served.unwrap().is_ok() && other.is_ok());
-        assert!(peers_rx.try_recv().is_err() && others_rx.try_recv().is_err());
+        assert!(queues.peers.try_recv().is_err() && queues.others.try_recv().is_err());
         running.abort();
     }
 }

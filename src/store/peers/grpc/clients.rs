@@ -1,10 +1,10 @@
 //! gRPC clients for the other members. They connect lazily and reconnect automatically.
 
 use crate::config::ConfigError;
-use crate::peers::grpc::connector::PeerConnector;
+use crate::peers::grpc::connector::{ConnectTimeouts, PeerConnector};
 use crate::peers::grpc::heartbeats::HeartbeatStream;
 use crate::peers::grpc::peer::GrpcPeer;
-use crate::peers::grpc::{MAX_MESSAGE_BYTES, WINDOWS};
+use crate::peers::grpc::{CONNECTION_WINDOW_BYTES, MAX_MESSAGE_BYTES, STREAM_WINDOW_BYTES};
 use crate::peers::{Peer, PeerError, Transport};
 use crate::raft::config::Timing;
 use crate::raft::types::Member;
@@ -16,7 +16,6 @@ use std::collections::HashMap;
 use std::fmt::Display;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
 use tonic::metadata::{Ascii, MetadataValue};
@@ -25,7 +24,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 /// The TLS handshake timeout as a multiple of the connect timeout; a handshake needs CPU time on both sides.
 const HANDSHAKE_TIMEOUT_FACTOR: u32 = 4;
 
-type NewConnector = fn(&HostCredentials, &Member, (Duration, Duration)) -> std::io::Result<PeerConnector>;
+type NewConnector = fn(&HostCredentials, &Member, ConnectTimeouts) -> std::io::Result<PeerConnector>;
 
 /// A client on one connection.
 pub(crate) type Client = PeersClient<Channel>;
@@ -87,8 +86,8 @@ impl PeerClients {
             .keep_alive_timeout(self.timing.keepalive)
             // The kernel probes a connection without requests, which wakes neither process.
             .keep_alive_while_idle(false)
-            .initial_stream_window_size(WINDOWS.0)
-            .initial_connection_window_size(WINDOWS.1)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
             .tcp_nodelay(true))
     }
 
@@ -97,11 +96,14 @@ impl PeerClients {
             PeerError::Unreachable(format!("peer {} at {}: {error}", member.name, member.address))
         };
 
-        let timeouts = (self.timing.connect, self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR);
+        let timeouts =
+            ConnectTimeouts { tcp: self.timing.connect, handshake: self.timing.connect * HANDSHAKE_TIMEOUT_FACTOR };
         let connector = new_connector(&self.tls, member, timeouts).map_err(|error| unreachable(&error))?;
+
         // The connector does the TLS.
         let endpoint = self.endpoint(format!("http://{}", member.address)).map_err(|error| unreachable(&error))?;
-        let endpoint = endpoint.connect_timeout(timeouts.0 + timeouts.1);
+        let endpoint = endpoint.connect_timeout(timeouts.tcp + timeouts.handshake);
+
         let _guard = self.runtime.enter();
         let connect = tower::service_fn(move |_: Uri| connector.clone().connect());
         Ok(client(endpoint.connect_with_connector_lazy(connect)))
@@ -158,6 +160,7 @@ mod tests {
     use super::*;
     use crate::config::Profile;
     use crate::rt;
+    use std::time::Duration;
     use tokio::net::{TcpListener, TcpSocket};
 
     fn credentials() -> HostCredentials {

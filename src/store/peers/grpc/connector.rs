@@ -22,6 +22,13 @@ const TCP_KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is closed after this many unanswered probes.
 const TCP_KEEPALIVE_PROBES: u32 = 2;
 
+#[derive(Debug, Clone, Copy)]
+pub(super) struct ConnectTimeouts {
+    pub(super) tcp: Duration,
+    /// For the TLS handshake.
+    pub(super) handshake: Duration,
+}
+
 /// Connects to one member.
 #[derive(Clone)]
 pub(super) struct PeerConnector {
@@ -29,30 +36,25 @@ pub(super) struct PeerConnector {
     alpn: &'static [&'static [u8]],
     name: ServerName<'static>,
     address: Arc<str>,
-    /// Timeouts for the TCP connection and for the TLS handshake.
-    timeouts: (Duration, Duration),
+    timeouts: ConnectTimeouts,
 }
 
 impl PeerConnector {
     /// A connector whose connections are served on the member's Raft thread.
-    pub(super) fn new(tls: &HostCredentials, member: &Member, timeouts: (Duration, Duration)) -> io::Result<Self> {
+    pub(super) fn new(tls: &HostCredentials, member: &Member, timeouts: ConnectTimeouts) -> io::Result<Self> {
         // `h2` is negotiated; the first protocol only marks the connection.
         Self::with_alpn(tls, member, timeouts, &[PEER_ALPN, b"h2"])
     }
 
     /// A connector for long transfers, which are served on the peer port's threads.
-    pub(super) fn for_snapshots(
-        tls: &HostCredentials,
-        member: &Member,
-        timeouts: (Duration, Duration),
-    ) -> io::Result<Self> {
+    pub(super) fn for_snapshots(tls: &HostCredentials, member: &Member, timeouts: ConnectTimeouts) -> io::Result<Self> {
         Self::with_alpn(tls, member, timeouts, &[b"h2"])
     }
 
     fn with_alpn(
         tls: &HostCredentials,
         member: &Member,
-        timeouts: (Duration, Duration),
+        timeouts: ConnectTimeouts,
         alpn: &'static [&'static [u8]],
     ) -> io::Result<Self> {
         let config = Arc::new(Derived::new(tls.clone()));
@@ -62,15 +64,16 @@ impl PeerConnector {
     }
 
     pub(super) async fn connect(self) -> io::Result<TokioIo<CoalescingIo<TlsStream<TcpStream>>>> {
-        let (connect_timeout, handshake_timeout) = self.timeouts;
-        let stream = with_timeout(connect_timeout, TcpStream::connect(&*self.address)).await?;
+        let stream = with_timeout(self.timeouts.tcp, TcpStream::connect(&*self.address)).await?;
         stream.set_nodelay(true)?;
         raftsman_sys::cap_tcp_rto(stream.as_fd());
         enable_tcp_keepalive(&stream)?;
 
         let tls = TlsConnector::from(self.config.get(|pems| pems.client_config(self.alpn))?);
         // A peer that accepts and then hangs would block this connection forever.
-        Ok(TokioIo::new(CoalescingIo::new(with_timeout(handshake_timeout, tls.connect(self.name, stream)).await?)))
+        Ok(TokioIo::new(CoalescingIo::new(
+            with_timeout(self.timeouts.handshake, tls.connect(self.name, stream)).await?,
+        )))
     }
 }
 

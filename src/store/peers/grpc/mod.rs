@@ -12,7 +12,6 @@ mod service;
 
 pub(crate) use clients::PeerClients;
 pub use port::PeerPort;
-use port::WINDOWS;
 pub use service::PeersService;
 
 use crate::config::ConfigError;
@@ -51,6 +50,10 @@ pub const MASTERS: &str = "raftsman:masters";
 
 /// Maximum size of a peer message, which may be a batch of entries.
 const MAX_MESSAGE_BYTES: usize = 64 << 20;
+
+/// HTTP/2 flow control windows, large enough to send a batch of entries without waiting.
+const STREAM_WINDOW_BYTES: u32 = 4 << 20;
+const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// Encodes a cluster ID as a metadata value.
 pub(crate) fn cluster_metadata(id: &str) -> Result<MetadataValue<Ascii>, ConfigError> {

@@ -4,8 +4,8 @@
 //! including handshakes, runs on the server's threads.
 
 use crate::member::raise_priority;
-use crate::peers::grpc::PeersService;
 use crate::peers::grpc::accept::{Accepted, PeerAcceptor};
+use crate::peers::grpc::{CONNECTION_WINDOW_BYTES, PeersService, STREAM_WINDOW_BYTES};
 use futures::StreamExt;
 use raftsman_pki::{HostCredentials, RetirementGuard};
 use raftsman_proto::v1::peers_server::PeersServer;
@@ -22,16 +22,24 @@ use tonic::transport::Server;
 /// Nodes' streams share these threads. There are two, because one may be busy with a handshake.
 const THREADS: usize = 2;
 
-/// HTTP/2 stream and connection windows in bytes, large enough to send a batch of entries without waiting.
-pub(super) const WINDOWS: (u32, u32) = (4 << 20, 8 << 20);
+/// HTTP/2 keepalive settings.
+#[derive(Debug, Clone, Copy)]
+struct Keepalive {
+    /// The idle time before a ping.
+    interval: Duration,
+    /// The timeout for its response.
+    timeout: Duration,
+}
 
-/// HTTP/2 keepalive: the idle time before a ping, and the timeout for its response.
-const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(2));
-/// The same for Raft's connections. Their clients detect failures, so this only frees the connections of a dead host.
-const RAFT_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(2));
-/// The same for connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
+const KEEPALIVE: Keepalive = Keepalive { interval: Duration::from_secs(1), timeout: Duration::from_secs(2) };
+
+/// For Raft's connections. Their clients detect failures, so this only frees the connections of a dead host.
+const RAFT_KEEPALIVE: Keepalive = Keepalive { interval: Duration::from_secs(10), timeout: Duration::from_secs(2) };
+
+/// For connections other than Raft's in a large cluster, where each ping is multiplied by the number of nodes.
 /// Longer than any heartbeat interval, so that a node's stream needs no pings.
-const LARGE_CLUSTER_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(10));
+const LARGE_CLUSTER_KEEPALIVE: Keepalive =
+    Keepalive { interval: Duration::from_secs(30), timeout: Duration::from_secs(10) };
 
 /// Why the server failed.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +71,7 @@ impl PeerPort {
         raft: Handle,
         is_large_cluster: impl Fn() -> bool + Send + 'static,
     ) -> io::Result<Self> {
-        let (acceptor, peer_connections, other_connections) = PeerAcceptor::new(tls, raft.clone())?;
+        let (acceptor, connections) = PeerAcceptor::new(tls, raft.clone())?;
         let tls = tls.clone();
         let services = services.add_service(peers.clone());
 
@@ -82,9 +90,9 @@ impl PeerPort {
         let thread = std::thread::Builder::new().name("peer-port".into()).spawn(move || {
             let result = runtime.block_on(async {
                 let listener = TcpListener::from_std(listener)?;
-                let mut raft = raft.spawn(serve(Routes::new(peers), peer_connections, tls.clone(), RAFT_KEEPALIVE));
+                let mut raft = raft.spawn(serve(Routes::new(peers), connections.peers, tls.clone(), RAFT_KEEPALIVE));
                 let result = tokio::select! {
-                    result = serve_clients(services, other_connections, tls, is_large_cluster) => result,
+                    result = serve_clients(services, connections.others, tls, is_large_cluster) => result,
                     // Ends when the member stops.
                     result = &mut raft => result.unwrap_or_else(|error| Err(error.into())),
                     () = acceptor.run(listener) => Ok(()),
@@ -156,13 +164,13 @@ async fn serve(
     services: Routes,
     connections: Accepted,
     tls: HostCredentials,
-    keepalive: (Duration, Duration),
+    keepalive: Keepalive,
 ) -> Result<(), ServerError> {
     let server = Server::builder()
-        .initial_stream_window_size(WINDOWS.0)
-        .initial_connection_window_size(WINDOWS.1)
-        .http2_keepalive_interval(Some(keepalive.0))
-        .http2_keepalive_timeout(Some(keepalive.1))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .http2_keepalive_interval(Some(keepalive.interval))
+        .http2_keepalive_timeout(Some(keepalive.timeout))
         .add_routes(services);
 
     let guard = move |stream| CoalescingIo::new(RetirementGuard::new(stream, &tls));

@@ -48,7 +48,7 @@ fn run_rejoin(by_snapshot: bool, at: Option<(u64, Loss)>, seed: u64) -> u64 {
         for n in 0..if by_snapshot { 50u64 } else { 10 } {
             assert!(write(&leader_client, &format!("k{n}"), "x", &mut acknowledged).await);
         }
-        while by_snapshot && leader_client.log(0).await.unwrap().first().is_none_or(|(first, ..)| *first == 0) {
+        while by_snapshot && leader_client.log(0).await.unwrap().first().is_none_or(|first| first.index == 0) {
             sim::sleep(Duration::from_millis(100)).await;
         }
 

@@ -105,7 +105,7 @@ fn run_install(at: Option<(u64, Loss)>, seed: u64) -> u64 {
         }
 
         // Wait until the start of the log is purged, so that catching up needs a snapshot.
-        while leader_client.log(0).await.unwrap().first().is_none_or(|(first, ..)| *first == 0) {
+        while leader_client.log(0).await.unwrap().first().is_none_or(|first| first.index == 0) {
             sim::sleep(Duration::from_millis(100)).await;
         }
 

@@ -31,7 +31,7 @@ fn start_writer(world: &Arc<World>, size: usize, interval: Duration) -> (Arc<Ato
 
 /// Returns the index of the oldest entry in a member's log.
 async fn first_index(client: &sim::Client) -> u64 {
-    client.log(0).await.unwrap().first().map_or(0, |(index, ..)| *index)
+    client.log(0).await.unwrap().first().map_or(0, |first| first.index)
 }
 
 /// Writes until the start of the log is purged, then restarts a follower with an empty disk and returns its ID.
