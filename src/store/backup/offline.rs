@@ -39,14 +39,8 @@ impl Offline {
         let Environment { runner, transport, tree, engines, segment_bytes } = environment;
         let runner = Arc::new(runner);
 
-        let settings = config.clone();
-        let threads = runner.clone();
-        let root = tree.clone();
-        let opened =
-            rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &Alarm::new()))
-                .await;
         let OpenedStorage { log, log_thread, disk, loaded, disk_thread, .. } =
-            opened.map_err(StoreError::storage)??;
+            OpenedStorage::open(config, tree.clone(), engines, runner.clone(), segment_bytes, Alarm::new()).await?;
 
         let workers = vec![log_thread, disk_thread];
         Ok((Self { tree, transport, log, disk, runner, workers, _lock: lock }, loaded))

@@ -48,31 +48,7 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
             core.peer_handler.contacts().record(state.term, core.config.member, Instant::now());
         }
 
-        core.raft_state.send_if_modified(|before| {
-            let changed = *before != state;
-            if changed {
-                let is_new_leader =
-                    state.leader.is_some() && (before.leader, before.term) != (state.leader, state.term);
-                if let Some(leader) = state.leader.filter(|_| is_new_leader) {
-                    let reason = leader_change_reason(&state, &core, core.peer_handler.contacts().former());
-                    tracing::info!(term = state.term, leader, reason, "leadership has changed");
-                    let change = LeaderChange { term: state.term, leader, why: reason, ago_ms: 0 };
-                    *core.leader_change.lock() = Some((change, Instant::now()));
-                    core.metrics.leader_changes.inc();
-                }
-
-                if state.leader.is_none() && before.leader == Some(core.config.member) {
-                    tracing::info!(
-                        term = state.term,
-                        "this master is no longer the leader: it lost its quorum, or another member started an election"
-                    );
-                }
-
-                *before = state.clone();
-            }
-            changed
-        });
-
+        publish_raft_state(&core, &state);
         publish_members(&core, &state);
         established = established.filter(|term| is_leader && !stuck_now && *term == state.term);
         let acting = *acting_term.borrow_and_update();
@@ -111,13 +87,51 @@ pub(crate) async fn follow_leadership(core: Arc<Core>, raft: Raft) {
         }
     }
 
-    let reason = raft.metrics().borrow_watched().running_state.clone();
-    core.end(match reason {
+    core.end(stop_reason(&raft));
+}
+
+/// Why Raft has stopped.
+fn stop_reason(raft: &Raft) -> StoreError {
+    let running_state = raft.metrics().borrow_watched().running_state.clone();
+
+    match running_state {
         Err(Fatal::Stopped) => StoreError::Closed,
         // Raft exited without an error. A requested shutdown would have been recorded first, so this is a panic.
         Ok(()) => StoreError::storage("Raft stopped because of a panic; see the log"),
         Err(fatal) => StoreError::storage(fatal),
+    }
+}
+
+fn publish_raft_state(core: &Core, state: &RaftState) {
+    core.raft_state.send_if_modified(|before| {
+        let changed = before != state;
+        if changed {
+            record_leader_change(core, before, state);
+            *before = state.clone();
+        }
+        changed
     });
+}
+
+/// Logs a new leader or the loss of this member's leadership, if `state` has either. A new leader is also counted.
+fn record_leader_change(core: &Core, before: &RaftState, state: &RaftState) {
+    match state.leader {
+        Some(leader) if before.leader != Some(leader) || before.term != state.term => {
+            let reason = leader_change_reason(state, core, core.peer_handler.contacts().former());
+            tracing::info!(term = state.term, leader, reason, "leadership has changed");
+
+            let change = LeaderChange { term: state.term, leader, why: reason, ago_ms: 0 };
+            *core.leader_change.lock() = Some((change, Instant::now()));
+            core.metrics.leader_changes.inc();
+        }
+        None if before.leader == Some(core.config.member) => {
+            tracing::info!(
+                term = state.term,
+                "this master is no longer the leader: it lost its quorum, or another member started an election"
+            );
+        }
+        _ => {}
+    }
 }
 
 /// Explains a leader change, as far as this member can tell.

@@ -94,22 +94,12 @@ impl RaftStore {
         let runner = Arc::new(runner);
 
         let root = tree.clone();
-        let lineage = rt::blocking(move || lineage::read(&*root))
-            .await
-            .map_err(StoreError::storage)?
-            .map_err(StoreError::storage)?;
+        let lineage = rt::blocking(move || lineage::read(&*root)).await.flatten().map_err(StoreError::storage)?;
         transport.set_lineage(lineage);
 
-        let settings = config.clone();
-        let threads = runner.clone();
-        let root = tree.clone();
         let alarm = Alarm::new();
-        let raised = alarm.clone();
-        let opened =
-            rt::blocking(move || OpenedStorage::open(&settings, root, engines, &threads, segment_bytes, &alarm))
-                .await
-                .map_err(StoreError::storage)??;
-        let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread } = opened;
+        let OpenedStorage { directory, log, log_thread, disk, loaded, disk_thread } =
+            OpenedStorage::open(&config, tree.clone(), engines, runner.clone(), segment_bytes, alarm.clone()).await?;
 
         let encryptor = directory.encryptor().clone();
         let published = Arc::new(Published::new(&loaded));
@@ -131,7 +121,7 @@ impl RaftStore {
         let machine = StateMachine::new(loaded, published.clone(), disk.clone(), metrics.clone());
         let snapshot = Arc::downgrade(&machine.snapshot());
         let core =
-            Core::new(config, transport, published, Arc::new(peer_handler), reads, raised, forwarding, lease, metrics);
+            Core::new(config, transport, published, Arc::new(peer_handler), reads, alarm, forwarding, lease, metrics);
         let core = Arc::new(core);
 
         let weak_core = || Arc::downgrade(&core);
@@ -139,34 +129,21 @@ impl RaftStore {
         tasks.spawn("linearizable reads", serve_reads(weak_core(), readers));
         tasks.spawn("forwarding", serve_forwarding(weak_core(), forwards));
 
-        let renewal = Reencryptor {
+        let reencryptor = Reencryptor {
             core: weak_core(),
             disk: disk.clone(),
             log: log.clone(),
             encryptor: encryptor.clone(),
             snapshot: machine.snapshot(),
         };
-        tasks.spawn("re-encryption", reencrypt(renewal));
+        tasks.spawn("re-encryption", reencrypt(reencryptor));
 
         tasks.spawn("Raft", startup::run(core.clone(), Arc::new(raft_config), log, machine, tree.clone()));
         tasks.spawn("heartbeats", send_heartbeats(core.clone()));
         tasks.spawn("campaign timer", campaign_on_silence(core.clone()));
         tasks.spawn("storage alarm monitor", stop_on_alarm(weak_core(), core.alarm.clone()));
 
-        let schedule = Schedule::starting_now(core.peer_handler.contacts().clone());
-        tasks.spawn("health monitor", watch_health(weak_core(), schedule.clone()));
-        tasks.spawn("disk monitor", watch_disk(weak_core(), schedule.clone()));
-        tasks.spawn("history compaction", compact_history(weak_core(), schedule.clone()));
-        tasks.spawn("log compaction", compact_log(weak_core(), tree.clone(), segment_bytes, schedule));
-        tasks.spawn("membership reconciler", reconcile_members(weak_core()));
-
-        if core.config.tiebreaker {
-            tasks.spawn("leadership handover", hand_over_leadership(weak_core()));
-        }
-        runner.spawn(publish_preference(weak_core()));
-        if let Some(register) = core.config.peers_file.clone() {
-            tasks.spawn("peers file writer", sync_peers_file(weak_core(), register));
-        }
+        spawn_maintenance(&tasks, tree.clone(), segment_bytes);
 
         Ok(Arc::new(Self {
             core,
@@ -321,6 +298,27 @@ impl RaftStore {
             writer.join();
         }
         self.lock.lock().take();
+    }
+}
+
+/// Spawns the periodic checks, and the tasks that keep the membership and its records current.
+fn spawn_maintenance(tasks: &CriticalTasks<'_>, tree: Arc<dyn Tree>, segment_bytes: u64) {
+    let CriticalTasks { runner, core } = *tasks;
+    let weak_core = || Arc::downgrade(core);
+
+    let schedule = Schedule::starting_now(core.peer_handler.contacts().clone());
+    tasks.spawn("health monitor", watch_health(weak_core(), schedule.clone()));
+    tasks.spawn("disk monitor", watch_disk(weak_core(), schedule.clone()));
+    tasks.spawn("history compaction", compact_history(weak_core(), schedule.clone()));
+    tasks.spawn("log compaction", compact_log(weak_core(), tree, segment_bytes, schedule));
+    tasks.spawn("membership reconciler", reconcile_members(weak_core()));
+
+    if core.config.tiebreaker {
+        tasks.spawn("leadership handover", hand_over_leadership(weak_core()));
+    }
+    runner.spawn(publish_preference(weak_core()));
+    if let Some(peers_file) = core.config.peers_file.clone() {
+        tasks.spawn("peers file writer", sync_peers_file(weak_core(), peers_file));
     }
 }
 

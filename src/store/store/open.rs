@@ -21,7 +21,22 @@ pub(crate) struct OpenedStorage {
 }
 
 impl OpenedStorage {
-    pub(crate) fn open(
+    /// Opens the log and the state on a blocking thread, and starts their writers.
+    pub(crate) async fn open(
+        config: &StoreConfig,
+        tree: Arc<dyn Tree>,
+        engines: Arc<dyn EngineFactory>,
+        runner: Arc<Runner>,
+        segment_bytes: u64,
+        alarm: Alarm,
+    ) -> Result<Self, StoreError> {
+        let config = config.clone();
+        let open = move || Self::open_blocking(&config, tree, engines, &runner, segment_bytes, &alarm);
+
+        rt::blocking(open).await.map_err(StoreError::storage)?
+    }
+
+    fn open_blocking(
         config: &StoreConfig,
         tree: Arc<dyn Tree>,
         engines: Arc<dyn EngineFactory>,
