@@ -215,6 +215,11 @@ impl Container {
         }
     }
 
+    /// Whether the last write to the log failed for any output.
+    pub(crate) fn has_stalled_output(&self) -> bool {
+        self.outputs.iter().any(|output| output.stalled)
+    }
+
     /// Drains the pipes, which may still have writers.
     fn drain(&mut self, buffer: &mut [u8]) {
         for index in 0..self.outputs.len() {

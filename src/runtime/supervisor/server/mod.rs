@@ -50,19 +50,61 @@ pub(crate) struct SupervisorProcesses {
 
 /// Identifies an event source of the poll loop.
 enum Token {
+    /// SIGCHLD or SIGTERM has arrived.
     Signals,
+    /// The agent is connecting.
     Listener,
+    /// The connection with this number has a request, or was closed.
     Connection(u64),
+    /// The client attached through this connection has input.
     ClientInput(u64),
+    /// That client can take more output.
     Sink(u64),
+    /// The container with this ID has data on the output with this index.
     Output(String, usize),
+    /// The container can take more input.
     Input(String),
+    /// The init process of an adopted container has exited.
     Adopted(String),
+    /// An exec command whose agent is gone has output.
     Abandoned(RawFd),
+    /// The fencing lease may have expired.
     LeaseTimer,
 }
 
-/// One pod's supervisor.
+/// One pod's supervisor: the parent of its containers and exec commands, and the only reader of their output.
+///
+/// # What it owns
+///
+/// The server holds the socket on which the agent sends requests, each container's pipes or terminal and its log writer,
+/// and the [`Fence`] of a fenced pod. A container stays in `containers` until its exit is on disk. Everything runs on one
+/// thread, because creating a container forks. So there are no locks, and a slow start delays all other events of the pod.
+///
+/// The server executes requests and reports facts. It never restarts a container. On its own, it stops a pod only when
+/// the fencing lease ends or the host shuts down. Whatever must outlast it is in the pod's directory, which the agent
+/// reads directly: [`Reply::Changed`] only says that it is time to read again.
+///
+/// # When a container exits
+///
+/// The exit status is written to the container's state file before the process is reaped, so that a crash in between
+/// cannot lose it. The server then drains the remaining output, records the final status, and tells attached clients and
+/// subscribers. If that record cannot be written, the container stays and the write is retried on every tick.
+///
+/// # When the agent fails
+///
+/// Its connections close, and containers, logs and the fence carry on. Attached clients are dropped. An exec command is
+/// killed, unless it was started to outlive the agent; its output is then discarded. The next agent connects again, and
+/// may be a newer release, so a request that cannot be parsed ends only its own connection.
+///
+/// # When the supervisor fails
+///
+/// Containers keep running. Their output waits in named pipes that the agent also holds open, and the fence guard
+/// enforces the lease. Terminals, standard input and all connections are lost. The agent starts a new supervisor, which
+/// adopts the containers from their state files and resumes their logs where they ended.
+///
+/// An adopted container is not a child of the new supervisor, which sees its exit through a pidfd but not its status. The
+/// agent is a subreaper, and reports the status with [`Request::Reaped`]. Without that report, the container counts as
+/// killed.
 pub(crate) struct Server {
     directory: PathBuf,
     hierarchies: Hierarchies,
