@@ -29,7 +29,7 @@ pub(crate) async fn pull_for_tenant(
     secrets: &[PullSecret],
 ) -> Result<ResolvedImage, RuntimeError> {
     let normalized = reference::normalise(text)?;
-    let _turn = store.tenant_lock(&namespace).lock_owned().await;
+    let _turn = store.lock_tenant(&namespace).await;
     let is_new = store.layout().reference(&normalized)?.is_none();
 
     let layout = store.layout().clone();

@@ -17,13 +17,14 @@ use crate::supervisor::{MAX_LAYERS, record};
 use flate2::read::MultiGzDecoder;
 use parking_lot::Mutex;
 use raftsman_sys as sys;
+use raftsman_util::keyed_locks::KeyedLocks;
 use sha2::{Digest, Sha256};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 #[derive(Debug, Clone, Default)]
 pub struct ImageStoreConfig {
@@ -41,8 +42,6 @@ impl ImageStoreConfig {
     }
 }
 
-type TenantLock = Arc<tokio::sync::Mutex<()>>;
-
 /// The content store: layers by digest, references, and unpacked layers for overlayfs. Clones share state.
 #[derive(Clone)]
 pub struct ImageStore {
@@ -54,7 +53,8 @@ pub struct ImageStore {
     peers: Arc<OnceLock<Arc<dyn ImagePeers>>>,
     /// Layers that this process has verified as intact.
     verified_layers: Arc<Mutex<HashSet<String>>>,
-    tenant_locks: Arc<Mutex<HashMap<String, TenantLock>>>,
+    /// By namespace.
+    tenant_locks: Arc<KeyedLocks<String>>,
     pub(super) tenant: Option<Tenant>,
     /// Set during a tenant's pull.
     pub(super) disk_share: Option<Arc<DiskShare>>,
@@ -112,11 +112,9 @@ impl ImageStore {
         self.peers.get()
     }
 
-    pub(super) fn tenant_lock(&self, namespace: &str) -> TenantLock {
-        let mut locks = self.tenant_locks.lock();
-        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
-
-        Arc::clone(locks.entry(namespace.to_owned()).or_default())
+    /// Waits until no other pull of this tenant runs.
+    pub(super) async fn lock_tenant(&self, namespace: &str) -> OwnedMutexGuard<()> {
+        self.tenant_locks.lock(namespace.to_owned()).await
     }
 
     pub(super) fn charge_blob(&self, hex: &str, size: u64) -> Result<(), RuntimeError> {

@@ -12,6 +12,7 @@ use crate::supervisor::{capability, overlay, propagation, record, seccomp, worki
 use libcontainer::container::builder::ContainerBuilder;
 use libcontainer::syscall::syscall::SyscallType;
 use raftsman_sys as sys;
+use raftsman_util::error::error_chain;
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
@@ -238,18 +239,8 @@ pub(crate) fn dev_null() -> io::Result<OwnedFd> {
 }
 
 /// Converts an error, with all its sources, to a start failure.
-pub(crate) fn start_failure(error: &dyn std::error::Error) -> StartFailure {
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(inner) = source {
-        let text = inner.to_string();
-        if !message.contains(&text) {
-            message.push_str(": ");
-            message.push_str(&text);
-        }
-        source = inner.source();
-    }
-    StartFailure { code: 128, message }
+pub(crate) fn start_failure(error: &(dyn std::error::Error + 'static)) -> StartFailure {
+    StartFailure { code: 128, message: error_chain(error) }
 }
 
 /// This process's descriptors.

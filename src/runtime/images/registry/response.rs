@@ -2,9 +2,9 @@
 
 use super::client::error_hint;
 use bytes::{Bytes, BytesMut};
+use raftsman_util::error::error_chain;
 use reqwest::{Response, StatusCode};
 use serde_json::Value;
-use std::error::Error;
 use std::fmt;
 
 /// Bytes of an error body to read, and characters of it to display.
@@ -44,21 +44,6 @@ impl RegistryError {
     pub(crate) fn is_retryable(&self) -> bool {
         self.status.is_none_or(|status| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS)
     }
-}
-
-/// Formats an error with its sources, which tell DNS, connection and certificate failures apart.
-fn error_chain(error: &dyn Error) -> String {
-    let mut message = error.to_string();
-    let mut source = error.source();
-    while let Some(cause) = source {
-        let text = cause.to_string();
-        if !message.contains(&text) {
-            message.push_str(": ");
-            message.push_str(&text);
-        }
-        source = cause.source();
-    }
-    message
 }
 
 /// Reads a response body of at most `limit` bytes.
