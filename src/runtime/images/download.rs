@@ -2,7 +2,7 @@
 
 use crate::images::layout::{Layout, digest_hex};
 use crate::images::model::Descriptor;
-use crate::images::registry::{self, RegistryError, Session};
+use crate::images::registry::{self, ProtocolError, RegistryError, Session};
 use crate::images::share::DownloadGuard;
 use crate::images::store::blocking;
 use crate::images::{ImageStore, io_error};
@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::StreamExt as _;
 use raftsman_sys as sys;
 use sha2::{Digest, Sha256};
+use std::fmt::Display;
 use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom, Write};
 use std::os::unix::fs::MetadataExt;
@@ -105,9 +106,7 @@ impl Body {
     async fn next(&mut self) -> Result<Option<Bytes>, RegistryError> {
         match self {
             Self::Registry(body) => body.next().await,
-            Self::Peer(content) => {
-                content.next().await.transpose().map_err(|error| RegistryError::new("another node", error))
-            }
+            Self::Peer(content) => content.next().await.transpose().map_err(RegistryError::Peer),
         }
     }
 }
@@ -123,8 +122,11 @@ impl BlobSource<'_> {
             return Ok((Body::Peer(content), offset));
         }
 
-        let session =
-            self.session.ok_or_else(|| RegistryError::new("the other nodes", format!("none has {digest}")))?;
+        let Some(session) = self.session else {
+            let missing = ProtocolError::NotOnPeers { digest: digest.to_owned() };
+            return Err(RegistryError::protocol(RegistryError::PEERS, missing));
+        };
+
         let body = session.blob(digest, offset).await?;
         let offset = body.offset;
         Ok((Body::Registry(body), offset))
@@ -171,13 +173,13 @@ pub(super) async fn download(source: &BlobSource<'_>, descriptor: &Descriptor) -
         drop(arrival);
         partial = blocking(move || partial.reset().map(|()| partial).map_err(io_error("image content"))).await?;
         if !std::mem::take(&mut may_retry) {
-            return Err(pull_error(digest, &format!("digest mismatch: received sha256:{actual_hex}")));
+            return Err(pull_error(digest, format!("digest mismatch: received sha256:{actual_hex}")));
         }
         use_peers = source.session.is_none();
     }
 }
 
-pub(super) fn pull_error(digest: &str, reason: &str) -> RuntimeError {
+pub(super) fn pull_error(digest: &str, reason: impl Display) -> RuntimeError {
     RuntimeError::ImagePull(format!("content {digest}: {reason}"))
 }
 
@@ -202,7 +204,7 @@ async fn fetch_remaining(
                 tokio::time::sleep(RETRY_DELAY * failures).await;
                 continue;
             }
-            Err(failure) => return Err(pull_error(digest, &failure.text)),
+            Err(failure) => return Err(pull_error(digest, failure)),
         };
 
         let is_peer = matches!(body, Body::Peer(_));
@@ -215,7 +217,7 @@ async fn fetch_remaining(
             blocking(move || partial.reset().map_err(io_error("image content"))).await?;
             return Err(pull_error(
                 digest,
-                &format!("response is longer than the {size} bytes declared in the manifest"),
+                format!("response is longer than the {size} bytes declared in the manifest"),
             ));
         }
 
@@ -236,7 +238,7 @@ async fn fetch_remaining(
 
         failures = if progress { 0 } else { failures + 1 };
         if failures == MAX_ATTEMPTS {
-            return Err(pull_error(digest, &reason));
+            return Err(pull_error(digest, reason));
         }
         tokio::time::sleep(RETRY_DELAY * failures).await;
     }

@@ -33,8 +33,8 @@ pub use store::{ImageStore, ImageStoreConfig};
 
 use crate::interface::RuntimeError;
 
-/// Maps an I/O error to [`RuntimeError::Transient`], prefixed with `context`.
+/// Maps an I/O error to [`RuntimeError::Io`].
 pub(crate) fn io_error(context: impl std::fmt::Display) -> impl FnOnce(std::io::Error) -> RuntimeError {
     let context = context.to_string();
-    move |error| RuntimeError::Transient(format!("{context}: {error}"))
+    move |cause| RuntimeError::Io { context, cause }
 }

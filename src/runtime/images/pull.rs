@@ -21,6 +21,17 @@ const MAX_PARALLEL_LAYERS: usize = 3;
 /// A pull holds locks for which other pulls and garbage collection wait. The next attempt resumes it.
 const TENANT_PULL_TIMEOUT: Duration = Duration::from_secs(600);
 
+/// Why no endpoint served an image.
+#[derive(Debug, thiserror::Error)]
+enum PullFailure {
+    /// The store failed, so further endpoints were not tried.
+    #[error(transparent)]
+    Local(#[from] RuntimeError),
+    /// The distinct messages of all attempts, then any advice on credentials.
+    #[error("{}", .0.join("; "))]
+    AllEndpoints(Vec<String>),
+}
+
 /// Like [`pull`], within a tenant's share of the disk. Its pulls run one at a time.
 pub(crate) async fn pull_for_tenant(
     store: &ImageStore,
@@ -115,15 +126,15 @@ fn known_digests(store: &ImageStore, normalized: &str) -> Result<HashSet<String>
         .collect())
 }
 
-/// Tries each endpoint with each matching credential until one serves the image. The error lists all failures.
+/// Tries each endpoint with each matching credential until one serves the image.
 async fn try_endpoints(
     store: &ImageStore,
     parsed: &Reference,
     normalized: &str,
     secrets: &[PullSecret],
-) -> Result<(RefRecord, Option<Credential>), String> {
+) -> Result<(RefRecord, Option<Credential>), PullFailure> {
     let registries = store.registries();
-    let known = known_digests(store, normalized).map_err(|error| error.to_string())?;
+    let known = known_digests(store, normalized)?;
     let mut credentials = CredentialSources::new(registries, store.credential_cache(), secrets);
 
     let mut failures: Vec<String> = Vec::new();
@@ -135,13 +146,10 @@ async fn try_endpoints(
         let plain = endpoint.is_plain_http();
         let filter = store.tenant.clone().filter(|_| !endpoint.is_configured(registries)).map(AddressFilter::new);
         let resolver = filter.clone();
-        let http = match blocking(move || Ok(build_client(&settings, plain, resolver)))
-            .await
-            .map_err(|error| error.to_string())?
-        {
+        let http = match blocking(move || Ok(build_client(&settings, plain, resolver))).await? {
             Ok(http) => http,
-            Err(reason) => {
-                failures.push(reason);
+            Err(error) => {
+                failures.push(error.to_string());
                 continue;
             }
         };
@@ -153,12 +161,12 @@ async fn try_endpoints(
             let session = Session::new(http.clone(), endpoint.clone(), candidate, filter.clone());
             match pull_from(store, Some(&session), &known, parsed, normalized, secrets).await {
                 Ok(record) => return Ok((record, session.credential)),
-                Err(ResolveError::Disk(error)) => return Err(error.to_string()),
+                Err(ResolveError::Disk(error)) => return Err(error.into()),
                 Err(ResolveError::Registry(failure)) => {
                     denied |= failure.is_denied();
                     let suffix =
                         session.credential.map(|candidate| format!(" (with the credentials of {})", candidate.source));
-                    let text = failure.text + suffix.as_deref().unwrap_or_default();
+                    let text = format!("{failure}{}", suffix.unwrap_or_default());
                     if !failures.contains(&text) {
                         failures.push(text);
                     }
@@ -184,8 +192,8 @@ async fn try_endpoints(
         ));
     }
 
-    failures.append(&mut credentials.problems);
-    Err(failures.join("; "))
+    failures.extend(credentials.problems.iter().map(ToString::to_string));
+    Err(PullFailure::AllEndpoints(failures))
 }
 
 async fn pull_from(

@@ -7,7 +7,7 @@
 use crate::images::ImageStore;
 use crate::images::layout::{digest_hex, parse};
 use crate::images::model::{Config, Descriptor, Index, Manifest};
-use crate::images::registry::{RegistryError, Session};
+use crate::images::registry::{ProtocolError, RegistryError, Session};
 use crate::interface::RuntimeError;
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
@@ -45,7 +45,7 @@ impl From<RegistryError> for ResolveError {
 impl From<RuntimeError> for ResolveError {
     fn from(error: RuntimeError) -> Self {
         match error {
-            RuntimeError::ImagePull(text) => Self::Registry(RegistryError { text, status: None }),
+            RuntimeError::ImagePull(_) => Self::Registry(RegistryError::Content(error)),
             other => Self::Disk(other),
         }
     }
@@ -109,8 +109,7 @@ impl Resolver<'_> {
             }
         }
 
-        let message = format!("there is no image for linux/{}", std::env::consts::ARCH);
-        Err(self.failure(message).into())
+        Err(self.failure(ProtocolError::NoImageForPlatform))
     }
 
     /// Checks the platform in the image configuration. An index may also list artifacts that are not images.
@@ -132,7 +131,7 @@ impl Resolver<'_> {
         let _arrival = self.store.downloads().begin(digest_hex(digest)?, 0);
         let content = match (self.fetch_from_peers(digest).await, self.session) {
             (Some(content), _) => content,
-            (None, None) => return Err(self.failure(format!("none has {digest}")).into()),
+            (None, None) => return Err(self.failure(ProtocolError::NotOnPeers { digest: digest.to_owned() })),
             (None, Some(session)) => match kind {
                 ContentKind::Manifest => session.manifest(digest).await?,
                 ContentKind::Config => session.config(digest).await?,
@@ -160,8 +159,10 @@ impl Resolver<'_> {
         (Some(crate::hex::sha256(&buffer).as_str()) == digest_hex(digest).ok()).then(|| buffer.freeze())
     }
 
-    fn failure(&self, reason: String) -> RegistryError {
-        RegistryError::new(self.session.map_or("the other nodes", |session| session.endpoint.host.as_str()), reason)
+    fn failure(&self, error: ProtocolError) -> ResolveError {
+        let host = self.session.map_or(RegistryError::PEERS, |session| session.endpoint.host.as_str());
+
+        RegistryError::protocol(host, error).into()
     }
 
     fn is_cached(&self, digest: &str) -> Result<Option<Bytes>, RuntimeError> {
@@ -175,7 +176,7 @@ impl Resolver<'_> {
         let hex = digest_hex(digest)?;
         let actual_hex = crate::hex::sha256(content);
         if actual_hex != hex {
-            return Err(self.failure(format!("sent sha256:{actual_hex} for {digest}")).into());
+            return Err(self.failure(ProtocolError::WrongDigest { digest: digest.to_owned(), actual_hex }));
         }
 
         self.store.charge_blob(hex, content.len() as u64)?;

@@ -328,7 +328,7 @@ pub(crate) async fn blocking<T: Send + 'static>(
     let span = tracing::Span::current();
     tokio::task::spawn_blocking(move || span.in_scope(work))
         .await
-        .unwrap_or_else(|error| Err(RuntimeError::Transient(format!("blocking task failed: {error}"))))
+        .unwrap_or_else(|error| Err(io_error("blocking task failed")(io::Error::other(error))))
 }
 
 #[async_trait::async_trait]

@@ -70,16 +70,16 @@ fn usable_layers(layout: &Layout, secrets: &[PullSecret]) -> Result<BTreeSet<Lay
 async fn compare_with_registry(source: &BlobSource<'_>, layer: &Descriptor) -> Result<(), RuntimeError> {
     let digest = layer.digest.as_str();
     let session = source.session.ok_or_else(|| pull_error(digest, "a tenant's layers must come from a registry"))?;
-    let mut body = session.blob(digest, 0).await.map_err(|error| pull_error(digest, &error.text))?;
+    let mut body = session.blob(digest, 0).await.map_err(|error| pull_error(digest, error))?;
 
     let mut hash = Sha256::new();
-    while let Some(chunk) = body.next().await.map_err(|error| pull_error(digest, &error.text))? {
+    while let Some(chunk) = body.next().await.map_err(|error| pull_error(digest, error))? {
         hash.update(&chunk);
     }
 
     let received = crate::hex::encode(&hash.finalize());
     if received != digest_hex(digest)? {
-        return Err(pull_error(digest, &format!("digest mismatch: received sha256:{received}")));
+        return Err(pull_error(digest, format!("digest mismatch: received sha256:{received}")));
     }
     Ok(())
 }
@@ -98,7 +98,7 @@ fn verify_diff_id(layout: &Layout, id: &LayerId) -> Result<(), RuntimeError> {
         return Err(pull_error(&id.digest, "not a tar archive"));
     }
     if crate::hex::encode(&hash.finalize()) != digest_hex(&id.diff_id)? {
-        return Err(pull_error(&id.digest, &format!("does not unpack to {}", id.diff_id)));
+        return Err(pull_error(&id.digest, format!("does not unpack to {}", id.diff_id)));
     }
     Ok(())
 }

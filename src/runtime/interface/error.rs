@@ -1,5 +1,7 @@
 //! Runtime errors, classified by how the caller should react.
 
+use std::io;
+
 /// An error of the runtime. Every message names the pod, container, image or path it is about.
 #[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
@@ -24,7 +26,23 @@ pub enum RuntimeError {
     /// The image reference cannot be parsed (`InvalidImageName`).
     #[error("{0}")]
     InvalidImageName(String),
-    /// A temporary kernel, disk or network failure. Retry later.
+    /// A condition that may pass, such as a frozen pod or a process that has not exited yet. Retry later.
     #[error("{0}")]
     Transient(String),
+    /// The kernel, a disk or a supervisor's socket failed. Retry later.
+    ///
+    /// The message quotes the cause, so it is not also the `source`, which `anyhow` would print again.
+    #[error("{context}: {cause}")]
+    Io {
+        /// The object or operation.
+        context: String,
+        cause: io::Error,
+    },
+}
+
+impl RuntimeError {
+    /// Whether the failure says nothing about the request, which may succeed later.
+    pub fn is_transient(&self) -> bool {
+        matches!(self, Self::Transient(_) | Self::Io { .. })
+    }
 }

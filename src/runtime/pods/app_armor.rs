@@ -27,9 +27,9 @@ pub(crate) fn ensure_profile(security: &Security) -> Result<Option<String>, Runt
         return Ok(None);
     }
 
-    let to_error = |error: io::Error| RuntimeError::Transient(format!("AppArmor: {error}"));
+    let to_error = |cause| RuntimeError::Io { context: "AppArmor".to_owned(), cause };
     let loaded = has_app_armor().then(|| fs::read_to_string(PROFILES_PATH)).transpose().map_err(to_error)?;
-    let name = choose(security, loaded.as_deref()).map_err(RuntimeError::Transient)?;
+    let name = choose(security, loaded.as_deref())?;
 
     if name == Some(DEFAULT_PROFILE) {
         // Load once per process, because an earlier version may have loaded different rules, and again if the profile
@@ -46,17 +46,17 @@ pub(crate) fn ensure_profile(security: &Security) -> Result<Option<String>, Runt
 }
 
 /// `loaded` is the kernel's profile list, or `None` on a host without AppArmor.
-fn choose<'a>(security: &'a Security, loaded: Option<&str>) -> Result<Option<&'a str>, String> {
+fn choose<'a>(security: &'a Security, loaded: Option<&str>) -> Result<Option<&'a str>, RuntimeError> {
     match (&security.app_armor, loaded) {
         (None, _) | (Some(AppArmor::RuntimeDefault), None) => Ok(None),
         (Some(AppArmor::RuntimeDefault), Some(_)) => Ok((!security.privileged).then_some(DEFAULT_PROFILE)),
         (Some(AppArmor::Localhost(name)), Some(loaded)) if is_loaded(name, loaded) => Ok(Some(name)),
-        (Some(AppArmor::Localhost(name)), Some(_)) => {
-            Err(format!("apparmor profile not found {name}: load it on the node with apparmor_parser"))
-        }
-        (Some(AppArmor::Localhost(name)), None) => {
-            Err(format!("cannot enforce the AppArmor profile {name}: AppArmor is not enabled on the host"))
-        }
+        (Some(AppArmor::Localhost(name)), Some(_)) => Err(RuntimeError::Transient(format!(
+            "apparmor profile not found {name}: load it on the node with apparmor_parser"
+        ))),
+        (Some(AppArmor::Localhost(name)), None) => Err(RuntimeError::Transient(format!(
+            "cannot enforce the AppArmor profile {name}: AppArmor is not enabled on the host"
+        ))),
     }
 }
 
@@ -86,7 +86,9 @@ mod tests {
     fn chooses_requested_profile_or_fails() {
         let chosen = |app_armor: &Option<AppArmor>, privileged, loaded| {
             let security = Security { app_armor: app_armor.clone(), privileged, ..Security::default() };
-            choose(&security, loaded).map(|name| name.unwrap_or("none").to_owned()).unwrap_or_else(|error| error)
+            choose(&security, loaded)
+                .map(|name| name.unwrap_or("none").to_owned())
+                .unwrap_or_else(|error| error.to_string())
         };
 
         let loaded = Some("web (enforce)\nweb (old) (complain)\n");

@@ -109,8 +109,8 @@ impl RequestError {
         match self {
             Self::Failed { message, .. } => RuntimeError::Invalid(format!("{context}: {message}")),
             Self::Frozen => RuntimeError::Transient(format!("{context}: the pod is frozen until a leader admits it")),
-            Self::Unreachable(error) => {
-                RuntimeError::Transient(format!("{context}: the pod's supervisor is not responding: {error}"))
+            Self::Unreachable(cause) => {
+                RuntimeError::Io { context: format!("{context}: the pod's supervisor is not responding"), cause }
             }
         }
     }

@@ -28,5 +28,5 @@ pub(crate) fn copy_profile(profiles: &Path, name: &Path, container: &Path) -> Re
         fs::write(container.join(SECCOMP_FILE), text)
     })();
 
-    copied.map_err(|error| RuntimeError::Transient(format!("cannot load seccomp profile {path:?}: {error}")))
+    copied.map_err(|cause| RuntimeError::Io { context: format!("cannot load seccomp profile {path:?}"), cause })
 }

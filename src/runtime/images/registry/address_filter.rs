@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[error(
     "a tenant may pull from an address inside the cluster only if the node's `registries` lists that host and port"
 )]
-pub(super) struct ForbiddenAddress;
+pub(crate) struct ForbiddenAddress;
 
 /// Also the HTTP client's resolver, so that a second DNS response cannot replace the addresses that were checked.
 #[derive(Clone)]

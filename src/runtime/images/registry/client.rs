@@ -2,12 +2,12 @@
 
 use super::AddressFilter;
 use crate::interface::RegistryHost;
-use raftsman_util::tls::{self, Identity, Roots, Trust};
+use raftsman_util::tls::{self, Identity, Roots, TlsError, Trust};
 use reqwest::Client;
 use rustls::CertificateError;
 use std::error::Error;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 const ALPN: &[&[u8]] = &[b"http/1.1"];
@@ -15,32 +15,45 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Idle timeout of a connection. The download then resumes on a new one.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Why there is no client for a registry host.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ClientError {
+    /// A configured certificate or key file cannot be read.
+    #[error("{file}: {source}")]
+    Read { file: PathBuf, source: io::Error },
+    #[error("{file}: {source}")]
+    InvalidFile { file: PathBuf, source: TlsError },
+    #[error("no trusted CA certificates on this host: install the package ca-certificates")]
+    NoTrustedCa,
+    #[error(transparent)]
+    Tls(TlsError),
+    #[error(transparent)]
+    Build(reqwest::Error),
+}
+
 /// Builds a client for one host. Blocks, because it reloads the system CA certificates.
-///
-/// # Errors
-/// A certificate or key file is unreadable or invalid, or there are no trusted CAs.
 pub(crate) fn build_client(
     host: &RegistryHost,
     plain_http: bool,
     filter: Option<AddressFilter>,
-) -> Result<Client, String> {
+) -> Result<Client, ClientError> {
     let mut trusted = tls::system_certificates();
     if let Some(file) = &host.ca_file {
         let bundle = read(file)?;
-        tls::root_store(&bundle).map_err(|error| file_error(file, &error))?;
-        trusted.extend(tls::parse_certificates(&bundle).map_err(|error| file_error(file, &error))?);
+        tls::root_store(&bundle).map_err(invalid_file(file))?;
+        trusted.extend(tls::parse_certificates(&bundle).map_err(invalid_file(file))?);
     }
     if trusted.is_empty() && !plain_http && !host.skip_verify {
-        return Err("no trusted CA certificates on this host: install the package ca-certificates".to_owned());
+        return Err(ClientError::NoTrustedCa);
     }
 
     let trust = if host.skip_verify { Trust::SkipVerify } else { Trust::Roots(Roots::skipping_invalid(trusted)) };
     let config = match (&host.cert_file, &host.key_file) {
         (Some(certificate), Some(key)) => {
             let identity = Identity { certificate: &read(certificate)?, key: &read(key)? };
-            tls::client_config(trust, Some(identity), ALPN).map_err(|error| file_error(certificate, &error))?
+            tls::client_config(trust, Some(identity), ALPN).map_err(invalid_file(certificate))?
         }
-        _ => tls::client_config(trust, None, ALPN).map_err(|error| error.to_string())?,
+        _ => tls::client_config(trust, None, ALPN).map_err(ClientError::Tls)?,
     };
 
     let mut builder = Client::builder();
@@ -56,15 +69,15 @@ pub(crate) fn build_client(
         .redirect(reqwest::redirect::Policy::none())
         .tls_backend_preconfigured(config)
         .build()
-        .map_err(|error| error.to_string())
+        .map_err(ClientError::Build)
 }
 
-fn read(file: &Path) -> Result<Vec<u8>, String> {
-    std::fs::read(file).map_err(|error| file_error(file, &error))
+fn read(file: &Path) -> Result<Vec<u8>, ClientError> {
+    std::fs::read(file).map_err(|source| ClientError::Read { file: file.to_owned(), source })
 }
 
-fn file_error(file: &Path, error: &dyn std::fmt::Display) -> String {
-    format!("{}: {error}", file.display())
+fn invalid_file(file: &Path) -> impl FnOnce(TlsError) -> ClientError {
+    move |source| ClientError::InvalidFile { file: file.to_owned(), source }
 }
 
 /// A remedy to append to the message of a transport error, or an empty string.

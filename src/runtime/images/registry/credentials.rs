@@ -3,10 +3,22 @@
 use super::endpoint::Endpoint;
 use super::keyring::{Credential, Keyring, SecretRef};
 use super::login::{DockerConfig, Login};
-use super::plugins::{ProviderCache, run_helper};
+use super::plugins::{PluginError, ProviderCache, run_helper};
 use crate::interface::{PullSecret, Registries};
-use std::io::ErrorKind;
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Why a source of credentials could not be used. The pull goes on without it.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CredentialError {
+    /// `origin` names a pull secret or a file.
+    #[error("{origin} is not a valid Docker config: {source}")]
+    InvalidConfig { origin: String, source: serde_json::Error },
+    #[error("{file}: {source}")]
+    Read { file: PathBuf, source: io::Error },
+    #[error(transparent)]
+    Plugin(#[from] PluginError),
+}
 
 /// The credential sources available to one pod.
 pub(crate) struct CredentialSources<'a> {
@@ -17,18 +29,20 @@ pub(crate) struct CredentialSources<'a> {
     /// The host's Docker config, kept for its credential helpers.
     config: DockerConfig,
     /// Errors from sources that could not be read.
-    pub(crate) problems: Vec<String>,
+    pub(crate) problems: Vec<CredentialError>,
 }
 
-pub(crate) fn keyring_from_secrets(secrets: &[PullSecret], problems: &mut Vec<String>) -> Keyring {
+pub(crate) fn keyring_from_secrets(secrets: &[PullSecret], problems: &mut Vec<CredentialError>) -> Keyring {
     let mut keyring = Keyring::default();
     for secret in secrets {
         let secret_ref = SecretRef { name: secret.name.clone(), uid: secret.uid.clone() };
-        let source = format!("secret {}", secret.name);
-        if let Err(error) = keyring.add_config(&secret.config, Some(&secret_ref), &source) {
-            problems.push(format!("{source} {error}"));
+        let origin = format!("secret {}", secret.name);
+
+        if let Err(source) = keyring.add_config(&secret.config, Some(&secret_ref), &origin) {
+            problems.push(CredentialError::InvalidConfig { origin, source });
         }
     }
+
     keyring
 }
 
@@ -78,7 +92,7 @@ impl<'a> CredentialSources<'a> {
             match run_helper(name, host).await {
                 Ok(helper_login) => credentials
                     .extend(helper_login.map(|login| host_credential(login, format!("docker-credential-{name}")))),
-                Err(error) => self.problems.push(error),
+                Err(error) => self.problems.push(error.into()),
             }
         }
 
@@ -88,7 +102,7 @@ impl<'a> CredentialSources<'a> {
                 Ok(logins) => logins.into_iter().for_each(|(location, login)| {
                     provided.add(&location, host_credential(login, provider.program.display().to_string()));
                 }),
-                Err(error) => self.problems.push(error),
+                Err(error) => self.problems.push(error.into()),
             }
         }
         credentials.extend(provided.lookup(&location));
@@ -98,11 +112,15 @@ impl<'a> CredentialSources<'a> {
 }
 
 /// Returns `None` if the file does not exist.
-fn read_docker_config(file: &Path, keyring: &mut Keyring) -> Result<Option<DockerConfig>, String> {
-    let source = file.display().to_string();
-    match std::fs::read(file) {
-        Ok(json) => keyring.add_config(&json, None, &source).map(Some).map_err(|error| format!("{source} {error}")),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        Err(error) => Err(format!("{source}: {error}")),
-    }
+fn read_docker_config(file: &Path, keyring: &mut Keyring) -> Result<Option<DockerConfig>, CredentialError> {
+    let json = match std::fs::read(file) {
+        Ok(json) => json,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(None),
+        Err(source) => return Err(CredentialError::Read { file: file.to_owned(), source }),
+    };
+
+    let origin = file.display().to_string();
+    let config = keyring.add_config(&json, None, &origin);
+
+    config.map(Some).map_err(|source| CredentialError::InvalidConfig { origin, source })
 }

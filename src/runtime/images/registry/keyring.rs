@@ -41,7 +41,7 @@ impl Keyring {
         json: &[u8],
         secret: Option<&SecretRef>,
         source: &str,
-    ) -> Result<DockerConfig, String> {
+    ) -> serde_json::Result<DockerConfig> {
         let mut config = DockerConfig::parse(json)?;
         for (location, login) in config.logins() {
             self.add(&location, Credential { login, secret: secret.cloned(), source: source.to_owned() });

@@ -89,8 +89,8 @@ impl AuthEntry {
 }
 
 impl DockerConfig {
-    pub(crate) fn parse(json: &[u8]) -> Result<Self, String> {
-        serde_json::from_slice(json).map_err(|error| format!("is not a valid Docker config: {error}"))
+    pub(crate) fn parse(json: &[u8]) -> serde_json::Result<Self> {
+        serde_json::from_slice(json)
     }
 
     /// Takes the logins, by registry name. Skips empty entries, which are placeholders for a credential helper.

@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
+use std::io;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 use tokio::io::AsyncWriteExt as _;
 use tokio::process::Command;
@@ -21,6 +22,36 @@ const DOCKER_HUB_SERVER: &str = "https://index.docker.io/v1/";
 /// The username by which a helper marks its secret as an identity token.
 const IDENTITY_TOKEN_USERNAME: &str = "<token>";
 
+/// A credential helper or provider that gave no usable response.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum PluginError {
+    #[error("credential helper {name:?}: the name must not contain a slash")]
+    HelperName { name: String },
+    #[error("{program} get: {source}")]
+    Helper { program: String, source: CallError },
+    #[error("credential provider {program}: {source}")]
+    Provider { program: PathBuf, source: CallError },
+}
+
+/// Why one call of a plugin failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum CallError {
+    /// It could not be started or waited for.
+    #[error(transparent)]
+    Io(#[from] io::Error),
+    #[error("timed out after {EXEC_TIMEOUT:?}")]
+    Timeout,
+    /// `output` is its stdout and stderr.
+    #[error("{status}: {output}")]
+    Failed { status: ExitStatus, output: String },
+    #[error(transparent)]
+    InvalidJson(#[from] serde_json::Error),
+    #[error("apiVersion mismatch: requested {requested}, responded with {responded}")]
+    ApiVersion { requested: String, responded: String },
+    #[error("cacheDuration {text:?} is not a valid duration, such as 5m0s")]
+    CacheDuration { text: String },
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
 struct HelperResponse {
@@ -29,22 +60,22 @@ struct HelperResponse {
 }
 
 /// Gets a host's login from `docker-credential-NAME`. Returns `None` if the helper has none.
-pub(super) async fn run_helper(name: &str, host: &str) -> Result<Option<Login>, String> {
+pub(super) async fn run_helper(name: &str, host: &str) -> Result<Option<Login>, PluginError> {
     if name.contains('/') {
-        return Err(format!("credential helper {name:?}: the name must not contain a slash"));
+        return Err(PluginError::HelperName { name: name.to_owned() });
     }
 
     let program = format!("docker-credential-{name}");
     let server = if host == "docker.io" { DOCKER_HUB_SERVER } else { host };
-    let response = match run(Command::new(&program).arg("get"), server.as_bytes()).await {
+    let output = run(Command::new(&program).arg("get"), server.as_bytes()).await;
+
+    let HelperResponse { username, secret } = match output.and_then(|json| Ok(serde_json::from_slice(&json)?)) {
         Ok(response) => response,
         // The helper protocol signals a missing entry only by this text.
-        Err(error) if error.contains("credentials not found") => return Ok(None),
-        Err(error) => return Err(format!("{program} get: {error}")),
+        Err(CallError::Failed { output, .. }) if output.contains("credentials not found") => return Ok(None),
+        Err(source) => return Err(PluginError::Helper { program, source }),
     };
 
-    let HelperResponse { username, secret } =
-        serde_json::from_slice(&response).map_err(|error| format!("{program} get: {error}"))?;
     Ok(Some(match username == IDENTITY_TOKEN_USERNAME {
         true => Login { identity_token: secret, ..Login::default() },
         false => Login { username, password: secret, ..Login::default() },
@@ -91,13 +122,20 @@ struct AuthConfig {
 /// Logins by registry pattern.
 type Logins = Vec<(String, Login)>;
 
+/// A provider's logins, and for which images and how long they may be cached.
+struct ProvidedLogins {
+    scope: CacheKeyType,
+    ttl: Duration,
+    logins: Logins,
+}
+
 /// Caches credential provider responses until they expire.
 #[derive(Debug, Default)]
 pub(crate) struct ProviderCache(Mutex<HashMap<(PathBuf, String), (Instant, Logins)>>);
 
 impl ProviderCache {
     /// The provider's logins for an image (`host/repository`), from the cache if possible.
-    pub(super) async fn get(&self, provider: &CredentialProvider, image: &str) -> Result<Logins, String> {
+    pub(super) async fn get(&self, provider: &CredentialProvider, image: &str) -> Result<Logins, PluginError> {
         if !provider.match_images.iter().any(|pattern| matches(pattern, image)) {
             return Ok(Logins::new());
         }
@@ -112,9 +150,9 @@ impl ProviderCache {
             }
         }
 
-        let (scope, ttl, logins) = request(provider, image)
+        let ProvidedLogins { scope, ttl, logins } = request(provider, image)
             .await
-            .map_err(|error| format!("credential provider {}: {error}", provider.program.display()))?;
+            .map_err(|source| PluginError::Provider { program: provider.program.clone(), source })?;
 
         let mut cache = self.0.lock();
         cache.retain(|_, (expires_at, _)| *expires_at > now);
@@ -126,25 +164,22 @@ impl ProviderCache {
     }
 }
 
-async fn request(provider: &CredentialProvider, image: &str) -> Result<(CacheKeyType, Duration, Logins), String> {
+async fn request(provider: &CredentialProvider, image: &str) -> Result<ProvidedLogins, CallError> {
     let request = json!({ "kind": "CredentialProviderRequest", "apiVersion": provider.api_version, "image": image });
 
     let mut command = Command::new(&provider.program);
     command.args(&provider.args).envs(provider.env.iter().map(|(name, value)| (name, value)));
     let response = run(&mut command, request.to_string().as_bytes()).await?;
-    let response: ProviderResponse = serde_json::from_slice(&response).map_err(|error| error.to_string())?;
+    let response: ProviderResponse = serde_json::from_slice(&response)?;
 
     if response.api_version != provider.api_version {
-        return Err(format!(
-            "apiVersion mismatch: requested {}, responded with {}",
-            provider.api_version, response.api_version
-        ));
+        return Err(CallError::ApiVersion { requested: provider.api_version.clone(), responded: response.api_version });
     }
 
     let ttl = match &response.cache_duration {
         Some(text) => {
             let parsed = text.parse::<jiff::SignedDuration>().ok().and_then(|ttl| Duration::try_from(ttl).ok());
-            parsed.ok_or_else(|| format!("cacheDuration {text:?} is not a valid duration, such as 5m0s"))?
+            parsed.ok_or_else(|| CallError::CacheDuration { text: text.clone() })?
         }
         None => provider.default_cache_ttl,
     };
@@ -153,26 +188,28 @@ async fn request(provider: &CredentialProvider, image: &str) -> Result<(CacheKey
     let logins = auth.map(|(location, AuthConfig { username, password })| {
         (location, Login { username, password, ..Login::default() })
     });
-    Ok((response.cache_key_type, ttl, logins.collect()))
+
+    Ok(ProvidedLogins { scope: response.cache_key_type, ttl, logins: logins.collect() })
 }
 
 /// Runs a command with `input` on stdin and returns its stdout.
-async fn run(command: &mut Command, input: &[u8]) -> Result<Vec<u8>, String> {
+async fn run(command: &mut Command, input: &[u8]) -> Result<Vec<u8>, CallError> {
     let pipes = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = pipes.spawn().map_err(|error| error.to_string())?;
+    let mut child = pipes.spawn()?;
     if let Some(mut stdin) = child.stdin.take() {
         // A plugin may respond without reading its input.
         let _ = stdin.write_all(input).await;
     }
 
     let result = timeout(EXEC_TIMEOUT, child.wait_with_output()).await;
-    let output = result.map_err(|_| format!("timed out after {EXEC_TIMEOUT:?}"))?.map_err(|error| error.to_string())?;
+    let output = result.map_err(|_| CallError::Timeout)??;
 
     if output.status.success() {
         return Ok(output.stdout);
     }
+
     let combined = [output.stdout, output.stderr].concat();
-    Err(format!("{}: {}", output.status, String::from_utf8_lossy(&combined).trim()))
+    Err(CallError::Failed { status: output.status, output: String::from_utf8_lossy(&combined).trim().to_owned() })
 }
 
 #[cfg(test)]
@@ -218,10 +255,10 @@ mod tests {
     async fn reports_provider_errors() {
         let dir = tempfile::tempdir().unwrap();
         let wrong_version = provider(dir.path(), r#"{"apiVersion":"v0","cacheKeyType":"Global"}"#);
-        let error = ProviderCache::default().get(&wrong_version, "r.example.com/a").await.unwrap_err();
+        let error = ProviderCache::default().get(&wrong_version, "r.example.com/a").await.unwrap_err().to_string();
         assert!(error.contains("responded with v0"), "{error}");
         let absent = CredentialProvider { program: dir.path().join("none"), ..wrong_version };
-        let error = ProviderCache::default().get(&absent, "r.example.com/a").await.unwrap_err();
+        let error = ProviderCache::default().get(&absent, "r.example.com/a").await.unwrap_err().to_string();
         assert!(error.contains("none: No such file"), "{error}");
     }
 }

@@ -3,7 +3,7 @@
 //! A pod's author chooses the registry, which would receive any token that such a service returns.
 
 use super::endpoint::Endpoint;
-use super::response::RegistryError;
+use super::error::{ProtocolError, RegistryError};
 use crate::images::reference::is_plain_http;
 use reqwest::Url;
 use std::net::IpAddr;
@@ -20,7 +20,8 @@ pub(super) async fn check(endpoint: &Endpoint, target: &Url) -> Result<(), Regis
     let Ok(mut addresses) = tokio::net::lookup_host((host, 0)).await else { return Ok(()) };
 
     if addresses.any(|address| is_host_scoped(address.ip())) {
-        return Err(RegistryError::new(&endpoint.host, format!("refers to {host}, a loopback or link-local address")));
+        let referral = ProtocolError::HostScopedReferral { target: host.to_owned() };
+        return Err(RegistryError::protocol(&endpoint.host, referral));
     }
 
     Ok(())

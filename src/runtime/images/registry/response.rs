@@ -1,57 +1,20 @@
 //! Reads registry responses and extracts their error messages.
 
-use super::client::error_hint;
+use super::error::{ProtocolError, RegistryError};
 use bytes::{Bytes, BytesMut};
-use raftsman_util::error::error_chain;
-use reqwest::{Response, StatusCode};
+use reqwest::Response;
 use serde_json::Value;
-use std::fmt;
 
-/// Bytes of an error body to read, and characters of it to display.
-const ERROR_BODY_LIMITS: (usize, usize) = (64 << 10, 300);
-
-/// A failed registry request.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct RegistryError {
-    /// The message, prefixed with the host.
-    pub text: String,
-    /// The HTTP status, if there was a response.
-    pub status: Option<StatusCode>,
-}
-
-impl fmt::Display for RegistryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
-
-impl RegistryError {
-    pub(crate) fn new(host: &str, reason: impl fmt::Display) -> Self {
-        Self { text: format!("{host}: {reason}"), status: None }
-    }
-
-    /// Wraps a transport error. The URL is removed because it may contain a signed token.
-    pub(super) fn from_transport(host: &str, error: reqwest::Error) -> Self {
-        let error = error.without_url();
-        Self::new(host, error_chain(&error) + error_hint(&error))
-    }
-
-    /// Whether authentication or authorization failed.
-    pub(crate) fn is_denied(&self) -> bool {
-        matches!(self.status, Some(StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN))
-    }
-
-    pub(crate) fn is_retryable(&self) -> bool {
-        self.status.is_none_or(|status| status.is_server_error() || status == StatusCode::TOO_MANY_REQUESTS)
-    }
-}
+const MAX_ERROR_BODY_BYTES: usize = 64 << 10;
+/// How much of a registry's error message is displayed.
+const MAX_MESSAGE_CHARS: usize = 300;
 
 /// Reads a response body of at most `limit` bytes.
 pub(super) async fn read_limited(host: &str, mut response: Response, limit: usize) -> Result<Bytes, RegistryError> {
     let mut body = BytesMut::new();
-    while let Some(chunk) = response.chunk().await.map_err(|error| RegistryError::from_transport(host, error))? {
+    while let Some(chunk) = response.chunk().await.map_err(|error| RegistryError::transport(host, error))? {
         if body.len() + chunk.len() > limit {
-            return Err(RegistryError::new(host, format!("the response is longer than {limit} bytes")));
+            return Err(RegistryError::protocol(host, ProtocolError::TooLong { limit }));
         }
         body.extend_from_slice(&chunk);
     }
@@ -61,9 +24,9 @@ pub(super) async fn read_limited(host: &str, mut response: Response, limit: usiz
 /// Builds an error from a failed response, including the registry's message.
 pub(super) async fn error_from_response(host: &str, response: Response) -> RegistryError {
     let status = response.status();
-    let body = read_limited(host, response, ERROR_BODY_LIMITS.0).await.unwrap_or_default();
-    let detail = error_message(&body).map(|detail| format!(": {detail}")).unwrap_or_default();
-    RegistryError { text: format!("{host} answered {status}{detail}"), status: Some(status) }
+    let body = read_limited(host, response, MAX_ERROR_BODY_BYTES).await.unwrap_or_default();
+
+    RegistryError::Status { host: host.to_owned(), status, message: error_message(&body) }
 }
 
 fn error_message(body: &[u8]) -> Option<String> {
@@ -74,8 +37,7 @@ fn error_message(body: &[u8]) -> Option<String> {
         Err(_) if text.trim_start().starts_with('<') => return None,
         Err(_) => text.trim().to_owned(),
     };
-    let line: String =
-        message.chars().map(|c| if c.is_control() { ' ' } else { c }).take(ERROR_BODY_LIMITS.1).collect();
+    let line: String = message.chars().map(|c| if c.is_control() { ' ' } else { c }).take(MAX_MESSAGE_CHARS).collect();
     (!line.is_empty()).then_some(line)
 }
 

@@ -3,10 +3,11 @@
 use super::AddressFilter;
 use super::challenge::{Challenge, challenges};
 use super::endpoint::Endpoint;
+use super::error::{ProtocolError, RegistryError, TokenError};
 use super::keyring::Credential;
 use super::login::Login;
 use super::referral;
-use super::response::{RegistryError, error_from_response, read_limited};
+use super::response::{error_from_response, read_limited};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use reqwest::header::{ACCEPT, AUTHORIZATION, CONTENT_RANGE, HeaderValue, LOCATION, RANGE};
@@ -47,7 +48,7 @@ pub(crate) struct BlobBody {
 impl BlobBody {
     /// The next chunk, or `None` at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, RegistryError> {
-        self.response.chunk().await.map_err(|error| RegistryError::from_transport(&self.host, error))
+        self.response.chunk().await.map_err(|error| RegistryError::transport(&self.host, error))
     }
 }
 
@@ -71,7 +72,7 @@ impl Session {
         let Some(filter) = &self.filter else { return referral::check(&self.endpoint, url).await };
 
         let host = url.host_str().unwrap_or_default();
-        filter.check_host(host).await.map_err(|error| RegistryError::new(host, error))
+        filter.check_host(host).await.map_err(|error| RegistryError::protocol(host, error))
     }
 
     /// Resolves a tag or digest to a manifest digest. Also returns the manifest if it had to be fetched.
@@ -117,10 +118,9 @@ impl Session {
                 let range = response.headers().get(CONTENT_RANGE).and_then(|range| range.to_str().ok());
                 let start = range.and_then(|range| range.strip_prefix("bytes ")?.split('-').next()?.parse().ok());
                 if start != Some(offset) {
-                    return Err(RegistryError::new(
-                        &host,
-                        format!("requested {digest} from byte {offset}, but received range {range:?}"),
-                    ));
+                    let range = range.map(str::to_owned);
+                    let wrong_range = ProtocolError::WrongRange { digest: digest.to_owned(), offset, range };
+                    return Err(RegistryError::protocol(&host, wrong_range));
                 }
                 offset
             }
@@ -134,7 +134,7 @@ impl Session {
     /// Sends a request and follows its redirects.
     async fn request(&self, method: Method, path: &str, offset: u64) -> Result<Response, RegistryError> {
         let host = &self.endpoint.host;
-        let mut url = Url::parse(&self.endpoint.url(path)).map_err(|error| RegistryError::new(host, error))?;
+        let mut url = Url::parse(&self.endpoint.url(path)).map_err(|error| RegistryError::protocol(host, error))?;
         let registry = url.origin();
         for _ in 0..=MAX_REDIRECTS {
             self.check_target(&url).await?;
@@ -148,7 +148,7 @@ impl Session {
                 None => return Ok(response),
             }
         }
-        Err(RegistryError::new(host, "too many redirects"))
+        Err(RegistryError::protocol(host, ProtocolError::TooManyRedirects))
     }
 
     /// Sends one request, and again with credentials if the host demands them.
@@ -195,7 +195,7 @@ impl Session {
             request = request.header(AUTHORIZATION, authorization.clone());
         }
 
-        request.send().await.map_err(|error| RegistryError::from_transport(&self.endpoint.host, error))
+        request.send().await.map_err(|error| RegistryError::transport(&self.endpoint.host, error))
     }
 
     /// Builds the `Authorization` header for the challenges. Returns `None` if none can be satisfied.
@@ -219,7 +219,7 @@ impl Session {
         };
 
         let mut value = HeaderValue::try_from(value)
-            .map_err(|_| RegistryError::new(&self.endpoint.host, "credentials contain a line break"))?;
+            .map_err(|_| RegistryError::protocol(&self.endpoint.host, ProtocolError::InvalidCredentials))?;
         value.set_sensitive(true);
         Ok(Some(value))
     }
@@ -239,14 +239,14 @@ impl Session {
         service: Option<String>,
         scope: &str,
     ) -> Result<String, RegistryError> {
-        let failed = |reason: String| {
-            RegistryError::new(&self.endpoint.host, format!("failed to get a token from {realm:?}: {reason}"))
+        let failed = |source: TokenError| {
+            RegistryError::protocol(&self.endpoint.host, ProtocolError::Token { realm: realm.to_owned(), source })
         };
 
-        let address = Url::parse(realm).map_err(|error| failed(error.to_string()))?;
+        let address = Url::parse(realm).map_err(|error| failed(error.into()))?;
         self.check_target(&address).await?;
         if !login.is_empty() && address.scheme() != "https" && !self.endpoint.is_plain_http() {
-            return Err(failed("credentials are sent over https only".to_owned()));
+            return Err(failed(TokenError::PlainHttp));
         }
 
         let host = address.host_str().unwrap_or_default().to_owned();
@@ -270,7 +270,7 @@ impl Session {
             true if use_basic_auth => self.http.get(url).header(AUTHORIZATION, login.basic_auth_header()),
             _ => self.http.get(url),
         };
-        let transport_error = |error| RegistryError::from_transport(&host, error);
+        let transport_error = |error| RegistryError::transport(&host, error);
 
         let first = if use_refresh_token { request(address) } else { request(address).query(&fields) };
         let mut response = first.send().await.map_err(transport_error)?;
@@ -287,7 +287,7 @@ impl Session {
         let token: Option<TokenResponse> =
             serde_json::from_slice(&read_limited(&host, response, MAX_TOKEN_BYTES).await?).ok();
         let token = token.and_then(|body| body.token.or(body.access_token)).filter(|token| !token.is_empty());
-        token.ok_or_else(|| failed("the response contains no token".to_owned()))
+        token.ok_or_else(|| failed(TokenError::NoToken))
     }
 }
 

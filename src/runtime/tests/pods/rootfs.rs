@@ -3,7 +3,7 @@
 use crate::kit::{TestHost, archive, busybox_layers, header, hex, image_with_config, log, pod, status, wait_for_exit};
 use raftsman_runtime::LocalPods;
 use raftsman_runtime::interface::{
-    ContainerSpec, ContainerUser, Images as _, LogOptions, Mount, MountSource, PodSpec, Pods as _, RuntimeError,
+    ContainerSpec, ContainerUser, Images as _, LogOptions, Mount, MountSource, PodSpec, Pods as _,
 };
 use serde_json::{Value, json};
 use std::fs;
@@ -42,7 +42,7 @@ async fn output_of(pods: &LocalPods, uid: &str, spec: &ContainerSpec) -> String 
 
 async fn transient_start_error(pods: &LocalPods, spec: &ContainerSpec) -> String {
     match pods.start_container("a", spec).await {
-        Err(RuntimeError::Transient(message)) => message,
+        Err(error) if error.is_transient() => error.to_string(),
         other => panic!("{other:?}"),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::kit::{TestHost, log, pod, wait_for_exit};
 use crate::pods::common::{exec_output, exec_request};
-use raftsman_runtime::interface::{LogOptions, Mount, MountSource, Pods as _, RuntimeError};
+use raftsman_runtime::interface::{LogOptions, Mount, MountSource, Pods as _};
 use serde_json::json;
 use std::fs;
 use std::path::Path;
@@ -75,7 +75,7 @@ async fn localhost_profile_applies_to_container_and_exec() {
     let mut spec = machine.shell("main", "exec sleep 1000");
     spec.security.seccomp_profile = Some("own/full.json".into());
     let error = pods.start_container("a", &spec).await.unwrap_err();
-    assert!(matches!(&error, RuntimeError::Transient(message) if message.contains("own/full.json")), "{error}");
+    assert!(error.is_transient() && error.to_string().contains("own/full.json"), "{error}");
 
     let file = machine.config.seccomp_dir.join("own/full.json");
     let rule = json!({"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 28});
