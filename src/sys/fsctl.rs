@@ -55,10 +55,18 @@ pub fn is_shut_down(path: &Path) -> bool {
     result < 0 && io::Error::last_os_error().raw_os_error() == Some(libc::EIO)
 }
 
-/// Takes a flock(2) lock, blocking. It excludes other threads and processes until the file is dropped.
-pub fn file_lock(path: &Path, exclusive: bool) -> io::Result<File> {
+/// Takes an exclusive flock(2) lock, blocking. It excludes other threads and processes until the file is dropped.
+pub fn lock_exclusive(path: &Path) -> io::Result<File> {
+    flock(path, libc::LOCK_EX)
+}
+
+/// Like [`lock_exclusive`], but other shared locks are not excluded.
+pub fn lock_shared(path: &Path) -> io::Result<File> {
+    flock(path, libc::LOCK_SH)
+}
+
+fn flock(path: &Path, operation: libc::c_int) -> io::Result<File> {
     let file = fs::OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
-    let operation = if exclusive { libc::LOCK_EX } else { libc::LOCK_SH };
 
     loop {
         // SAFETY: a valid descriptor and a plain integer.

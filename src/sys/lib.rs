@@ -36,8 +36,8 @@ pub use environment::take_env_var;
 pub use fragmentation::forbid_fragmentation;
 pub use fsctl::ensure_private_dir;
 pub use fsctl::{
-    cwd_is_below_root, file_lock, get_xattr, open_beneath, open_in_root, open_on_mount, proc_fd_path, set_xattr,
-    sync_file_system,
+    cwd_is_below_root, get_xattr, lock_exclusive, lock_shared, open_beneath, open_in_root, open_on_mount, proc_fd_path,
+    set_xattr, sync_file_system,
 };
 pub use fsctl::{is_shut_down, shut_down_file_system, start_writeback};
 pub use inotify::{Inotify, InotifyEvent};

@@ -1,7 +1,7 @@
 //! Keeps a container from opening the host's console. libcgroups allows that device after all rules of the OCI spec, so root
 //! in a container could create its node, and then read and write it.
 
-use super::{Hierarchies, cgroup_path};
+use super::{Controller, Hierarchies, cgroup_path};
 use libcgroups::v2::devices::bpf::prog;
 use libcgroups::v2::devices::program::Program;
 use libcontainer::oci_spec::runtime::{LinuxDeviceCgroup, LinuxDeviceType};
@@ -27,7 +27,9 @@ pub(crate) fn deny_console(hierarchies: &Hierarchies, group: &str) -> io::Result
     }
 
     match hierarchies.controller("devices") {
-        Some((mount, false)) => fs::write(cgroup_path(mount, group).join("devices.deny"), rule.to_string()),
+        Some(Controller { mount, is_v2: false }) => {
+            fs::write(cgroup_path(mount, group).join("devices.deny"), rule.to_string())
+        }
         _ => Ok(()),
     }
 }

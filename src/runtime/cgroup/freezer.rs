@@ -1,7 +1,7 @@
 //! The cgroup freezer: the `freezer` controller (v1) or `cgroup.freeze` (v2).
 
-use crate::cgroup::Hierarchies;
 use crate::cgroup::mounts::cgroup_path;
+use crate::cgroup::{Controller, Hierarchies};
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -20,11 +20,12 @@ impl Freezer {
     /// Returns `None` if the host has no freezer. Prefers the v1 controller, because a hybrid host keeps its processes
     /// there.
     pub(crate) fn new(hierarchies: &Hierarchies, group: &str) -> Option<Self> {
-        let (mount, v2) = match hierarchies.controller("freezer") {
-            Some((mount, v2)) => (mount, v2),
-            None => (hierarchies.v2_mount()?, true),
+        let freezer = match hierarchies.controller("freezer") {
+            Some(controller) => controller,
+            None => Controller { mount: hierarchies.v2_mount()?, is_v2: true },
         };
-        Some(Self { group: cgroup_path(mount, group), v2 })
+
+        Some(Self { group: cgroup_path(freezer.mount, group), v2: freezer.is_v2 })
     }
 
     fn set(&self, frozen: bool) -> io::Result<()> {
@@ -132,7 +133,7 @@ mod tests {
     #[test]
     fn freezes_thaws_and_kills_on_v1_and_v2() {
         let hierarchies = Hierarchies::detect().unwrap();
-        let v1 = hierarchies.controller("freezer").map(|(mount, _)| (mount.to_owned(), false));
+        let v1 = hierarchies.controller("freezer").map(|freezer| (freezer.mount.to_owned(), false));
         let v2 = hierarchies.v2_mount().map(|mount| (mount.to_owned(), true));
 
         for (mount, v2) in v1.into_iter().chain(v2) {

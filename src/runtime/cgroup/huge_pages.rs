@@ -1,6 +1,6 @@
 //! Writes the huge page limits of a pod cgroup.
 
-use crate::cgroup::{Hierarchies, cgroup_path};
+use crate::cgroup::{Controller, Hierarchies, cgroup_path};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -25,7 +25,7 @@ pub(crate) fn limit_huge_pages(
     }
 
     let usable = hierarchies.unusable_controllers(&["hugetlb"]).is_empty();
-    let Some((mount, _)) = hierarchies.controller("hugetlb").filter(|_| usable) else {
+    let Some(Controller { mount, .. }) = hierarchies.controller("hugetlb").filter(|_| usable) else {
         return Err(io::Error::other(
             "cannot limit huge pages: enable the hugetlb cgroup controller, as a v1 controller on a hybrid host",
         ));

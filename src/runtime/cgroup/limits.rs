@@ -1,7 +1,7 @@
 //! Writes resource limits to pod cgroups, and to container cgroups on resize.
 
-use crate::cgroup::Hierarchies;
 use crate::cgroup::mounts::cgroup_path;
+use crate::cgroup::{Controller, Hierarchies};
 use crate::interface::{Limits, PodSize, PodSpec};
 use std::fs;
 use std::io;
@@ -18,6 +18,14 @@ pub(crate) struct PodLimits {
     memory: Option<i64>,
     pids: Option<u64>,
     is_container: bool,
+}
+
+/// A value for one control file.
+#[derive(Debug, PartialEq, Eq)]
+struct Setting {
+    controller: &'static str,
+    file: &'static str,
+    value: String,
 }
 
 impl From<&PodSpec> for PodLimits {
@@ -46,52 +54,54 @@ impl From<&Limits> for PodLimits {
 }
 
 impl PodLimits {
-    /// The writes to make, as (controller, file, value).
-    fn files(&self, v2: impl Fn(&str) -> bool) -> Vec<(&'static str, &'static str, String)> {
-        let mut files = Vec::new();
+    /// The writes to make, in order. `v2` tells whether a controller is in the v2 hierarchy.
+    fn settings(&self, v2: impl Fn(&str) -> bool) -> Vec<Setting> {
+        let mut settings = Vec::new();
+        let mut set = |controller, file, value| settings.push(Setting { controller, file, value });
+
         if let Some(shares) = self.cpu_shares {
             match v2("cpu") {
-                true if self.is_container => files.push(("cpu", "cpu.weight", container_weight(shares).to_string())),
-                true => files.push(("cpu", "cpu.weight", weight(shares).to_string())),
-                false => files.push(("cpu", "cpu.shares", shares.to_string())),
+                true if self.is_container => set("cpu", "cpu.weight", container_weight(shares).to_string()),
+                true => set("cpu", "cpu.weight", weight(shares).to_string()),
+                false => set("cpu", "cpu.shares", shares.to_string()),
             }
         }
 
         if let Some(quota) = self.cpu_quota.filter(|quota| *quota > 0) {
             match v2("cpu") {
-                true => files.push(("cpu", "cpu.max", format!("{quota} {CFS_PERIOD_MICROS}"))),
+                true => set("cpu", "cpu.max", format!("{quota} {CFS_PERIOD_MICROS}")),
                 false => {
-                    files.push(("cpu", "cpu.cfs_period_us", CFS_PERIOD_MICROS.to_string()));
-                    files.push(("cpu", "cpu.cfs_quota_us", quota.to_string()));
+                    set("cpu", "cpu.cfs_period_us", CFS_PERIOD_MICROS.to_string());
+                    set("cpu", "cpu.cfs_quota_us", quota.to_string());
                 }
             }
         }
 
         // Whatever the host's swap setting, exceeding a memory limit causes an OOM kill. Set here because libcgroups treats
         // zero as unset. On v1, a container's new cgroup inherits the pod's swappiness.
-        files.push(("memory", if v2("memory") { SWAP_MAX_FILE } else { SWAPPINESS_FILE }, "0".to_owned()));
+        set("memory", if v2("memory") { SWAP_MAX_FILE } else { SWAPPINESS_FILE }, "0".to_owned());
         if let Some(memory) = self.memory.filter(|memory| *memory > 0) {
             let file = if v2("memory") { "memory.max" } else { "memory.limit_in_bytes" };
-            files.push(("memory", file, memory.to_string()));
+            set("memory", file, memory.to_string());
         }
 
         if let Some(pids) = self.pids {
-            files.push(("pids", "pids.max", pids.to_string()));
+            set("pids", "pids.max", pids.to_string());
         }
 
-        files
+        settings
     }
 
     /// Writes the limits to an existing cgroup.
     pub(crate) fn apply(&self, hierarchies: &Hierarchies, group: &str) -> io::Result<()> {
-        let v2 = |name: &str| hierarchies.controller(name).is_some_and(|(_, v2)| v2);
-        for (controller, file, value) in self.files(v2) {
+        let v2 = |name: &str| hierarchies.controller(name).is_some_and(|controller| controller.is_v2);
+        for Setting { controller, file, value } in self.settings(v2) {
             // A host without the memory controller still runs pods that have no memory limit.
             if file == SWAPPINESS_FILE && hierarchies.controller(controller).is_none() {
                 continue;
             }
 
-            let (mount, _) = hierarchies.controller(controller).ok_or_else(|| {
+            let Controller { mount, .. } = hierarchies.controller(controller).ok_or_else(|| {
                 io::Error::other(format!("cannot apply limit: this host has no {controller} cgroup controller"))
             })?;
             let directory = cgroup_path(mount, group);
@@ -182,7 +192,7 @@ mod tests {
     fn writes_expected_files_in_each_mode() {
         for (kind, golden) in GOLDEN {
             let fake = FakeCgroups::new(kind);
-            fake.hierarchies.create("/pod", true).unwrap();
+            fake.hierarchies.create_parent("/pod").unwrap();
             let golden: Vec<_> = golden.iter().map(|(file, value)| ((*file).to_owned(), (*value).to_owned())).collect();
             assert_eq!(written(&fake, &limits()), golden, "{kind:?}");
         }
@@ -197,7 +207,7 @@ mod tests {
             (CgroupMode::Hybrid, Some("unified/pod/memory.swap.max")),
         ] {
             let fake = FakeCgroups::new(kind);
-            fake.hierarchies.create("/pod", true).unwrap();
+            fake.hierarchies.create_parent("/pod").unwrap();
             let golden: Vec<_> = file.into_iter().map(|file| (file.to_owned(), "0".to_owned())).collect();
             assert_eq!(written(&fake, &none), golden, "{kind:?}");
         }
@@ -211,7 +221,7 @@ mod tests {
     #[test]
     fn swap_is_disabled_on_v1() {
         let fake = FakeCgroups::new(CgroupMode::V1);
-        fake.hierarchies.create("/pod", true).unwrap();
+        fake.hierarchies.create_parent("/pod").unwrap();
         fs::write(fake.path("memory/pod/memory.swappiness"), "60").unwrap();
 
         PodLimits::default().apply(&fake.hierarchies, "/pod").unwrap();
@@ -234,7 +244,10 @@ mod tests {
     fn a_resized_container_gets_the_weight_of_a_new_one() {
         for (shares, weight) in [(2, "1"), (512, "59"), (1024, "100"), (262_144, "10000")] {
             let limits = PodLimits::from(&Limits { cpu_shares: Some(shares), ..Limits::default() });
-            assert_eq!(limits.files(|_| true)[0], ("cpu", "cpu.weight", weight.to_owned()));
+            assert_eq!(
+                limits.settings(|_| true)[0],
+                Setting { controller: "cpu", file: "cpu.weight", value: weight.to_owned() }
+            );
         }
     }
 }

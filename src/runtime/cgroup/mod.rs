@@ -15,7 +15,7 @@ pub(crate) use console::deny_console;
 pub(crate) use freezer::Freezer;
 pub(crate) use huge_pages::limit_huge_pages;
 pub(crate) use limits::PodLimits;
-pub(crate) use mounts::{Hierarchies, cgroup_path};
+pub(crate) use mounts::{Controller, Hierarchies, cgroup_path};
 
 use std::fs;
 use std::io;
@@ -147,8 +147,8 @@ pub(crate) fn remove_empty_parents(hierarchies: &Hierarchies, group: &str) {
 
 /// Memory usage of a cgroup, in bytes.
 pub(crate) fn memory_usage(hierarchies: &Hierarchies, group: &str) -> Option<u64> {
-    let (mount, v2) = hierarchies.controller("memory")?;
-    let file = if v2 { "memory.current" } else { "memory.usage_in_bytes" };
+    let Controller { mount, is_v2 } = hierarchies.controller("memory")?;
+    let file = if is_v2 { "memory.current" } else { "memory.usage_in_bytes" };
     fs::read_to_string(mounts::cgroup_path(mount, group).join(file)).ok()?.trim().parse().ok()
 }
 
@@ -156,15 +156,15 @@ pub(crate) fn memory_usage(hierarchies: &Hierarchies, group: &str) -> Option<u64
 pub(crate) fn task_count(hierarchies: &Hierarchies, group: &str) -> u64 {
     let count =
         |mount| fs::read_to_string(mounts::cgroup_path(mount, group).join("pids.current")).ok()?.trim().parse().ok();
-    hierarchies.controller("pids").and_then(|(mount, _)| count(mount)).unwrap_or(0)
+    hierarchies.controller("pids").and_then(|pids| count(pids.mount)).unwrap_or(0)
 }
 
 /// The number of OOM kills in a cgroup.
 pub(crate) fn oom_kills(hierarchies: &Hierarchies, group: &str) -> u64 {
-    let Some((mount, v2)) = hierarchies.controller("memory") else {
+    let Some(Controller { mount, is_v2 }) = hierarchies.controller("memory") else {
         return 0;
     };
-    let file = if v2 { "memory.events" } else { "memory.oom_control" };
+    let file = if is_v2 { "memory.events" } else { "memory.oom_control" };
     let text = fs::read_to_string(mounts::cgroup_path(mount, group).join(file)).unwrap_or_default();
     parse_oom(&text)
 }

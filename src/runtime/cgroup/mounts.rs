@@ -24,6 +24,13 @@ const CONTAINER_CONTROLLERS: [&str; 12] = [
 /// The controllers without which no pod can run.
 const REQUIRED_CONTROLLERS: [&str; 3] = ["cpu", "memory", "pids"];
 
+/// The hierarchy that has a controller.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Controller<'a> {
+    pub mount: &'a Path,
+    pub is_v2: bool,
+}
+
 /// The cgroup mounts of this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Hierarchies {
@@ -77,19 +84,21 @@ impl Hierarchies {
         hierarchies
     }
 
-    /// The mount of a controller, and whether it is v2.
-    pub(crate) fn controller(&self, name: &str) -> Option<(&Path, bool)> {
+    /// Where a controller is mounted, if the host has it.
+    pub(crate) fn controller(&self, name: &str) -> Option<Controller<'_>> {
         if let Some(mount) = self.v1.get(name) {
-            return Some((mount, false));
+            return Some(Controller { mount, is_v2: false });
         }
+
         let (mount, controllers) = self.v2.as_ref()?;
-        controllers.iter().any(|available| available == name).then_some((mount.as_path(), true))
+        controllers.iter().any(|available| available == name).then_some(Controller { mount, is_v2: true })
     }
 
     /// The controllers among `names` that are in v2 on a hybrid host. Containers join only the v1 cgroups there, so
     /// these controllers cannot limit them.
     pub(crate) fn unusable_controllers<'a>(&self, names: &[&'a str]) -> Vec<&'a str> {
-        let v2_only = |name: &&&str| !self.is_unified() && self.controller(name).is_some_and(|(_, v2)| v2);
+        let v2_only =
+            |name: &&&str| !self.is_unified() && self.controller(name).is_some_and(|controller| controller.is_v2);
         names.iter().filter(v2_only).copied().collect()
     }
 
@@ -126,25 +135,30 @@ impl Hierarchies {
         mounts.into_iter().map(|mount| cgroup_path(mount, group)).collect()
     }
 
-    /// Creates a cgroup in every hierarchy. With `delegate`, its children can have limits (v2 `subtree_control`).
-    pub(crate) fn create(&self, group: &str, delegate: bool) -> io::Result<()> {
+    /// Creates a cgroup in every hierarchy, whose children can have limits. On v2, it cannot hold processes itself.
+    pub(crate) fn create_parent(&self, group: &str) -> io::Result<()> {
+        self.create_leaf(group)?;
+
+        match &self.v2 {
+            Some((mount, controllers)) => enable_controllers(&cgroup_path(mount, group), controllers),
+            None => Ok(()),
+        }
+    }
+
+    /// Creates a cgroup for processes in every hierarchy.
+    pub(crate) fn create_leaf(&self, group: &str) -> io::Result<()> {
         for path in self.paths(group) {
             fs::create_dir_all(&path)
                 .map_err(|error| io::Error::new(error.kind(), format!("create cgroup {}: {error}", path.display())))?;
         }
         self.inherit_cpuset(group)?;
 
+        // On v2, a cgroup has the controllers that all its ancestors enable, from the root down.
         if let Some((mount, controllers)) = &self.v2 {
-            let mut path = mount.clone();
-            let mut parts: Vec<&str> = group.split('/').filter(|part| !part.is_empty()).collect();
-            if !delegate {
-                parts.pop();
-            }
-
-            enable_controllers(&path, controllers)?;
-            for part in parts {
-                path.push(part);
-                enable_controllers(&path, controllers)?;
+            let mut ancestor = mount.clone();
+            for part in group.split('/').filter(|part| !part.is_empty()) {
+                enable_controllers(&ancestor, controllers)?;
+                ancestor.push(part);
             }
         }
 
@@ -153,7 +167,7 @@ impl Hierarchies {
 
     /// A v1 cpuset cgroup accepts no process until it has CPUs and memory nodes.
     fn inherit_cpuset(&self, group: &str) -> io::Result<()> {
-        let Some((mount, false)) = self.controller("cpuset") else {
+        let Some(Controller { mount, is_v2: false }) = self.controller("cpuset") else {
             return Ok(());
         };
         for file in ["cpuset.cpus", "cpuset.mems"] {
@@ -234,9 +248,18 @@ mod tests {
         let mut hierarchies = Hierarchies::parse(HYBRID);
         hierarchies.v2.as_mut().unwrap().1 = vec!["pids".to_owned(), "memory".to_owned()];
 
-        assert_eq!(hierarchies.controller("cpu"), Some((Path::new("/sys/fs/cgroup/cpu,cpuacct"), false)));
-        assert_eq!(hierarchies.controller("memory"), Some((Path::new("/sys/fs/cgroup/memory"), false)));
-        assert_eq!(hierarchies.controller("pids"), Some((Path::new("/sys/fs/cgroup/unified"), true)));
+        assert_eq!(
+            hierarchies.controller("cpu"),
+            Some(Controller { mount: Path::new("/sys/fs/cgroup/cpu,cpuacct"), is_v2: false })
+        );
+        assert_eq!(
+            hierarchies.controller("memory"),
+            Some(Controller { mount: Path::new("/sys/fs/cgroup/memory"), is_v2: false })
+        );
+        assert_eq!(
+            hierarchies.controller("pids"),
+            Some(Controller { mount: Path::new("/sys/fs/cgroup/unified"), is_v2: true })
+        );
         assert_eq!(hierarchies.controller("hugetlb"), None);
         assert_eq!(hierarchies.paths("/a/b").len(), 4);
         assert_eq!(hierarchies.v1_mounts(), ["/sys/fs/cgroup/cpu,cpuacct", "/sys/fs/cgroup/memory"].map(PathBuf::from));
@@ -248,18 +271,18 @@ mod tests {
         let delegated = |fake: &FakeCgroups, path: &str| fake.read(&format!("{path}cgroup.subtree_control"));
 
         let v2 = FakeCgroups::new(CgroupMode::V2);
-        v2.hierarchies.create("/pod", true).unwrap();
+        v2.hierarchies.create_parent("/pod").unwrap();
         // A fake control file keeps only the last write.
         assert_eq!((delegated(&v2, "").as_str(), delegated(&v2, "pod/").as_str()), ("+pids", "+pids"));
 
-        v2.hierarchies.create("/pod/leaf", false).unwrap();
+        v2.hierarchies.create_leaf("/pod/leaf").unwrap();
         assert!(
             !v2.files().iter().any(|(name, _)| name == "pod/leaf/cgroup.subtree_control"),
             "a leaf must accept processes"
         );
 
         let v1 = FakeCgroups::new(CgroupMode::V1);
-        v1.hierarchies.create("/pod", true).unwrap();
+        v1.hierarchies.create_parent("/pod").unwrap();
         assert_eq!(
             (v1.read("cpuset/pod/cpuset.cpus"), v1.read("cpuset/pod/cpuset.mems")),
             ("0-1\n".into(), "0\n".into())
@@ -267,7 +290,7 @@ mod tests {
         assert!(!v1.files().iter().any(|(name, _)| name.ends_with("subtree_control")));
 
         let hybrid = FakeCgroups::new(CgroupMode::Hybrid);
-        hybrid.hierarchies.create("/pod", true).unwrap();
+        hybrid.hierarchies.create_parent("/pod").unwrap();
         hybrid.hierarchies.enter("/pod", 77).unwrap();
         for mount in ["cpu", "cpuset", "unified"] {
             assert_eq!(hybrid.read(&format!("{mount}/pod/cgroup.procs")), "77", "{mount}");
@@ -279,7 +302,7 @@ mod tests {
         let v2 = FakeCgroups::new(CgroupMode::V2);
         fs::write(v2.path("cgroup.subtree_control"), "cpuset cpu memory pids\n").unwrap();
         fs::write(v2.path("pod/cgroup.subtree_control"), "cpuset memory pids\n").unwrap();
-        v2.hierarchies.create("/pod", true).unwrap();
+        v2.hierarchies.create_parent("/pod").unwrap();
         assert_eq!(v2.read("cgroup.subtree_control"), "cpuset cpu memory pids\n");
         assert_eq!(v2.read("pod/cgroup.subtree_control"), "+cpu");
     }
@@ -303,7 +326,7 @@ mod tests {
         fs::write(v1.path("cpuset/pod/cpuset.cpus"), "1\n").unwrap();
         // Reading past the nearest value would fail.
         fs::remove_file(v1.path("cpuset/cpuset.cpus")).unwrap();
-        v1.hierarchies.create("/pod/leaf", false).unwrap();
+        v1.hierarchies.create_leaf("/pod/leaf").unwrap();
         assert_eq!(v1.read("cpuset/pod/leaf/cpuset.cpus"), "1\n");
         assert_eq!(v1.read("cpuset/pod/cpuset.mems"), "0\n");
         assert_eq!(v1.read("cpuset/pod/leaf/cpuset.mems"), "0\n");

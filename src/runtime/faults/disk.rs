@@ -115,7 +115,7 @@ impl Disk {
     /// Must be held to create or mount the disk.
     pub fn lock(&self) -> io::Result<File> {
         fs::create_dir_all(&self.0)?;
-        sys::file_lock(&self.0.join("lock"), true)
+        sys::lock_exclusive(&self.0.join("lock"))
     }
 
     /// Makes [`Self::mount`] refuse to recover the disk while the result is held.

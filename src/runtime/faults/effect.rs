@@ -85,8 +85,8 @@ pub fn limit_writes(group: &str, device: u64, iops: Option<u32>) -> io::Result<(
         })
     };
 
-    if let Some((mount, _)) = hierarchies.controller("blkio") {
-        let file = cgroup_path(mount, group).join("blkio.throttle.write_iops_device");
+    if let Some(blkio) = hierarchies.controller("blkio") {
+        let file = cgroup_path(blkio.mount, group).join("blkio.throttle.write_iops_device");
         return write(&file, &format!("{device} {}", iops.unwrap_or(0)));
     }
 

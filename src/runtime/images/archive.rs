@@ -1,6 +1,6 @@
 //! Image import from OCI layout tars and `docker save` archives, uncompressed, gzip or zstd.
 
-use crate::images::layout::{RefRecord, digest_hex, parse};
+use crate::images::layout::{RefRecord, SpooledBlob, digest_hex, parse};
 use crate::images::model::{Descriptor, Index, Manifest};
 use crate::images::store::decompressed;
 use crate::images::{ImageStore, io_error, reference};
@@ -60,7 +60,7 @@ pub(crate) fn load_from(
     unpack: Unpack,
 ) -> Result<Vec<String>, RuntimeError> {
     let invalid = |problem: &str| RuntimeError::Invalid(format!("{context}: {problem}"));
-    let _lock = store.layout().lock("store", false)?;
+    let _lock = store.layout().lock_shared()?;
     let stream = decompressed(archive).map_err(|error| invalid(&error.to_string()))?;
     let files = spool(store, stream, unpack).map_err(|error| invalid(&error.to_string()))?;
 
@@ -105,7 +105,7 @@ fn spool(store: &ImageStore, stream: impl Read, unpack: Unpack) -> Result<Archiv
             continue;
         }
 
-        let (file, hex, size) = store.layout().spool(entry)?;
+        let SpooledBlob { file, hex, size } = store.layout().spool(entry)?;
         if let Some(expected) = name.strip_prefix("blobs/sha256/")
             && expected != hex
         {

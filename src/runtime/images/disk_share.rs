@@ -102,7 +102,7 @@ impl DiskShare {
         let references = usage.references.clone();
         drop(usage);
 
-        let _lock = self.layout.lock("store", true)?;
+        let _lock = self.layout.lock_exclusive()?;
         let leased = gc::leased_images(&self.layout)?;
         for name in &references {
             if self.layout.reference(name)?.is_some_and(|record| record.pulled && !leased.contains(&record.image)) {

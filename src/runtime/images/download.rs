@@ -42,7 +42,7 @@ impl PartialBlob {
         let context = format!("image content {hex}");
 
         loop {
-            let mut file = sys::file_lock(&path, true).map_err(io_error(&context))?;
+            let mut file = sys::lock_exclusive(&path).map_err(io_error(&context))?;
             let inode = |metadata: fs::Metadata| metadata.ino();
             // The previous lock holder may have renamed or removed the file.
             let is_current =

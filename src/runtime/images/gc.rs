@@ -1,6 +1,6 @@
 //! Image listing, leases and mark-and-sweep garbage collection. The roots are references and the leases of containers.
 
-use crate::images::layout::{Layout, RefRecord, digest_hex, fingerprint_file_name, layer_name};
+use crate::images::layout::{FINGERPRINTS_DIR, Layout, RefRecord, digest_hex, fingerprint_file_name, layer_name};
 use crate::images::store::discarded_layer_prefix;
 use crate::images::{ImageStore, io_error, reference};
 use crate::interface::{ImageInfo, ResolvedImage, RuntimeError};
@@ -19,7 +19,7 @@ impl ImageStore {
         directory: &Path,
     ) -> Result<Option<ResolvedImage>, RuntimeError> {
         // Excludes garbage collection.
-        let _lock = self.layout().lock("store", false)?;
+        let _lock = self.layout().lock_shared()?;
         let content = format!("{image_id}\n{}", directory.display());
         let lease = lease_path(self.layout(), directory);
         atomic_file::write(&lease, content.as_bytes(), PRIVATE_MODE, Durability::Volatile)
@@ -77,7 +77,7 @@ pub(crate) fn remove(store: &ImageStore, text: &str) -> Result<bool, RuntimeErro
     for record in &records {
         layout.remove_reference(&record.reference)?;
     }
-    let _lock = layout.lock("store", true)?;
+    let _lock = layout.lock_exclusive()?;
     sweep(layout)?;
     Ok(!records.is_empty())
 }
@@ -85,7 +85,7 @@ pub(crate) fn remove(store: &ImageStore, text: &str) -> Result<bool, RuntimeErro
 /// Deletes all pulled images that no container uses. Returns the number of references removed.
 pub(crate) fn prune(store: &ImageStore) -> Result<usize, RuntimeError> {
     let layout = store.layout();
-    let _lock = layout.lock("store", true)?;
+    let _lock = layout.lock_exclusive()?;
     let used = leased_images(layout)?;
     let unused = |record: &RefRecord| record.pulled && !used.contains(&record.image);
     let unused: Vec<RefRecord> = layout.references()?.into_iter().filter(unused).collect();
@@ -125,7 +125,7 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
         images.insert(format!("{}.json", crate::hex::sha256(record.image.as_bytes())));
     }
 
-    let seals: HashSet<String> = layers.iter().map(|name| fingerprint_file_name(name)).collect();
+    let fingerprints: HashSet<String> = layers.iter().map(|name| fingerprint_file_name(name)).collect();
     let discarded_prefix = discarded_layer_prefix();
     remove_unless(&layout.directory("images"), |name| images.contains(name))?;
     remove_unless(&layout.directory("access"), |name| access.contains(OsStr::new(name)))?;
@@ -133,7 +133,7 @@ pub(super) fn sweep(layout: &Layout) -> Result<(), RuntimeError> {
     // Downloads hold the store lock, so any partial files are abandoned.
     remove_unless(&layout.directory("partial"), |_| false)?;
     remove_unless(&layout.directory("blobs"), |name| blobs.contains(name))?;
-    remove_unless(&layout.directory("seals"), |name| seals.contains(name))?;
+    remove_unless(&layout.directory(FINGERPRINTS_DIR), |name| fingerprints.contains(name))?;
     remove_unless(&layout.directory("layers"), |name| layers.contains(name))?;
 
     // Writers hold the store lock, so anything else in tmp was left by a crash.

@@ -111,7 +111,7 @@ fn collect_with(
     // Check before locking, so that a pass with nothing to do blocks no pull.
     while !selected(unused(store)?, policy, disk_space()?, now).is_empty() {
         let layout = store.layout();
-        let _lock = layout.lock("store", true)?;
+        let _lock = layout.lock_exclusive()?;
         let selected: HashSet<String> = selected(unused(store)?, policy, disk_space()?, now).into_iter().collect();
         if selected.is_empty() {
             break;

@@ -13,6 +13,9 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
+/// Holds the [`Fingerprint`] of each unpacked layer. Existing stores have this name.
+pub(super) const FINGERPRINTS_DIR: &str = "seals";
+
 /// The stored mapping from a reference to an image.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct RefRecord {
@@ -30,6 +33,14 @@ pub(crate) struct RefRecord {
     pub pulled: bool,
 }
 
+/// Content in a temporary file of the store.
+pub(crate) struct SpooledBlob {
+    pub file: tempfile::NamedTempFile,
+    /// Its SHA-256.
+    pub hex: String,
+    pub size: u64,
+}
+
 /// The root directory of an image store. Cheap to clone.
 #[derive(Debug, Clone)]
 pub(crate) struct Layout {
@@ -43,7 +54,9 @@ impl Layout {
         let context = format!("image store {}", root.display());
         // Layers contain setuid binaries, which host users must not be able to run.
         sys::ensure_private_dir(root).map_err(io_error(&context))?;
-        for name in ["blobs", "partial", "layers", "seals", "refs", "images", "access", "leases", "locks", "tmp"] {
+        for name in
+            ["blobs", "partial", "layers", FINGERPRINTS_DIR, "refs", "images", "access", "leases", "locks", "tmp"]
+        {
             fs::create_dir_all(root.join(name)).map_err(io_error(&context))?;
         }
         Ok(layout)
@@ -64,7 +77,7 @@ impl Layout {
     }
 
     fn fingerprint_file(&self, chain_hex: &str) -> PathBuf {
-        self.root.join("seals").join(fingerprint_file_name(layer_name(chain_hex)))
+        self.root.join(FINGERPRINTS_DIR).join(fingerprint_file_name(layer_name(chain_hex)))
     }
 
     /// The fingerprint recorded when the unpacked layer was intact. `None` if the layer has not been verified yet.
@@ -81,10 +94,29 @@ impl Layout {
         self.root.join(kind).join(format!("{}.json", crate::hex::sha256(key.as_bytes())))
     }
 
-    /// Acquires a file lock, blocking. `store` is shared by writers and exclusive for garbage collection; all other
-    /// locks are exclusive.
-    pub(crate) fn lock(&self, name: &str, exclusive: bool) -> Result<File, RuntimeError> {
-        sys::file_lock(&self.root.join("locks").join(name), exclusive).map_err(io_error("image store lock"))
+    /// Keeps garbage collection from running while content is added. Like all locks of the store, it blocks, also
+    /// excludes other processes, and lasts until the file is dropped.
+    pub(crate) fn lock_shared(&self) -> Result<File, RuntimeError> {
+        self.lock("store", sys::lock_shared)
+    }
+
+    /// Excludes all writers, for garbage collection.
+    pub(crate) fn lock_exclusive(&self) -> Result<File, RuntimeError> {
+        self.lock("store", sys::lock_exclusive)
+    }
+
+    /// Held while a layer is unpacked.
+    pub(crate) fn lock_layer(&self, chain_hex: &str) -> Result<File, RuntimeError> {
+        self.lock(&format!("layer-{}", layer_name(chain_hex)), sys::lock_exclusive)
+    }
+
+    /// Held while a normalized reference is pulled.
+    pub(crate) fn lock_reference(&self, reference: &str) -> Result<File, RuntimeError> {
+        self.lock(&format!("ref-{}", crate::hex::sha256(reference.as_bytes())), sys::lock_exclusive)
+    }
+
+    fn lock(&self, name: &str, acquire: fn(&Path) -> io::Result<File>) -> Result<File, RuntimeError> {
+        acquire(&self.root.join("locks").join(name)).map_err(io_error("image store lock"))
     }
 
     /// Looks up a normalized reference.
@@ -191,8 +223,8 @@ impl Layout {
         Ok(())
     }
 
-    /// Copies a stream to a temporary file. Returns the file, its hex digest and its size.
-    pub(crate) fn spool(&self, mut source: impl Read) -> Result<(tempfile::NamedTempFile, String, u64), RuntimeError> {
+    /// Copies a stream to a temporary file.
+    pub(crate) fn spool(&self, mut source: impl Read) -> Result<SpooledBlob, RuntimeError> {
         let mut file = self.temp_file()?;
         let mut hash = Sha256::new();
         let mut buffer = vec![0u8; 128 * 1024];
@@ -209,7 +241,7 @@ impl Layout {
             size += read as u64;
         }
 
-        Ok((file, crate::hex::encode(&hash.finalize()), size))
+        Ok(SpooledBlob { file, hex: crate::hex::encode(&hash.finalize()), size })
     }
 
     /// Moves a spooled file, whose digest has been verified, into place.

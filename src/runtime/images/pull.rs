@@ -66,12 +66,10 @@ pub(crate) async fn pull(
     let normalized = reference::normalise(text)?;
     let start = SystemTime::now();
 
-    let lock = |name: String, exclusive| {
-        let layout = store.layout().clone();
-        blocking(move || layout.lock(&name, exclusive))
-    };
+    let layout = store.layout().clone();
+    let locked_reference = normalized.clone();
+    let _reference_lock = blocking(move || layout.lock_reference(&locked_reference)).await?;
 
-    let _reference_lock = lock(format!("ref-{}", crate::hex::sha256(normalized.as_bytes())), true).await?;
     if let Some(record) = pulled_since(store, &normalized, start)?
         && store.layout().admits(&record, secrets)
     {
@@ -79,7 +77,9 @@ pub(crate) async fn pull(
     }
 
     let _permit = store.acquire_pull_permit().await;
-    let _store_lock = lock("store".to_owned(), false).await?;
+    let layout = store.layout().clone();
+    let _store_lock = blocking(move || layout.lock_shared()).await?;
+
     let (record, candidate) = match try_endpoints(store, &parsed, &normalized, secrets).await {
         Ok(pulled) => pulled,
         Err(reason) => {

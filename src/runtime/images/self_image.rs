@@ -4,7 +4,7 @@
 //! extra space. It has no blob; if damaged, it is rebuilt.
 
 use crate::images::fingerprint::Fingerprint;
-use crate::images::layout::{RefRecord, layer_name};
+use crate::images::layout::RefRecord;
 use crate::images::model::{Config, Descriptor, Manifest};
 use crate::images::{ImageStore, io_error};
 use crate::interface::RuntimeError;
@@ -29,6 +29,21 @@ const HOST_CA_BUNDLES: [&str; 3] =
 /// The conventional non-root user.
 const USER: &str = "65532:65532";
 
+/// A file of the host that the image contains.
+#[derive(Debug)]
+struct ImageFile {
+    /// Relative to the image's root.
+    image_path: PathBuf,
+    /// Without symbolic links.
+    host_path: PathBuf,
+}
+
+impl ImageFile {
+    fn new(image_path: impl Into<PathBuf>, host_path: impl AsRef<Path>) -> io::Result<Self> {
+        Ok(Self { image_path: image_path.into(), host_path: fs::canonicalize(host_path)? })
+    }
+}
+
 pub(super) fn is_self_image(text: &str) -> bool {
     text == SELF_IMAGE
 }
@@ -44,7 +59,7 @@ impl ImageStore {
 
         let mut size = 0;
         let mut identity = String::new();
-        for (image_path, host_path) in &files {
+        for ImageFile { image_path, host_path } in &files {
             let metadata = fs::metadata(host_path).map_err(io_error(&context))?;
             size += metadata.len();
             identity +=
@@ -64,7 +79,7 @@ impl ImageStore {
             "rootfs": { "type": "layers", "diff_ids": [layer] },
         });
 
-        let _store = self.layout().lock("store", false)?;
+        let _store = self.layout().lock_shared()?;
         let image = self.layout().put_blob(config.to_string().as_bytes())?;
         let manifest = Manifest {
             schema_version: 2,
@@ -77,7 +92,7 @@ impl ImageStore {
 
         let parsed: Config = self.layout().config(&image)?;
         for chain in parsed.chain_ids()? {
-            let _layer = self.layout().lock(&format!("layer-{}", layer_name(&chain)), true)?;
+            let _layer = self.layout().lock_layer(&chain)?;
             self.link_layer(&chain, &files).map_err(io_error(&context))?;
         }
 
@@ -86,7 +101,7 @@ impl ImageStore {
         self.layout().put_reference(&RefRecord { reference, manifest, image, target: None, pulled: false })
     }
 
-    fn link_layer(&self, chain: &str, files: &[(PathBuf, PathBuf)]) -> io::Result<()> {
+    fn link_layer(&self, chain: &str, files: &[ImageFile]) -> io::Result<()> {
         let layer_dir = self.layout().layer(chain);
         let is_intact = |fingerprint| Fingerprint::compute(&layer_dir).is_ok_and(|actual| actual == fingerprint);
         if self.layout().layer_fingerprint(chain).is_some_and(is_intact) {
@@ -94,7 +109,7 @@ impl ImageStore {
         }
 
         let staging = tempfile::Builder::new().prefix("own-").tempdir_in(self.layout().directory("tmp"))?;
-        for (image_path, host_path) in files {
+        for ImageFile { image_path, host_path } in files {
             let file = staging.path().join(image_path);
             fs::create_dir_all(file.parent().unwrap_or(staging.path()))?;
             if fs::hard_link(host_path, &file).is_err() {
@@ -125,19 +140,22 @@ fn make_directories_readable(directory: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// The files of the image, as (path in the image, path on the host).
-fn files(binary: &Path) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+/// The binary, its shared libraries and the host's CA bundle.
+fn files(binary: &Path) -> io::Result<Vec<ImageFile>> {
     // As in ldd: the dynamic loader lists the dependencies instead of running the binary.
     let output = Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").arg("--version").output()?;
-    let mut files = vec![(PathBuf::from(BINARY_PATH), fs::canonicalize(binary)?)];
+
+    let mut files = vec![ImageFile::new(BINARY_PATH, binary)?];
     files.extend(parse_libraries(&String::from_utf8_lossy(&output.stdout))?);
-    let bundle = HOST_CA_BUNDLES.iter().find_map(|path| fs::canonicalize(path).ok());
-    files.extend(bundle.map(|bundle| (PathBuf::from(CA_BUNDLE_PATH), bundle)));
+
+    let bundle = HOST_CA_BUNDLES.iter().find_map(|path| ImageFile::new(CA_BUNDLE_PATH, path).ok());
+    files.extend(bundle);
+
     Ok(files)
 }
 
 /// Parses the loader's output: `NAME => PATH (ADDRESS)` for libraries, `PATH (ADDRESS)` for the loader itself.
-fn parse_libraries(output: &str) -> io::Result<Vec<(PathBuf, PathBuf)>> {
+fn parse_libraries(output: &str) -> io::Result<Vec<ImageFile>> {
     let mut libraries = Vec::new();
     for line in output.lines() {
         let line = line.split(" (0x").next().unwrap_or(line).trim();
@@ -147,11 +165,11 @@ fn parse_libraries(output: &str) -> io::Result<Vec<(PathBuf, PathBuf)>> {
             }
             Some((name, path)) if path.starts_with('/') => {
                 let name = Path::new(name).file_name().unwrap_or(OsStr::new(name)).to_owned();
-                libraries.push((Path::new(LIBRARY_DIR).join(name), fs::canonicalize(path)?));
+                libraries.push(ImageFile::new(Path::new(LIBRARY_DIR).join(name), path)?);
             }
             None if line.starts_with('/') => {
                 // The binary refers to the loader by this exact path.
-                libraries.push((PathBuf::from(line.trim_start_matches('/')), fs::canonicalize(line)?));
+                libraries.push(ImageFile::new(line.trim_start_matches('/'), line)?);
             }
             _ => {}
         }

@@ -214,8 +214,8 @@ impl ImageStore {
             return Ok(());
         }
 
-        let _store_lock = self.layout.lock("store", false)?;
-        let _layer_lock = self.layout.lock(&format!("layer-{}", layer_name(chain)), true)?;
+        let _store_lock = self.layout.lock_shared()?;
+        let _layer_lock = self.layout.lock_layer(chain)?;
         // Another process may have unpacked it while we waited for the locks.
         if self.is_intact(chain) {
             return Ok(());

@@ -12,7 +12,7 @@ impl ImageStore {
             return Err(RuntimeError::InvalidImageName(format!("\"{name}\" is a digest: use a name, such as web:1")));
         }
 
-        let _lock = self.layout().lock("store", false)?;
+        let _lock = self.layout().lock_shared()?;
         let source = match reference::image_id(image) {
             Some(_) => self.layout().image(image)?,
             None => self.layout().reference(&reference::normalise(image)?)?,

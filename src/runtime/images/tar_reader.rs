@@ -86,20 +86,27 @@ fn id(value: u64) -> io::Result<u32> {
     id.ok_or_else(|| invalid(format!("owner {value} is out of range")))
 }
 
+struct PaxRecord<'a> {
+    key: &'a [u8],
+    value: &'a [u8],
+}
+
 /// Splits off one PAX record, `LENGTH KEY=VALUE\n`; the length counts the whole record.
-fn pax_record(bytes: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+fn pax_record(bytes: &[u8]) -> Option<(PaxRecord<'_>, &[u8])> {
     let space = bytes.iter().position(|byte| *byte == b' ')?;
     let length = usize::try_from(decimal(&bytes[..space]).ok()?).ok()?;
     let (record, rest) = bytes.split_at_checked(length)?;
+
     let pair = record.get(space + 1..)?.strip_suffix(b"\n")?;
     let equals = pair.iter().position(|byte| *byte == b'=')?;
-    Some((&pair[..equals], &pair[equals + 1..], rest))
+
+    Some((PaxRecord { key: &pair[..equals], value: &pair[equals + 1..] }, rest))
 }
 
 impl Extensions {
     fn add_pax(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         while !bytes.is_empty() {
-            let (key, value, rest) = pax_record(bytes).ok_or_else(|| invalid("malformed PAX header"))?;
+            let (PaxRecord { key, value }, rest) = pax_record(bytes).ok_or_else(|| invalid("malformed PAX header"))?;
             bytes = rest;
 
             if let Some(name) = key.strip_prefix(b"SCHILY.xattr.") {

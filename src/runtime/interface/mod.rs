@@ -26,6 +26,6 @@ pub use resize::{PodSize, Resize};
 pub use streams::{AttachIo, ExecRequest, LogOptions, TerminalSize};
 
 pub use crate::stats::{
-    ActivityCounters, ContainerUsage, CounterScope, CounterSource, DiskCounters, InterfaceCounters, MachineUsage,
-    MemoryCounters, PodUsage, ResourceCounters, ThrottlingCounters, TrafficCounters, Usage,
+    ActivityCounters, ContainerUsage, CounterScope, CounterSource, DeviceNumber, DiskCounters, InterfaceCounters,
+    MachineUsage, MemoryCounters, PodUsage, ResourceCounters, ThrottlingCounters, TrafficCounters, Usage,
 };

@@ -14,8 +14,17 @@ use std::path::{Path, PathBuf};
 const MAX_MOUNT_DEPTH: usize = 16;
 const KCMP_FILES: libc::c_long = 2;
 
-/// Device and inode.
-type FileId = (u64, u64);
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct FileId {
+    device: u64,
+    inode: u64,
+}
+
+impl FileId {
+    fn of(file: &fs::Metadata) -> Self {
+        Self { device: file.dev(), inode: file.ino() }
+    }
+}
 
 /// Scans the containers of one pod, and counts each file once. Blocks.
 pub(super) struct Scan {
@@ -46,7 +55,7 @@ impl Scan {
 
                 let link = entry.path();
                 let Some(file) = deleted_file(&link) else { continue };
-                if !self.seen.insert((file.dev(), file.ino())) {
+                if !self.seen.insert(FileId::of(&file)) {
                     continue;
                 }
 
@@ -102,7 +111,7 @@ fn deleted_file(link: &Path) -> Option<fs::Metadata> {
 }
 
 fn file_id(path: &Path) -> Option<FileId> {
-    fs::metadata(path).ok().map(|file| (file.dev(), file.ino()))
+    fs::metadata(path).ok().map(|file| FileId::of(&file))
 }
 
 fn targets_by_source(mounts: &[Mount]) -> HashMap<FileId, PathBuf> {

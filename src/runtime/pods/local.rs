@@ -156,7 +156,7 @@ impl LocalPods {
 
         sys::become_subreaper().map_err(io_error("subreaper"))?;
         let hierarchies = Hierarchies::detect().map_err(io_error("cgroups"))?;
-        hierarchies.create(&config.supervisors_cgroup(), false).map_err(io_error("cgroups"))?;
+        hierarchies.create_leaf(&config.supervisors_cgroup()).map_err(io_error("cgroups"))?;
 
         let lease = config.lease_page.parent().map_or(Ok(()), fs::create_dir_all);
         let lease = lease.and_then(|()| LeasePage::open(&config.lease_page)).map_err(io_error("fencing"))?;

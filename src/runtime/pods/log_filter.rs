@@ -81,11 +81,17 @@ impl LogFilter {
     }
 }
 
-/// Returns the offset of the last `lines` lines of `content`, and how many were found. An unfinished last line counts
-/// as one.
-pub(crate) fn tail_start(content: &[u8], lines: u64) -> (usize, u64) {
+/// The last lines of a log file.
+pub(crate) struct Tail {
+    /// The offset of the first.
+    pub start: usize,
+    pub lines: u64,
+}
+
+/// Finds the last `lines` lines of `content`, or all if it has fewer. An unfinished last line counts as one.
+pub(crate) fn find_tail(content: &[u8], lines: u64) -> Tail {
     if lines == 0 {
-        return (content.len(), 0);
+        return Tail { start: content.len(), lines: 0 };
     }
 
     let mut counted = 0;
@@ -106,7 +112,7 @@ pub(crate) fn tail_start(content: &[u8], lines: u64) -> (usize, u64) {
         end = line_start;
     }
 
-    (start, counted)
+    Tail { start, lines: counted }
 }
 
 #[cfg(test)]
@@ -162,7 +168,7 @@ mod tests {
     #[test]
     fn tails_count_whole_lines() {
         let tail = |lines| {
-            let (start, counted) = tail_start(LOG.as_bytes(), lines);
+            let Tail { start, lines: counted } = find_tail(LOG.as_bytes(), lines);
             (LOG[start..].lines().count(), counted)
         };
 
@@ -178,7 +184,7 @@ mod tests {
         let log =
             format!("{LOG}2026-01-01T00:00:05.000000000Z stdout P the-\n2026-01-01T00:00:05.000000000Z stdout P end\n");
         let tail = |lines| {
-            let (start, counted) = tail_start(log.as_bytes(), lines);
+            let Tail { start, lines: counted } = find_tail(log.as_bytes(), lines);
             let mut view =
                 LogFilter::new(&LogOptions { tail_lines: Some(lines), ..Default::default() }, SystemTime::now());
             let mut out = Vec::new();

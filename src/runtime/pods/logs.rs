@@ -3,7 +3,7 @@
 use crate::images::{blocking, io_error};
 use crate::interface::{LogOptions, RuntimeError};
 use crate::pods::local::Inner;
-use crate::pods::log_filter::{LogFilter, tail_start};
+use crate::pods::log_filter::{LogFilter, find_tail};
 use crate::pods::status;
 use crate::supervisor::protocol::{ContainerState, STATE_FILE};
 use crate::supervisor::record;
@@ -228,9 +228,10 @@ fn open_log_files(path: &Path, tail: Option<u64>) -> io::Result<Vec<(File, u64)>
         if let Some(lines) = remaining {
             let mut content = Vec::new();
             file.read_to_end(&mut content)?;
-            let (from, counted) = tail_start(&content, lines);
-            start = from as u64;
-            remaining = Some(lines - counted);
+
+            let tail = find_tail(&content, lines);
+            start = tail.start as u64;
+            remaining = Some(lines - tail.lines);
         }
 
         files.push((file, start));

@@ -72,7 +72,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
             "options": ["nosuid", "noexec", "nodev", sys_mode] }),
     ]);
     mounts.extend(cgroup_mounts(inputs, sys_mode));
-    mounts.push(bind(&shm, Path::new("/dev/shm"), false));
+    mounts.push(bind(&shm, Path::new("/dev/shm"), "rw"));
 
     let is_user_mount = |target: &Path| container.mounts.iter().any(|mount| normalize(&mount.target) == target);
     let read_only_root = container.security.read_only_root;
@@ -110,7 +110,7 @@ pub(super) fn mounts(inputs: &SpecInputs<'_>) -> Vec<Value> {
 fn volume(mount: &Mount, destination: &Path) -> Value {
     match &mount.source {
         MountSource::Bind(source) => {
-            let mut bound = bind(source, destination, mount.read_only);
+            let mut bound = bind(source, destination, access_mode(mount.read_only));
             if mount.all_read_only {
                 bound["options"][2] = json!("rro");
             }
@@ -126,7 +126,7 @@ fn volume(mount: &Mount, destination: &Path) -> Value {
         MountSource::Tmpfs(size) => {
             let mut options = vec!["nosuid".to_owned(), "nodev".to_owned(), "mode=1777".to_owned()];
             options.extend(size.map(|bytes| format!("size={bytes}")));
-            options.push(if mount.read_only { "ro" } else { "rw" }.to_owned());
+            options.push(access_mode(mount.read_only).to_owned());
             json!({ "destination": destination, "type": "tmpfs", "source": "tmpfs", "options": options })
         }
     }
@@ -139,7 +139,7 @@ fn cgroup_mounts(inputs: &SpecInputs<'_>, mode: &str) -> Vec<Value> {
     if inputs.unified && inputs.container.security.privileged {
         // The container is in the host's cgroup namespace, where a new mount would reset the host mount's options
         // (nsdelegate).
-        return vec![bind(target, target, false)];
+        return vec![bind(target, target, "rw")];
     }
 
     if inputs.unified || !shared {
@@ -167,11 +167,14 @@ fn cgroup_mounts(inputs: &SpecInputs<'_>, mode: &str) -> Vec<Value> {
 
 /// Bind-mounts a runtime-generated file with nosuid, nodev and noexec.
 fn bind_pod_file(source: &Path, target: &Path, read_only: bool) -> Value {
-    let options = ["rbind", "rprivate", "nosuid", "nodev", "noexec", if read_only { "ro" } else { "rw" }];
+    let options = ["rbind", "rprivate", "nosuid", "nodev", "noexec", access_mode(read_only)];
     json!({ "destination": target, "type": "bind", "source": source, "options": options })
 }
 
-fn bind(source: &Path, target: &Path, read_only: bool) -> Value {
-    let mode = if read_only { "ro" } else { "rw" };
+fn access_mode(read_only: bool) -> &'static str {
+    if read_only { "ro" } else { "rw" }
+}
+
+fn bind(source: &Path, target: &Path, mode: &str) -> Value {
     json!({ "destination": target, "type": "bind", "source": source, "options": ["rbind", "rprivate", mode] })
 }

@@ -66,7 +66,7 @@ pub(crate) fn ensure_resources(inner: &Inner, record: &PodRecord, paths: &PodPat
     let context = format!("pod {}/{}", spec.namespace, spec.name);
     let group = inner.config.pod_cgroup(&spec.uid);
     fs::create_dir_all(paths.shm()).map_err(io_error(&context))?;
-    inner.hierarchies.create(&group, true).map_err(io_error(&context))?;
+    inner.hierarchies.create_parent(&group).map_err(io_error(&context))?;
     PodLimits::from(spec).apply(&inner.hierarchies, &group).map_err(io_error(&context))?;
     cgroup::limit_huge_pages(&inner.hierarchies, &group, &spec.huge_pages).map_err(io_error(&context))?;
     if !spec.host_ipc && !sys::is_mount_point(&paths.shm()) {
@@ -236,17 +236,16 @@ pub(crate) async fn release(inner: &Arc<Inner>, uid: &str) -> Result<(), Runtime
     ensure_stopped(&paths, uid)?;
 
     // Write the marker first, so that the pod is never restarted even if the rest fails.
-    let mark = |complete| {
-        record::write(&paths.released(), &ReleaseRecord { whole: complete })
-            .map_err(io_error(format!("release pod {uid}")))
+    let mark = |marker: ReleaseRecord| {
+        record::write(&paths.released(), &marker).map_err(io_error(format!("release pod {uid}")))
     };
-    mark(false)?;
+    mark(ReleaseRecord { whole: false })?;
     kill_processes(inner, uid).await?;
 
     let worker = inner.clone();
     let name = uid.to_owned();
     blocking(move || remove_runtime_files(&worker, &name)).await?;
-    mark(true)?;
+    mark(ReleaseRecord { whole: true })?;
 
     inner.notify(uid);
     Ok(())

@@ -79,10 +79,15 @@ pub struct ThrottlingCounters {
     pub throttled_nanos: u64,
 }
 
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub struct DeviceNumber {
+    pub major: u32,
+    pub minor: u32,
+}
+
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct DiskCounters {
-    /// The major and minor number.
-    pub device: (u32, u32),
+    pub device: DeviceNumber,
     pub reads: u64,
     pub writes: u64,
     pub read_bytes: u64,

@@ -67,10 +67,11 @@ enum DiskFiles {
 impl Meter {
     /// `pid` is a process in the network namespace to read. Does no I/O.
     pub(crate) fn new(hierarchies: &Hierarchies, group: &str, pid: Option<i32>) -> Self {
-        let is_v1 = |controller: &str| hierarchies.controller(controller).is_some_and(|(_, v2)| !v2);
+        let is_v1 = |controller: &str| hierarchies.controller(controller).is_some_and(|controller| !controller.is_v2);
         // v2 accounts CPU time in every cgroup, even without the cpu controller.
         let file = |controller: &str, name: &str| {
-            let mount = hierarchies.controller(controller).map(|(mount, _)| mount).or(hierarchies.v2_mount());
+            let mount =
+                hierarchies.controller(controller).map(|controller| controller.mount).or(hierarchies.v2_mount());
             mount.map(|mount| CounterFile::new(cgroup_path(mount, group).join(name))).unwrap_or_default()
         };
         let stat = file("memory", "memory.stat");
@@ -253,7 +254,13 @@ mod tests {
             throttling: Some(ThrottlingCounters { periods: 10, throttled_periods: 4, throttled_nanos: 7000 }),
             tasks: Some(6),
             oom_kills: Some(1),
-            disks: vec![DiskCounters { device: (8, 0), reads: 1, writes: 2, read_bytes: 512, written_bytes: 1024 }],
+            disks: vec![DiskCounters {
+                device: crate::stats::DeviceNumber { major: 8, minor: 0 },
+                reads: 1,
+                writes: 2,
+                read_bytes: 512,
+                written_bytes: 1024,
+            }],
         };
 
         let layouts: [&[&str]; 3] = [&["cpu", "cpuacct", "memory", "pids", "blkio"], &[], &["cpu", "cpuacct"]];

@@ -10,8 +10,8 @@ mod sampler;
 mod usage;
 
 pub use counters::{
-    ActivityCounters, CounterScope, CounterSource, DiskCounters, InterfaceCounters, MemoryCounters, ResourceCounters,
-    ThrottlingCounters, TrafficCounters,
+    ActivityCounters, CounterScope, CounterSource, DeviceNumber, DiskCounters, InterfaceCounters, MemoryCounters,
+    ResourceCounters, ThrottlingCounters, TrafficCounters,
 };
 pub(crate) use meter::Meter;
 pub(crate) use sample::Sample;

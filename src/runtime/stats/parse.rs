@@ -1,6 +1,8 @@
 //! Parses the kernel's statistics files. Formats: `Documentation/admin-guide/cgroup-v1/` and `cgroup-v2.rst`.
 
-use crate::stats::{DiskCounters, InterfaceCounters, MemoryCounters, ThrottlingCounters, TrafficCounters};
+use crate::stats::{
+    DeviceNumber, DiskCounters, InterfaceCounters, MemoryCounters, ThrottlingCounters, TrafficCounters,
+};
 
 /// The numbers on the lines that start with `names`, found in one pass that ends at the last of them.
 ///
@@ -116,9 +118,9 @@ pub(super) fn throttling(stat: &str) -> Option<ThrottlingCounters> {
     Some(ThrottlingCounters { periods: periods?, throttled_periods: throttled?, throttled_nanos })
 }
 
-fn device(text: &str) -> Option<(u32, u32)> {
+fn device(text: &str) -> Option<DeviceNumber> {
     let (major, minor) = text.split_once(':')?;
-    Some((major.parse().ok()?, minor.parse().ok()?))
+    Some(DeviceNumber { major: major.parse().ok()?, minor: minor.parse().ok()? })
 }
 
 /// Parses `io.stat`, whose lines are like `8:0 rbytes=4096 wbytes=0 rios=1 wios=0`.
@@ -145,7 +147,7 @@ pub(super) fn disks_v2(stat: &str) -> Vec<DiskCounters> {
 pub(super) fn disks_v1(operations: &str, bytes: &str) -> Vec<DiskCounters> {
     let mut disks: Vec<DiskCounters> = Vec::new();
     for (text, is_bytes) in [(operations, false), (bytes, true)] {
-        for (device, direction, value) in text.lines().filter_map(blkio_line) {
+        for BlkioLine { device, direction, value } in text.lines().filter_map(blkio_line) {
             let index = disks.iter().position(|disk| disk.device == device).unwrap_or(disks.len());
             if index == disks.len() {
                 disks.push(DiskCounters { device, ..DiskCounters::default() });
@@ -164,9 +166,15 @@ pub(super) fn disks_v1(operations: &str, bytes: &str) -> Vec<DiskCounters> {
     disks
 }
 
-fn blkio_line(line: &str) -> Option<((u32, u32), &str, u64)> {
+struct BlkioLine<'a> {
+    device: DeviceNumber,
+    direction: &'a str,
+    value: u64,
+}
+
+fn blkio_line(line: &str) -> Option<BlkioLine<'_>> {
     let mut words = line.split(' ');
-    Some((device(words.next()?)?, words.next()?, words.next()?.parse().ok()?))
+    Some(BlkioLine { device: device(words.next()?)?, direction: words.next()?, value: words.next()?.parse().ok()? })
 }
 
 /// Parses `/proc/net/dev`, which has eight columns for each direction.
@@ -215,7 +223,16 @@ mod tests {
     #[test]
     fn disk_counters_belong_to_the_last_device_on_their_line() {
         let disks = disks_v2("7:0 8:16 rbytes=1 wbytes=2 rios=3 wios=4 cost.vrate=100.00\n");
-        assert_eq!(disks, [DiskCounters { device: (8, 16), reads: 3, writes: 4, read_bytes: 1, written_bytes: 2 }]);
+        assert_eq!(
+            disks,
+            [DiskCounters {
+                device: DeviceNumber { major: 8, minor: 16 },
+                reads: 3,
+                writes: 4,
+                read_bytes: 1,
+                written_bytes: 2
+            }]
+        );
     }
 
     #[test]

@@ -4,7 +4,9 @@ use crate::cgroup::{self, Hierarchies};
 use crate::interface::Exit;
 use crate::supervisor::log::{self, LogWriter, Stream};
 use crate::supervisor::output::{Output, ReadOutcome};
-use crate::supervisor::protocol::{CONTAINERS, ContainerState, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer};
+use crate::supervisor::protocol::{
+    CONTAINERS, ContainerState, InitExit, MESSAGE_FILE, ProcessId, STATE_FILE, StartContainer,
+};
 use crate::supervisor::{log_error, record};
 use raftsman_sys::{self as sys, PidFd};
 use std::fs::{self, File};
@@ -28,13 +30,22 @@ const MAX_MESSAGE_BYTES: u64 = 4096;
 /// The exit of a container's init process.
 #[derive(Debug)]
 pub(crate) struct ProcessExit {
-    code: i32,
-    signal: Option<i32>,
-    at: SystemTime,
+    status: InitExit,
     /// The exit is recorded by this time even if outputs are still open.
     pub deadline: Instant,
     /// False if the code is a guess.
     confirmed: bool,
+}
+
+impl ProcessExit {
+    fn confirmed(status: InitExit) -> Self {
+        Self { status, deadline: Instant::now() + OUTPUT_DRAIN_TIMEOUT, confirmed: true }
+    }
+
+    /// The process counts as killed, unless the agent reports its status in time.
+    fn presumed_killed() -> Self {
+        Self { status: InitExit::killed_now(), deadline: Instant::now() + EXIT_REPORT_TIMEOUT, confirmed: false }
+    }
 }
 
 /// The write end of a container's stdin or terminal.
@@ -97,8 +108,7 @@ impl Container {
             Ok(Some(start)) => start,
             // The start file is not synced, so a power cut or a disk failure may lose it. The latter needs no reboot.
             _ if is_dead => {
-                let killed = (128 + libc::SIGKILL, None, SystemTime::now());
-                let (code, signal, finished_at) = state.ended.unwrap_or(killed);
+                let InitExit { code, signal, at: finished_at } = state.ended.unwrap_or_else(InitExit::killed_now);
                 state.exit = Some(Exit { code, signal, oom_killed: false, finished_at, message: String::new() });
                 record::write(&directory.join(STATE_FILE), &state)?;
                 return Ok(None);
@@ -129,15 +139,9 @@ impl Container {
             container.outputs = Output::reopen(&container.directory);
         }
 
-        if let Some((code, signal, at)) = container.state.ended {
+        if let Some(status) = container.state.ended {
             container.adopted = None;
-            container.exit = Some(ProcessExit {
-                code,
-                signal,
-                at,
-                deadline: Instant::now() + OUTPUT_DRAIN_TIMEOUT,
-                confirmed: true,
-            });
+            container.exit = Some(ProcessExit::confirmed(status));
         } else if container.adopted.is_none() {
             container.mark_lost();
         } else if container.state.started_at.is_none()
@@ -162,26 +166,19 @@ impl Container {
 
     /// Persists the init process's exit status. Call before reaping it, because the status is lost afterwards.
     pub(crate) fn record_exit(&mut self, code: i32, signal: Option<i32>) {
-        let at = SystemTime::now();
-        self.state.ended = Some((code, signal, at));
+        let status = InitExit { code, signal, at: SystemTime::now() };
+
+        self.state.ended = Some(status);
         if let Err(error) = self.save() {
             log_error(&format!("container {}: {error}\n", self.start.id));
         }
-        self.exit =
-            Some(ProcessExit { code, signal, at, deadline: Instant::now() + OUTPUT_DRAIN_TIMEOUT, confirmed: true });
+
+        self.exit = Some(ProcessExit::confirmed(status));
     }
 
     /// Notes that the init process is gone and was reaped by another process.
     pub(crate) fn mark_lost(&mut self) {
-        if self.exit.is_none() {
-            self.exit = Some(ProcessExit {
-                code: 128 + libc::SIGKILL,
-                signal: None,
-                at: SystemTime::now(),
-                deadline: Instant::now() + EXIT_REPORT_TIMEOUT,
-                confirmed: false,
-            });
-        }
+        self.exit.get_or_insert_with(ProcessExit::presumed_killed);
         self.adopted = None;
     }
 
@@ -272,7 +269,7 @@ impl Container {
         let mut buffer = vec![0; log::BUFFER_SIZE];
         self.drain(&mut buffer);
 
-        let ended = self.exit.as_ref()?;
+        let ended = self.exit.as_ref()?.status;
         if let Err(error) = self.log.close(&mut buffer) {
             log_error(&format!("container {}: log: {error}\n", self.start.id));
         }
@@ -416,7 +413,10 @@ mod tests {
 
     #[test]
     fn adopt_keeps_known_exit_code_without_start_file() {
-        let pod = pod_with(&ContainerState { ended: Some((0, None, SystemTime::now())), ..started(i32::MAX) });
+        let pod = pod_with(&ContainerState {
+            ended: Some(InitExit { code: 0, signal: None, at: SystemTime::now() }),
+            ..started(i32::MAX)
+        });
         let directory = container_dir(pod.path(), "one");
         fs::remove_file(directory.join(START_FILE)).unwrap();
         assert!(Container::adopt(pod.path(), "one").unwrap().is_none());

@@ -2,7 +2,7 @@
 
 use crate::cgroup::{Hierarchies, deny_console};
 use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, container_dir};
-use crate::supervisor::executor::{PodExecutor, StartFailure, chown_stream};
+use crate::supervisor::executor::{PodExecutor, StartFailure, StreamOwner, chown_stream};
 use crate::supervisor::log::{LogWriter, Stream};
 use crate::supervisor::output::Output;
 use crate::supervisor::parent_death::ParentDeathSignal;
@@ -91,12 +91,13 @@ fn run(
 
     if let Some(&UserNamespace { first_id, .. }) = users {
         // The pod's root user cannot chown files owned by the host's root.
-        streams.fds.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), (first_id, first_id)));
+        let root = StreamOwner { uid: first_id, gid: first_id };
+        streams.fds.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), root));
     }
 
     let (mut failure, report) = report_pipe()?;
-    let executor =
-        new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, (start.uid, start.gid), &report)?;
+    let owner = StreamOwner { uid: start.uid, gid: start.gid };
+    let executor = new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, owner, &report)?;
     let executor = PodExecutor { is_init: true, ..executor };
 
     let [stdin, stdout, stderr] = streams.fds;
@@ -179,7 +180,7 @@ pub(crate) fn new_executor(
     privileges: &Privileges,
     cwd: &str,
     oom_score_adj: Option<i32>,
-    owner: (u32, u32),
+    owner: StreamOwner,
     report: &OwnedFd,
 ) -> io::Result<PodExecutor> {
     let names = privileges.capabilities.as_deref();

@@ -4,7 +4,7 @@ use crate::supervisor::container::{Container, RUNTIME_STATE};
 use crate::supervisor::create::{
     close_leaked_fds, dev_null, new_executor, open_descriptors, read_failure, report_pipe, start_failure, take_terminal,
 };
-use crate::supervisor::executor::{PodExecutor, StartFailure};
+use crate::supervisor::executor::{PodExecutor, StartFailure, StreamOwner, UserNamespaceFds};
 use crate::supervisor::protocol::StartExec;
 use crate::supervisor::stage;
 use crate::supervisor::userns::UserNamespace;
@@ -65,12 +65,14 @@ fn run(
         &request.privileges,
         &request.cwd,
         container.start.oom_score_adj,
-        (user.uid(), user.gid()),
+        StreamOwner { uid: user.uid(), gid: user.gid() },
         &report,
     )?;
+
     let proc = fs::File::open("/proc")?;
-    let executor =
-        PodExecutor { users: users.map(|users| (users.namespace.as_raw_fd(), proc.as_raw_fd())), ..executor };
+    let fds =
+        users.map(|users| UserNamespaceFds { namespace: users.namespace.as_raw_fd(), host_proc: proc.as_raw_fd() });
+    let executor = PodExecutor { users: fds, ..executor };
 
     if users.is_some() {
         stage::create_dirs()?;

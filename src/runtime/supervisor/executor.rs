@@ -41,6 +41,21 @@ impl StartFailure {
     }
 }
 
+/// The user and group that own a process's standard streams.
+#[derive(Clone, Copy)]
+pub(crate) struct StreamOwner {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+/// What a process needs to enter its pod's user namespace. The supervisor keeps both descriptors open.
+#[derive(Clone, Copy)]
+pub(crate) struct UserNamespaceFds {
+    pub namespace: RawFd,
+    /// The host's `/proc`, which the pod cannot have mounted over.
+    pub host_proc: RawFd,
+}
+
 /// Runs one process in a container.
 #[derive(Clone)]
 pub(crate) struct PodExecutor {
@@ -50,13 +65,11 @@ pub(crate) struct PodExecutor {
     /// The working directory; created if missing.
     pub cwd: String,
     pub oom_score_adj: i32,
-    /// The uid and gid that own the standard streams.
-    pub owner: (u32, u32),
+    pub owner: StreamOwner,
     /// True for the container's init process, which finishes setting up the mounts: nothing has seen them yet.
     pub is_init: bool,
-    /// The pod's user namespace and the host's `/proc`. Set for exec, which libcontainer leaves in the host's user
-    /// namespace.
-    pub users: Option<(RawFd, RawFd)>,
+    /// Set for exec, which libcontainer leaves in the host's user namespace.
+    pub users: Option<UserNamespaceFds>,
     /// Receives a [`StartFailure`]; closed by a successful execve.
     pub report: RawFd,
     pub parent_death: ParentDeathSignal,
@@ -122,13 +135,13 @@ impl PodExecutor {
 
         // With host capabilities, never write through a path that the pod's root user could have mounted over.
         let _ = match self.users {
-            Some((_, proc)) => set_oom_score_adj(&proc, self.oom_score_adj),
+            Some(users) => set_oom_score_adj(&users.host_proc, self.oom_score_adj),
             None => fs::File::open("/proc").and_then(|proc| set_oom_score_adj(&proc, self.oom_score_adj)),
         };
 
-        if let Some((users, _)) = self.users {
+        if let Some(users) = self.users {
             // SAFETY: plain integers; the descriptor is open.
-            nix::errno::Errno::result(unsafe { libc::setns(users, libc::CLONE_NEWUSER) })
+            nix::errno::Errno::result(unsafe { libc::setns(users.namespace, libc::CLONE_NEWUSER) })
                 .map_err(|error| StartFailure::new(format!("failed to enter the pod's user namespace: {error}")))?;
         }
 
@@ -218,7 +231,7 @@ fn close_other_fds(report: RawFd) {
 }
 
 /// Changes the owner of a stream if it is a pipe or a terminal.
-pub(crate) fn chown_stream(stream: RawFd, (uid, gid): (u32, u32)) {
+pub(crate) fn chown_stream(stream: RawFd, owner: StreamOwner) {
     // SAFETY: `stat` is plain data that fstat fills in; the descriptors are open or the calls fail.
     unsafe {
         let mut stat: libc::stat = std::mem::zeroed();
@@ -227,7 +240,7 @@ pub(crate) fn chown_stream(stream: RawFd, (uid, gid): (u32, u32)) {
         }
         let kind = stat.st_mode & libc::S_IFMT;
         if kind == libc::S_IFIFO || libc::isatty(stream) == 1 {
-            libc::fchown(stream, uid, gid);
+            libc::fchown(stream, owner.uid, owner.gid);
         }
     }
 }

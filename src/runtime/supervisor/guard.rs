@@ -43,7 +43,7 @@ pub(crate) fn spawn(
             // SAFETY: installs no handler. The kernel then reaps the child that shuts down the volumes.
             unsafe { libc::signal(libc::SIGCHLD, libc::SIG_IGN) };
             sys::set_nice(NICE);
-            watch(lease_page, gate, freezer, volumes, (pid, &supervisor))
+            watch(lease_page, gate, freezer, volumes, &supervisor, pid)
         }
         ForkResult::Parent { child } => {
             let pid = child.as_raw();
@@ -83,7 +83,8 @@ fn watch(
     gate: &Gate,
     freezer: &Freezer,
     volumes: &VolumeFence,
-    supervisor: (i32, &PidFd),
+    supervisor: &PidFd,
+    supervisor_pid: i32,
 ) -> ! {
     loop {
         let epoch = gate.epoch();
@@ -102,7 +103,7 @@ fn watch(
 
         let closed = gate.close(epoch);
         // Wake the supervisor, to record the freeze or to thaw a pod that was admitted meanwhile.
-        supervisor.1.kill(libc::SIGCHLD);
+        supervisor.kill(libc::SIGCHLD);
         if !closed {
             continue;
         }
@@ -112,9 +113,9 @@ fn watch(
             let busy = gate.is_busy();
             gate.wait_for_admission(if busy { HANG_TIMEOUT } else { POLL_INTERVAL });
             exit_if_pod_is_gone(freezer);
-            if busy && gate.is_busy() && gate.epoch() == 0 && getppid().as_raw() == supervisor.0 {
+            if busy && gate.is_busy() && gate.epoch() == 0 && getppid().as_raw() == supervisor_pid {
                 // This does not affect the containers, and the agent starts a new supervisor.
-                supervisor.1.kill(libc::SIGKILL);
+                supervisor.kill(libc::SIGKILL);
             }
         }
     }

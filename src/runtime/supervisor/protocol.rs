@@ -13,6 +13,7 @@ use crate::interface::{Exit, FencedVolume};
 use libcontainer::oci_spec::runtime::Process;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
+use std::time::SystemTime;
 
 /// The pod's boot record, written by the agent before it starts the supervisor.
 pub(crate) const BOOT_FILE: &str = "boot.json";
@@ -95,11 +96,42 @@ pub(crate) struct ContainerState {
     pub boot_id: String,
     /// The init process.
     pub process: Option<ProcessId>,
-    pub started_at: Option<std::time::SystemTime>,
-    /// Exit code, signal and time of the init process's exit. Output may still be draining.
-    pub ended: Option<(i32, Option<i32>, std::time::SystemTime)>,
+    pub started_at: Option<SystemTime>,
+    /// Set once the init process has exited. Output may still be draining.
+    pub ended: Option<InitExit>,
     /// The final status, set once the output has been drained.
     pub exit: Option<Exit>,
+}
+
+/// How a container's init process exited. Serialized as an array.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(from = "InitExitArray", into = "InitExitArray")]
+pub(crate) struct InitExit {
+    /// Exit code or 128 + signal.
+    pub code: i32,
+    pub signal: Option<i32>,
+    pub at: SystemTime,
+}
+
+type InitExitArray = (i32, Option<i32>, SystemTime);
+
+impl InitExit {
+    /// Stands in for a status that is unknown.
+    pub(crate) fn killed_now() -> Self {
+        Self { code: 128 + libc::SIGKILL, signal: None, at: SystemTime::now() }
+    }
+}
+
+impl From<InitExitArray> for InitExit {
+    fn from((code, signal, at): InitExitArray) -> Self {
+        Self { code, signal, at }
+    }
+}
+
+impl From<InitExit> for InitExitArray {
+    fn from(exit: InitExit) -> Self {
+        (exit.code, exit.signal, exit.at)
+    }
 }
 
 /// The privileges of a container's processes. Must never have a serde default, because the default allows everything.

@@ -69,26 +69,36 @@ fn normalize_key(location: &str) -> String {
     if path == "/" { host.to_owned() } else { format!("{host}{path}") }
 }
 
-/// Host, port and path.
-fn split_location(location: &str) -> (&str, &str, &str) {
-    let (host, path) = location.split_at(location.find('/').unwrap_or(location.len()));
-    match host.rsplit_once(':') {
-        Some((name, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (name, port, path),
-        _ => (host, "", path),
+/// The parts of `host:port/path`. Absent ones are empty.
+struct Location<'a> {
+    host: &'a str,
+    port: &'a str,
+    path: &'a str,
+}
+
+impl<'a> Location<'a> {
+    fn parse(location: &'a str) -> Self {
+        let (authority, path) = location.split_at(location.find('/').unwrap_or(location.len()));
+
+        match authority.rsplit_once(':') {
+            Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => Self { host, port, path },
+            _ => Self { host: authority, port: "", path },
+        }
     }
 }
 
 /// Whether `key`, whose host may contain wildcards, matches the image.
 pub(crate) fn matches(key: &str, image: &str) -> bool {
-    let (host, port, path) = split_location(key);
-    let (image_host, image_port, image_path) = split_location(image);
+    let key = Location::parse(key);
+    let image = Location::parse(image);
     let label_matches = |(pattern, name): (&str, &str)| {
         pattern == name || Pattern::new(pattern).is_ok_and(|pattern| pattern.matches(name))
     };
-    port == image_port
-        && image_path.starts_with(path)
-        && host.split('.').count() == image_host.split('.').count()
-        && host.split('.').zip(image_host.split('.')).all(label_matches)
+
+    key.port == image.port
+        && image.path.starts_with(key.path)
+        && key.host.split('.').count() == image.host.split('.').count()
+        && key.host.split('.').zip(image.host.split('.')).all(label_matches)
 }
 
 #[cfg(test)]

@@ -32,6 +32,15 @@ const COMPACT_THRESHOLD: u64 = 256 << 10;
 /// Relative to the container's directory.
 const JOURNAL_FILE: &str = "log.step";
 
+/// What to do with output after the last newline.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum UnfinishedLine {
+    /// Leave it in the spool until the rest of the line arrives.
+    Keep,
+    /// Write it as a partial entry, because no more will arrive.
+    Write,
+}
+
 /// The log of one container.
 #[derive(Debug)]
 pub(crate) struct LogWriter {
@@ -117,7 +126,7 @@ impl LogWriter {
         let outcome = self.spools[stream].append_from(output, CHUNK_SIZE)?;
         if matches!(outcome, ReadOutcome::Bytes(_)) {
             self.behind = true;
-            self.write(stream, false, buffer)?;
+            self.write(stream, UnfinishedLine::Keep, buffer)?;
             self.behind = false;
         }
 
@@ -147,17 +156,17 @@ impl LogWriter {
 
     /// Writes any unfinished lines. Call once the container has exited and its outputs are drained.
     pub(crate) fn close(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        (0..2).try_for_each(|stream| self.write(stream, true, buffer))
+        (0..2).try_for_each(|stream| self.write(stream, UnfinishedLine::Write, buffer))
     }
 
     fn catch_up(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        (0..2).try_for_each(|stream| self.write(stream, false, buffer))?;
+        (0..2).try_for_each(|stream| self.write(stream, UnfinishedLine::Keep, buffer))?;
         self.behind = false;
         Ok(())
     }
 
     /// Writes the lines of a spool that are not in the log yet.
-    fn write(&mut self, stream: usize, last: bool, buffer: &mut [u8]) -> io::Result<()> {
+    fn write(&mut self, stream: usize, unfinished: UnfinishedLine, buffer: &mut [u8]) -> io::Result<()> {
         let mut out = Vec::new();
         loop {
             let from = self.offsets[stream];
@@ -168,7 +177,7 @@ impl LogWriter {
             let end = from + count as u64;
 
             let time = Timestamp::now();
-            let last = last && end == length;
+            let last = unfinished == UnfinishedLine::Write && end == length;
             out.clear();
             let consumed = lines::format_lines(bytes, Stream::ALL[stream], &format_time(time), last, &mut out);
             if consumed == 0 {

@@ -3,7 +3,7 @@
 use super::file::rotated_path;
 use super::lines::MAX_LINE_BYTES;
 use crate::interface::LogOptions;
-use crate::pods::log_filter::{LogFilter, tail_start};
+use crate::pods::log_filter::{LogFilter, find_tail};
 use std::fs::File;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::path::Path;
@@ -18,14 +18,14 @@ const TAIL_READ_BYTES: u64 = 4 * MAX_LINE_BYTES as u64;
 /// The last lines of a log without their prefixes, limited to [`MAX_BYTES`]. Empty if the log is unreadable.
 pub(crate) fn tail_message(path: &Path) -> String {
     let (mut content, is_complete) = read_tail(path).unwrap_or_default();
-    if is_complete && tail_start(&content, MAX_LINES).1 < MAX_LINES {
+    if is_complete && find_tail(&content, MAX_LINES).lines < MAX_LINES {
         // The log may just have been rotated.
         let (mut before, _) = read_tail(&rotated_path(path, 1)).unwrap_or_default();
         before.append(&mut content);
         content = before;
     }
 
-    let (start, _) = tail_start(&content, MAX_LINES);
+    let start = find_tail(&content, MAX_LINES).start;
     let mut filter = LogFilter::new(&LogOptions::default(), SystemTime::now());
     let mut text = Vec::new();
     for line in content[start..].split(|byte| *byte == b'\n') {

@@ -2,7 +2,7 @@
 //! as running, because a failure such as a full disk or a lack of descriptors says nothing about its process.
 
 use crate::supervisor::container::{Container, container_dir};
-use crate::supervisor::protocol::{CONTAINERS, ContainerState, ProcessId, STATE_FILE};
+use crate::supervisor::protocol::{CONTAINERS, ContainerState, InitExit, ProcessId, STATE_FILE};
 use crate::supervisor::{log_error, record};
 use std::collections::BTreeMap;
 use std::fs;
@@ -79,7 +79,7 @@ fn adopt(pod: &Path, id: &str, exits: &[ReportedExit]) -> io::Result<Option<Cont
         && state.ended.is_none()
         && let Some(exit) = exits.iter().find(|exit| state.process == Some(exit.process))
     {
-        state.ended = Some((exit.code, exit.signal, exit.at));
+        state.ended = Some(InitExit { code: exit.code, signal: exit.signal, at: exit.at });
         record::write(&state_file, &state)?;
     }
     Container::adopt(pod, id)
