@@ -3,14 +3,14 @@
 use crate::images::{blocking, io_error};
 use crate::interface::{ContainerSpec, Mount, MountPropagation, MountSource, PodSpec, ResolvedImage, RuntimeError};
 use crate::pods::client::{self, RequestError};
-use crate::pods::config::is_safe_name;
+use crate::pods::config::{PodPaths, is_safe_name};
 use crate::pods::local::Inner;
 use crate::pods::mount_guard::{self, MountGuard};
 use crate::pods::oci::{self, HostDevice, PidNamespace, SpecInputs};
 use crate::pods::status::{self, CONTAINER_FILE, ContainerRecord, PodRecord, StoredContainer};
-use crate::pods::users::{self, Accounts};
+use crate::pods::users::{self, Accounts, User};
 use crate::pods::{app_armor, id_ranges, log_paths, pipes, rootfs, seccomp, staging};
-use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StartContainer};
+use crate::supervisor::protocol::{MESSAGE_FILE, Reply, Request, STATE_FILE, StagedMount, StartContainer};
 use crate::supervisor::{record, rotated_path, stage};
 use raftsman_sys as sys;
 use std::fs;
@@ -111,25 +111,10 @@ fn write_container_config(
     let directory = paths.container(id);
     let layers = inner.images.layers(&image.id)?;
 
-    let in_container = |error: RuntimeError| match error {
-        RuntimeError::Transient(reason) => RuntimeError::Transient(format!("{context}: {reason}")),
-        RuntimeError::RunsAsRoot(reason) => RuntimeError::RunsAsRoot(format!("{context}: {reason}")),
-        error => RuntimeError::Invalid(format!("{context}: {error}")),
-    };
-
-    let accounts = Accounts::read(&layers).map_err(io_error(&context))?;
-    let user = users::resolve(&spec.security, &image.config.user, &accounts).map_err(in_container)?;
-    if let Some(first) = first_id {
-        id_ranges::to_host_user(&user, *first).map_err(in_container)?;
-    }
-
+    let user = resolve_user(spec, image, &layers, *first_id, &context)?;
     let app_armor = app_armor::ensure_profile(&spec.security)?;
     if let Some(name) = spec.security.seccomp_profile.as_ref().filter(|_| !spec.security.privileged) {
-        if !status::processes(&paths)?.is_some_and(|processes| processes.own_seccomp) {
-            let reason =
-                "the pod was started by a version that does not support Localhost seccomp profiles: recreate the pod";
-            return Err(RuntimeError::Transient(format!("{context}: {reason}")));
-        }
+        check_seccomp_support(&paths, &context)?;
         seccomp::copy_profile(&inner.config.seccomp_dir, name, &directory)?;
     }
 
@@ -179,38 +164,89 @@ fn write_container_config(
         cwd: oci::working_dir(spec, &image.config),
         privileges: oci::privileges(&spec.security),
         app_armor,
-        cgroup: cgroup.clone(),
+        cgroup,
         stop_signal: image.config.stop_signal.clone(),
         log: Some(log.clone()),
         created_at: SystemTime::now(),
     };
 
-    let written = fs::write(&message, b"")
-        .and_then(|()| fs::set_permissions(&message, fs::Permissions::from_mode(0o666)))
+    let written = create_message_file(&message)
         .and_then(|()| log_paths::link(&inner.config.log_dir, pod, &spec.name, spec.attempt, id))
         .and_then(|()| record::write_volatile(&directory.join("config.json"), &config))
         .and_then(|()| record::write(&directory.join(CONTAINER_FILE), &container));
     written.map_err(io_error(&context))?;
 
-    Ok(StartContainer {
-        id: id.to_owned(),
+    Ok(start_request(inner, container, layers, log, &pid_ns, staged))
+}
+
+/// Resolves the user of a container. `first_id` is that of the pod's user namespace, which must contain the user's IDs.
+fn resolve_user(
+    spec: &ContainerSpec,
+    image: &ResolvedImage,
+    layers: &[PathBuf],
+    first_id: Option<u32>,
+    context: &str,
+) -> Result<User, RuntimeError> {
+    let in_container = |error: RuntimeError| match error {
+        RuntimeError::RunsAsRoot(reason) => RuntimeError::RunsAsRoot(format!("{context}: {reason}")),
+        error if error.is_transient() => RuntimeError::Transient(format!("{context}: {error}")),
+        error => RuntimeError::Invalid(format!("{context}: {error}")),
+    };
+
+    let accounts = Accounts::read(layers).map_err(io_error(context))?;
+    let user = users::resolve(&spec.security, &image.config.user, &accounts).map_err(in_container)?;
+    if let Some(first_id) = first_id {
+        id_ranges::to_host_user(&user, first_id).map_err(in_container)?;
+    }
+
+    Ok(user)
+}
+
+/// Fails if the pod's supervisor would ignore a `Localhost` seccomp profile.
+fn check_seccomp_support(paths: &PodPaths, context: &str) -> Result<(), RuntimeError> {
+    if status::processes(paths)?.is_some_and(|processes| processes.own_seccomp) {
+        return Ok(());
+    }
+
+    let reason = "the pod was started by a version that does not support Localhost seccomp profiles: recreate the pod";
+    Err(RuntimeError::Transient(format!("{context}: {reason}")))
+}
+
+/// Creates an empty termination message that any user of the container can write.
+fn create_message_file(path: &Path) -> io::Result<()> {
+    fs::write(path, b"")?;
+    fs::set_permissions(path, fs::Permissions::from_mode(0o666))
+}
+
+fn start_request(
+    inner: &Inner,
+    container: ContainerRecord,
+    layers: Vec<PathBuf>,
+    log: PathBuf,
+    pid_namespace: &PidNamespace,
+    staged: Vec<StagedMount>,
+) -> StartContainer {
+    let ContainerRecord { id, spec, user, cwd, privileges, cgroup, .. } = container;
+
+    StartContainer {
+        id,
         cgroup,
         layers_root: inner.images.layout().directory("layers"),
         layers,
         log,
-        privileges: container.privileges,
+        privileges,
         uid: user.uid,
         gid: user.gid,
-        cwd: container.cwd,
+        cwd,
         tty: spec.tty,
         stdin: spec.stdin,
         stdin_once: spec.stdin_once,
         oom_score_adj: spec.limits.oom_score_adj,
-        kill_rest: pid_ns != PidNamespace::Private,
+        kill_rest: *pid_namespace != PidNamespace::Private,
         message_from_log: spec.termination_message_from_log,
         shared: spec.mounts.iter().filter_map(bidirectional_source).collect(),
         staged,
-    })
+    }
 }
 
 /// The container's PID namespace: that of its target container, if it has one and the pod does not share a namespace.

@@ -5,11 +5,12 @@ use crate::interface::{AttachIo, ExecRequest, RuntimeError, TerminalSize};
 use crate::pods::client::Client;
 use crate::pods::io::{FdStream, copy_in, copy_out, pipe};
 use crate::pods::local::Inner;
-use crate::pods::status::{self, StoredContainer};
+use crate::pods::status::{self, ContainerRecord, StoredContainer};
 use crate::pods::users::User;
 use crate::pods::{id_ranges, oci};
 use crate::supervisor::protocol::{Reply, Request, StartExec};
 use bytes::Bytes;
+use libcontainer::oci_spec::runtime::Process;
 use raftsman_sys as sys;
 use raftsman_util::task::SpawnBoxed;
 use std::io;
@@ -116,20 +117,7 @@ pub(crate) async fn exec(
         return Err(RuntimeError::Invalid(format!("{context}: no command specified")));
     }
 
-    let mut user = User::from(&record.user);
-    if let Some(first) = status::read_record(&inner.config.pod(uid), uid)?.first_id {
-        // The process sets its IDs before it enters the user namespace, so it needs host IDs.
-        user = id_ranges::to_host_user(&user, first)?;
-    }
-
-    let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
-    let mut env = record.env.clone();
-    if request.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
-        env.push("TERM=xterm".to_owned());
-    }
-    let process =
-        oci::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
-    let process = serde_json::from_value(process).map_err(io::Error::from).map_err(io_error(&context))?;
+    let process = exec_process(inner, uid, record, &request, &context)?;
 
     let AttachIo { stdin, stdout, stderr, resize } = io;
     let (pipes, stdin, stdout) = match request.tty {
@@ -183,6 +171,31 @@ pub(crate) async fn exec(
     let code = exit_code(&mut client, &context).await?;
     output.finish().await;
     Ok(code)
+}
+
+/// The OCI process of a command, which has its container's user, environment and confinement.
+fn exec_process(
+    inner: &Inner,
+    uid: &str,
+    record: &ContainerRecord,
+    request: &ExecRequest,
+    context: &str,
+) -> Result<Process, RuntimeError> {
+    let mut user = User::from(&record.user);
+    if let Some(first) = status::read_record(&inner.config.pod(uid), uid)?.first_id {
+        // The process sets its IDs before it enters the user namespace, so it needs host IDs.
+        user = id_ranges::to_host_user(&user, first)?;
+    }
+
+    let no_new_privileges = record.spec.security.no_new_privileges && !record.spec.security.privileged;
+    let mut env = record.env.clone();
+    if request.tty && !env.iter().any(|variable| variable.starts_with("TERM=")) {
+        env.push("TERM=xterm".to_owned());
+    }
+
+    let process =
+        oci::process(&user, &request.command, &env, request.tty, no_new_privileges, record.app_armor.as_deref());
+    serde_json::from_value(process).map_err(io::Error::from).map_err(io_error(context))
 }
 
 async fn resize_terminal(mut sizes: mpsc::Receiver<TerminalSize>, terminal: Arc<FdStream>) {

@@ -81,8 +81,8 @@ pub(crate) struct ContainerRecord {
 /// The serialized form of [`User`].
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) struct UserRecord {
-    uid: u32,
-    gid: u32,
+    pub uid: u32,
+    pub gid: u32,
     groups: Vec<u32>,
     home: String,
 }

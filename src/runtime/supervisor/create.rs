@@ -1,7 +1,7 @@
 //! Creates and starts a container through libcontainer.
 
 use crate::cgroup::{Hierarchies, deny_console};
-use crate::supervisor::container::{Container, RUNTIME_STATE, START_FILE, container_dir};
+use crate::supervisor::container::{Container, Input, RUNTIME_STATE, START_FILE, container_dir};
 use crate::supervisor::executor::{PodExecutor, StartFailure, StreamOwner, chown_stream};
 use crate::supervisor::log::{LogWriter, Stream};
 use crate::supervisor::output::Output;
@@ -17,10 +17,9 @@ use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read};
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::path::{Path, PathBuf};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
 use std::time::SystemTime;
-
-use super::container::Input;
 
 impl From<io::Error> for StartFailure {
     fn from(error: io::Error) -> Self {
@@ -28,12 +27,44 @@ impl From<io::Error> for StartFailure {
     }
 }
 
-/// The standard streams of a process to be started.
-pub(crate) struct Streams {
-    /// stdin, stdout, stderr.
-    pub fds: [OwnedFd; 3],
-    /// The socket on which libcontainer sends the terminal, if there is one.
-    pub console: Option<PathBuf>,
+/// In a container's directory: the socket on which libcontainer sends the terminal.
+const CONSOLE_SOCKET: &str = "console.sock";
+
+/// The supervisor's ends of a container's standard streams.
+#[derive(Default)]
+struct OwnStreams {
+    outputs: Vec<Output>,
+    input: Option<Input>,
+    terminal: Option<File>,
+}
+
+impl OwnStreams {
+    /// Creates pipes, and also returns the container's stdin, stdout and stderr.
+    fn pipes(directory: &Path, start: &StartContainer) -> io::Result<(Self, [OwnedFd; 3])> {
+        let (own_stdout, stdout) = Output::pipe(directory, Stream::Stdout)?;
+        let (own_stderr, stderr) = Output::pipe(directory, Stream::Stderr)?;
+
+        let (input, stdin) = if start.stdin {
+            let (stdin, own_stdin) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)?;
+            (Some(new_input(own_stdin)?), stdin)
+        } else {
+            (None, dev_null()?)
+        };
+
+        let own = Self { outputs: vec![own_stdout, own_stderr], input, terminal: None };
+        Ok((own, [stdin, stdout, stderr]))
+    }
+
+    /// Receives the terminal of a container that has been created.
+    fn terminal(directory: &Path, listener: UnixListener) -> io::Result<Self> {
+        let master = take_terminal(&listener)?;
+        let _ = fs::remove_file(directory.join(CONSOLE_SOCKET));
+
+        let terminal = File::from(master.try_clone()?);
+        let input = new_input(master.try_clone()?)?;
+
+        Ok(Self { outputs: vec![Output::terminal(master)], input: Some(input), terminal: Some(terminal) })
+    }
 }
 
 /// Creates and starts a container. With `users`, its mounts must already be staged.
@@ -68,31 +99,19 @@ fn run(
     users: Option<&UserNamespace>,
     start: StartContainer,
 ) -> Result<Container, StartFailure> {
-    let mut outputs = Vec::new();
-    let mut input = None;
-    let listener = if start.tty { Some(sys::bind_listener(&directory.join("console.sock"))?) } else { None };
+    let console = start.tty.then(|| directory.join(CONSOLE_SOCKET));
+    let listener = console.as_deref().map(sys::bind_listener).transpose()?;
 
-    let streams = if start.tty {
-        Streams { fds: [dev_null()?, dev_null()?, dev_null()?], console: Some(directory.join("console.sock")) }
+    let (mut own, stdio) = if start.tty {
+        (OwnStreams::default(), [dev_null()?, dev_null()?, dev_null()?])
     } else {
-        let (own_end, stdout) = Output::pipe(directory, Stream::Stdout)?;
-        outputs.push(own_end);
-        let (own_end, stderr) = Output::pipe(directory, Stream::Stderr)?;
-        outputs.push(own_end);
-        let stdin = if start.stdin {
-            let (child_end, own_end) = nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(io::Error::from)?;
-            input = Some(self::new_input(own_end)?);
-            child_end
-        } else {
-            dev_null()?
-        };
-        Streams { fds: [stdin, stdout, stderr], console: None }
+        OwnStreams::pipes(directory, &start)?
     };
 
     if let Some(&UserNamespace { first_id, .. }) = users {
         // The pod's root user cannot chown files owned by the host's root.
         let root = StreamOwner { uid: first_id, gid: first_id };
-        streams.fds.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), root));
+        stdio.iter().for_each(|stream| chown_stream(stream.as_raw_fd(), root));
     }
 
     let (mut failure, report) = report_pipe()?;
@@ -100,12 +119,12 @@ fn run(
     let executor = new_executor(directory, &start.privileges, &start.cwd, start.oom_score_adj, owner, &report)?;
     let executor = PodExecutor { is_init: true, ..executor };
 
-    let [stdin, stdout, stderr] = streams.fds;
+    let [stdin, stdout, stderr] = stdio;
     let built = ContainerBuilder::new(start.id.clone(), SyscallType::default())
         .with_executor(executor)
         .with_root_path(pod.join(RUNTIME_STATE))
         .map_err(|error| start_failure(&error))?
-        .with_console_socket(streams.console)
+        .with_console_socket(console)
         .with_stdin(stdin)
         .with_stdout(stdout)
         .with_stderr(stderr)
@@ -119,24 +138,9 @@ fn run(
     let start_time =
         sys::start_time(pid).ok_or_else(|| io::Error::other("the container's process exited immediately"))?;
 
-    if users.is_some() {
-        // The pod's root user may not write this file either.
-        let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
-    }
-
-    let is_privileged = start.privileges.capabilities.is_none();
-    if !is_privileged {
-        deny_console(&Hierarchies::detect()?, &start.cgroup)
-            .map_err(|error| io::Error::other(format!("failed to deny access to the host's console: {error}")))?;
-    }
-
-    let mut terminal = None;
+    finish_setup(pid, &start, users)?;
     if let Some(listener) = listener {
-        let master = take_terminal(&listener)?;
-        let _ = fs::remove_file(directory.join("console.sock"));
-        terminal = Some(File::from(master.try_clone()?));
-        input = Some(self::new_input(master.try_clone()?)?);
-        outputs.push(Output::terminal(master));
+        own = OwnStreams::terminal(directory, listener)?;
     }
 
     let mut container = Container {
@@ -149,9 +153,9 @@ fn run(
             ended: None,
             exit: None,
         },
-        outputs,
-        input,
-        terminal,
+        outputs: own.outputs,
+        input: own.input,
+        terminal: own.terminal,
         adopted: None,
         exit: None,
         start,
@@ -167,6 +171,22 @@ fn run(
     container.state.started_at = Some(SystemTime::now());
     container.save()?;
     Ok(container)
+}
+
+/// Applies the settings that libcontainer cannot, to a container that is created but not started.
+fn finish_setup(pid: i32, start: &StartContainer, users: Option<&UserNamespace>) -> io::Result<()> {
+    if users.is_some() {
+        // The executor runs as the pod's root user, who may not write this file.
+        let _ = fs::write(format!("/proc/{pid}/oom_score_adj"), start.oom_score_adj.unwrap_or(0).to_string());
+    }
+
+    let is_privileged = start.privileges.capabilities.is_none();
+    if !is_privileged {
+        deny_console(&Hierarchies::detect()?, &start.cgroup)
+            .map_err(|error| io::Error::other(format!("failed to deny access to the host's console: {error}")))?;
+    }
+
+    Ok(())
 }
 
 fn new_input(fd: OwnedFd) -> io::Result<Input> {
@@ -218,7 +238,7 @@ pub(crate) fn read_failure(pipe: &mut File) -> Option<StartFailure> {
 }
 
 /// Receives the pseudoterminal master that libcontainer created in the container.
-pub(crate) fn take_terminal(listener: &std::os::unix::net::UnixListener) -> io::Result<OwnedFd> {
+pub(crate) fn take_terminal(listener: &UnixListener) -> io::Result<OwnedFd> {
     listener.set_nonblocking(true)?;
     let (connection, _) = listener.accept()?;
     let mut buffer = [0u8; 64];
