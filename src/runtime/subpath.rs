@@ -1,4 +1,6 @@
 //! Volume `subPath`: mounts or reads a path below an untrusted directory without following symlinks out of it.
+//!
+//! Mirrors Kubernetes' pkg/volume/util/subpath/subpath_linux.go.
 
 use nix::fcntl::OFlag;
 use nix::sys::stat::{FchmodatFlags, Mode, SFlag, fchmodat, fstat, mkdirat};

@@ -1,5 +1,7 @@
 //! Access control for cached images. As in the kubelet, an image pulled with a pod's pull secret is not available to
 //! pods that could not have pulled it.
+//!
+//! Mirrors Kubernetes' pkg/kubelet/images/pullmanager/image_pull_manager.go.
 
 use crate::images::io_error;
 use crate::images::layout::{Layout, RefRecord};

@@ -1,5 +1,7 @@
 //! Image garbage collection policy: as in the kubelet, removes unused images when the disk fills up, least recently
 //! used first.
+//!
+//! Mirrors Kubernetes' pkg/kubelet/images/image_gc_manager.go.
 
 use crate::images::gc::{leased_images, list, sweep};
 use crate::images::layout::Layout;

@@ -1,4 +1,6 @@
 //! Generates a pod's `/etc/hosts`, `/etc/hostname` and `/etc/resolv.conf`.
+//!
+//! The hosts file mirrors Kubernetes' pkg/kubelet/kubelet_pods.go.
 
 use crate::interface::PodSpec;
 use std::fs;

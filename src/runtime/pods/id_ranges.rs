@@ -1,4 +1,6 @@
 //! Allocates host uid and gid ranges for pods with user namespaces.
+//!
+//! Mirrors Kubernetes' pkg/kubelet/userns/userns_manager.go.
 
 use crate::interface::RuntimeError;
 use crate::pods::config::PodsConfig;

@@ -1,4 +1,6 @@
 //! Parses CRI-format log lines and applies `PodLogOptions` to them.
+//!
+//! Mirrors Kubernetes' staging/src/k8s.io/cri-client/pkg/logs/logs.go.
 
 use crate::interface::LogOptions;
 use jiff::Timestamp;

@@ -2,6 +2,8 @@
 //!
 //! The file is `pods/NAMESPACE_NAME_UID/CONTAINER/ATTEMPT.log`; `containers/NAME_NAMESPACE_CONTAINER-ID.log` is a
 //! symlink to it.
+//!
+//! Mirrors Kubernetes' pkg/kubelet/kuberuntime/helpers.go and pkg/kubelet/kuberuntime/legacy.go.
 
 use crate::interface::PodSpec;
 use crate::pods::config::PodsConfig;

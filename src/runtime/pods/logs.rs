@@ -1,4 +1,6 @@
 //! Reads and follows container logs.
+//!
+//! Mirrors Kubernetes' staging/src/k8s.io/cri-client/pkg/logs/logs.go.
 
 use crate::images::{blocking, io_error};
 use crate::interface::{LogOptions, RuntimeError};

@@ -1,4 +1,6 @@
 //! Collects the credentials for a pull in the kubelet's order: the pod's pull secrets first, then the host's.
+//!
+//! Mirrors Kubernetes' pkg/credentialprovider/secrets/secrets.go.
 
 use super::endpoint::Endpoint;
 use super::keyring::{Credential, Keyring, SecretRef};

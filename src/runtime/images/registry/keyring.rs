@@ -1,4 +1,6 @@
 //! Matches credentials to images, like the kubelet's Docker keyring.
+//!
+//! Mirrors Kubernetes' pkg/credentialprovider/keyring.go.
 
 use super::login::{DockerConfig, Login};
 use glob::Pattern;

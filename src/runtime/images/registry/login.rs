@@ -1,4 +1,6 @@
 //! Registry logins and the Docker config format.
+//!
+//! Mirrors Kubernetes' pkg/credentialprovider/config.go.
 
 use base64::Engine as _;
 use base64::alphabet::STANDARD;

@@ -1,4 +1,6 @@
 //! External credential sources: Docker credential helpers and kubelet credential provider plugins.
+//!
+//! Providers mirror Kubernetes' pkg/credentialprovider/plugin/plugin.go.
 
 use super::keyring::matches;
 use super::login::Login;
