@@ -1,41 +1,65 @@
-//! A minimal inotify(7) wrapper.
+//! Watches directories through `nix`'s inotify(7), with the event masks and error messages that all users share.
 
-use std::ffi::{CString, OsStr, OsString};
+use nix::errno::Errno;
+pub use nix::sys::inotify::WatchDescriptor;
+use nix::sys::inotify::{self, AddWatchFlags, InitFlags};
+use std::ffi::OsString;
+use std::fmt::Display;
 use std::io;
-use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
-use std::os::unix::ffi::OsStrExt;
+use std::os::fd::{AsFd, AsRawFd, RawFd};
 use std::path::Path;
 
-/// The fields of `struct inotify_event` before its name.
-const EVENT_HEADER_BYTES: usize = 16;
-/// Several times what a full queue needs. Ends the reading of events that keep coming.
-const MAX_READS: usize = 256;
+/// The most that `nix` reads at once.
+const READ_BYTES: usize = 4096;
 
-/// The numbers are those that [`Inotify::watch_entries`] returned.
+/// Several times what a full queue needs. Ends the reading of events that keep coming.
+const MAX_READS: usize = (4 << 20) / READ_BYTES;
+
+/// Files that are modified, created, moved or deleted, and the deletion of the directory itself.
+const CONTENT_EVENTS: AddWatchFlags = AddWatchFlags::IN_MODIFY
+    .union(AddWatchFlags::IN_CREATE)
+    .union(AddWatchFlags::IN_MOVE)
+    .union(AddWatchFlags::IN_DELETE)
+    .union(AddWatchFlags::IN_DELETE_SELF);
+
+/// Changed permissions and times, files closed after writing, and the renaming of the directory itself.
+const METADATA_EVENTS: AddWatchFlags =
+    AddWatchFlags::IN_ATTRIB.union(AddWatchFlags::IN_CLOSE_WRITE).union(AddWatchFlags::IN_MOVE_SELF);
+
+/// The descriptors are those that [`Inotify::watch_entries`] returned.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum InotifyEvent {
     /// An entry of a watched directory has changed.
-    Entry(i32, OsString),
+    Entry(WatchDescriptor, OsString),
     /// The directory is gone, and its watch with it.
-    Unwatched(i32),
+    Unwatched(WatchDescriptor),
     /// Events were lost.
     Overflow,
 }
 
-/// Signals that a watched directory has changed.
+impl InotifyEvent {
+    /// `None` for a change of the directory itself.
+    fn classify(event: inotify::InotifyEvent) -> Option<Self> {
+        if event.mask.contains(AddWatchFlags::IN_Q_OVERFLOW) {
+            Some(Self::Overflow)
+        } else if event.mask.contains(AddWatchFlags::IN_IGNORED) {
+            Some(Self::Unwatched(event.wd))
+        } else {
+            event.name.map(|name| Self::Entry(event.wd, name))
+        }
+    }
+}
+
+/// Signals that a watched directory has changed. Unlike `nix`'s type, it can be passed to [`crate::register`].
 #[derive(Debug)]
-pub struct Inotify(OwnedFd);
+pub struct Inotify(inotify::Inotify);
 
 impl Inotify {
     /// Creates a non-blocking instance without watches.
     pub fn new() -> io::Result<Self> {
-        // SAFETY: plain flags; the returned descriptor is ours.
-        let fd = unsafe { libc::inotify_init1(libc::IN_NONBLOCK | libc::IN_CLOEXEC) };
-        if fd < 0 {
-            return Err(super::os_error("inotify_init1"));
-        }
-        // SAFETY: the descriptor was just returned to us.
-        Ok(Self(unsafe { OwnedFd::from_raw_fd(fd) }))
+        let flags = InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC;
+
+        inotify::Inotify::init(flags).map(Self).map_err(|errno| failed("inotify_init1", errno))
     }
 
     /// Watches a directory for modified, created, moved and deleted files, and for its own deletion.
@@ -43,72 +67,70 @@ impl Inotify {
         self.watch_entries(directory).map(drop)
     }
 
-    /// Like [`Self::watch`], and returns the number by which [`Self::events`] refers to the directory.
-    pub fn watch_entries(&self, directory: &Path) -> io::Result<i32> {
-        self.add_watch(directory, 0)
+    /// Like [`Self::watch`], and returns the descriptor by which [`Self::events`] refers to the directory.
+    pub fn watch_entries(&self, directory: &Path) -> io::Result<WatchDescriptor> {
+        self.add_watch(directory, CONTENT_EVENTS)
     }
 
     /// Like [`Self::watch`], and also for changed permissions and times, files closed after writing, and its own rename.
     pub fn watch_with_metadata(&self, directory: &Path) -> io::Result<()> {
-        self.add_watch(directory, libc::IN_ATTRIB | libc::IN_CLOSE_WRITE | libc::IN_MOVE_SELF).map(drop)
+        self.add_watch(directory, CONTENT_EVENTS | METADATA_EVENTS).map(drop)
     }
 
-    fn add_watch(&self, directory: &Path, extra_events: u32) -> io::Result<i32> {
-        let path = CString::new(directory.as_os_str().as_bytes())?;
-        let changes = libc::IN_MODIFY | libc::IN_CREATE | libc::IN_MOVED_TO | libc::IN_MOVED_FROM;
-        let mask = changes | libc::IN_DELETE | libc::IN_DELETE_SELF | extra_events;
-        // SAFETY: the path ends in NUL.
-        let watch = unsafe { libc::inotify_add_watch(self.0.as_raw_fd(), path.as_ptr(), mask) };
-        if watch < 0 {
-            return Err(super::os_error(format!("watch {}", directory.display())));
-        }
-        Ok(watch)
+    fn add_watch(&self, directory: &Path, events: AddWatchFlags) -> io::Result<WatchDescriptor> {
+        self.0.add_watch(directory, events).map_err(|errno| failed(format!("watch {}", directory.display()), errno))
     }
 
     /// Takes the pending events.
     pub fn events(&self) -> Vec<InotifyEvent> {
-        let mut events = Vec::new();
-        let mut buffer = [0u8; 16 << 10];
-        for _ in 0..MAX_READS {
-            let Ok(length @ 1..) = self.read(&mut buffer) else { break };
-            let mut rest = &buffer[..length];
-            while let Some((header, tail)) = rest.split_first_chunk::<EVENT_HEADER_BYTES>() {
-                let field =
-                    |at: usize| u32::from_ne_bytes([header[at], header[at + 1], header[at + 2], header[at + 3]]);
-                let watch = field(0).cast_signed();
-                let mask = field(4);
-                let Some((padded, tail)) = tail.split_at_checked(field(12) as usize) else { break };
-                let name = padded.split(|byte| *byte == 0).next().unwrap_or_default();
+        let reads = (0..MAX_READS).map_while(|_| self.0.read_events().ok());
 
-                if mask & libc::IN_Q_OVERFLOW != 0 {
-                    events.push(InotifyEvent::Overflow);
-                } else if mask & libc::IN_IGNORED != 0 {
-                    events.push(InotifyEvent::Unwatched(watch));
-                } else if !name.is_empty() {
-                    events.push(InotifyEvent::Entry(watch, OsStr::from_bytes(name).to_owned()));
-                }
-
-                rest = tail;
-            }
-        }
-
-        events
+        reads.flatten().filter_map(InotifyEvent::classify).collect()
     }
 
-    /// Discards pending events. Fails with `WouldBlock` if there are none.
+    /// Discards pending events without parsing them. Fails with `WouldBlock` if there are none.
     pub fn drain(&self) -> io::Result<()> {
-        self.read(&mut [0; 4096]).map(drop)
-    }
-
-    fn read(&self, buffer: &mut [u8]) -> io::Result<usize> {
-        // SAFETY: the buffer is valid for its length.
-        let read = unsafe { libc::read(self.0.as_raw_fd(), buffer.as_mut_ptr().cast(), buffer.len()) };
-        usize::try_from(read).map_err(|_| io::Error::last_os_error())
+        nix::unistd::read(self.as_raw_fd(), &mut [0; READ_BYTES])?;
+        Ok(())
     }
 }
 
 impl AsRawFd for Inotify {
     fn as_raw_fd(&self) -> RawFd {
-        self.0.as_raw_fd()
+        self.0.as_fd().as_raw_fd()
+    }
+}
+
+fn failed(operation: impl Display, errno: Errno) -> io::Error {
+    let error = io::Error::from(errno);
+
+    io::Error::new(error.kind(), format!("{operation}: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::fs;
+
+    #[test]
+    fn reports_entries_and_the_end_of_a_watch() {
+        let directory = tempfile::tempdir().unwrap();
+        let inotify = Inotify::new().unwrap();
+        let watch = inotify.watch_entries(directory.path()).unwrap();
+        assert_eq!(inotify.drain().unwrap_err().kind(), io::ErrorKind::WouldBlock);
+
+        fs::create_dir(directory.path().join("a")).unwrap();
+        assert_eq!(inotify.events(), [InotifyEvent::Entry(watch, "a".into())]);
+
+        directory.close().unwrap();
+        assert_eq!(inotify.events(), [InotifyEvent::Entry(watch, "a".into()), InotifyEvent::Unwatched(watch)]);
+    }
+
+    #[test]
+    fn error_names_the_directory() {
+        let error = Inotify::new().unwrap().watch(Path::new("/nonexistent")).unwrap_err();
+
+        assert_eq!(error.kind(), io::ErrorKind::NotFound);
+        assert!(error.to_string().starts_with("watch /nonexistent: No such file"), "{error}");
     }
 }

@@ -40,7 +40,7 @@ pub use fsctl::{
     set_xattr, sync_file_system,
 };
 pub use fsctl::{is_shut_down, shut_down_file_system, start_writeback};
-pub use inotify::{Inotify, InotifyEvent};
+pub use inotify::{Inotify, InotifyEvent, WatchDescriptor};
 pub use kernel::has_syscall;
 pub use kernel::missing_syscalls;
 pub use lease::take_read_lease;
