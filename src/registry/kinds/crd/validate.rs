@@ -14,9 +14,9 @@ use raftsman_apimachinery::cause::{immutable, invalid_each};
 use raftsman_apimachinery::format;
 use raftsman_apimachinery::status::Cause;
 use raftsman_apimachinery::value::At;
-use raftsman_util::tls::parse_intact_certificates;
 use serde_json::{Value, json};
 use std::collections::HashSet;
+use x509_parser::pem::Pem;
 
 const APPROVAL_ANNOTATION: &str = "api-approved.kubernetes.io";
 const CLIENT_CONFIG_PATH: &str = "spec.conversion.webhook.clientConfig";
@@ -382,9 +382,21 @@ fn conversion_ca_bundle(crd: &CustomResourceDefinition) -> &[u8] {
     bundle.map_or(&[], |bundle| &bundle.0)
 }
 
-/// An empty bundle selects the system's CAs. Otherwise one certificate is enough, and other blocks are ignored. The
-/// webhook client splits the bundle with the same parser.
+/// An empty bundle selects the system's CAs. Otherwise one certificate is enough, and other blocks are ignored.
 fn is_valid_ca_bundle(bundle: &[u8]) -> bool {
-    bundle.is_empty()
-        || parse_intact_certificates(bundle).iter().any(|der| x509_parser::parse_x509_certificate(der).is_ok())
+    let is_certificate = |block: Pem| block.label == "CERTIFICATE" && block.parse_x509().is_ok();
+
+    bundle.is_empty() || Pem::iter_from_buffer(&strip_base64_blanks(bundle)).flatten().any(is_certificate)
+}
+
+/// Go and the webhook client ignore spaces and tabs between a block's boundaries, but [`Pem`] rejects them.
+fn strip_base64_blanks(bundle: &[u8]) -> Vec<u8> {
+    let mut stripped = Vec::with_capacity(bundle.len());
+
+    for line in bundle.split_inclusive(|byte| *byte == b'\n') {
+        let is_boundary = line.starts_with(b"-----");
+        stripped.extend(line.iter().copied().filter(|byte| is_boundary || !matches!(*byte, b' ' | b'\t')));
+    }
+
+    stripped
 }

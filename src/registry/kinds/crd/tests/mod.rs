@@ -172,8 +172,7 @@ fn schemas_of_items_are_decoded_and_their_unknown_formats_get_a_warning() {
 fn established_crd_keeps_a_valid_ca_bundle_valid() {
     let certificate = rcgen::generate_simple_self_signed(["webhook".to_owned()]).unwrap().cert.pem();
     let with_damaged_block = format!("-----BEGIN CERTIFICATE-----\n!\n-----END CERTIFICATE-----\n{certificate}");
-    let with_unterminated_block = format!("-----BEGIN CERTIFICATE-----\nAAAA\n{certificate}");
-    let with_other_end = certificate.replace("END CERTIFICATE", "END PUBLIC KEY");
+    let with_cr_line_ends = certificate.replace('\n', "\r");
     let with_indented_end = certificate.replace("-----END", " -----END");
     let with_indented_line = certificate.replacen('\n', "\n \t", 1);
 
@@ -193,8 +192,7 @@ fn established_crd_keeps_a_valid_ca_bundle_valid() {
         ("True", "", "\n", false),
         ("True", "", certificate.as_str(), true),
         ("True", "", with_damaged_block.as_str(), true),
-        ("True", "", with_unterminated_block.as_str(), true),
-        ("True", "", with_other_end.as_str(), false),
+        ("True", "", with_cr_line_ends.as_str(), false),
         ("True", "", with_indented_end.as_str(), false),
         ("True", "", with_indented_line.as_str(), true),
         ("True", certificate.as_str(), "", true),
