@@ -77,7 +77,7 @@ impl Layout {
         }
 
         // The Service table admits only DNS and ICMP at this address.
-        let to_dns = desired.hosts.dns_ip.filter(|ip| IpFamily::of(*ip) == family).map(|ip| destination_is(ip));
+        let to_dns = desired.hosts.dns_ip.filter(|ip| IpFamily::of(*ip) == family).map(destination_is);
         input.extend(to_dns.clone().map(|to_dns| [to_dns, goto(TENANTS)].concat()));
 
         for (name, mut rules) in [(INPUT, input), (FORWARD, forward)] {

@@ -267,7 +267,7 @@ fn forward(config: &FamilyConfig) -> Vec<Rule> {
 }
 
 fn output(config: &FamilyConfig) -> Vec<Rule> {
-    let not_resolver = config.resolver.map(|ip| destination_is_not(ip)).unwrap_or_default();
+    let not_resolver = config.resolver.map(destination_is_not).unwrap_or_default();
     let goto_reject = vec![Expr::Verdict(Verdict::Goto("reject".to_owned()))];
     vec![
         accept_established(),
