@@ -6,12 +6,12 @@
 //! The child's standard input is a socket: the child reports its start or its error there, and stops when the agent
 //! closes it. The child never outlives the agent, so the unit and the pid file still describe the whole host.
 
-use raftsman_util::error::error_chain;
 use crate::serve::{EXIT_INVALID_CONFIG, Failure};
 use anyhow::Context;
 use nix::sys::prctl;
 use nix::sys::signal::Signal;
 use raftsman_node::MasterExit;
+use raftsman_util::error::error_chain;
 use std::io::{self, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;

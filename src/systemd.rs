@@ -1,7 +1,7 @@
 //! Reports the state of `raftsman serve` to systemd (sd_notify(3)).
 
-use raftsman_util::error::error_chain;
 use raftsman_config::Role;
+use raftsman_util::error::error_chain;
 use std::ffi::OsStr;
 use std::io;
 use std::os::linux::net::SocketAddrExt as _;

@@ -8,6 +8,19 @@ pub const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// The kubelet's interval.
 pub const MAX_INTERVAL: Duration = Duration::from_secs(10);
 
+/// At the shortest interval, nodes send at the multiples of this period on their wall clocks. A master then relays all their
+/// heartbeats in one request, which costs the leader one quorum round. A wrong clock only forfeits that saving.
+///
+/// Shorter than the interval, because a master pings a connection that has been silent for one second.
+pub const ALIGNED_PERIOD: Duration = Duration::from_millis(950);
+
+/// At the shortest interval, a node calls `Renew` once its last acknowledged heartbeat is this old. The call then reaches
+/// the leader before it marks the node as unresponsive, at 1.45 s.
+pub const FALLBACK_AFTER: Duration = Duration::from_millis(1200);
+/// It keeps calling until acknowledgements have been on time for this long, so that a slow stream does not cause a TLS
+/// handshake every second.
+pub const FALLBACK_HOLD_DOWN: Duration = Duration::from_secs(5);
+
 /// The interval grows by a second for each this many nodes.
 const NODES_PER_SECOND: usize = 300;
 /// A node is lost after this many intervals without a heartbeat.
@@ -63,6 +76,13 @@ pub fn remaining_grace(
     let age = created.map_or(silence, |created| Duration::try_from(now.duration_since(created)).unwrap_or_default());
 
     grace_period.saturating_sub(silence.min(age))
+}
+
+/// The time from `wall_clock`, counted from the Unix epoch, to the next multiple of [`ALIGNED_PERIOD`].
+pub fn aligned_delay(wall_clock: Duration) -> Duration {
+    let elapsed = wall_clock.as_nanos() % ALIGNED_PERIOD.as_nanos();
+
+    ALIGNED_PERIOD - Duration::from_nanos(u64::try_from(elapsed).unwrap_or_default())
 }
 
 /// After this long without a heartbeat or renewal, one has certainly been missed.

@@ -39,20 +39,20 @@ pub(crate) struct Scale {
 }
 
 fn read_scale(paths: &ScalePaths, json: &[u8]) -> Result<Scale, ScaleError> {
-        let json: Value = serde_json::from_slice(json).map_err(|error| ScaleError::Decode(Arc::new(error)))?;
+    let json: Value = serde_json::from_slice(json).map_err(|error| ScaleError::Decode(Arc::new(error)))?;
 
-        let selector = json.at(&paths.selector);
-        let selector = match selector.as_str() {
-            Some(text) => Selector::parse(text).ok(),
-            None => Selector::from_json(selector).ok(),
-        };
+    let selector = json.at(&paths.selector);
+    let selector = match selector.as_str() {
+        Some(text) => Selector::parse(text).ok(),
+        None => Selector::from_json(selector).ok(),
+    };
 
-        Ok(Scale {
-            replicas: json.int(&paths.spec_replicas).unwrap_or(0),
-            status_replicas: json.int(&paths.status_replicas).unwrap_or(0),
-            selector: selector.filter(|selector| !selector.is_everything()),
-        })
-    }
+    Ok(Scale {
+        replicas: json.int(&paths.spec_replicas).unwrap_or(0),
+        status_replicas: json.int(&paths.status_replicas).unwrap_or(0),
+        selector: selector.filter(|selector| !selector.is_everything()),
+    })
+}
 
 impl ScalableKind {
     fn from_strategy(kind: &dyn Strategy) -> Self {

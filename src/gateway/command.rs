@@ -1,12 +1,12 @@
 //! The `raftsman gateway` command. It is not called `proxy` because that is a kubectl verb.
 
-use raftsman_config::GatewayClasses;
 use crate::plan::cache::{NamespacedName, Settings};
 use crate::serve::{AccessLogFormat, AccessLogger, ListenerConfig, Proxy, SharedState};
 use crate::status::StatusServer;
 use crate::watch::{self, ClusterState};
 use anyhow::Context as _;
 use futures::future::LocalBoxFuture;
+use raftsman_config::GatewayClasses;
 use raftsman_util::task;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;

@@ -1,5 +1,6 @@
 //! Collects the resource usage of autoscaled pods from their nodes while this member is leader.
 
+use raftsman_apiserver::ContainerMeasurement;
 use raftsman_apiserver::write::Api;
 use raftsman_apiserver::{NodeClients, pod_usage};
 use raftsman_controllers::{ContainerUsage, PodUsage, UsageTable, autoscaled_pods};
@@ -29,7 +30,9 @@ pub async fn run(api: Arc<Api>, nodes: Arc<NodeClients>, table: Arc<UsageTable>)
         let measured = if pods.is_empty() { Vec::new() } else { pod_usage(&api, &nodes, &pods).await };
         table.replace(measured.into_iter().map(|usage| {
             let containers = usage.containers.into_iter();
-            let containers = containers.map(|(name, cpu, memory)| ContainerUsage { name, cpu, memory }).collect();
+            let containers = containers
+                .map(|ContainerMeasurement { name, cpu, memory }| ContainerUsage { name, cpu, memory })
+                .collect();
             (usage.pod, PodUsage { time: usage.time, window: usage.window, containers })
         }));
     }

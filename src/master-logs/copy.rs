@@ -29,9 +29,9 @@ impl CopyTargets for PeerTargets {
             .collect()
     }
 
-    async fn connect(&self, address: &str) -> Result<Channel, String> {
+    async fn connect(&self, address: &str) -> Result<Channel, raftsman_logs::replicate::ConnectError> {
         let id = self.members.borrow().all.iter().find(|member| member.address == address).map(|member| member.id);
         id.and_then(|id| self.peers.channel_without_timeout(id))
-            .ok_or_else(|| format!("no master has the address {address}"))
+            .ok_or_else(|| format!("no master has the address {address}").into())
     }
 }

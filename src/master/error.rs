@@ -1,10 +1,7 @@
 //! Fatal errors of a master.
-//!
-//! Each message quotes its cause, and the process reports an error with its whole chain of sources. So these errors keep
-//! their causes in fields, but do not return them from `source`.
 
 use ipnet::IpNet;
-use raftsman_apiserver::ServerError;
+use raftsman_apiserver::{AuditError, ServerError};
 use raftsman_config::PerFamily;
 use raftsman_master_leader::SchedulingError;
 use raftsman_network::interface::NetworkError;
@@ -21,36 +18,36 @@ use tokio::task::JoinError;
 pub enum MasterError {
     /// Every restart would fail in the same way.
     #[error("configuration: {0}")]
-    Config(ConfigError),
+    Config(#[source] ConfigError),
     /// A key or certificate cannot be read.
     #[error("{0}; create it with `raftsman pki`")]
-    Pki(PkiError),
-    #[error("cannot listen on {address}: {cause}; is another process using it?")]
-    Listen { address: SocketAddr, cause: io::Error },
+    Pki(#[source] PkiError),
+    #[error("cannot listen on {address}: {source}; is another process using it?")]
+    Listen { address: SocketAddr, source: io::Error },
     /// The store cannot be opened, restored or recovered.
     #[error("store: {0}")]
-    Store(StoreError),
+    Store(#[source] StoreError),
     /// The list of known peers, in the PKI directory, cannot be opened.
     #[error("store: {0}")]
-    PeersFile(io::Error),
+    PeersFile(#[source] io::Error),
     /// A file of the scheduler's configuration cannot be read. It may appear later.
     #[error("{0}")]
-    SchedulerFile(SchedulingError),
+    SchedulerFile(#[source] SchedulingError),
     /// The audit policy or log cannot be opened.
     #[error("{0}")]
-    Audit(Box<dyn Error + Send + Sync>),
+    Audit(#[source] AuditError),
     #[error("failed to start the heartbeat relay thread: {0}")]
-    HeartbeatThread(io::Error),
+    HeartbeatThread(#[source] io::Error),
     #[error("failed to serve the peer port: {0}")]
-    PeerPort(io::Error),
+    PeerPort(#[source] io::Error),
     #[error("ca.crt: {0}")]
-    CaCertificate(TlsError),
+    CaCertificate(#[source] TlsError),
     /// The API server cannot be set up.
     #[error("{0}")]
-    ApiServer(ServerError),
+    ApiServer(#[source] ServerError),
     /// A running master has stopped without an order.
     #[error("{0}")]
-    Stopped(StopReason),
+    Stopped(#[source] StopReason),
     /// A backup does not fit the configuration.
     #[error("store: {0}")]
     Ranges(Box<RangeMismatch>),
@@ -69,31 +66,31 @@ pub enum ConfigError {
     )]
     LevelTooLow { max_level: u32, required: u32 },
     #[error("{0}")]
-    Scheduler(SchedulingError),
+    Scheduler(#[source] SchedulingError),
     #[error("{0}")]
-    VirtualIp(NetworkError),
+    VirtualIp(#[source] NetworkError),
 }
 
 /// The part of a running master that ended, with its result.
 #[derive(Debug, thiserror::Error)]
 pub enum StopReason {
     #[error("the store stopped: {0}")]
-    Store(StoreError),
+    Store(#[source] StoreError),
     #[error("the API server stopped: {0:?}")]
     ApiServer(Result<Result<(), ServerError>, JoinError>),
     #[error("the leader tasks stopped: {0:?}")]
     LeaderTasks(Result<(), JoinError>),
     #[error("failed to fetch the cluster's keys: {0}")]
-    KeyFetch(JoinError),
+    KeyFetch(#[source] JoinError),
     #[error("the node heartbeat relay stopped")]
     HeartbeatRelay,
     #[error("the virtual IP task stopped: {0:?}")]
     VirtualIp(Result<(), JoinError>),
     #[error("the peer server stopped: {0}")]
-    PeerServer(Box<dyn Error + Send + Sync>),
+    PeerServer(#[source] Box<dyn Error + Send + Sync>),
     /// The cluster's level was raised above this binary's.
     #[error("{0}")]
-    Level(StoreError),
+    Level(#[source] StoreError),
 }
 
 /// A configured address range does not contain that of a backup.
@@ -123,15 +120,15 @@ impl From<SchedulingError> for MasterError {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use raftsman_util::error::causes;
+    use raftsman_util::error::{error_chain, root_cause};
 
     #[test]
-    fn chain_of_sources_does_not_repeat_the_cause() {
+    fn cause_is_kept_and_reported_once() {
         let listener_error = ServerError::Listener(io::Error::other("no descriptors"));
-        let error: Box<dyn Error + Send + Sync> = Box::new(MasterError::ApiServer(listener_error));
+        let error = MasterError::ApiServer(listener_error);
 
-        let chain: Vec<String> = causes(&*error).map(ToString::to_string).collect();
-        assert_eq!(chain, ["listener: no descriptors"]);
+        assert_eq!(error_chain(&error), "listener: no descriptors");
+        assert!(root_cause(&error).is::<io::Error>());
     }
 
     #[test]

@@ -4,6 +4,7 @@ use crate::invariants::Observation;
 use crate::recorder::{Recorder, content, content_at, key, value};
 use crate::watchers::changes;
 use raftsman_state::View;
+use raftsman_store::sim::EntryDigest;
 use raftsman_store::sim::{self, Client, SimRng};
 use std::time::Duration;
 
@@ -70,7 +71,7 @@ pub async fn record_history(client: Client, recorder: Recorder, mut rng: SimRng)
 
         if rng.percent(4) {
             // The member keeps running during the read, so entries purged meanwhile are unavailable.
-            for (index, term, digest) in client.log(entries).await.unwrap_or_default() {
+            for EntryDigest { index, term, digest } in client.log(entries).await.unwrap_or_default() {
                 recorder.record(Observation::Entry { member, index, term, digest });
                 entries = entries.max((index + 1).saturating_sub(REREAD_ENTRIES));
             }

@@ -10,6 +10,7 @@ use crate::{faults, members, observers};
 use raftsman_state::store::MemberChange;
 use raftsman_state::{Body, Meta, Op, Outcome, Txn};
 use raftsman_store::Profile;
+use raftsman_store::sim::EntryDigest;
 use raftsman_store::sim::{self, Crash, SimRng, World};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -343,7 +344,7 @@ async fn check_convergence(world: &World, recorder: &Recorder, reached: &[Arc<At
 
         match client.log(0).await {
             Ok(entries) => {
-                for (index, term, digest) in entries {
+                for EntryDigest { index, term, digest } in entries {
                     recorder.record(Observation::Entry { member: id, index, term, digest });
                 }
             }

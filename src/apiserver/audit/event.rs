@@ -4,13 +4,13 @@
 
 use super::objects;
 use super::policy::AuditSettings;
-use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::{ObjectRef, RequestInfo};
 use crate::auth::UserInfo;
 use bytes::Bytes;
 use jiff::Timestamp;
 use raftsman_apimachinery::time;
 use raftsman_apimachinery::value::At;
+use raftsman_config::audit_policy::{Level, Stage};
 use serde::{Serialize, Serializer};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

@@ -24,44 +24,44 @@ pub(super) fn evaluate(policy: &Policy, request: &RequestInfo) -> AuditSettings 
     }
 }
 
-    fn matches(rule: &Rule, request: &RequestInfo) -> bool {
-        let allows =
-            |patterns: &[String], value: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern == value);
+fn matches(rule: &Rule, request: &RequestInfo) -> bool {
+    let allows =
+        |patterns: &[String], value: &str| patterns.is_empty() || patterns.iter().any(|pattern| pattern == value);
 
-        let user = request.user.as_ref();
-        let by_name = rule.users.is_empty() || user.is_some_and(|user| allows(&rule.users, &user.name));
-        let by_group = rule.user_groups.is_empty()
-            || user.is_some_and(|user| user.groups.iter().any(|group| allows(&rule.user_groups, group)));
-        if !by_name || !by_group || !allows(&rule.verbs, &request.verb) {
-            return false;
-        }
-
-        if rule.namespaces.is_empty() && rule.resources.is_empty() {
-            return rule.urls.is_empty()
-                || request.object.is_none() && rule.urls.iter().any(|url| url_matches(url, &request.path));
-        }
-
-        let Some(object) = &request.object else { return false };
-        if !allows(&rule.namespaces, &object.namespace) {
-            return false;
-        }
-
-        let resource = object.resource.as_str();
-        let subresource = object.subresource.as_str();
-        let resource_matches = |patterns: &String| match (patterns.as_str(), patterns.split_once('/')) {
-            ("*", _) => true,
-            (_, Some(("*", pattern))) => pattern == subresource && !subresource.is_empty(),
-            (_, Some((pattern, "*"))) => pattern == resource,
-            (_, Some((pattern, entry))) => pattern == resource && entry == subresource,
-            (pattern, None) => pattern == resource && subresource.is_empty(),
-        };
-        rule.resources.is_empty()
-            || rule.resources.iter().any(|entry| {
-                (entry.group == "*" || entry.group == object.api_group)
-                    && (entry.resources.is_empty()
-                        || allows(&entry.resource_names, &object.name) && entry.resources.iter().any(resource_matches))
-            })
+    let user = request.user.as_ref();
+    let by_name = rule.users.is_empty() || user.is_some_and(|user| allows(&rule.users, &user.name));
+    let by_group = rule.user_groups.is_empty()
+        || user.is_some_and(|user| user.groups.iter().any(|group| allows(&rule.user_groups, group)));
+    if !by_name || !by_group || !allows(&rule.verbs, &request.verb) {
+        return false;
     }
+
+    if rule.namespaces.is_empty() && rule.resources.is_empty() {
+        return rule.urls.is_empty()
+            || request.object.is_none() && rule.urls.iter().any(|url| url_matches(url, &request.path));
+    }
+
+    let Some(object) = &request.object else { return false };
+    if !allows(&rule.namespaces, &object.namespace) {
+        return false;
+    }
+
+    let resource = object.resource.as_str();
+    let subresource = object.subresource.as_str();
+    let resource_matches = |patterns: &String| match (patterns.as_str(), patterns.split_once('/')) {
+        ("*", _) => true,
+        (_, Some(("*", pattern))) => pattern == subresource && !subresource.is_empty(),
+        (_, Some((pattern, "*"))) => pattern == resource,
+        (_, Some((pattern, entry))) => pattern == resource && entry == subresource,
+        (pattern, None) => pattern == resource && subresource.is_empty(),
+    };
+    rule.resources.is_empty()
+        || rule.resources.iter().any(|entry| {
+            (entry.group == "*" || entry.group == object.api_group)
+                && (entry.resources.is_empty()
+                    || allows(&entry.resource_names, &object.name) && entry.resources.iter().any(resource_matches))
+        })
+}
 
 /// Whether a rule's URL, which may end with `*`, matches a path.
 fn url_matches(url: &str, path: &str) -> bool {

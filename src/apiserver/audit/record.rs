@@ -4,7 +4,6 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/audit/context.go`.
 
 use super::event::{Collected, Entry, Request, ResponseInfo};
-use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::{RequestInfo, source_ips, user_agent};
 use super::{Auditor, Panicked};
 use crate::auth::{Attributes, AuthnError, Decision, UserInfo};
@@ -19,6 +18,7 @@ use http_body_util::BodyExt as _;
 use jiff::Timestamp;
 use parking_lot::Mutex;
 use raftsman_apimachinery::time;
+use raftsman_config::audit_policy::{Level, Stage};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::SystemTime;

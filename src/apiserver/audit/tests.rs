@@ -3,7 +3,6 @@
 use super::Auditor;
 use super::event::{Collected, Entry, Request};
 use super::policy::AuditSettings;
-use raftsman_config::audit_policy::{Level, Stage};
 use super::request_info::RequestInfo;
 use bytes::Bytes;
 use http::Response;
@@ -14,6 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 use jiff::Timestamp;
 use raftsman_apimachinery::value::At;
+use raftsman_config::audit_policy::{Level, Stage};
 use raftsman_config::{AuditConfig, AuditWebhookConfig, Interval};
 use serde_json::Value;
 use std::convert::Infallible;

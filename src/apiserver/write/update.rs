@@ -3,7 +3,6 @@
 //! Mirrors Kubernetes' `staging/src/k8s.io/apiserver/pkg/registry/rest/update.go` and
 //! `staging/src/k8s.io/apiserver/pkg/registry/generic/registry/store.go`.
 
-use raftsman_registry::kind::ChangeCauses;
 use super::context::WriteContext;
 use super::convert::to_storage_version;
 use super::decode::{drop_duplicate_owners, prune_applied};
@@ -18,6 +17,7 @@ use crate::allocator;
 use crate::webhook_client::PlanError;
 use raftsman_apimachinery::status::{Cause, Status};
 use raftsman_apimachinery::value::{At, set};
+use raftsman_registry::kind::ChangeCauses;
 use raftsman_registry::kind::Subresource;
 use raftsman_registry::{managed_fields, meta_validation, unset_fields};
 use raftsman_state::{Compare, Object, View};
@@ -116,7 +116,8 @@ fn validate_change(view: &View, request: WriteRequest<'_>, object: &Value, old: 
     let info = target.info();
     let subresource = changed_subresource(target);
 
-    let ChangeCauses { object: object_errors, update: mut update_errors } = target.kind.validate_change(object, old, subresource);
+    let ChangeCauses { object: object_errors, update: mut update_errors } =
+        target.kind.validate_change(object, old, subresource);
     let mut causes = meta_validation::validate(object, info);
     causes.extend(object_errors);
     if !causes.is_empty() {

@@ -3,8 +3,8 @@
 use crate::plan::HostChange;
 use crate::problem::Problem;
 use crate::remote::{Remote, Script};
-use raftsman_config::audit_policy::Policy;
 use raftsman_config::SchedulerSource;
+use raftsman_config::audit_policy::Policy;
 use raftsman_scheduler::Configuration;
 use serde_json::Value;
 use std::path::Path;

@@ -184,8 +184,7 @@ fn lists_masters(config: &HostConfig, masters: &[MasterAddress]) -> bool {
 /// The labels that the host has now and `config` lacks.
 fn removed_labels(host: &HostEntry, facts: &HostFacts, config: &HostConfig) -> Vec<String> {
     // The host itself reports its old labels, and must not get one removed that only an administrator may set.
-    let may_set =
-        |key: &&String| host.roles.contains(&Role::Master) || node_may_register(key);
+    let may_set = |key: &&String| host.roles.contains(&Role::Master) || node_may_register(key);
     let old_labels = facts.config.iter().flat_map(|current| current.node_labels.keys());
 
     old_labels.filter(may_set).filter(|key| !config.node_labels.contains_key(*key)).cloned().collect()

@@ -56,7 +56,7 @@ pub fn check_tools() -> anyhow::Result<()> {
 pub async fn build(cache: &Path) -> anyhow::Result<Vec<PathBuf>> {
     fs::create_dir_all(cache).with_context(|| format!("create {}", cache.display()))?;
     let lock_file = cache.join(".sample.lock");
-    let _lock = raftsman_sys::file_lock(&lock_file, true).with_context(|| format!("lock {}", lock_file.display()))?;
+    let _lock = raftsman_sys::lock_exclusive(&lock_file).with_context(|| format!("lock {}", lock_file.display()))?;
 
     let work = cache.join(".sample");
     write_sources(&work).with_context(|| format!("write {}", work.display()))?;

@@ -4,6 +4,7 @@ use super::containers::{ContainerInstance, Describe};
 use super::files::{self, Progress};
 use crate::host::HostLogs;
 use crate::model::{ContainerSource, LogReader, Source, StreamId, StreamInfo};
+use raftsman_sys::WatchDescriptor;
 use raftsman_sys::{Inotify, InotifyEvent};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs;
@@ -36,7 +37,7 @@ pub(super) struct Tailer {
     root: PathBuf,
     describe: Describe,
     inotify: Option<Arc<Inotify>>,
-    watches: HashMap<i32, PathBuf>,
+    watches: HashMap<WatchDescriptor, PathBuf>,
     files: BTreeMap<PathBuf, Log>,
     /// Files that may have unread lines.
     pending: BTreeSet<PathBuf>,

@@ -10,8 +10,23 @@ use std::sync::LazyLock;
 
 /// The page's sections, each with the crates whose metrics it lists.
 const SECTIONS: [(&str, &[&str]); 4] = [
-    ("Masters", &["apiserver", "controller", "master", "scheduler", "store"]),
-    ("Nodes", &["network", "node"]),
+    (
+        "Masters",
+        &[
+            "apiserver",
+            "controller",
+            "master",
+            "master-admin",
+            "master-backups",
+            "master-base",
+            "master-federation",
+            "master-leader",
+            "master-quota",
+            "scheduler",
+            "store",
+        ],
+    ),
+    ("Nodes", &["network", "node-monitoring"]),
     ("All hosts", &["logs"]),
     ("Gateway", &["gateway"]),
 ];

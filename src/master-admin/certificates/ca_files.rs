@@ -166,6 +166,6 @@ impl CaRotation {
         }
         let path = dir.join("ca.key");
         let written = tokio::task::spawn_blocking(move || keys.write(&dir)).await;
-        written.map_err(|error| PkiError::File { path, reason: error.to_string() })?
+        written.map_err(|error| PkiError::file(&path, std::io::Error::other(error)))?
     }
 }

@@ -183,7 +183,7 @@ mod tests {
         assert_eq!(pending_signer(&request("", "")), None);
         assert_eq!(pending_signer(&request(time, "")), Some(Signer::Client));
         assert_eq!(pending_signer(&request(time, "x")), None);
-        let error = PkiError::Certificate { subject: "the request".to_owned(), reason: "no".to_owned() };
+        let error = PkiError::certificate("the request", raftsman_pki::SignerViolation::NoCommonName);
         assert_eq!(pending_signer(&with_result(request(time, ""), Err(error), time)), None, "a failure is final");
     }
 

@@ -71,7 +71,11 @@ impl TunnelBroker {
 
 #[async_trait::async_trait]
 impl NodeTunnels for TunnelBroker {
-    async fn open(&self, node: &str, wait_for_stream: bool) -> Result<Box<dyn Io>, String> {
+    async fn open(
+        &self,
+        node: &str,
+        wait_for_stream: bool,
+    ) -> Result<Box<dyn Io>, Box<dyn std::error::Error + Send + Sync>> {
         let members = self.members.borrow().clone();
         let own = members.get(self.member_id).ok_or("this master is not a member of the cluster")?;
         let mut pending = self.pending.insert(node).ok_or("too many tunnels are being opened")?;
@@ -92,7 +96,7 @@ impl NodeTunnels for TunnelBroker {
         tokio::select! {
             biased;
             Ok(tunnel) = &mut pending.arrival => Ok(tunnel),
-            reason = failure => Err(reason),
+            reason = failure => Err(reason.into()),
         }
     }
 }

@@ -85,7 +85,7 @@ impl Fixture {
     /// Lets m1 request a tunnel to n1.
     fn request_tunnel(&self, wait_for_stream: bool) -> JoinHandle<Result<Box<dyn Io>, String>> {
         let broker = self.brokers[0].clone();
-        tokio::spawn(async move { broker.open("n1", wait_for_stream).await })
+        tokio::spawn(async move { broker.open("n1", wait_for_stream).await.map_err(|error| error.to_string()) })
     }
 }
 

@@ -4,6 +4,7 @@ use crate::MasterError;
 use crate::store_config::store_config;
 use raftsman_config::HostConfig;
 use raftsman_pki::Pems;
+use raftsman_store::LostVoter;
 use raftsman_store::RecoveryPlan;
 use std::fmt::Write as _;
 
@@ -58,8 +59,11 @@ fn require_others_stopped(plan: &RecoveryPlan) -> Result<(), MasterError> {
 
 fn describe(plan: &RecoveryPlan) -> String {
     let mut text = String::new();
-    let removed: Vec<String> =
-        plan.lost_voters.iter().map(|(id, name, address)| format!("{name} (member {id}, {address})")).collect();
+    let removed: Vec<String> = plan
+        .lost_voters
+        .iter()
+        .map(|LostVoter { id, name, address }| format!("{name} (member {id}, {address})"))
+        .collect();
 
     // Writing into a string does not fail.
     let _ = writeln!(
@@ -116,7 +120,7 @@ mod tests {
         let off = "make sure that they are off";
         let plan = RecoveryPlan { member: 1, name: "m1".into(), ..RecoveryPlan::default() };
         assert!(!describe(&plan).contains(off), "there are no other voters");
-        let removed = vec![(2, "m2".to_owned(), "10.0.0.2:6444".to_owned())];
+        let removed = vec![LostVoter { id: 2, name: "m2".into(), address: "10.0.0.2:6444".into() }];
         let text = describe(&RecoveryPlan { lost_voters: removed, ..plan });
         assert!(text.contains("m2 (member 2, 10.0.0.2:6444)") && text.contains(off), "{text}");
     }

@@ -64,12 +64,12 @@ fn bind_vip(config: &HostConfig) -> Result<Option<VipBinding>, MasterError> {
     };
 
     let address = SocketAddr::new(vip, config.ports.api);
-    let gate = SynGate::listen(address).map_err(|cause| MasterError::Listen { address, cause })?;
+    let gate = SynGate::listen(address).map_err(|source| MasterError::Listen { address, source })?;
 
     Ok(Some(VipBinding { address, listener: Arc::new(VipListener::new(gate)) }))
 }
 
 async fn listen(ip: IpAddr, port: u16) -> Result<TcpListener, MasterError> {
     let address = SocketAddr::new(ip, port);
-    TcpListener::bind(address).await.map_err(|cause| MasterError::Listen { address, cause })
+    TcpListener::bind(address).await.map_err(|source| MasterError::Listen { address, source })
 }

@@ -75,7 +75,7 @@ impl Master {
         let scheduling = Arc::new(Scheduling::new(config.scheduler.as_ref(), webhook_client())?);
 
         let audit = config.audit.as_ref().map(Auditor::open).transpose();
-        let audit = audit.map_err(|error| MasterError::Audit(error.into()))?;
+        let audit = audit.map_err(MasterError::Audit)?;
         let settings = ApiConfig { audit: audit.clone(), ..settings };
         let api = Api::with_webhook_client(quota.clone(), settings, Arc::new(webhook_client()));
 

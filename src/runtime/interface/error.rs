@@ -30,12 +30,11 @@ pub enum RuntimeError {
     #[error("{0}")]
     Transient(String),
     /// The kernel, a disk or a supervisor's socket failed. Retry later.
-    ///
-    /// The message quotes the cause, so it is not also the `source`, which `anyhow` would print again.
     #[error("{context}: {cause}")]
     Io {
         /// The object or operation.
         context: String,
+        #[source]
         cause: io::Error,
     },
 }

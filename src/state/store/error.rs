@@ -26,10 +26,9 @@ pub enum StoreError {
     Full(String),
     /// This member's storage failed. It does not serve until it is repaired.
     ///
-    /// The cause is the implementation's own error, shared by all requests that it fails. The message quotes it, so it is
-    /// not also the [`Error::source`], which `anyhow` would print again.
+    /// The cause is the implementation's own error, shared by all requests that it fails.
     #[error("storage failed: {0}")]
-    Storage(Arc<dyn Error + Send + Sync>),
+    Storage(#[source] Arc<dyn Error + Send + Sync>),
     /// The stored data needs a higher feature level than this binary has.
     #[error(
         "this binary is older (level {supported}) than the cluster's level, {required}: install the version that the other masters run and restart it"
@@ -69,10 +68,10 @@ mod tests {
     use std::io;
 
     #[test]
-    fn storage_error_keeps_its_cause_and_reports_it_once() {
+    fn storage_error_keeps_its_cause() {
         let error = StoreError::storage(io::Error::new(io::ErrorKind::StorageFull, "disk full"));
         assert_eq!(error.to_string(), "storage failed: disk full");
-        assert!(error.source().is_none());
+        assert_eq!(error.source().unwrap().to_string(), "disk full");
 
         let StoreError::Storage(cause) = error else { panic!("{error:?}") };
         assert_eq!(cause.downcast_ref::<io::Error>().map(io::Error::kind), Some(io::ErrorKind::StorageFull));

@@ -1,7 +1,7 @@
 //! Applies the rules for a node's own labels to the user of a request.
 
-use raftsman_api::node_labels::{is_restricted, node_may_change, node_may_register};
 use crate::auth::UserInfo;
+use raftsman_api::node_labels::{is_restricted, node_may_change, node_may_register};
 
 /// Whether a node may add, change or remove a label of its own Node. `is_registration` means that the write creates the
 /// Node.

@@ -1,13 +1,10 @@
 //! When a simulated node sends heartbeats and calls `Renew`. Follows the agent's `stream/heartbeat.rs` and
 //! `fencing/ledger.rs`.
 
-use raftsman_api::heartbeat::{self, MIN_INTERVAL};
+use raftsman_api::heartbeat::{self, FALLBACK_AFTER, FALLBACK_HOLD_DOWN, MIN_INTERVAL};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::time::Instant;
 
-const ALIGNED_PERIOD: Duration = Duration::from_millis(950);
-const FALLBACK_AFTER: Duration = Duration::from_millis(1200);
-const FALLBACK_HOLD_DOWN: Duration = Duration::from_secs(5);
 /// Real nodes do not share a clock. NTP keeps theirs about this close to each other.
 const CLOCK_SPREAD: Duration = Duration::from_millis(10);
 
@@ -24,9 +21,8 @@ impl WallClock {
     /// The time until the next heartbeat at the shortest interval.
     pub(super) fn aligned_delay(&self) -> Duration {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default() + self.offset;
-        let elapsed = now.as_nanos() % ALIGNED_PERIOD.as_nanos();
 
-        ALIGNED_PERIOD - Duration::from_nanos(u64::try_from(elapsed).unwrap_or_default())
+        heartbeat::aligned_delay(now)
     }
 }
 

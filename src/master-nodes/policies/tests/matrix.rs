@@ -9,7 +9,7 @@ use ipnet::IpNet;
 use parking_lot::RwLock;
 use raftsman_network::interface::Protocol;
 use raftsman_network::{Connection, PolicySimulator};
-use raftsman_node::object_cache::{ObjectCache, PolicyTracker};
+use raftsman_node_objects::cache::{ObjectCache, PolicyTracker};
 use raftsman_state::{Body, Key, Meta, Op, Resource, State, Txn};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;

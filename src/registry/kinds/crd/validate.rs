@@ -383,6 +383,9 @@ fn conversion_ca_bundle(crd: &CustomResourceDefinition) -> &[u8] {
 }
 
 /// An empty bundle selects the system's CAs. Otherwise one certificate is enough, and other blocks are ignored.
+///
+/// The webhook client's parser is more lenient than Go's: it accepts unpadded base64, and lines that end in CR alone.
+/// Using it here would admit bundles that Kubernetes rejects.
 fn is_valid_ca_bundle(bundle: &[u8]) -> bool {
     let is_certificate = |block: Pem| block.label == "CERTIFICATE" && block.parse_x509().is_ok();
 
