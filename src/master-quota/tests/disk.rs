@@ -22,7 +22,7 @@ fn small_disk(test: &str) -> Option<PathBuf> {
     }
 
     let mount = tempfile::tempdir().unwrap();
-    let run = format!("exec \"$0\" --exact quota::tests::disk::{test} --nocapture");
+    let run = format!("exec \"$0\" --exact tests::disk::{test} --nocapture");
     let output = std::process::Command::new("unshare")
         .args(["--mount", "--propagation", "private", "sh", "-ec"])
         .arg(format!("mount -t tmpfs -o size=128m none \"${MOUNT}\"; {run}"))
