@@ -29,7 +29,7 @@ pub struct PendingReencryption {
     pub files: u64,
 }
 
-/// Counts the objects to encrypt whose revision is in `from..=upto`.
+/// Counts the objects to encrypt whose revision is in `revisions`.
 pub(super) fn count_objects(
     view: &View,
     is_encrypted: impl Fn(&Resource) -> bool,
